@@ -142,7 +142,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/model/uploads/download-leases.test.ts'],
     [
       ['a stalled download loses its lease', 'readers > 0 ?', 'false ?'],
-      ['a lookup in flight has no lease', 'key === name ?', 'false ?'],
+      ['a lookup in flight has no lease', 'entry.name === name ?', 'false ?'],
     ],
   ),
 ];

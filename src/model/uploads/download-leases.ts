@@ -3,6 +3,7 @@
  * no member has a lease on them. Source: protocol#objects.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { SlotMap } from '../../common/domain/slot-map.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 
 /** How long the data of a deleted version stays without evidence, so that downloads can renew it (upload-data.ts). */
@@ -21,8 +22,8 @@ export class DownloadLeases {
   readonly #clock: Clock;
   /** By upload ID. */
   readonly #leases = new Map<string, Lease>();
-  /** The key of each lookup in flight. */
-  readonly #lookups = new Map<Promise<unknown>, string>();
+  /** The lookups in flight. A Map would keep their results, with the bodies, alive until a major garbage collection. */
+  readonly #lookups = new SlotMap<{ readonly name: string; readonly lookup: Promise<unknown> }>();
   #pruneSize = MIN_PRUNE_SIZE;
 
   constructor(clock: Clock) {
@@ -31,8 +32,10 @@ export class DownloadLeases {
 
   /** Makes `isLeased` wait for a lookup of this key, which may have found a version just before its deletion. */
   trackLookup<T>(name: string, lookup: Promise<T>): Promise<T> {
-    this.#lookups.set(lookup, name);
-    return lookup.finally(() => this.#lookups.delete(lookup));
+    const id = this.#lookups.add({ name, lookup });
+    const untrack = (): boolean => this.#lookups.delete(id);
+    lookup.then(untrack, untrack);
+    return lookup;
   }
 
   /** Starts or extends a lease. @param readers - 1 when a reader opens, and -1 when it ends. */
@@ -46,7 +49,7 @@ export class DownloadLeases {
 
   /** @param name - The key's full name, "bucket/key". */
   async isLeased(name: string, uploadId: string): Promise<boolean> {
-    await Promise.allSettled([...this.#lookups].flatMap(([lookup, key]) => (key === name ? [lookup] : [])));
+    await Promise.allSettled(this.#lookups.values().flatMap((entry) => (entry.name === name ? [entry.lookup] : [])));
     const lease = this.#leases.get(uploadId);
     return lease !== undefined && this.#isLive(lease);
   }
