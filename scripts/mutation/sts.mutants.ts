@@ -33,7 +33,11 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/api/http/signature.ts', API, [
     ['STS accepts Signature Version 2', 'request.stsBodyHash !== undefined &&', 'false &&'],
-    ['a header signature is valid for any service', 'scope?.service !== service ||', 'scope === null ||'],
+    [
+      'a header signature is valid for any service',
+      'credential?.scope.service !== service ||',
+      'credential === null ||',
+    ],
     ['a presigned URL is valid for any service', 'if (scope?.service !== service)', 'if (scope === null)'],
     [
       'an STS request can leave its body unsigned',

@@ -14,6 +14,7 @@ import { S3Error } from './s3-error.ts';
 import { toHeaders } from './header-values.ts';
 import { normalizeHttpDate, parseHttpDate } from './http-date.ts';
 import { isApiPath } from './request-target.ts';
+import { SigningKey } from './signing-key.ts';
 
 export interface SignedRequest {
   readonly method: string;
@@ -87,7 +88,7 @@ const SHA256 = /^[0-9a-f]{64}$/;
 const EMPTY_SHA256 = hash('sha256', '', 'hex');
 const MAX_REGION_LENGTH = 64;
 const MAX_SIGNING_KEYS = 1024;
-const signingKeys = new Map<string, Buffer>();
+const signingKeys = new Map<string, SigningKey>();
 const MAX_MEMOIZED_TEXTS = 256;
 const MAX_MEMOIZED_LENGTH = 512;
 /** CloudFront, API Gateway and some browser libraries add these after signing. No operation reads them. */
@@ -141,6 +142,8 @@ interface Scope {
   readonly date: string;
   readonly region: string;
   readonly service: Service;
+  /** DATE/REGION/SERVICE/aws4_request. */
+  readonly text: string;
 }
 
 type Service = 's3' | 'sts';
@@ -164,21 +167,26 @@ interface V4Fields {
 const OBJECT_HEADERS = /^(?:cache-control|content-(?:disposition|encoding|language|type))$/;
 const V4_QUERY_FIELDS = /^x-amz-(?:algorithm|credential|date|expires|signedheaders|signature|content-sha256)$/;
 
-const parseScopeMemoized = memoize(parseScope);
-const parseSignedHeadersMemoized = memoize(parseSignedHeaders);
+const SIGNATURE_FIELD = /(?:^|,)\s*Signature\s*=([^,]*)/;
+/** Matches a canonical request that has spaces to collapse, or more than one possible encoding. */
+const IRREGULAR_TEXT = /[^\n -~]| {2}/;
+
+const parseCredentialFieldsMemoized = memoize(parseCredentialFields);
 const parseTimestampMemoized = memoize(parseTimestamp);
 
-/** Returns the NAME=VALUE fields of an Authorization header, or null if a name is repeated. */
-function parseAuthorizationFields(authorization: string): ReadonlyMap<string, string> | null {
-  const fields = new Map<string, string>();
-  for (const field of authorization.slice(ALGORITHM.length).split(',')) {
+/** Parses the NAME=VALUE fields of an Authorization header besides Signature. Returns null if they are invalid. */
+function parseCredentialFields(text: string): Pick<V4Fields, 'scope' | 'signedHeaders'> | null {
+  const fields = new Map([['Signature', '']]);
+  for (const field of text.split(',')) {
     const equalsIndex = field.indexOf('=');
     if (equalsIndex < 0) continue;
     const name = field.slice(0, equalsIndex).trim();
     if (fields.has(name)) return null;
     fields.set(name, field.slice(equalsIndex + 1).trim());
   }
-  return fields;
+  const scope = parseScope(fields.get('Credential') ?? '');
+  const signedHeaders = parseSignedHeaders(fields.get('SignedHeaders') ?? '');
+  return scope && signedHeaders && { scope, signedHeaders };
 }
 
 function parseV4Header(
@@ -187,17 +195,20 @@ function parseV4Header(
   authorization: string,
   times: ServerTimes,
 ): Signature {
-  const fields = parseAuthorizationFields(authorization);
-  const scope = parseScopeMemoized(fields?.get('Credential') ?? '');
-  const signature = fields?.get('Signature') ?? '';
-  const signedHeaders = parseSignedHeadersMemoized(fields?.get('SignedHeaders') ?? '');
+  const text = authorization.slice(ALGORITHM.length);
+  const field = SIGNATURE_FIELD.exec(text);
+  const signature = field?.[1]?.trim() ?? '';
+  // Only the signature differs between a client's requests.
+  const credential =
+    field && parseCredentialFieldsMemoized(text.slice(0, field.index) + text.slice(field.index + field[0].length));
   const service = getService(request);
-  if (scope?.service !== service || !SHA256.test(signature) || signedHeaders === null)
+  if (credential?.scope.service !== service || !SHA256.test(signature))
     throw new S3Error(
       'AuthorizationHeaderMalformed',
       `The Authorization header needs Credential=KEY/DATE/REGION/${service}/aws4_request, SignedHeaders with host ` +
         'and without duplicates, and Signature.',
     );
+  const { scope, signedHeaders } = credential;
   const { headers } = request;
   const timestamp = getRequestTimestamp(headers);
   const requestTimeMs = parseTimestampMemoized(timestamp);
@@ -259,26 +270,28 @@ function createV4Signature(request: SignedRequest, parameters: readonly Paramete
   const { scope, timestamp, signedHeaders, signature, payloadHash, attributes } = fields;
   const queryHeaders = selectV4QueryHeaders(parameters);
   rejectUnsignedHeaders(request, signedHeaders.names, queryHeaders);
-  const isHashed = SHA256.test(payloadHash);
+  const isHashed = payloadHash === EMPTY_SHA256 || SHA256.test(payloadHash);
   if (!isHashed && payloadHash !== UNSIGNED && !STREAMING.test(payloadHash))
     throw new S3Error('InvalidArgument', `x-amz-content-sha256 must be a hex SHA-256, ${UNSIGNED} or STREAMING-...`);
-  const scopeText = formatScope(scope);
-  const createPayload = (chain: ChunkSigningContext | null): Payload => {
-    if (isHashed) return { kind: 'hashed', sha256: payloadHash };
-    return STREAMING.test(payloadHash) ? { kind: 'chunked', chain } : { kind: 'unsigned' };
-  };
+  const unverifiedPayload: Payload = isHashed
+    ? { kind: 'hashed', sha256: payloadHash }
+    : payloadHash === UNSIGNED
+      ? { kind: 'unsigned' }
+      : { kind: 'chunked', chain: null };
   return {
     keyId: scope.keyId,
     isPresigned: attributes !== V4_HEADER,
     attributes,
-    unverifiedPayload: createPayload(null),
+    unverifiedPayload,
     headers: addQueryHeaders(request.headers, queryHeaders),
     verify: (secret) => {
       const key = deriveSigningKey(secret, scope);
-      for (const canonical of generateCanonicalRequests(request, parameters, queryHeaders, fields))
-        if (constantTimeEqual(signV4(key, canonical, timestamp, scopeText), signature))
-          return createPayload(payloadHash.includes('HMAC') ? { key, timestamp, scope: scopeText, signature } : null);
-      return null;
+      const isSigned = (canonical: Buffer | string): boolean =>
+        constantTimeEqual(signV4(key, canonical, timestamp, scope), signature);
+      const headerLines = buildHeaderLines(request.headers, queryHeaders, signedHeaders);
+      if (!matchesCanonicalRequest(request, parameters, headerLines, fields, isSigned)) return null;
+      if (isHashed || !payloadHash.includes('HMAC')) return unverifiedPayload;
+      return { kind: 'chunked', chain: { key: key.bytes, timestamp, scope: scope.text, signature } };
     },
   };
 }
@@ -289,40 +302,48 @@ function selectV4QueryHeaders(parameters: readonly Parameter[]): IncomingHttpHea
   return toHeaders([...selectParameters(parameters, isHeader)]);
 }
 
-/**
- * Yields each canonical request that a client might have signed, the most common first. Some clients sign the path and
- * query as sent, while others re-encode them per RFC 3986. Some collapse tabs as well as spaces.
- */
-function* generateCanonicalRequests(
-  { method, path, headers }: SignedRequest,
-  parameters: readonly Parameter[],
+function buildHeaderLines(
+  headers: IncomingHttpHeaders,
   queryHeaders: IncomingHttpHeaders,
-  { signedHeaders, payloadHash }: V4Fields,
-): Generator<Buffer> {
-  let headerLines = '';
-  for (const name of signedHeaders.names) {
+  { names }: SignedHeaders,
+): string {
+  let lines = '';
+  for (const name of names) {
     // The AWS SDK for JavaScript v2 signs x-amz-* headers that it then moves into the query.
     const value = getHeader(headers, name) ?? getHeader(queryHeaders, name);
     // Some clients sign the Expect header, but proxies strip it. Restore its only defined value.
-    headerLines += `${name}:${value ?? (name === 'expect' ? '100-continue' : '')}\n`;
+    lines += `${name}:${value ?? (name === 'expect' ? '100-continue' : '')}\n`;
   }
+  return lines;
+}
+
+/**
+ * Tries each canonical request that a client might have signed, the most common first. Some clients sign the path and
+ * query as sent, while others re-encode them per RFC 3986. Some collapse tabs as well as spaces.
+ */
+function matchesCanonicalRequest(
+  { method, path }: SignedRequest,
+  parameters: readonly Parameter[],
+  headerLines: string,
+  { signedHeaders, payloadHash }: V4Fields,
+  isSigned: (canonical: Buffer | string) => boolean,
+): boolean {
+  const sentTarget = `${path}\n${buildCanonicalQuery(parameters, (text) => text)}`;
+  const verbatim = `${method}\n${sentTarget}\n${headerLines}\n${signedHeaders.text}\n${payloadHash}`;
+  if (!IRREGULAR_TEXT.test(verbatim) && isSigned(verbatim)) return true;
   const tail = `${headerLines.replace(/ {2,}/g, ' ')}\n${signedHeaders.text}\n${payloadHash}`;
   const tails = tail.includes('\t') ? [tail, tail.replace(/[ \t]+/g, ' ')] : [tail];
   const encodings = /[\x80-\xff]/.test(tail) ? HEADER_ENCODINGS : HEADER_ENCODINGS.slice(0, 1);
-  const targets = [
-    () => `${path}\n${buildCanonicalQuery(parameters, (text) => text)}`,
-    () => {
-      const query = buildCanonicalQuery(parameters, (text) => normalizeEncoding(text.replaceAll('+', '%20')));
-      return `${path.split('/').map(normalizeEncoding).join('/')}\n${query}`;
-    },
-  ];
+  const query = buildCanonicalQuery(parameters, (text) => normalizeEncoding(text.replaceAll('+', '%20')));
+  const targets = [sentTarget, `${path.split('/').map(normalizeEncoding).join('/')}\n${query}`];
   // For ListenBucketNotification, minio-go signs the repeated parameter in the order sent instead of sorted by value.
   if (parameters.some(({ name }) => name === 'events'))
-    targets.push(() => `${path}\n${buildCanonicalQuery(parameters, (text) => text, false)}`);
-  for (const target of targets) {
-    const head = `${method}\n${target()}\n`;
-    for (const text of tails) for (const encoding of encodings) yield Buffer.from(head + text, encoding);
-  }
+    targets.push(`${path}\n${buildCanonicalQuery(parameters, (text) => text, false)}`);
+  return targets.some((target) =>
+    tails.some((text) =>
+      encodings.some((encoding) => isSigned(Buffer.from(`${method}\n${target}\n${text}`, encoding))),
+    ),
+  );
 }
 
 function buildCanonicalQuery(
@@ -353,11 +374,12 @@ function rejectUnsignedHeaders(
   signedHeaders: ReadonlySet<string>,
   queryHeaders: IncomingHttpHeaders,
 ): void {
-  const mustBeSigned = hostBucket === '' && isApiPath(path) ? /^x-(?:amz|dht)-/ : /^x-amz-/;
+  const isApi = hostBucket === '' && isApiPath(path);
+  const mustBeSigned = (name: string): boolean => name.startsWith('x-amz-') || (isApi && name.startsWith('x-dht-'));
   // The signature covers these two even if SignedHeaders omits them.
   const isImplicit = (name: string): boolean => name === 'x-amz-content-sha256' || name === 'x-amz-date';
   const extraHeaders = Object.keys(headers).filter(
-    (name) => mustBeSigned.test(name) && !isImplicit(name) && headers[name] !== queryHeaders[name],
+    (name) => !isImplicit(name) && mustBeSigned(name) && headers[name] !== queryHeaders[name],
   );
   const unsigned = extraHeaders.filter((name) => !signedHeaders.has(name) && !TRANSIT_HEADER.test(name));
   if (unsigned.length > 0)
@@ -391,11 +413,11 @@ function parseScope(credential: string): Scope | null {
   const keyId = parts.slice(0, -4).join('/');
   const isValid = keyId !== '' && /^\d{8}$/.test(date) && region.length <= MAX_REGION_LENGTH;
   const isKnownService = service === 's3' || service === 'sts';
-  return isValid && isKnownService && terminator === 'aws4_request' ? { keyId, date, region, service } : null;
+  return isValid && isKnownService && terminator === 'aws4_request' ? createScope(keyId, date, region, service) : null;
 }
 
-function formatScope({ date, region, service }: Scope): string {
-  return `${date}/${region}/${service}/aws4_request`;
+function createScope(keyId: string, date: string, region: string, service: Service): Scope {
+  return { keyId, date, region, service, text: [date, region, service, 'aws4_request'].join('/') };
 }
 
 function checkScopeDate({ date }: Scope, timestamp: string): void {
@@ -403,21 +425,21 @@ function checkScopeDate({ date }: Scope, timestamp: string): void {
     throw new S3Error('AuthorizationHeaderMalformed', 'The credential date does not match the request date.');
 }
 
-function deriveSigningKey(secret: string, { date, region, service }: Scope): Buffer {
-  const name = `${date}/${region}/${service}/${secret}`;
+function deriveSigningKey(secret: string, scope: Scope): SigningKey {
+  const name = `${scope.text}/${secret}`;
   let key = signingKeys.get(name);
   if (key === undefined) {
-    key = Buffer.from(`AWS4${secret}`);
-    for (const part of [date, region, service, 'aws4_request']) key = createHmac('sha256', key).update(part).digest();
+    let bytes = Buffer.from(`AWS4${secret}`);
+    for (const part of [scope.date, scope.region, scope.service, 'aws4_request'])
+      bytes = createHmac('sha256', bytes).update(part).digest();
     if (signingKeys.size >= MAX_SIGNING_KEYS) signingKeys.clear();
-    signingKeys.set(name, key);
+    signingKeys.set(name, (key = new SigningKey(bytes)));
   }
   return key;
 }
 
-function signV4(key: Buffer, canonical: Buffer, timestamp: string, scopeText: string): string {
-  const text = `${ALGORITHM}\n${timestamp}\n${scopeText}\n${hash('sha256', canonical, 'hex')}`;
-  return createHmac('sha256', key).update(text).digest('hex');
+function signV4(key: SigningKey, canonical: Buffer | string, timestamp: string, scope: Scope): string {
+  return key.sign(`${ALGORITHM}\n${timestamp}\n${scope.text}\n${hash('sha256', canonical, 'hex')}`);
 }
 
 export interface PresignRequest {
@@ -436,18 +458,17 @@ export function buildPresignedQuery(
   { path, host, region, seconds, nowMs }: PresignRequest,
 ): string {
   const timestamp = formatTimestamp(nowMs);
-  const scope: Scope = { keyId: id, date: timestamp.slice(0, 8), region, service: 's3' };
-  const scopeText = formatScope(scope);
+  const scope = createScope(id, timestamp.slice(0, 8), region, 's3');
   const query = [
     `X-Amz-Algorithm=${ALGORITHM}`,
-    `X-Amz-Credential=${encodeURIComponent(`${id}/${scopeText}`)}`,
+    `X-Amz-Credential=${encodeURIComponent(`${id}/${scope.text}`)}`,
     `X-Amz-Date=${timestamp}`,
     `X-Amz-Expires=${seconds}`,
     ...(token === undefined ? [] : [`X-Amz-Security-Token=${encodeURIComponent(token)}`]),
     'X-Amz-SignedHeaders=host',
   ].join('&');
   const canonical = Buffer.from(['GET', path, query, `host:${host}\n`, 'host', UNSIGNED].join('\n'));
-  return `${query}&X-Amz-Signature=${signV4(deriveSigningKey(secret, scope), canonical, timestamp, scopeText)}`;
+  return `${query}&X-Amz-Signature=${signV4(deriveSigningKey(secret, scope), canonical, timestamp, scope)}`;
 }
 
 // ---------------------------------------------------------------------------------------------------------- version 2
@@ -606,7 +627,7 @@ export function parseFormSignature(
   if (scope?.service !== 's3' || field('x-amz-algorithm') !== ALGORITHM)
     throw new S3Error('InvalidArgument', 'Invalid x-amz-credential or x-amz-algorithm.');
   const sign = (secret: string): string =>
-    createHmac('sha256', deriveSigningKey(secret, scope)).update(policy).digest('hex');
+    createHmac('sha256', deriveSigningKey(secret, scope).bytes).update(policy).digest('hex');
   return {
     keyId: scope.keyId,
     attributes: describePresigned('POST', ALGORITHM, parseTimestamp(field('x-amz-date') ?? ''), nowMs),

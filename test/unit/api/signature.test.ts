@@ -66,6 +66,20 @@ describe('Signature Version 4', () => {
     ['listing', LIST],
   ];
 
+  test.each([
+    ['match', 'S,C,H'],
+    ['match', 'C , S , H'],
+    ['match', 'C,H,XS,S,'],
+    ['AuthorizationHeaderMalformed', 'C,H'],
+    ['AuthorizationHeaderMalformed', 'C,H,XS'],
+    ['AuthorizationHeaderMalformed', 'C,H,S,S'],
+    ['AuthorizationHeaderMalformed', 'C,C,H,S'],
+  ])('the result is %s for the fields %s (Credential, SignedHeaders, Signature)', (result, layout) => {
+    const [algorithm = '', ...fields] = (GET.headers.authorization ?? '').split(/[ ,]/);
+    const authorization = `${algorithm} ${layout.replace(/[CHS]/g, (letter) => fields['CHS'.indexOf(letter)] ?? '')}`;
+    expect(verifyRequest({ ...GET, headers: { ...GET.headers, authorization } }, NOW)).toBe(result);
+  });
+
   test.each(examples)('verifies the AWS %s example only with the correct secret', (_name, example) => {
     const parsed = parseSignature(example, NOW);
     expect(parsed).toMatchObject({ keyId: ID, isPresigned: false });
