@@ -57,7 +57,14 @@ export function getBallotWallMs(a: Ballot): number {
 
 /** Formats a ballot as hex `epoch-hlc-nodeId`, as used in `x-dht-version`. */
 export function formatBallot(a: Ballot): string {
-  return `${a.epoch.toString(16)}-${a.hlc.toString(16)}-${a.nodeId}`;
+  return `${a.epoch.toString(16)}-${formatHlc(a.hlc)}-${a.nodeId}`;
+}
+
+/** Like `hlc.toString(16)`, which V8 computes by floating-point division for all but small integers. */
+export function formatHlc(hlc: number): string {
+  const high = Math.floor(hlc / 2 ** 28);
+  const low = (hlc - high * 2 ** 28).toString(16);
+  return high === 0 ? low : high.toString(16) + low.padStart(7, '0');
 }
 
 /** Parses the output of `formatBallot`. Returns null for invalid input. */

@@ -1,5 +1,5 @@
 /** Computes digests on the calling thread. */
-import { createHash } from 'node:crypto';
+import { createHash, hash } from 'node:crypto';
 import type { DigestAlgorithm, Digests } from '../domain/digests.ts';
 import { createCrc, type CrcAlgorithm } from './crc.ts';
 
@@ -14,6 +14,20 @@ export function isCrc(algorithm: DigestAlgorithm): algorithm is CrcAlgorithm {
 
 export function startChecksum(algorithm: DigestAlgorithm): RunningChecksum {
   return isCrc(algorithm) ? createCrc(algorithm) : createHash(algorithm.toLowerCase());
+}
+
+/** Digests a complete body. A one-shot hash leaves no native context for the garbage collector to finalize. */
+export function computeDigests(bytes: Uint8Array, algorithms: readonly DigestAlgorithm[]): Digests {
+  const digests: Partial<Record<DigestAlgorithm, string>> = {};
+  for (const algorithm of algorithms)
+    digests[algorithm] ??= isCrc(algorithm) ? computeCrc(algorithm, bytes) : hash(algorithm, bytes, 'hex');
+  return digests;
+}
+
+function computeCrc(algorithm: CrcAlgorithm, bytes: Uint8Array): string {
+  const crc = createCrc(algorithm);
+  crc.update(bytes);
+  return crc.digest().toString('hex');
 }
 
 /** Several running digests of the same bytes. An algorithm that is listed twice runs once. */

@@ -89,14 +89,15 @@ export class ObjectReader {
 
   /** Opens a version. @throws ModelError InvalidRequest for a wrong SSE-C key, KmsKeyDisabled, or InvalidArgument. */
   get(authz: Authorization, options: ReadOptions): Promise<FoundObject | Absent> {
-    return this.#deps.uploadData.leases.trackLookup(authz.name, this.#openPastLoss(authz, options));
+    const lookup = options.isPartial === true ? this.#openPastLoss(authz, options) : this.#open(authz, options);
+    return this.#deps.uploadData.leases.trackLookup(authz.name, lookup);
   }
 
   async #openPastLoss(authz: Authorization, options: ReadOptions): Promise<FoundObject | Absent> {
     try {
       return await this.#open(authz, options);
     } catch (error) {
-      if (options.isPartial !== true || !(error instanceof DhtError) || error.code !== 'DHT_ERR_DATA_LOST') throw error;
+      if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_DATA_LOST') throw error;
       const found = await this.#open(authz, { ...options, wantBody: false });
       return found.kind === 'absent' ? found : { ...found, open: (range) => openVerified(found.open, range) };
     }
@@ -104,7 +105,7 @@ export class ObjectReader {
 
   async #open(authz: Authorization, options: ReadOptions): Promise<FoundObject | Absent> {
     const { name } = authz;
-    const stored = await this.#readAuthorized(authz, options.versionId, options);
+    const stored = checkAccess(authz, await this.#read(name, getBucketId(authz), options.versionId, options));
     if (stored?.version.kind !== 'object') return toAbsent(stored);
     const { register, revision } = stored;
     const { encryption } = stored.version.content;
@@ -156,7 +157,7 @@ export class ObjectReader {
   /** Returns object metadata only. Does not require the SSE-C key. */
   async find(authz: Authorization, versionId: string | null): Promise<FoundMetadata | Absent> {
     const { name } = authz;
-    const stored = await this.#readAuthorized(authz, versionId, METADATA_ONLY);
+    const stored = checkAccess(authz, await this.#read(name, getBucketId(authz), versionId, METADATA_ONLY));
     if (stored?.version.kind !== 'object') return toAbsent(stored);
     const version = await revealDigests(this.#deps.ciphers, name, stored.version, null);
     return { kind: 'found', name, version, revision: stored.revision, isStalePossible: false };
@@ -211,14 +212,6 @@ export class ObjectReader {
     if (deletion === undefined) return false;
     const other = await this.#read(otherName, bucketId, null, METADATA_ONLY);
     return other === null || parseSeq(other.version.seq).hlc <= deletion.hlc + skewMs * HLC_STEPS_PER_MS;
-  }
-
-  async #readAuthorized(
-    authz: Authorization,
-    id: string | null,
-    options: Omit<GetRequest, 'name'>,
-  ): Promise<StoredVersion | null> {
-    return checkAccess(authz, await this.#read(authz.name, authz.bucketId ?? BUILT_IN_STAMP.id, id, options));
   }
 
   async #read(
@@ -330,6 +323,10 @@ async function readVersionRow(
   const register = await key.readRow(row, wantBody);
   const version = register && overlayPending(head, row, decodeVersionRow(register.record).version);
   return register !== null && version !== null ? { version, revision: head.revision, register } : null;
+}
+
+function getBucketId({ bucketId }: Authorization): Seq {
+  return bucketId ?? BUILT_IN_STAMP.id;
 }
 
 /** Rechecks access, because the object may have been overwritten since authorization. */

@@ -137,8 +137,8 @@ export class Objects {
   }
 
   /** Writes an object of any size. @see S3 API Reference, PutObject */
-  async put(authz: Authorization, request: PutObject): Promise<WriteResult> {
-    return await this.#write(authz, request, undefined);
+  put(authz: Authorization, request: PutObject): Promise<WriteResult> {
+    return this.#write(authz, request, undefined);
   }
 
   /**
@@ -265,6 +265,7 @@ export class Objects {
     const cipher =
       encryption === null ? null : await this.#deps.ciphers.create(authz.name, encryption, request.identity?.opId);
     const size = getDeclaredSize(request.body);
+    const isInline = Buffer.isBuffer(request.body.data) && request.body.data.length <= MAX_INLINE_BODY_BYTES;
     // A retry must reach the Paxos round, because its own earlier attempt may be what fails the precondition.
     if (precondition !== null && (size ?? Infinity) > MAX_INLINE_BODY_BYTES && !request.identity?.opId)
       await this.#deps.transactions.check({ name: authz.name, bucket }, guard);
@@ -285,18 +286,22 @@ export class Objects {
         encryption: cipher?.encryption ?? null,
         data: salt === null ? { kind: 'body' } : { kind: 'body', salt },
       };
-      const [signed, identity, currentBucket] = await Promise.all([
-        signContent(this.#deps.ciphers, authz.name, content, cipher),
-        this.#identify(authz.name, request, ['put', precondition?.id, sha256, metadata], cipher),
-        // The settings may have changed while the body arrived.
-        findAuthorizedBucket(this.#deps.buckets, authz),
-      ]).catch((error: unknown) => {
-        this.#deps.registers.discardBody(body.staged);
-        throw error;
-      });
+      // Nothing has been waited for since the bucket was looked up, so a second lookup could not be more recent.
+      const isImmediate = isInline && cipher === null && reservation === null && !request.identity?.opId;
+      const [signed, identity, currentBucket] = isImmediate
+        ? [content, null, bucket]
+        : await Promise.all([
+            signContent(this.#deps.ciphers, authz.name, content, cipher),
+            this.#identify(authz.name, request, ['put', precondition?.id, sha256, metadata], cipher),
+            // The settings may have changed while the body arrived.
+            findAuthorizedBucket(this.#deps.buckets, authz),
+          ]).catch((error: unknown) => {
+            this.#deps.registers.discardBody(body.staged);
+            throw error;
+          });
       const draft: ObjectDraft = { kind: 'object', content: signed, metadata, protection };
       const commit = await this.#run(authz, currentBucket, {
-        plan: (context) => planAdd(context, { draft, guard, imported, ...(source && { source }) }),
+        plan: (context) => planAdd(context, { draft, guard, imported, source }),
         event: request.event ?? 'ObjectCreated:Put',
         body: body.staged,
         replacesLost: source === undefined && isUnconditional(authz, request),

@@ -1,5 +1,5 @@
 /** Sequence numbers, which order the commits to one register, and the S3 version IDs that are derived from them. */
-import type { Ballot } from '../../common/domain/ballot.ts';
+import { formatHlc, type Ballot } from '../../common/domain/ballot.ts';
 
 /** The epoch and clock of a commit's ballot in fixed-width hex, so sequence numbers compare as strings. */
 export type Seq = string;
@@ -16,7 +16,7 @@ const NATIVE_ID = /^(?:[0-9a-f]{8})?[0-9a-f]{14}$/;
 const WELL_KNOWN_FOREIGN_ID = /^(?:[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[\w.]{32})$/;
 
 export function toSeq({ epoch, hlc }: Pick<Ballot, 'epoch' | 'hlc'>): Seq {
-  return epoch.toString(16).padStart(EPOCH_DIGITS, '0') + hlc.toString(16).padStart(CLOCK_DIGITS, '0');
+  return epoch.toString(16).padStart(EPOCH_DIGITS, '0') + formatHlc(hlc).padStart(CLOCK_DIGITS, '0');
 }
 
 export function parseSeq(seq: Seq): Pick<Ballot, 'epoch' | 'hlc'> {

@@ -4,7 +4,7 @@ import type { DigestAlgorithm, Digests } from '../../common/domain/digests.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import type { Registers, StagedBody } from '../../common/domain/register-update.ts';
-import { DigestSet } from '../../common/encoding/digest-set.ts';
+import { computeDigests } from '../../common/encoding/digest-set.ts';
 import type { DigestWorkers } from '../../common/ports/digest-workers.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { QuotaReservation } from '../buckets/quotas.ts';
@@ -177,12 +177,6 @@ function listAlgorithms({ checksumAlgorithm, needsSha256 }: BodyInput): DigestAl
   if (needsSha256 === true) algorithms.push('SHA256');
   if (checksumAlgorithm !== null) algorithms.push(checksumAlgorithm);
   return algorithms;
-}
-
-function computeDigests(bytes: Buffer, algorithms: readonly DigestAlgorithm[]): Digests {
-  const digests = new DigestSet(algorithms);
-  digests.update(bytes);
-  return digests.finish();
 }
 
 function getDigest(sums: Digests, algorithm: DigestAlgorithm): string {

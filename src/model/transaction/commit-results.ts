@@ -63,14 +63,20 @@ export function requestVersionQuota(
  *
  * @throws ModelError QuotaExceeded.
  */
-export async function withReservation<T>(
+export function withReservation<T>(
   quotas: Quotas,
   bucket: Bucket,
   request: QuotaRequest,
   write: (reservation: QuotaReservation | null) => Promise<T>,
 ): Promise<T> {
-  if (bucket.quota === null) return await write(null);
-  const reservation = await quotas.reserve(bucket, request);
+  if (bucket.quota === null) return write(null);
+  return quotas.reserve(bucket, request).then((reservation) => settleAfter(reservation, write));
+}
+
+async function settleAfter<T>(
+  reservation: QuotaReservation,
+  write: (reservation: QuotaReservation) => Promise<T>,
+): Promise<T> {
   let isStored = true;
   try {
     return await write(reservation);

@@ -74,7 +74,7 @@ export class KeyRegisters {
     consistency: GetRequest['consistency'] = 'linearizable',
     readsWhole = false,
   ): Promise<HeadSnapshot> {
-    const found = await this.#read({ name: this.name, consistency, wantBody, readsWhole });
+    const found = toFound(await this.#registers.get({ name: this.name, consistency, wantBody, readsWhole }));
     return { head: found === null ? EMPTY_HEAD : decodeHead(found.record), found };
   }
 
@@ -281,10 +281,7 @@ export class KeyRegisters {
   }
 
   async #read(request: GetRequest): Promise<FoundRegister | null> {
-    const outcome = await this.#registers.get(request);
-    if (outcome.kind === 'unavailable' && outcome.lostRecord) throw new RecordLostError(outcome.lostRecord);
-    if (outcome.kind === 'unavailable') throw new DhtError(outcome.code, outcome.detail);
-    return outcome.kind === 'found' ? outcome : null;
+    return toFound(await this.#registers.get(request));
   }
 
   async #update(name: string, change: UpdateRequest['change'], options?: UpdateOptions): Promise<void> {
@@ -294,6 +291,12 @@ export class KeyRegisters {
     // None of these writes changes the key's versions, so the client's request has definitely not been applied.
     if (outcome.kind === 'unknown') throw new DhtError('DHT_ERR_NO_QUORUM', 'too few replicas replied');
   }
+}
+
+function toFound(outcome: GetOutcome): FoundRegister | null {
+  if (outcome.kind === 'unavailable' && outcome.lostRecord) throw new RecordLostError(outcome.lostRecord);
+  if (outcome.kind === 'unavailable') throw new DhtError(outcome.code, outcome.detail);
+  return outcome.kind === 'found' ? outcome : null;
 }
 
 type UpdateOptions = Pick<UpdateRequest, 'above' | 'body' | 'replacesLost'>;

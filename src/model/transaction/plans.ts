@@ -84,7 +84,8 @@ export interface AddOperation {
    * For a copy within the key, the source as the caller read it. With `isShared`, the new version takes its content
    * from the source, and no data is rewritten.
    */
-  readonly source?: { readonly versionId: string | null; readonly version: ObjectVersion; readonly isShared: boolean };
+  readonly source?:
+    { readonly versionId: string | null; readonly version: ObjectVersion; readonly isShared: boolean } | undefined;
 }
 
 const NO_CHANGE = { current: { kind: 'unchanged' }, body: 'current', archives: false, destroyed: null } as const;
