@@ -136,9 +136,12 @@ export class Authenticator {
 
   /** @throws DhtError if the mode is unknown, or if the credentials cannot be looked up. */
   authenticate(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
-    const attempt = getContext(req).isRecovery
-      ? this.#authenticateRecovery(req)
-      : this.requireKnownMode('current').then(() => this.#authenticate(req));
+    if (getContext(req).isRecovery) return this.#authenticateAndAudit(req, this.#authenticateRecovery(req));
+    // The mode "required" is permanent, so it cannot be outdated.
+    const attempt =
+      this.#options.authMode.mode === 'required'
+        ? this.#authenticate(req)
+        : this.requireKnownMode('current').then(() => this.#authenticate(req));
     return this.#authenticateAndAudit(req, attempt);
   }
 
@@ -169,18 +172,24 @@ export class Authenticator {
     req: IncomingMessage,
     attempt: Promise<RequestIdentity | AuthRejection>,
   ): Promise<RequestIdentity | AuthRejection> {
-    const result = await attempt.catch(rejectIfThrottled);
-    if (result.kind === 'accepted') getContext(req).identity = result;
-    const { requestId } = getContext(req);
+    let result: RequestIdentity | AuthRejection;
+    try {
+      result = await attempt;
+    } catch (error) {
+      result = rejectIfThrottled(error);
+    }
+    const context = getContext(req);
+    if (result.kind === 'accepted') context.identity = result;
+    const { requestId, audit } = context;
     const name = result.kind === 'accepted' ? getPrincipalName(result.principal) : null;
-    getAudit(req)?.set({ user: name });
+    audit?.set({ user: name });
     if (result.kind === 'rejected') {
-      getAudit(req)?.recordAuthenticationFailure();
+      audit?.recordAuthenticationFailure();
       this.#log.debug('Authentication failed', {
         requestId,
         method: req.method,
         reason: result.detail,
-        remote: getContext(req).remote.address,
+        remote: context.remote.address,
       });
     } else if (!isUnauthenticated(result.principal) && name !== null) {
       this.#options.onUser?.(req, name);

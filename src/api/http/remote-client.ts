@@ -53,7 +53,7 @@ export function isForwardedFromRemote({ headers }: IncomingMessage): boolean {
 
 export function getDirectClient({ socket }: IncomingMessage): RemoteClient {
   // A link-local address has a zone, as in fe80::1%eth0, with which it would match no address range.
-  const remoteAddress = socket.remoteAddress?.split('%', 1)[0];
+  const remoteAddress = socket.remoteAddress?.replace(/%.*/, '');
   return {
     address: remoteAddress === undefined ? null : unmapIpv4(remoteAddress),
     scheme: 'encrypted' in socket ? 'https' : 'http',

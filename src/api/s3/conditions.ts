@@ -127,8 +127,6 @@ export function evaluateReadConditions(request: S3Request, version: ObjectVersio
     // HTTP requires a read to ignore an invalid date. A copy rejects it instead, to avoid an unconditional overwrite.
     return prefix === '' ? parseHttpDate(normalizeHttpDate(text)) : parseConditionDate(prefix + name, text);
   };
-  // An If-Modified-Since date in the future is ignored.
-  const now = request.store.clusterTime.getTimestamp();
   const modifiedTime = Math.floor(version.modifiedMs / 1000) * 1000;
   const ifMatch = header('if-match');
   const unmodifiedSince = date('if-unmodified-since');
@@ -138,5 +136,7 @@ export function evaluateReadConditions(request: S3Request, version: ObjectVersio
   const ifNoneMatch = header('if-none-match');
   const modifiedSince = date('if-modified-since');
   if (ifNoneMatch !== null) return matchesEtag(parseEtags(ifNoneMatch), version) ? 'not-modified' : 'proceed';
-  return modifiedSince !== null && modifiedSince <= now && modifiedTime <= modifiedSince ? 'not-modified' : 'proceed';
+  if (modifiedSince === null || modifiedTime > modifiedSince) return 'proceed';
+  // An If-Modified-Since date in the future is ignored.
+  return modifiedSince <= request.store.clusterTime.getTimestamp() ? 'not-modified' : 'proceed';
 }

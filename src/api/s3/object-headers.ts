@@ -101,7 +101,9 @@ function parseUserMetadata({ headers }: S3Request): Meta {
 
 /** Strips "aws-chunked", which describes the request framing and not the stored object. */
 function parseContentEncoding(request: S3Request): string | null {
-  const codings = (request.header('content-encoding') ?? '')
+  const text = request.header('content-encoding');
+  if (text === null) return null;
+  const codings = text
     .split(',')
     .map((coding) => coding.trim())
     .filter((coding) => coding !== '' && coding.toLowerCase() !== 'aws-chunked');

@@ -75,6 +75,12 @@ const OPTIONAL_VALUES = new InputSet([
   ...['if-unmodified-since', 'x-amz-copy-source-if-unmodified-since', 'x-amz-object-lock-legal-hold'],
 ]);
 
+/** Nearly every request has these. They concern only authentication and transport, so no rule below applies. */
+const ROUTINE_HEADERS: ReadonlySet<string> = new Set([
+  ...['authorization', 'x-amz-date', 'user-agent', 'accept', 'accept-encoding', 'connection'],
+  ...['amz-sdk-invocation-id', 'amz-sdk-request'],
+]);
+
 /** MinIO ignores the case of these values. They are normalized here, so that policy conditions see the same value. */
 const UPPER_CASE_VALUES = new InputSet(['x-amz-object-lock-mode', 'x-amz-object-lock-legal-hold']);
 
@@ -97,6 +103,7 @@ export function selectInputs(
   };
   const headers: IncomingHttpHeaders = {};
   for (const name in request.headers) {
+    if (ROUTINE_HEADERS.has(name)) continue;
     const value = String(request.headers[name]);
     if (isSelected(name, value)) headers[name] = UPPER_CASE_VALUES.has(name) ? value.toUpperCase() : value;
   }

@@ -273,13 +273,11 @@ export class S3Request {
 
   /** @param headers - Alternating names and values. */
   respond(status: number, headers: readonly string[] = [], body: Buffer | null = null): void {
-    const length =
-      body === null
-        ? status === 204 || status === 304
-          ? []
-          : ['content-length', '0']
-        : buildContentLengthHeader(body);
-    this.context.respond(status, [...this.getCommonHeaders(), ...length, ...headers], body);
+    const allHeaders = this.getCommonHeaders();
+    if (body !== null || (status !== 204 && status !== 304))
+      allHeaders.push('content-length', String(body?.length ?? 0));
+    allHeaders.push(...headers);
+    this.context.respond(status, allHeaders, body);
     if (!this.req.complete && hasRequestBody(this.req)) discardBody(this.req);
   }
 
@@ -378,10 +376,6 @@ export function splitCopySource(header: string): { readonly path: string; readon
 
 export function accessDenied(): S3Error {
   return new S3Error('AccessDenied', 'Access Denied');
-}
-
-function buildContentLengthHeader(body: Buffer): readonly string[] {
-  return ['content-length', String(body.length)];
 }
 
 /**

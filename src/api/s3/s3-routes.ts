@@ -69,14 +69,11 @@ export class S3Routes {
         return fail(context, toRejectionError(rejection));
       },
       onError: fail,
-      serve: async (context) => {
-        try {
-          await this.#serve(context, path, query, hostBucket);
-        } catch (error) {
+      serve: (context) =>
+        this.#serve(context, path, query, hostBucket).catch((error: unknown) => {
           if (toS3Error(error, false)?.code === 'AccessDenied') context.metrics?.recordRejection('unauthorized');
-          await fail(context, error);
-        }
-      },
+          return fail(context, error);
+        }),
     });
     return true;
   }

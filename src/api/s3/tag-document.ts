@@ -18,7 +18,7 @@ export function encodeTagQuery(tags: Tags): string {
 }
 
 export function parseTagQuery(text: string): Tags {
-  return parseParameters(text);
+  return text === '' ? [] : parseParameters(text);
 }
 
 export function parseTagging(root: XmlElement): Tags {

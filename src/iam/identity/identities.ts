@@ -158,7 +158,7 @@ export class Identities {
   async findKey(id: string, freshness: Freshness = 'current'): Promise<ResolvedAccessKey | null> {
     const root = this.#deps.rootKey();
     if (root !== null && root.id === id && (await this.#deps.isRootKeyRevoked?.(root, freshness)) !== true)
-      return { ...root, user: createRootUser(id) };
+      return { id, secret: root.secret, user: createRootUser(id) };
     if (!KEY_ID.test(id)) return null;
     const key = await this.#keys.getCached(id);
     const now = this.#deps.clock.wallNow();
@@ -650,7 +650,8 @@ export function validateSecret(secret: string): void {
 
 /** A root key that was the token "first" keeps that token's canonical ID, and with it its buckets and sessions. */
 function createRootUser(keyId: string): User {
-  return { ...createAdminUser(ROOT), ...(keyId === LEGACY_TOKEN_NAME && { id: LEGACY_TOKEN_NAME }) };
+  const user = createAdminUser(ROOT);
+  return keyId === LEGACY_TOKEN_NAME ? { ...user, id: LEGACY_TOKEN_NAME } : user;
 }
 
 function rootKeyDeletionError(): DhtError {

@@ -21,7 +21,7 @@ import type { S3Request } from '../s3-request.ts';
 export async function getObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   rejectSseOnRead(request);
   checkReadInputs(request);
-  const lookup = await openObject(request, authz);
+  const lookup = await (request.query.has('partNumber') ? openPart(request, authz) : openObject(request, authz));
   const { version } = lookup;
   const { size } = version.content;
   if (request.identity.isPresigned || request.principal.kind === 'anonymous')
@@ -46,15 +46,24 @@ export async function getObject(request: S3Request, authz: Authorization, bucket
   headers.push('content-length', String(range.length));
   if (isPartial) headers.push('content-range', `bytes ${range.offset}-${range.offset + range.length - 1}/${size}`);
   if (part !== null && part.count > 0) headers.push('x-amz-mp-parts-count', String(part.count));
-  await sendBody(request, lookup, range, isPartial ? 206 : 200, headers);
+  const { context, req } = request;
+  const status = isPartial ? 206 : 200;
+  if (req.method === 'HEAD') return context.respond(status, headers, null);
+  if (lookup.body === null) return await streamObject(context, lookup, range, status, headers);
+  context.recordSent(range.length);
+  context.respond(status, headers, lookup.body.subarray(range.offset, range.offset + range.length));
 }
 
-async function openObject(request: S3Request, authz: Authorization): Promise<FoundObject> {
+function openObject(request: S3Request, authz: Authorization): Promise<FoundObject> {
+  return openVersion(request, authz, request.req.method !== 'HEAD');
+}
+
+async function openPart(request: S3Request, authz: Authorization): Promise<FoundObject> {
   try {
-    return await openVersion(request, authz, request.req.method !== 'HEAD');
+    return await openObject(request, authz);
   } catch (error) {
     // An invalid part number takes precedence over a missing SSE-C key.
-    if (error instanceof ModelError && error.code === 'InvalidRequest' && request.query.has('partNumber')) {
+    if (error instanceof ModelError && error.code === 'InvalidRequest') {
       const found = await request.store.reader.find(authz, parseVersionId(request));
       if (found.kind === 'found') parsePartNumber(request, found.version.content);
     }
@@ -104,19 +113,4 @@ async function selectPart(request: S3Request, object: FoundObject): Promise<Part
   const value = revealPartChecksum(object, part);
   const checksum = content.checksum === null || value === null ? null : { ...content.checksum, value };
   return { kind: 'part', range: { offset, length: part.size }, count: parts.length, checksum };
-}
-
-async function sendBody(
-  { context, req }: S3Request,
-  lookup: FoundObject,
-  range: ByteRange,
-  status: number,
-  headers: string[],
-): Promise<void> {
-  if (req.method === 'HEAD') return context.respond(status, headers, null);
-  if (lookup.body !== null) {
-    context.recordSent(range.length);
-    return context.respond(status, headers, lookup.body.subarray(range.offset, range.offset + range.length));
-  }
-  await streamObject(context, lookup, range, status, headers);
 }
