@@ -11,6 +11,7 @@
  * - Upload, replica: protocol/frame.ts allocates the chunk; peer/server-connection.ts frees it after the reply.
  * - Download: api/http/response-body.ts frees a chunk after the socket write, bodies/download.ts after the disk
  *   write.
+ * - Download, replica: peer/frame-stream.ts frees the body of a fetch reply after the socket write.
  * - Aborted download: response-body.ts frees the chunk being sent, and bodies/body-reader.ts the undelivered ones.
  * - Other failures: a chunk returns to the pool when its Buffer is garbage collected. Code that holds a slice must
  *   therefore also hold the Buffer.

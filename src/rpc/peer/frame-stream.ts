@@ -8,6 +8,7 @@
  * Invariants: no frame is delivered before HELLO is accepted (I23) or after the stream is closed. Malformed input can
  * at worst close this connection. Source: protocol#hello.
  */
+import { freeBody } from '../../common/domain/body-memory.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { ClusterId, Epoch } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -96,6 +97,8 @@ export class FrameStream {
   #isBlocked = false;
   #lastReceivedAt: MonotonicMs;
   #writtenBytes = 0;
+  /** The bodies to free, oldest first, each with the value of `#writtenBytes` at its end. */
+  readonly #sentBodies: { readonly body: Uint8Array; readonly endBytes: number }[] = [];
   /** Baseline for stall detection: the time and the flushed byte count at the last progress. */
   #progress: { readonly at: MonotonicMs; readonly flushedBytes: number };
 
@@ -204,6 +207,22 @@ export class FrameStream {
     meters.gossip.record('out', message.kind, outcome.bytes);
     this.#write(outcome.chunks, outcome.bytes);
     return SENT;
+  }
+
+  /** Frees the body of the message that was just sent, once the stream no longer needs it. */
+  freeWhenFlushed(body: Uint8Array): void {
+    this.freeFlushedBodies();
+    this.#sentBodies.push({ body, endBytes: this.#writtenBytes });
+  }
+
+  /** Call periodically. A closed stream may still reference its bodies, so they are left to the garbage collector. */
+  freeFlushedBodies(): void {
+    if (this.#state !== 'ready') return;
+    const flushedBytes = this.#writtenBytes - this.queuedBytes;
+    while (this.#sentBodies[0] !== undefined && this.#sentBodies[0].endBytes <= flushedBytes) {
+      freeBody(this.#sentBodies[0].body);
+      this.#sentBodies.shift();
+    }
   }
 
   /** Pauses reading and frame delivery until `resume`. */

@@ -16,6 +16,7 @@ import { decodeMessage } from '../protocol/codec.ts';
 import type { Frame } from '../protocol/frame.ts';
 import {
   adaptReply,
+  findFreeableBody,
   getChannel,
   canFreeBody,
   isRequest,
@@ -105,6 +106,7 @@ export class ServerConnection {
   closeIfTimedOut(now: MonotonicMs): void {
     const { dialTimeoutMs, idleMs, stallMs } = this.#options;
     const { meters } = this.#deps;
+    this.#frames.freeFlushedBodies();
     if (this.#frames.peer === null) {
       if (elapsedMs(this.#acceptedAt, now) < dialTimeoutMs) return;
       meters.handshakeFailures.add('timeout', 1);
@@ -181,6 +183,8 @@ export class ServerConnection {
     if (!this.#frames.isReady) return;
     const outcome = this.#frames.send(reply, reqId, 0);
     if (outcome.kind === 'not-sent') this.#frames.send(buildFault('DHT_ERR_INTERNAL', outcome.detail), reqId, 0);
+    const body = findFreeableBody(reply);
+    if (body !== null) this.#frames.freeWhenFlushed(body);
   }
 
   #isFull(): boolean {

@@ -4,6 +4,7 @@
  * To add a message, add an entry to one of the `*-messages.ts` files and a case to `lifecycle/request-router.ts`. The
  * types are derived from the entry, and the compiler reports a missing case.
  */
+import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { isCorruptCopy } from '../../common/domain/lost-record.ts';
 import { ACTIVITY_MESSAGES } from './activity-messages.ts';
 import { CHANGE_MESSAGES } from './change-messages.ts';
@@ -185,6 +186,12 @@ export function adaptReply(reply: PeerReply, version: number): PeerReply {
 /** Whether the request body can be freed once the request has been handled. */
 export function canFreeBody(kind: RequestKind): boolean {
   return getRequestEntry(kind).freesBody === true;
+}
+
+/** Returns the reply's body if it was read from a file for this reply. A smaller one may be shared with a cache. */
+export function findFreeableBody(reply: PeerReply): Buffer | null {
+  const body = reply.kind === 'body-fetch-reply' || reply.kind === 'shard-fetch-reply' ? reply.body : null;
+  return body !== null && body.length > MAX_INLINE_BODY_BYTES ? body : null;
 }
 
 /** Returns the request's ordering key. Requests with the same key use the same connection; null allows any. */

@@ -6,7 +6,7 @@ import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import { countAllocatedChunks, freeBody } from '../../../../src/common/domain/body-memory.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import { MAX_FRAME_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
+import { MAX_FRAME_BODY_BYTES, MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { CallOutcome } from '../../../../src/rpc/peer/peer-caller.ts';
 import { encodeMessage } from '../../../../src/rpc/protocol/codec.ts';
 import type { PeerReply, StageRequest } from '../../../../src/rpc/protocol/message.ts';
@@ -217,6 +217,29 @@ describe('body fetch', () => {
       });
       expect(network.connectionCount(A)).toBe(4);
       expect(maxInFlight).toBeLessThanOrEqual(4 * 4);
+    });
+  });
+
+  test('frees a body that was read from a file once it is sent, but not one that a cache may hold', async () => {
+    await runPeerSimulation(10, {}, async ({ startNode: node, sleep, network }) => {
+      const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInFlightMax: 1 })];
+      const bodies = [MAX_INLINE_BODY_BYTES, CHUNK_BYTES, CHUNK_BYTES, CHUNK_BYTES].map((size) => Buffer.alloc(size));
+      b.handle = (_from, request) => {
+        const body = request.kind === 'body-fetch' ? (bodies[request.offset] ?? null) : null;
+        return Promise.resolve({ kind: 'body-fetch-reply', hasBody: true, size: 1, body });
+      };
+      for (const offset of [0, 1]) await a.client.call(B, fetchRequest(offset, 1), 1000);
+      await sleep(2000);
+      expect(bodies.map(({ length }) => length)).toEqual([MAX_INLINE_BODY_BYTES, 0, CHUNK_BYTES, CHUNK_BYTES]);
+
+      // The first reply fills the TCP window, so the second one stays in the send queue.
+      network.block(B.advertise, A);
+      for (const offset of [2, 3]) await a.client.call(B, fetchRequest(offset, 1), 100);
+      await sleep(2000);
+      expect(bodies[3]?.length).toBe(CHUNK_BYTES);
+      network.healAll();
+      await sleep(5000);
+      expect(bodies[3]?.length).toBe(0);
     });
   });
 
