@@ -14,7 +14,7 @@ import { DigestThread } from './digest-thread.ts';
  * A thread starts once this many bytes found no idle one within the idle timeout. Starting it costs about as much CPU
  * as hashing them.
  */
-export const THREAD_START_BYTES = 16 * 2 ** 20;
+export const THREAD_START_BYTES = 32 * 2 ** 20;
 /** The main thread cannot receive and replicate data faster than this many threads hash it. */
 const MAX_DEFAULT_THREADS = 2;
 const IDLE_TIMEOUT_MS = 5_000;
