@@ -17,6 +17,8 @@ const MIN_NODE_MAJOR = 24;
 const STARTUP_FLAGS = [
   // Keeps the heap small.
   '--max-semi-space-size=8',
+  // Growing it step by step would cost the start five more minor collections and two major ones.
+  '--min-semi-space-size=8',
   // Each compiler thread leaves several MiB behind in the malloc heap.
   '--concurrent-turbofan-max-threads=1',
   // The memory reducer runs when the process is idle, and ignores --retain-maps-for-n-gc.

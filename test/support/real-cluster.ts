@@ -205,6 +205,7 @@ export class RealCluster {
       [
         // The same V8 flags as bin/dht.js.
         '--max-semi-space-size=8',
+        '--min-semi-space-size=8',
         '--concurrent-turbofan-max-threads=1',
         '--no-memory-reducer',
         entryPoint ?? this.#program,

@@ -89,11 +89,12 @@ function createPageHandler(page: string): RequestListener {
   const pageHeaders = { 'content-security-policy': buildContentSecurityPolicy(page), 'referrer-policy': 'no-referrer' };
   // All responses share one Buffer. A string would be copied per response and retained for as long as a client stalls.
   const plainPage = Buffer.from(page);
-  const gzippedPage = gzipSync(plainPage);
+  let gzippedPage: Buffer | undefined;
   return (req) => {
     const acceptsGzip = /\bgzip\b/.test(String(req.headers['accept-encoding']));
     const headers = { ...pageHeaders, vary: 'accept-encoding', ...(acceptsGzip && { 'content-encoding': 'gzip' }) };
-    sendText(getContext(req), 200, 'text/html; charset=utf-8', acceptsGzip ? gzippedPage : plainPage, headers);
+    const body = acceptsGzip ? (gzippedPage ??= gzipSync(plainPage)) : plainPage;
+    sendText(getContext(req), 200, 'text/html; charset=utf-8', body, headers);
   };
 }
 
