@@ -17,6 +17,7 @@ import { runPeerBench } from './peer-bench.ts';
 import { formatRow, type Report } from './report.ts';
 import { runS3Bench } from './s3-bench.ts';
 import { runScaleBench } from './scale-bench.ts';
+import { runStartupBench } from './startup-bench.ts';
 import { runStoreBench } from './store-bench.ts';
 import { exitWithUsage, parseToolArguments } from '../support/tool-arguments.ts';
 
@@ -52,6 +53,10 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
     build();
     await runRegressionBench(report, rounds, values.baseline);
   },
+  startup: (report) => {
+    build();
+    return runStartupBench(report, Number(values.idle));
+  },
   compare: () => {
     build();
     const systems = SYSTEMS.filter(({ id }) => systemIds.includes(id));
@@ -70,7 +75,7 @@ With no names, runs all of them.
   --clone           million: load through the storage engine of the stopped nodes instead of S3
   --data-dir DIR    million: keep the data in DIR; a later run loads only what is missing
   --measure LIST    million: a subset of ${MILLION_MEASUREMENTS.join(',')}
-  --idle 600        million: seconds over which idle CPU use is averaged
+  --idle 600        million, startup: seconds over which idle CPU use is averaged
   --nodes 3,12      scale: cluster sizes, from 3 to 200 (default 3,12,48,100)
   --kinds           scale: also list the traffic by message kind
   --baseline DIR    regression: a built checkout of the version to compare with

@@ -250,7 +250,7 @@ function makeDirectory(sandbox: Sandbox, name: string): string {
   return directory;
 }
 
-async function waitForHttp(sandbox: Sandbox, url: string): Promise<void> {
+export async function waitForHttp(sandbox: Sandbox, url: string): Promise<void> {
   const isUp = async (): Promise<boolean> => {
     sandbox.assertRunning();
     const response = await fetch(url, { signal: AbortSignal.timeout(START_TIMEOUT_MS) }).catch(() => null);

@@ -1,0 +1,35 @@
+/** The CPU time that a single node of dht and of MinIO needs to start on an empty directory, and then while idle. */
+import { globSync, readFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Sandbox } from './compare/sandbox.ts';
+import { listSystems, waitForHttp } from './compare/systems.ts';
+import type { Report } from './report.ts';
+
+const KEY = { id: 'benchmark', secret: 'benchmark-secret' };
+/** A new node has written its ballast file by then. */
+const SETTLE_SECONDS = 130;
+
+export async function runStartupBench(report: Report, idleSeconds: number): Promise<void> {
+  for (const { id, name, readVersion, start } of listSystems()) {
+    if (!id.endsWith('-single') || readVersion() === null) continue;
+    const sandbox = new Sandbox();
+    try {
+      const [endpoint] = await start(sandbox, KEY);
+      await waitForHttp(sandbox, `http://${endpoint}/minio/health/cluster`);
+      report({ label: `${name}: CPU ms until ready`, value: readCpuMs(sandbox) });
+      if (idleSeconds === 0) continue;
+      await sleep(SETTLE_SECONDS * 1000);
+      const beforeMs = readCpuMs(sandbox);
+      await sleep(idleSeconds * 1000);
+      report({ label: `${name}: CPU ms per idle second`, value: (readCpuMs(sandbox) - beforeMs) / idleSeconds });
+    } finally {
+      await sandbox.close();
+    }
+  }
+}
+
+/** Unlike `stat`, which counts in units of 10 ms, `schedstat` resolves the work of an idle process. */
+function readCpuMs({ pids }: Sandbox): number {
+  const files = globSync(pids.map((pid) => `/proc/${pid}/task/*/schedstat`));
+  return files.reduce((sum, file) => sum + Number.parseInt(readFileSync(file, 'utf8'), 10) / 1e6, 0);
+}
