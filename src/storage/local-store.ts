@@ -594,6 +594,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#state.scanWork(afterName, limit);
   }
 
+  subscribeToWork(listener: () => void): () => void {
+    return this.#state.work.subscribe(listener);
+  }
+
   getRangeWatermark(range: TokenRange): Ballot {
     return this.#state.getRangeWatermark(range);
   }

@@ -369,6 +369,9 @@ export interface RegisterStore {
    */
   scanWork(afterName: string | null, limit: number): NamedPage;
 
+  /** Calls `listener` whenever a record gains `hasWork`. Returns a function that unsubscribes. */
+  subscribeToWork(listener: () => void): () => void;
+
   /**
    * Returns the tombstones among the next `maxScanned` registers of the token range. `next` is the cursor for the
    * following call, or null at the end.

@@ -622,7 +622,7 @@ export class StoreState {
       isHidden: value.kind === 'object' && value.isHidden === true,
     });
     if (!replaced.wasAccepted) this.names.add(record.name, key, objectKey(record.name, this.#keyBits));
-    if (hasWork && !replaced.hadWork) this.work.names.add(record.name, key, objectKey(record.name, this.#keyBits));
+    if (hasWork && !replaced.hadWork) this.work.add(record.name, key, objectKey(record.name, this.#keyBits));
     if (!hasWork && replaced.hadWork) this.work.onWorkCleared();
     if (recordPin !== null) this.#pin(recordPin, now);
     // An intact inline body replaces the file of its partial copy.

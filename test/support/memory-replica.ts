@@ -43,6 +43,12 @@ export class MemoryReplica implements LocalReplica {
     return this.#list((_name, { hasWork }) => hasWork === true, after, limit);
   }
 
+  /** Changes are not observed, so there may always be work. */
+  subscribeToWork(listener: () => void): () => void {
+    listener();
+    return () => undefined;
+  }
+
   scanNames(prefix: string, after: string | null, limit: number): LocalPage {
     return this.#list((name) => name.startsWith(prefix), after, limit);
   }

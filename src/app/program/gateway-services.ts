@@ -298,6 +298,7 @@ function createLazyReplica(node: () => DhtNode | null, startedNode: () => DhtNod
     getOwnership: () => node()?.localReplica.getOwnership() ?? null,
     getRank: (position) => node()?.localReplica.getRank(position) ?? null,
     scanWork: (after, limit) => node()?.localReplica.scanWork(after, limit) ?? emptyPage,
+    subscribeToWork: (listener) => startedNode()?.localReplica.subscribeToWork(listener) ?? (() => undefined),
     scanNames: (prefix, after, limit) => node()?.localReplica.scanNames(prefix, after, limit) ?? emptyPage,
     load: async (name) => (await node()?.localReplica.load(name)) ?? null,
     readState: async (file) => (await startedNode()?.localReplica.readState(file)) ?? null,

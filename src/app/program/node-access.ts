@@ -8,8 +8,10 @@ import { getBindInterfaces } from '../config/parse-settings.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { RefusalError } from './refusal.ts';
 
-/** For a node that has no peers yet. Its reads are local, and it must store the mode as soon as another node joins. */
+/** For a node that has no peers yet, until it knows the mode. Its reads are local. */
 const FAST_POLL_MS = 100;
+/** A single node makes every change itself. It polls at once when another node joins, because it must store the mode. */
+const SINGLE_NODE_POLL_MS = 20_000;
 /** Interval between checks of whether authentication has been enabled, or this node's root key has been revoked. */
 const POLL_MS = 2_000;
 /** A node without a root key only saves the revocations, in case it is restarted with one. */
@@ -60,7 +62,12 @@ export function watchAuthMode(
     if (wasOpen && authMode.mode === 'required')
       log.warn('Authentication is now required, because the cluster has a root key or an access key');
     wasOpen = authMode.mode === 'open';
-    return getInterval();
+    if (!node.isSingleNode || authMode.clusterMode === 'unknown') return getInterval();
+    const { promise: whenChanged, resolve } = Promise.withResolvers<unknown>();
+    const unsubscribe = node.events.subscribe(resolve);
+    await scope.withTimeout(whenChanged, SINGLE_NODE_POLL_MS);
+    unsubscribe();
+    return 0;
   };
   scope.every(POLL_MS, 'auth-refresh', poll, { startsNow: true });
 }

@@ -194,8 +194,9 @@ export class FailureDetector {
     this.#contacts.setMonitoredNodes(monitoredNodes, now);
   }
 
-  /** Whether all members are healthy and no gossip is queued. */
+  /** Whether all members are healthy and no gossip is queued. A sole member has no peer to take its gossip. */
   get isIdle(): boolean {
+    if (this.#deps.layoutState.layout?.members.length === 1) return true;
     return (
       this.#unreachable.size === 0 &&
       this.#gossip.queueLength === 0 &&

@@ -126,3 +126,6 @@ export const MEMBERSHIP_TIMES: MembershipTimes = {
   catchUpWaitMs: 3_000,
   cleanupWaitMs: 300_000,
 };
+
+/** Interval of the periodic work of an idle node without peers. Wakeups are nearly all of its CPU usage. */
+export const SOLE_MEMBER_TICK_MS = 5_000;

@@ -43,6 +43,7 @@ import { NOOP_MEMBERSHIP_METRICS, type MembershipMetrics, type PeerSuspicion } f
 import type { DurableState, MembershipOptions } from './membership-options.ts';
 import { RecoveryCoordinator } from './recovery-coordinator.ts';
 import { LayoutLeader } from './layout-leader.ts';
+import { SOLE_MEMBER_TICK_MS } from './membership-options.ts';
 
 export interface MembershipDeps {
   readonly random: Random;
@@ -182,7 +183,11 @@ export class Membership {
   /** Returns the delay until the next tick. */
   nextTickMs(now: MonotonicMs): number {
     const { tickMs } = this.#options.times;
-    return this.isIdle ? Math.max(tickMs, this.#failureDetector.nextPingMs(now)) : tickMs;
+    if (!this.isIdle) return tickMs;
+    const { layout } = this.#layoutState;
+    // After a recovery, even a sole member polls the lost addresses.
+    const isAlone = layout?.members.length === 1 && layout.recoveries.length === 0;
+    return isAlone ? SOLE_MEMBER_TICK_MS : Math.max(tickMs, this.#failureDetector.nextPingMs(now));
   }
 
   /** Whether the only pending work is periodic pings. An idle node ticks less often. */

@@ -41,6 +41,11 @@ export class BackgroundThrottle {
     return this.#receiving.rate;
   }
 
+  /** Whether there are too few client requests to measure a slowdown. Until then, `adjust` may be called less often. */
+  get isIdle(): boolean {
+    return !this.#latencyMonitors.read.hasSteadyTraffic && !this.#latencyMonitors.write.hasSteadyTraffic;
+  }
+
   /** Call after receiving a chunk. Resolves when the next one may be requested. */
   readonly throttleReceive = (bytes: number): Promise<void> => this.#receiving.spend(bytes);
 

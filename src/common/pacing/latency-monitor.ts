@@ -49,6 +49,10 @@ export class LatencyMonitor {
     this.#options = options;
   }
 
+  get hasSteadyTraffic(): boolean {
+    return this.#hasSteadyTraffic;
+  }
+
   add(durationMs: number): void {
     this.#idleSeconds = 0;
     if (this.#samples.length < this.#options.samplesMax) this.#samples.push(durationMs);

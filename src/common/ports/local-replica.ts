@@ -43,6 +43,8 @@ export interface LocalReplica {
   getRank(position: number): number | null;
   /** Lists the records whose `hasWork` is set. Served from memory, at a cost independent of all other records. */
   scanWork(after: string | null, limit: number): LocalPage;
+  /** Calls `listener` whenever a record gains `hasWork`. Returns a function that unsubscribes. */
+  subscribeToWork(listener: () => void): () => void;
   /** Lists the records under a prefix, including hidden ones. Served from memory. */
   scanNames(prefix: string, after: string | null, limit: number): LocalPage;
   /**

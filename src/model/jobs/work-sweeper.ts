@@ -80,6 +80,8 @@ interface Item {
 
 const PAGE_SIZE = 256;
 const THROTTLE_PAUSE_MS = 50;
+/** An idle sweep still retries a failed `onEvents`, and finds the work that a restore had hidden. */
+const MAX_SKIPPED_SWEEPS = 14;
 const MAX_RETRY_DELAY_MS = 60_000;
 /** Bounds `runAll` if other writers keep adding work. */
 const MAX_ROUNDS = 32;
@@ -133,7 +135,10 @@ export class WorkSweeper {
   /** Sweeps until the scope stops. */
   start(): void {
     const { scope } = this.#deps;
-    scope.every(this.#options.pollIntervalMs, 'work-sweep', () => this.#sweep());
+    scope.every(this.#options.pollIntervalMs, 'work-sweep', async () => {
+      await this.#sweep();
+      return await this.#waitWhileIdle();
+    });
     scope.onStop(() => this.#queues.forEach((queue) => queue.clear()));
   }
 
@@ -159,6 +164,20 @@ export class WorkSweeper {
     }
     await this.#source.onEvents?.(events);
     return failures;
+  }
+
+  /** Skips the sweeps that would find nothing. Returns the pause until the next one, which keeps their rhythm. */
+  async #waitWhileIdle(): Promise<number> {
+    const { localReplica, scope, clock } = this.#deps;
+    const { pollIntervalMs } = this.#options;
+    const { entries, next } = localReplica.scanWork(null, 1);
+    if (entries.length + this.#items.size + this.#queues.size > 0 || next !== null) return pollIntervalMs;
+    const startedAt = clock.monotonicNow();
+    const { promise: whenWork, resolve } = Promise.withResolvers<void>();
+    const unsubscribe = localReplica.subscribeToWork(resolve);
+    await scope.withTimeout(whenWork, (MAX_SKIPPED_SWEEPS + 0.5) * pollIntervalMs);
+    unsubscribe();
+    return pollIntervalMs - ((clock.monotonicNow() - startedAt) % pollIntervalMs);
   }
 
   async #sweep(): Promise<void> {

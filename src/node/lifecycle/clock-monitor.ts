@@ -3,6 +3,7 @@
  * clock between two rounds changes nothing. Clocks of different rounds are never combined: each of them may have been
  * the only wrong one at its time. Source: protocol#time.
  */
+import { SOLE_MEMBER_TICK_MS } from '../../cluster/membership/membership-options.ts';
 import { getSkewMs, judgeClocks, selectWitnesses, type ClockOffset } from '../../cluster/ring/clock-quorum.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -54,6 +55,7 @@ const MAX_UNHELD_JUMP_MS = 60_000;
 export class ClockMonitor implements ClusterTime {
   readonly #deps: ClockMonitorDeps;
   #timer: Timer | null = null;
+  #isAlone = false;
   #isSampling = false;
   #isSkewed = false;
   /** Resolves when the current round finds an agreement, has heard the reachable peers, or takes too long. */
@@ -79,10 +81,19 @@ export class ClockMonitor implements ClusterTime {
   start(): void {
     this.#logNewSkew();
     this.#sampleIfDue(this.#isAgreed ? ROUND_INTERVAL_MS : RETRY_INTERVAL_MS);
+    this.#isAlone = this.#deps.views.current()?.layout.members.length === 1;
+    this.#timer = this.#deps.clock.after(this.#isAlone ? SOLE_MEMBER_TICK_MS : TICK_MS, () => this.start());
+  }
+
+  /** The first peer must not have to wait for the long tick of a sole member. */
+  onLayout(): void {
+    if (!this.#isAlone) return;
+    this.stop();
     this.#timer = this.#deps.clock.after(TICK_MS, () => this.start());
   }
 
   stop(): void {
+    this.#isAlone = false;
     this.#timer?.cancel();
   }
 

@@ -523,6 +523,8 @@ export class DhtNode implements NodeService {
     this.#components.reporter.onLayout(layout);
     this.#commands.onLayout(layout);
     this.#components.discovery.onLayoutChanged();
+    this.#components.clockMonitor.onLayout();
+    this.#monitor.onLayout();
   }
 
   #terminate(termination: NodeTermination): void {

@@ -1,4 +1,5 @@
 import { EMPTY_UPDATE } from '../../cluster/layout/layout-update.ts';
+import { SOLE_MEMBER_TICK_MS } from '../../cluster/membership/membership-options.ts';
 import { isFarAhead } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -30,6 +31,7 @@ export class NodeMonitor {
   #snapshot: ClusterSnapshot = EMPTY_CLUSTER_SNAPSHOT;
   #timer: Timer | null = null;
   #lastTickAt: MonotonicMs;
+  #intervalMs = TICK_INTERVAL_MS;
   #wasPartitioned = false;
   #wasFull = { volume: false, index: false };
 
@@ -49,6 +51,15 @@ export class NodeMonitor {
 
   stop(): void {
     this.#timer?.cancel();
+    this.#timer = null;
+  }
+
+  /** Ends the long interval of an idle sole member. */
+  onLayout(): void {
+    if (this.#timer === null || this.#intervalMs === TICK_INTERVAL_MS) return;
+    this.#timer.cancel();
+    this.#lastTickAt = this.#node.deps.clock.monotonicNow();
+    this.#scheduleTick();
   }
 
   /** Takes a cluster snapshot and publishes the changes since the previous one as events. */
@@ -73,8 +84,9 @@ export class NodeMonitor {
       this.#components.eventLog.add(change, this.#node.deps.clock.wallNow());
   }
 
-  #scheduleTick(): void {
-    this.#timer = this.#node.deps.clock.after(TICK_INTERVAL_MS, () => {
+  #scheduleTick(intervalMs = TICK_INTERVAL_MS): void {
+    this.#intervalMs = intervalMs;
+    this.#timer = this.#node.deps.clock.after(intervalMs, () => {
       this.#tick();
     });
   }
@@ -82,7 +94,7 @@ export class NodeMonitor {
   #tick(): void {
     const { clock, loopDelayMs } = this.#node.deps;
     const now = clock.monotonicNow();
-    const wasProcessPaused = elapsedMs(this.#lastTickAt, now) > TICK_INTERVAL_MS + this.#node.options.tuning.stallMs;
+    const wasProcessPaused = elapsedMs(this.#lastTickAt, now) > this.#intervalMs + this.#node.options.tuning.stallMs;
     this.#lastTickAt = now;
     const slowdown = this.#components.transfers.rate.adjust(
       this.#components.member.membership.getNeighborSlowdown(now),
@@ -100,13 +112,17 @@ export class NodeMonitor {
     this.#components.recoder.runIfDue();
     void narrowIfRecoded(this.#components.member.driver, this.#components.collector);
     this.publishChanges();
+    const isAlone = view?.layout.members.length === 1;
+    const disk = this.#getDiskHealth();
+    // The delay serves only to excuse peers, and measuring it wakes the process.
     this.#components.member.driver.dispatch({
       kind: 'health',
-      loopDelayMs: loopDelayMs(),
+      loopDelayMs: isAlone ? 0 : loopDelayMs(),
       slowdown,
-      disk: this.#getDiskHealth(),
+      disk,
     });
-    this.#scheduleTick();
+    const isIdle = isAlone && this.#components.transfers.rate.isIdle && disk.space === 'ample' && !disk.isDiskSlow;
+    this.#scheduleTick(isIdle ? SOLE_MEMBER_TICK_MS : TICK_INTERVAL_MS);
   }
 
   /**

@@ -16,7 +16,7 @@ import type { NamedPage, RegisterStore } from '../../storage/register-store.ts';
 import { isUnreadable } from '../../storage/unreadable.ts';
 
 export interface NodeReplicaDeps {
-  readonly store: Pick<RegisterStore, 'scanWork' | 'scanNames' | 'getSummary' | 'load'>;
+  readonly store: Pick<RegisterStore, 'scanWork' | 'subscribeToWork' | 'scanNames' | 'getSummary' | 'load'>;
   /** Returns null before the node has joined a cluster, and after it has terminated. */
   readonly getView: () => ClusterView | null;
   readonly disk: Disk;
@@ -58,6 +58,10 @@ export class NodeReplica implements LocalReplica {
 
   scanWork(after: string | null, limit: number): LocalPage {
     return this.#scan(() => this.#deps.store.scanWork(after, limit));
+  }
+
+  subscribeToWork(listener: () => void): () => void {
+    return this.#deps.store.subscribeToWork(listener);
   }
 
   scanNames(prefix: string, after: string | null, limit: number): LocalPage {

@@ -17,11 +17,11 @@ export class LoopDelayMonitor {
   constructor(sampleMs: number) {
     this.#sampleMs = sampleMs;
     this.#histogram = monitorEventLoopDelay({ resolution: sampleMs });
-    this.#histogram.enable();
   }
 
-  /** Returns the delays since the previous call and resets the histogram. */
+  /** Returns the delays since the previous call and resets the histogram. The first call starts the sampling. */
   readAndReset(): LoopDelays {
+    this.#histogram.enable();
     const delays = { medianMs: this.#getPercentileMs(50), p99Ms: this.#getPercentileMs(99) };
     this.#histogram.reset();
     return delays;

@@ -17,6 +17,7 @@ const SWEEP_NAMES_PER_STALE_NAME = 10;
 
 export class WorkIndex {
   readonly names: NameIndex;
+  readonly #listeners = new Set<() => void>();
   readonly #hasWork: (key: ObjectKey) => boolean;
   #staleCount = 0;
 
@@ -24,6 +25,18 @@ export class WorkIndex {
   constructor(deps: NameIndexDeps) {
     this.names = new NameIndex(deps);
     this.#hasWork = deps.isLive;
+  }
+
+  /** Must be called after a register has gained its work flag. */
+  add(...entry: Parameters<WorkIndex['names']['add']>): void {
+    this.names.add(...entry);
+    for (const listener of this.#listeners) listener();
+  }
+
+  /** See `RegisterStore.subscribeToWork`. */
+  subscribe(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
   }
 
   /** Must be called after a register has lost its work flag or was removed with the flag set. */

@@ -11,7 +11,8 @@
  * write and fsync, to detect failures before a client does. If the periodic check itself runs late, the process was
  * paused, so the timers of pending operations restart.
  *
- * Cost: a periodic timer while operations are in flight, and one small fsync per idle `probeMs`.
+ * Cost: a periodic timer while operations are in flight, and one small fsync per idle `probeMs`. Once several probes in
+ * a row were fast and the only fsyncs, they become rarer.
  *
  * Source: protocol#overload.
  */
@@ -64,6 +65,8 @@ interface PendingOperation {
 }
 
 const PROBE_BYTES = 4096;
+/** After this many fast probes without another fsync, their interval is multiplied by the same number. */
+const PROBE_BACKOFF = 6;
 /** If a check runs this many intervals late, the process was paused, so that time does not count against the disk. */
 const PAUSE_DETECTION_INTERVALS = 4;
 
@@ -80,6 +83,8 @@ export class DiskMonitor {
   #lastSlowAt: MonotonicMs | null = null;
   #lastSyncAt: MonotonicMs;
   #nextCheckAt: MonotonicMs;
+  /** Fast probes since the last other fsync. */
+  #probeCount = 0;
   #probe: { readonly directory: string; file: DiskFile | null; running: Promise<void> | null } | null = null;
   #timer: Timer;
   #isStopped = false;
@@ -139,7 +144,7 @@ export class DiskMonitor {
     return result;
   }
 
-  async #timeSync(sync: () => Promise<void>): Promise<void> {
+  async #timeSync(sync: () => Promise<void>, { isProbe = false } = {}): Promise<void> {
     const { clock } = this.#deps;
     const pendingSync: PendingSync = { startedAt: clock.monotonicNow() };
     const slot = this.#pendingSyncs.add(pendingSync);
@@ -153,17 +158,22 @@ export class DiskMonitor {
       const now = clock.monotonicNow();
       const durationMs = elapsedMs(pendingSync.startedAt, now);
       this.#lastSyncAt = now;
+      this.#probeCount = isProbe && isOk && durationMs <= this.#options.slowMs ? this.#probeCount + 1 : 0;
       if (durationMs > this.#options.slowMs) this.#lastSlowAt = now;
       this.#deps.onSync(durationMs, isOk);
     }
   }
 
+  get #probeIntervalMs(): number {
+    return this.#options.probeMs * (this.#probeCount < PROBE_BACKOFF ? 1 : PROBE_BACKOFF);
+  }
+
   /** Schedules the next check. On an idle disk, that is when the probe is due. */
   #scheduleNextCheck(): Timer {
-    const { checkIntervalMs, probeMs } = this.#options;
+    const { checkIntervalMs } = this.#options;
     const isIdle = this.#pendingOperations.size === 0 && this.#pendingSyncs.size === 0 && !this.#isStalled;
     const idleMs = elapsedMs(this.#lastSyncAt, this.#deps.clock.monotonicNow());
-    return this.#scheduleCheck(isIdle ? Math.max(checkIntervalMs, probeMs - idleMs) : checkIntervalMs);
+    return this.#scheduleCheck(isIdle ? Math.max(checkIntervalMs, this.#probeIntervalMs - idleMs) : checkIntervalMs);
   }
 
   #ensureCheckWithin(delayMs: number): void {
@@ -181,7 +191,7 @@ export class DiskMonitor {
   }
 
   #check(): void {
-    const { slowMs, syncTimeoutMs, checkIntervalMs, probeMs } = this.#options;
+    const { slowMs, syncTimeoutMs, checkIntervalMs } = this.#options;
     const now = this.#deps.clock.monotonicNow();
     const wasPaused = elapsedMs(this.#nextCheckAt, now) > PAUSE_DETECTION_INTERVALS * checkIntervalMs;
     for (const sync of this.#pendingSyncs.values()) {
@@ -194,7 +204,7 @@ export class DiskMonitor {
     }
     if (wasPaused) this.#lastProgressAt = now;
     this.#checkStall(now);
-    if (!this.#isStopped && this.#pendingSyncs.size === 0 && elapsedMs(this.#lastSyncAt, now) >= probeMs)
+    if (!this.#isStopped && this.#pendingSyncs.size === 0 && elapsedMs(this.#lastSyncAt, now) >= this.#probeIntervalMs)
       this.#startProbe();
   }
 
@@ -217,7 +227,7 @@ export class DiskMonitor {
     const probe = this.#probe;
     if (probe === null || probe.running !== null) return;
     // Time the whole probe, because the disk may hang before the fsync is reached.
-    probe.running = this.#timeSync(() => this.#writeProbe(probe))
+    probe.running = this.#timeSync(() => this.#writeProbe(probe), { isProbe: true })
       .catch((error: unknown) => {
         if (!isTransientDiskError(error) && !this.#isStopped) this.#fail(error);
       })

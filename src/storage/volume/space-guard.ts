@@ -10,8 +10,8 @@
  * immediately, and the rest after a delay so as not to slow startup. Writing stops if the volume is nearly full.
  * Ballast that is not yet written already counts as used space.
  *
- * Cost: one `statfs` per `sampleMs`. Preallocating log segments was rejected because it protects only the active
- * segment.
+ * Cost: one `statfs` per `sampleMs`, and fewer while an ample volume gets no writes. Preallocating log segments was
+ * rejected because it protects only the active segment.
  *
  * Source: protocol#overload; invariant I25 in test/README.md.
  */
@@ -96,6 +96,8 @@ const PAGE_BYTES = 4096;
 /** The deletes that relieved the pressure may still be running, and their space should come back too. */
 const PRESSURE_LINGER_MS = 60_000;
 const REJECTION_REPORT_TTL_MS = 600_000;
+/** After this many intervals without a write, an ample volume is sampled only once in as many. */
+const IDLE_INTERVALS = 5;
 
 /** Describes how much of the volume's scarcest resource is free. */
 export function formatFreeSpace({
@@ -124,6 +126,8 @@ export class SpaceGuard {
   #isLogOutOfSpace = false;
   #lastRejection: { readonly detail: string; readonly at: MonotonicMs } | null = null;
   #ballastBytes = 0;
+  /** Sample intervals since the last write. */
+  #idleIntervals = 0;
   /** Number of blocked log writes. */
   #blockedWrites = 0;
   readonly #stallListeners = new Set<() => void>();
@@ -213,6 +217,7 @@ export class SpaceGuard {
 
   /** Returns DHT_ERR_DISK_FULL if the volume is too full for writes from `source`, or else null. */
   checkCapacity(source: WriteOrigin): DhtError | null {
+    this.#idleIntervals = 0;
     if (source === 'frees-space') return null;
     const isAllowed = source === 'client' ? !isAtLeast(this.level, 'full') : acceptsRepairs(this.level);
     return isAllowed
@@ -311,6 +316,8 @@ export class SpaceGuard {
 
   #scheduleSample(): void {
     this.#schedule(this.#options.sampleMs, () => {
+      const isIdle = ++this.#idleIntervals > IDLE_INTERVALS && this.level === 'ample' && !this.isUnderPressure;
+      if (isIdle && this.#idleIntervals % IDLE_INTERVALS !== 0) return this.#scheduleSample();
       void this.#sample()
         .catch((error: unknown) => {
           this.#deps.log.warn('Failed to read the free space of the volume', { error: String(error) });

@@ -19,6 +19,8 @@ export interface BucketDirectoriesDeps {
 
 /** Polling also works on network and bind mounts, which may deliver no change notifications. */
 const POLL_MS = 1_000;
+/** While a volume does not change, the pause grows in steps. */
+const IDLE_POLL = { stepMs: 500, maxMs: 4_000 };
 /** Bounds the share of time that is spent on listing a volume with many entries. */
 const POLL_MS_PER_ENTRY = 1;
 
@@ -40,6 +42,7 @@ function createScanner(
   volume: string,
 ): (isFirst: boolean) => Promise<number> {
   let handled = new Set<string>();
+  let pauseMs = POLL_MS;
   let failedName: string | null = null;
   const create = (name: string, isFirst: boolean): Promise<string | null> =>
     buckets.createOnce(name, ROOT_USER).catch((error: unknown) => {
@@ -54,7 +57,9 @@ function createScanner(
     // The node of a failed drive reports the failure.
     const names = (await files.list(volume).catch(() => [...handled])).filter(isVisibleEntry);
     handled = new Set(names.filter((name) => handled.has(name)));
-    for (const name of names.filter((other) => !handled.has(other))) {
+    const added = names.filter((name) => !handled.has(name));
+    pauseMs = isFirst || added.length > 0 ? POLL_MS : Math.min(pauseMs + IDLE_POLL.stepMs, IDLE_POLL.maxMs);
+    for (const name of added) {
       const kind = await classifyEntry(files, volume, name);
       const outcome = kind === 'bucket' ? await create(name, isFirst) : null;
       handled.add(name);
@@ -64,6 +69,6 @@ function createScanner(
       if (kind !== 'bucket' && !isFirst)
         log.warn('Ignoring an entry that is not an empty directory with a valid bucket name', { volume, name });
     }
-    return Math.max(POLL_MS, names.length * POLL_MS_PER_ENTRY);
+    return Math.max(pauseMs, names.length * POLL_MS_PER_ENTRY);
   };
 }

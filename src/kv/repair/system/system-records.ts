@@ -66,6 +66,8 @@ export type SystemRecordService = Pick<SystemRecords, 'handle' | 'isRestorePendi
 const WARN_AFTER_MS = 30_000;
 /** How long a single node collects changes before it refreshes its copy, which is their only other one. */
 const SOLE_REFRESH_DELAY_MS = 100;
+/** A single node sees every change, so it seldom needs to compare its copy. */
+const SOLE_INTERVAL_FACTOR = 10;
 /** Limits the verification at startup to 1,000 records per second. */
 const VERIFY_DELAY_MS = 1;
 
@@ -277,7 +279,8 @@ export class SystemRecords {
     this.#refreshedAt = startedAt;
     this.#lastWarning = null;
     this.#writeDelayMs = isRewritten ? (1000 * file.byteCount) / systemCopy.writeBytesPerSecond : 0;
-    return Math.max(systemCopy.intervalMs, this.#writeDelayMs);
+    const factor = view.layout.members.length === 1 ? SOLE_INTERVAL_FACTOR : 1;
+    return Math.max(factor * systemCopy.intervalMs, this.#writeDelayMs);
   }
 
   #warn(message: string, { code, message: detail }: DhtError): void {

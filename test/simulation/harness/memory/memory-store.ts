@@ -385,6 +385,10 @@ export class MemoryStore implements RepairStore {
     return this.#state.scanWork(afterName, limit);
   }
 
+  subscribeToWork(listener: () => void): () => void {
+    return this.#state.work.subscribe(listener);
+  }
+
   scanTombstones(
     range: TokenRange,
     after: ObjectKey | null,
