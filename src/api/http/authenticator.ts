@@ -136,13 +136,12 @@ export class Authenticator {
 
   /** @throws DhtError if the mode is unknown, or if the credentials cannot be looked up. */
   authenticate(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
-    if (getContext(req).isRecovery) return this.#authenticateAndAudit(req, this.#authenticateRecovery(req));
-    // The mode "required" is permanent, so it cannot be outdated.
-    const attempt =
-      this.#options.authMode.mode === 'required'
-        ? this.#authenticate(req)
-        : this.requireKnownMode('current').then(() => this.#authenticate(req));
-    return this.#authenticateAndAudit(req, attempt);
+    return this.#authenticateAndAudit(req, () => {
+      if (getContext(req).isRecovery) return this.#authenticateRecovery(req);
+      // The mode "required" is permanent, so it cannot be outdated.
+      if (this.#options.authMode.mode === 'required') return this.#authenticate(req);
+      return this.requireKnownMode('current').then(() => this.#authenticate(req));
+    });
   }
 
   /**
@@ -154,7 +153,7 @@ export class Authenticator {
     await this.requireKnownMode('current');
     const signature = this.#parseSignature(req, bodyHash);
     if (signature === null) return createIdentity(ANONYMOUS);
-    return await this.#authenticateAndAudit(req, this.#verifySignature(req, signature));
+    return await this.#authenticateAndAudit(req, () => this.#verifySignature(req, signature));
   }
 
   /** Authenticates the key's user. The caller must have checked that the token is meant for this request. */
@@ -165,16 +164,16 @@ export class Authenticator {
       await this.throttle?.check(req, { mechanism: 'token', keyId: key?.id ?? '', isValid, isDelegated: true });
       return isValid ? createIdentity(key.user) : rejectUnauthorized('Invalid credentials.');
     };
-    return this.#authenticateAndAudit(req, attempt());
+    return this.#authenticateAndAudit(req, attempt);
   }
 
   async #authenticateAndAudit(
     req: IncomingMessage,
-    attempt: Promise<RequestIdentity | AuthRejection>,
+    attempt: () => Promise<RequestIdentity | AuthRejection>,
   ): Promise<RequestIdentity | AuthRejection> {
     let result: RequestIdentity | AuthRejection;
     try {
-      result = await attempt;
+      result = await attempt();
     } catch (error) {
       result = rejectIfThrottled(error);
     }
@@ -264,20 +263,23 @@ export class Authenticator {
     return this.#findDefaultUser(req);
   }
 
-  async #authenticate(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
+  #authenticate(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
     // A CORS preflight request has no credentials, but repeats the query of a presigned URL.
     if (
       req.method === 'OPTIONS' &&
       (this.#getHostBucket(req) !== '' || !isApiPath(parseRequestTarget(req.url ?? '').path))
     )
-      return createIdentity(ANONYMOUS);
+      return Promise.resolve(createIdentity(ANONYMOUS));
     const preAuthenticated = getContext(req).session;
     if (preAuthenticated !== null) {
       recheckUser(req, preAuthenticated.user, preAuthenticated.reload);
-      return createIdentity(preAuthenticated.user);
+      return Promise.resolve(createIdentity(preAuthenticated.user));
     }
     const signature = this.#parseSignature(req);
-    if (signature !== null) return await this.#verifySignature(req, signature);
+    return signature === null ? this.#authenticateUnsigned(req) : this.#verifySignature(req, signature);
+  }
+
+  async #authenticateUnsigned(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
     const credential = parsePlainCredential(req);
     const identity = credential === null ? null : await this.#authenticatePlain(req, credential);
     if (identity instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', identity);
@@ -350,14 +352,9 @@ export class Authenticator {
       return { ...identity, payload: unverifiedPayload, isPresigned, signature: attributes };
     }
     const payload = signature.verify(key.secret);
+    const attempt = { mechanism: 'signature', keyId, isValid: payload !== null, isDelegated: isPresigned } as const;
     // A temporary secret key cannot be guessed, and counting failures per session would evict other counters.
-    if (session === null)
-      await this.throttle?.check(req, {
-        mechanism: 'signature',
-        keyId,
-        isValid: payload !== null,
-        isDelegated: isPresigned,
-      });
+    if (session === null && this.throttle?.isExempt(req, attempt) === false) await this.throttle.check(req, attempt);
     if (payload === null)
       return createRejection(
         'DHT_ERR_UNAUTHORIZED',
@@ -413,16 +410,18 @@ export class Authenticator {
 }
 
 /** Looks up the access key that a client presents, and records the key ID in the request's audit entry. */
-export async function findAndAuditKey(
+export function findAndAuditKey(
   req: IncomingMessage,
   id: string,
   findKey: AuthenticatorOptions['findKey'],
 ): Promise<ResolvedAccessKey | null> {
   const audit = getAudit(req);
-  audit?.set({ accessKeyId: redactKeyId(id) });
-  const key = await findKey(id);
-  if (key !== null) audit?.set({ accessKeyId: id });
-  return key;
+  if (audit === undefined) return findKey(id);
+  audit.set({ accessKeyId: redactKeyId(id) });
+  return findKey(id).then((key) => {
+    if (key !== null) audit.set({ accessKeyId: id });
+    return key;
+  });
 }
 
 /** Closes the request if its access key is deleted or the key's user loses a permission while it is in flight. */

@@ -62,18 +62,25 @@ export class SignInThrottle {
     });
   }
 
+  /** Whether `check` has nothing to do, because the connection has already authenticated with these credentials. */
+  isExempt(req: IncomingMessage, { mechanism, keyId, isValid }: Attempt): boolean {
+    const exemption = this.#exemptions.get(req.socket);
+    // The exemption is per key. Otherwise an attacker could sign in with one key and then make an unthrottled guess at
+    // the secret of another.
+    return (
+      isValid && exemption?.keyId === keyId && exemption.mechanism === mechanism && exemption.client === getClient(req)
+    );
+  }
+
   /**
    * Records an attempt. The caller must not reveal its outcome before this resolves.
    *
    * @throws DhtError DHT_ERR_TOO_MANY_ATTEMPTS, whether or not the attempt is valid.
    */
-  async check(req: IncomingMessage, { mechanism, keyId, isValid, isDelegated = false }: Attempt): Promise<void> {
-    const client = getClientKey(getContext(req).remote.address ?? undefined);
-    const exemption = this.#exemptions.get(req.socket);
-    // The exemption is per key. Otherwise an attacker could sign in with one key and then make an unthrottled guess at
-    // the secret of another.
-    if (isValid && exemption?.keyId === keyId && exemption.mechanism === mechanism && exemption.client === client)
-      return;
+  async check(req: IncomingMessage, attempt: Attempt): Promise<void> {
+    if (this.isExempt(req, attempt)) return;
+    const { mechanism, keyId, isValid, isDelegated = false } = attempt;
+    const client = getClient(req);
     const bucket = `${client} ${mechanism} ${keyId}`;
     if (!isValid) this.#exemptions.delete(req.socket);
     const { burst, intervalMs, maxDelayMs } = LIMITS[mechanism];
@@ -102,4 +109,8 @@ export class SignInThrottle {
     const [oldest = ''] = this.#fullAt.keys();
     this.#fullAt.delete(oldest);
   }
+}
+
+function getClient(req: IncomingMessage): string {
+  return getClientKey(getContext(req).remote.address ?? undefined);
 }

@@ -163,8 +163,8 @@ const OVERRIDABLE_HEADERS = (
 export function buildObjectResponseHeaders(request: S3Request, bucket: Bucket, version: ObjectVersion): string[] {
   const { content, metadata, modifiedMs } = version;
   const headers = ['etag', `"${content.etag}"`, 'last-modified', formatHttpDate(modifiedMs), 'accept-ranges', 'bytes'];
-  headers.push(...buildMetadataHeaders(request, metadata));
-  headers.push(...buildProtectionHeaders(request, bucket, version));
+  addMetadataHeaders(headers, request, metadata);
+  addProtectionHeaders(headers, request, bucket, version);
   headers.push(...buildVersionHeader(bucket, version.id));
   // Expiration rules apply to the current version only.
   if (!request.query.has('versionId')) headers.push(...buildExpirationHeader(request, bucket, version));
@@ -172,13 +172,13 @@ export function buildObjectResponseHeaders(request: S3Request, bucket: Bucket, v
   return headers;
 }
 
-function buildMetadataHeaders(
+function addMetadataHeaders(
+  headers: string[],
   { query, service }: S3Request,
   { contentType, user, headers: stored }: ObjectMetadata,
-): string[] {
-  const headers: string[] = [];
+): void {
   for (const [name, parameter] of OVERRIDABLE_HEADERS) {
-    const text = query.get(parameter);
+    const text = query.size === 0 ? undefined : query.get(parameter);
     const requested = text && service.sendsUtf8Overrides === true ? Buffer.from(text).toString('latin1') : text;
     if (requested !== undefined && !HEADER_VALUE.test(requested))
       throw new S3Error('InvalidArgument', 'Header value cannot be represented using ISO-8859-1.', {
@@ -190,21 +190,18 @@ function buildMetadataHeaders(
   for (const [name, value] of user) headers.push(META_PREFIX + name, value);
   for (const name of ['website-redirect-location', 'storage-class'] as const)
     if (stored[name] !== undefined) headers.push(`x-amz-${name}`, stored[name]);
-  return headers;
 }
 
 /** Reports the tag count and the Object Lock settings to a client that may read them. */
-function buildProtectionHeaders(request: S3Request, bucket: Bucket, version: ObjectVersion): string[] {
+function addProtectionHeaders(headers: string[], request: S3Request, bucket: Bucket, version: ObjectVersion): void {
   const { tags, retention, legalHold } = version.protection;
   const isAllowed = (action: Action): boolean => isAllowedOnVersion(request, bucket, version, action);
-  const headers: string[] = [];
   if (tags.length > 0 && isAllowed('s3:GetObjectTagging')) headers.push('x-amz-tagging-count', String(tags.length));
   if (retention !== null && isAllowed('s3:GetObjectRetention')) {
     headers.push('x-amz-object-lock-mode', retention.mode);
     headers.push('x-amz-object-lock-retain-until-date', new Date(retention.untilMs).toISOString());
   }
   if (legalHold !== null && isAllowed('s3:GetObjectLegalHold')) headers.push('x-amz-object-lock-legal-hold', legalHold);
-  return headers;
 }
 
 /** The headers that a cache updates from a 304 response. Source: [RFC 9110] "304 Not Modified". */

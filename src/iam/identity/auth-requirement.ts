@@ -99,7 +99,8 @@ export class AuthRequirement {
     const ageMs = this.#readAt === null ? Infinity : elapsedMs(this.#readAt, this.#deps.clock.monotonicNow());
     if (ageMs >= SETTINGS_CACHE.maxAgeMs) await (freshness === 'current' ? this.refresh() : this.#tryRefresh());
     const isUnknown = this.#hasRestoreFailed && this.#revocations === null && this.#readAt === null;
-    return isUnknown || this.#isListed(key) || (await this.#legacyToken.isRevoked(key, freshness));
+    if (isUnknown || this.#isListed(key)) return true;
+    return key.id === LEGACY_TOKEN_NAME && (await this.#legacyToken.isRevoked(key, freshness));
   }
 
   /**

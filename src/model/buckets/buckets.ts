@@ -86,8 +86,8 @@ export class Buckets {
   }
 
   /** Returns the cached bucket, which may be a few seconds stale, or null. */
-  async find(name: string): Promise<Bucket | null> {
-    return isBucketName(name) ? await this.#cache.get(BUCKET_PREFIX + name) : null;
+  find(name: string): Promise<Bucket | null> {
+    return Promise.resolve(isBucketName(name) ? this.#cache.get(BUCKET_PREFIX + name) : null);
   }
 
   /** Like `find`, but bypasses the cache. */

@@ -40,8 +40,8 @@ export async function getObject(request: S3Request, authz: Authorization, bucket
   const range = selection.kind === 'part' ? selection.range : { offset: 0, length: size };
   const isPartial = selection.kind === 'part' && range.length > 0;
   const checksum = part !== null ? part.checksum : isPartial ? null : version.content.checksum;
-  const headers = request.getCommonHeaders();
-  headers.push(...buildObjectResponseHeaders(request, bucket, version));
+  const headers = buildObjectResponseHeaders(request, bucket, version);
+  headers.push(...request.getCommonHeaders());
   if (isChecksumRequested(request)) headers.push(...buildChecksumHeaders(checksum));
   headers.push('content-length', String(range.length));
   if (isPartial) headers.push('content-range', `bytes ${range.offset}-${range.offset + range.length - 1}/${size}`);

@@ -16,7 +16,7 @@ const AUTO_EXTRACT_HEADER = 'x-amz-meta-snowball-auto-extract';
 export async function putObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   if (authz.action !== 's3:ImportObject') rejectArchiveExtraction(request);
   const precondition = parseWritePrecondition(request);
-  await authorizePrecondition(request, authz, bucket, precondition);
+  if (precondition !== null) await authorizePrecondition(request, authz, bucket, precondition);
   const { metadata, protection } = await parseObjectHeaders(request, authz, bucket);
   const encryption = parseEncryptionRequest(request);
   const { isClientWaiting } = request.context;
