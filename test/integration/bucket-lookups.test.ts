@@ -1,4 +1,4 @@
-/** Tests how often an S3 object request resolves its bucket. Each lookup is there for a reason, which the tests name. */
+/** Tests how often an S3 object request resolves its bucket. The titles give the reason for each lookup. */
 import { afterAll, afterEach, beforeAll, expect, jest, test } from '@jest/globals';
 import { MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
 import { Buckets } from '../../src/model/buckets/buckets.ts';
