@@ -3,12 +3,19 @@ import type { BuildOptions, Plugin } from 'esbuild-wasm';
 import manifest from '../package.json' with { type: 'json' };
 
 /** The packages that every server loads. The others are loaded from node_modules, on first use or for a binary. */
-const BUNDLED_PACKAGES = ['aws4', 'busboy', 'lru-cache', 'p-map', 'pino', 'prom-client', 'router', 'sax', 'zod'];
+const BUNDLED_PACKAGES = ['aws4', 'busboy', 'express', 'lru-cache', 'p-map', 'pino', 'prom-client', 'sax', 'zod'];
 
 /** esbuild cannot drop the unused members of `z`. Its translations are the largest. */
 const dropZodLocales: Plugin = {
   name: 'drop-zod-locales',
   setup: (build) => build.onLoad({ filter: /zod.v4.locales.index\.js$/ }, () => ({ contents: 'export {};' })),
+};
+
+/** We use only the router of express. Its app, body parsers and file server would add a tenth to the startup time. */
+const keepOnlyExpressRouter: Plugin = {
+  name: 'keep-only-express-router',
+  setup: (build) =>
+    build.onLoad({ filter: /express.lib.express\.js$/ }, () => ({ contents: "exports.Router = require('router');" })),
 };
 
 /** The output is not minified, so stack traces and profiles name functions, and a comment names each source file. */
@@ -25,7 +32,7 @@ export const BUNDLE_OPTIONS = {
   external: Object.keys(manifest.dependencies).filter((name) => !BUNDLED_PACKAGES.includes(name)),
   // CommonJS packages require built-in modules.
   banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
-  plugins: [dropZodLocales],
+  plugins: [dropZodLocales, keepOnlyExpressRouter],
   legalComments: 'none',
   metafile: true,
   logLevel: 'warning',

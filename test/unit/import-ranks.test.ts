@@ -215,7 +215,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   ],
   pino: ['runtime'],
   'prom-client': ['metrics'],
-  router: ['api'],
+  express: ['api'],
   sax: ['api', 's3Client'],
   undici: ['runtime'],
   yaml: ['declaration'],
@@ -387,7 +387,7 @@ describe('the import checker', () => {
     ['of the entry point', 'src/node/lifecycle/a.ts', '../../app/main.ts'],
     ['of a test file', 'src/node/lifecycle/a.ts', '../../../test/unit/b.ts'],
     ['outside any module', 'src/util/a.ts', '../common/domain/b.ts'],
-    ['of a package outside its modules', 'src/node/status/a.ts', 'router'],
+    ['of a package outside its modules', 'src/node/status/a.ts', 'express'],
     ['of a scoped package outside its modules', 'src/platform/runtime/a.ts', '@kubernetes/client-node'],
     ['of an unlisted package', 'src/common/domain/a.ts', 'lodash/get'],
     ['of Node I/O outside the runtime', 'src/storage/a.ts', 'node:fs/promises'],
@@ -399,7 +399,7 @@ describe('the import checker', () => {
   test.each([
     ['within a module', 'src/api/s3/a.ts', '../http/b.ts'],
     ['of a listed lower rank', 'src/cluster/membership/a.ts', '../liveness/b.ts'],
-    ['of the router in the API', 'src/api/a.ts', 'router'],
+    ['of express in the API', 'src/api/a.ts', 'express'],
     ['of Node I/O in the runtime', 'src/platform/runtime/a.ts', 'node:fs/promises'],
     ['of a Node module without I/O', 'src/common/domain/a.ts', 'node:crypto'],
   ])('accepts an import %s', (_case, file, specifier) => {

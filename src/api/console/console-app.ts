@@ -78,7 +78,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   addOperations(router, [...sessions.implement(), implementShareLinks(sessions, options)], { access });
   router.use('/gateway', (req, res) => relay(req, res, deps.gateway));
   router.use('/object', (req, res) => {
-    req.url = toS3Target(req.url ?? '');
+    req.url = toS3Target(req.url);
     return relay(req, res, deps.gateway);
   });
   router.use('/admin', (req, res) => relay(req, res, deps.admin));

@@ -1,5 +1,5 @@
 /** Serves declared operations: routes a request, passes it through the gate, validates it and calls its handler. */
-import type { Request, Router } from 'router';
+import type { Request, Router } from 'express';
 import { z } from 'zod';
 import { assertDefined } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -128,7 +128,7 @@ async function serve({ operation, handle }: Implementation, req: Request, deps: 
 function readKeyScope(operation: Operation, req: Request): KeyScope {
   const { targetUser, targetAccessKeyId } = req.params as Readonly<Record<string, string>>;
   if (operation.method !== 'GET') return { user: targetUser, accessKey: targetAccessKeyId };
-  return { user: (parseQuery(operation, parseRequestTarget(req.url ?? '').query) as KeyScope).user };
+  return { user: (parseQuery(operation, parseRequestTarget(req.url).query) as KeyScope).user };
 }
 
 /** Returns the valid query parameters and body, or null if the client has disconnected. */

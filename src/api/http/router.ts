@@ -1,6 +1,11 @@
-/** Routing and response helpers for the JSON APIs. Errors are sent as RFC 9457 problem details. */
+/**
+ * Routing and response helpers for the JSON APIs. Errors are sent as RFC 9457 problem details.
+ *
+ * The APIs use an express router without an express app, which would replace the prototype of each request. Handlers
+ * therefore get Node's own request and response, without methods such as `res.send`.
+ */
 import type { IncomingMessage, OutgoingHttpHeaders, RequestListener } from 'node:http';
-import Router from 'router';
+import express from 'express';
 import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { hasRequestBody, discardBody } from './body-collector.ts';
 import { BROWSER_HEADERS } from './browser-headers.ts';
@@ -10,8 +15,8 @@ import { getContext, type RequestContext } from './request-context.ts';
 /** The Basic challenge makes a browser prompt for credentials. */
 const CHALLENGES = ['Bearer', 'Basic realm="dht: access key and secret key", charset="UTF-8"'];
 
-export function createRouter(): Router.Router {
-  const router = new Router({ caseSensitive: true, strict: true });
+export function createRouter(): express.Router {
+  const router = express.Router({ caseSensitive: true, strict: true });
   router.use((req, res, next) => {
     if (!hasDuplicateHost(req)) return next();
     res.setHeader('connection', 'close');
@@ -84,17 +89,19 @@ export function sendProblem(
 }
 
 /** Adds the final 404 and error handlers to the router, and returns its request listener. */
-export function createListener(router: Router.Router): RequestListener {
+export function createListener(router: express.Router): RequestListener {
   router.use((req) => {
     sendProblem(getContext(req), 'DHT_ERR_ROUTE_NOT_FOUND', `No ${req.method} route matches this path on this port.`);
   });
   // The router recognizes an error handler by its four parameters.
-  router.use((error: unknown, req: Router.Request, _res: Router.Response, _next: Router.NextFunction) => {
+  router.use((error: unknown, req: express.Request, _res: express.Response, _next: express.NextFunction) => {
     sendError(getContext(req), error);
   });
   // The router gives up without an error if it cannot parse the target, and with one if the error handler has failed.
   return (req, res) =>
-    router(req, res, (error) => (error ? res.destroy() : sendError(getContext(req), new URIError('invalid target'))));
+    router(req as express.Request, res as express.Response, (error: unknown) =>
+      error ? res.destroy() : sendError(getContext(req), new URIError('invalid target')),
+    );
 }
 
 /** Sends a thrown error as problem details. Unexpected errors are logged and reported as 500. */
