@@ -42,7 +42,7 @@ const MIB = 2 ** 20;
 const PROGRAM = path.resolve(import.meta.dirname, '../../bin/dht.js');
 const ENABLE_VERSIONING = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
 
-export const MEASUREMENTS: Readonly<Record<string, Measurement>> = {
+const MEASUREMENTS: Readonly<Record<string, Measurement>> = {
   // The full listing comes first because it also warms up the nodes.
   'full-listing': measureFullListing,
   listing: measureListings,
@@ -78,7 +78,7 @@ export async function runMillionBench(report: Report, options: MillionOptions): 
   }
 }
 
-export async function startCluster(dataset: Dataset, report: Report): Promise<void> {
+async function startCluster(dataset: Dataset, report: Report): Promise<void> {
   const isNew = dataset.loaded.objects === 0;
   const startMs = performance.now();
   for (const node of dataset.cluster.nodes) {
@@ -86,8 +86,10 @@ export async function startCluster(dataset: Dataset, report: Report): Promise<vo
     if (isNew) await dataset.waitUntilReady(node);
   }
   await dataset.waitUntilHealthy();
-  if (isNew) await dataset.send(dataset.getNode(0), 'PUT', 'versions', { versioning: '' }, ENABLE_VERSIONING);
-  else report({ label: 'start of all nodes until healthy, seconds', value: secondsSince(startMs) });
+  if (!isNew) return report({ label: 'start of all nodes until healthy, seconds', value: secondsSince(startMs) });
+  for (const bucket of ['objects', 'versions', 'scratch'] as const)
+    await dataset.send(dataset.getNode(0), 'PUT', bucket, {});
+  await dataset.send(dataset.getNode(0), 'PUT', 'versions', { versioning: '' }, ENABLE_VERSIONING);
 }
 
 async function stopCluster({ cluster }: Dataset): Promise<void> {
@@ -101,7 +103,7 @@ async function restartWithScan(dataset: Dataset): Promise<void> {
   await dataset.waitUntilHealthy();
 }
 
-export async function clone(dataset: Dataset, count: number, report: Report): Promise<void> {
+async function clone(dataset: Dataset, count: number, report: Report): Promise<void> {
   if (dataset.loaded.objects >= count) return;
   await dataset.load('objects', dataset.loaded.objects + 1);
   await stopCluster(dataset);
@@ -137,7 +139,7 @@ async function measurePuts(
 }
 
 /** Reports the largest value of any node. */
-export async function measureFootprint({ cluster }: Dataset, report: Report): Promise<void> {
+async function measureFootprint({ cluster }: Dataset, report: Report): Promise<void> {
   const readMiB = (metric: string) => async (node: RealNode) => (await node.readMetric(metric)) / MIB;
   const readers: Readonly<Record<string, (node: RealNode) => Promise<number>>> = {
     'RSS, MiB': (node) => readRssMiB(getPid(node)),
@@ -216,7 +218,7 @@ async function measureRestarts(dataset: Dataset, report: Report): Promise<void> 
  * Evicts the log and the checkpoints with GNU dd. Startup reads no body file. Directories and inodes stay cached,
  * because only unmounting evicts them without affecting the rest of the machine.
  */
-export async function evictFromPageCache(directory: string): Promise<void> {
+async function evictFromPageCache(directory: string): Promise<void> {
   const evict = ['dd', 'if={}', 'iflag=nocache', 'count=0', 'status=none'];
   await promisify(execFile)('find', [path.join(directory, 'log'), '-type', 'f', '-exec', ...evict, ';']);
 }

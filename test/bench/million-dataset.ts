@@ -93,7 +93,6 @@ export class Dataset {
     this.cluster.start(node, node.index === 0 ? [] : ['--join', this.getNode(0).name], null, {
       DHT_ROOT_ACCESS_KEY: ACCESS_KEY.id,
       DHT_ROOT_SECRET_KEY: ACCESS_KEY.secret,
-      DHT_BUCKETS: 'objects,versions,scratch',
     });
     node.authorization = `Bearer ${ACCESS_KEY.id}:${ACCESS_KEY.secret}`;
   }
@@ -114,7 +113,7 @@ export class Dataset {
   async send(
     node: RealNode,
     method: string,
-    bucket: Bucket,
+    bucket: Bucket | 'scratch',
     parameters: Record<string, string>,
     body?: string,
   ): Promise<string> {
