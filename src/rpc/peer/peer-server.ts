@@ -28,6 +28,8 @@ export class PeerServer {
   readonly #allConnections = new Set<ServerConnection>();
   #dialingCount = 0;
   #listener: Listener | null = null;
+  #listeningSince = 0;
+  /** Null while there is nothing to check. */
   #timeoutCheckTimer: Timer | null = null;
   #shutdown: { readonly promise: Promise<void>; readonly resolve: () => void } | null = null;
   /** Warnings since the last periodic timeout check. Only the first is logged. */
@@ -52,8 +54,8 @@ export class PeerServer {
       },
     );
     this.#listener = listener;
-    if (this.#shutdown === null) this.#scheduleTimeoutCheck();
-    else await listener.close();
+    this.#listeningSince = this.#deps.clock.monotonicNow();
+    if (this.#shutdown !== null) await listener.close();
     return listener.port;
   }
 
@@ -103,6 +105,7 @@ export class PeerServer {
     });
     this.#allConnections.add(connection);
     this.#openConnections.add(connection);
+    this.#resumeTimeoutChecks();
     connection.start();
     if (this.#shutdown !== null) {
       connection.close({ kind: 'ended', code: null, detail: 'the node is stopping' });
@@ -144,14 +147,25 @@ export class PeerServer {
 
   #warn(fields: LogFields): void {
     if (this.#warningCount++ === 0) this.#deps.log.warn('Rejected peer connection', fields);
+    this.#resumeTimeoutChecks();
   }
 
-  #scheduleTimeoutCheck(): void {
-    this.#timeoutCheckTimer = this.#deps.clock.after(this.#options.sweepIntervalMs, () => {
+  /** Resumes the periodic checks, if they have paused, at the next multiple of their interval. */
+  #resumeTimeoutChecks(): void {
+    if (this.#timeoutCheckTimer !== null || this.#shutdown !== null) return;
+    const { sweepIntervalMs } = this.#options;
+    this.#scheduleTimeoutCheck(
+      sweepIntervalMs - ((this.#deps.clock.monotonicNow() - this.#listeningSince) % sweepIntervalMs),
+    );
+  }
+
+  #scheduleTimeoutCheck(delayMs: number): void {
+    this.#timeoutCheckTimer = this.#deps.clock.after(delayMs, () => {
       this.#warningCount = 0;
       const now = this.#deps.clock.monotonicNow();
       for (const connection of [...this.#allConnections]) connection.closeIfTimedOut(now);
-      this.#scheduleTimeoutCheck();
+      if (this.#allConnections.size === 0) this.#timeoutCheckTimer = null;
+      else this.#scheduleTimeoutCheck(this.#options.sweepIntervalMs);
     });
   }
 }

@@ -128,6 +128,8 @@ export class SpaceGuard {
   #ballastBytes = 0;
   /** Sample intervals since the last write. */
   #idleIntervals = 0;
+  /** The timer of the next sample, if it has the long interval. */
+  #idleTimer: Timer | null = null;
   /** Number of blocked log writes. */
   #blockedWrites = 0;
   readonly #stallListeners = new Set<() => void>();
@@ -217,7 +219,7 @@ export class SpaceGuard {
 
   /** Returns DHT_ERR_DISK_FULL if the volume is too full for writes from `source`, or else null. */
   checkCapacity(source: WriteOrigin): DhtError | null {
-    this.#idleIntervals = 0;
+    this.#onWrite();
     if (source === 'frees-space') return null;
     const isAllowed = source === 'client' ? !isAtLeast(this.level, 'full') : acceptsRepairs(this.level);
     return isAllowed
@@ -315,9 +317,9 @@ export class SpaceGuard {
   }
 
   #scheduleSample(): void {
-    this.#schedule(this.#options.sampleMs, () => {
-      const isIdle = ++this.#idleIntervals > IDLE_INTERVALS && this.level === 'ample' && !this.isUnderPressure;
-      if (isIdle && this.#idleIntervals % IDLE_INTERVALS !== 0) return this.#scheduleSample();
+    const isIdle = this.#idleIntervals++ > IDLE_INTERVALS && this.level === 'ample' && !this.isUnderPressure;
+    const timer = this.#schedule(this.#options.sampleMs * (isIdle ? IDLE_INTERVALS : 1), () => {
+      this.#idleTimer = null;
       void this.#sample()
         .catch((error: unknown) => {
           this.#deps.log.warn('Failed to read the free space of the volume', { error: String(error) });
@@ -326,6 +328,16 @@ export class SpaceGuard {
           this.#scheduleSample();
         });
     });
+    if (isIdle) this.#idleTimer = timer;
+  }
+
+  #onWrite(): void {
+    this.#idleIntervals = 0;
+    if (this.#idleTimer === null) return;
+    this.#idleTimer.cancel();
+    this.#timers.delete(this.#idleTimer);
+    this.#idleTimer = null;
+    this.#scheduleSample();
   }
 
   async #sample(): Promise<void> {
@@ -433,12 +445,13 @@ export class SpaceGuard {
     });
   }
 
-  #schedule(delayMs: number, run: () => void): void {
-    if (this.#isClosed) return;
+  #schedule(delayMs: number, run: () => void): Timer | null {
+    if (this.#isClosed) return null;
     const timer: Timer = this.#deps.clock.after(delayMs, () => {
       this.#timers.delete(timer);
       run();
     });
     this.#timers.add(timer);
+    return timer;
   }
 }

@@ -57,6 +57,22 @@ function put(store: LocalStore, n: number, bytes: number): Promise<void> {
 const isStored = (store: LocalStore, n: number): boolean =>
   store.getSummary(buildKeyAt(n * 1000))?.kind === 'object' && store.hasBody(buildKeyAt(n * 1000), bodyId(n));
 
+test('the first write to an idle volume restores the normal interval of the space samples', async () => {
+  const clock = createTestClock();
+  const disk = createDisk(4 * MIB).boot();
+  const store = await openStoreOrThrow(disk, {}, { clock });
+  const advanceOneInterval = async (): Promise<void> => {
+    clock.advance(storeOptions.space.sampleMs);
+    await flushMicrotasks();
+  };
+  for (let i = 0; i < 7; i++) await advanceOneInterval();
+  await fillVolume(disk);
+  await advanceOneInterval();
+  expect(store.checkCapacity(buildKeyAt(1000), 'client')).toBeNull();
+  await advanceOneInterval();
+  expect(store.checkCapacity(buildKeyAt(1000), 'client')).toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+});
+
 describe('a full volume', () => {
   test('above 97% usage, stores a large body only if that is a step of freeing space', async () => {
     const space = { totalBytes: 10_000 * MIB, freeBytes: 200 * MIB, totalInodes: 0, freeInodes: 0 };

@@ -38,6 +38,17 @@ describe('scanWork', () => {
     expect(store.totals().registersWithWork).toBe(3);
   });
 
+  test('a subscriber hears of each register that gains work', async () => {
+    const store = await openStoreOrThrow(createTestDisk('1').boot());
+    const heard: string[][] = [];
+    const unsubscribe = store.subscribeToWork(() => heard.push(listWork(store)));
+    await put(store, 'a', 1);
+    await put(store, 'b', 1, { hasWork: true });
+    unsubscribe();
+    await put(store, 'c', 1, { hasWork: true });
+    expect(heard).toEqual([['b']]);
+  });
+
   test('omits registers that were rewritten, deleted, dropped or handed off', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot());
     for (const name of ['rewritten', 'deleted', 'dropped', 'kept']) await put(store, name, 1, { hasWork: true });

@@ -35,6 +35,25 @@ test('an idle node reads no record and sends no request, however much it stores'
   expect([node.replica.loads, fixture.registers.costs]).toMatchObject([0, { reads: 0, rounds: 0, listings: 0 }]);
 });
 
+test('an idle sweeper resumes within a second of new work', async () => {
+  const fixture = await StoreFixture.create({ versioning: 'enabled' });
+  const node = new JobNode(fixture, NO_SCAN);
+  const listeners = new Set<() => void>();
+  node.replica.subscribeToWork = (listener) => {
+    listeners.add(listener);
+    return () => void listeners.delete(listener);
+  };
+  node.start();
+  await fixture.advance(2_000);
+  await leavePendingDelete(fixture);
+  node.replica.loads = 0;
+  await fixture.advance(7_300);
+  expect(node.replica.loads).toBe(0);
+  for (const listener of listeners) listener();
+  await fixture.advance(1_000);
+  expect(node.replica.loads).toBeGreaterThan(0);
+});
+
 describe('crash recovery', () => {
   test('applies pending changes, even on a full disk', async () => {
     const fixture = await StoreFixture.create({ versioning: 'enabled' });
