@@ -14,7 +14,6 @@ import { S3Error } from './s3-error.ts';
 import { toHeaders } from './header-values.ts';
 import { normalizeHttpDate, parseHttpDate } from './http-date.ts';
 import { isApiPath } from './request-target.ts';
-import { SigningKey } from './signing-key.ts';
 
 export interface SignedRequest {
   readonly method: string;
@@ -88,7 +87,7 @@ const SHA256 = /^[0-9a-f]{64}$/;
 const EMPTY_SHA256 = hash('sha256', '', 'hex');
 const MAX_REGION_LENGTH = 64;
 const MAX_SIGNING_KEYS = 1024;
-const signingKeys = new Map<string, SigningKey>();
+const signingKeys = new Map<string, Buffer>();
 const MAX_MEMOIZED_TEXTS = 256;
 const MAX_MEMOIZED_LENGTH = 512;
 /** CloudFront, API Gateway and some browser libraries add these after signing. No operation reads them. */
@@ -291,7 +290,7 @@ function createV4Signature(request: SignedRequest, parameters: readonly Paramete
       const headerLines = buildHeaderLines(request.headers, queryHeaders, signedHeaders);
       if (!matchesCanonicalRequest(request, parameters, headerLines, fields, isSigned)) return null;
       if (isHashed || !payloadHash.includes('HMAC')) return unverifiedPayload;
-      return { kind: 'chunked', chain: { key: key.bytes, timestamp, scope: scope.text, signature } };
+      return { kind: 'chunked', chain: { key, timestamp, scope: scope.text, signature } };
     },
   };
 }
@@ -425,21 +424,22 @@ function checkScopeDate({ date }: Scope, timestamp: string): void {
     throw new S3Error('AuthorizationHeaderMalformed', 'The credential date does not match the request date.');
 }
 
-function deriveSigningKey(secret: string, scope: Scope): SigningKey {
+function deriveSigningKey(secret: string, scope: Scope): Buffer {
   const name = `${scope.text}/${secret}`;
   let key = signingKeys.get(name);
   if (key === undefined) {
-    let bytes = Buffer.from(`AWS4${secret}`);
+    key = Buffer.from(`AWS4${secret}`);
     for (const part of [scope.date, scope.region, scope.service, 'aws4_request'])
-      bytes = createHmac('sha256', bytes).update(part).digest();
+      key = createHmac('sha256', key).update(part).digest();
     if (signingKeys.size >= MAX_SIGNING_KEYS) signingKeys.clear();
-    signingKeys.set(name, (key = new SigningKey(bytes)));
+    signingKeys.set(name, key);
   }
   return key;
 }
 
-function signV4(key: SigningKey, canonical: Buffer | string, timestamp: string, scope: Scope): string {
-  return key.sign(`${ALGORITHM}\n${timestamp}\n${scope.text}\n${hash('sha256', canonical, 'hex')}`);
+function signV4(key: Buffer, canonical: Buffer | string, timestamp: string, scope: Scope): string {
+  const text = `${ALGORITHM}\n${timestamp}\n${scope.text}\n${hash('sha256', canonical, 'hex')}`;
+  return createHmac('sha256', key).update(text).digest('hex');
 }
 
 export interface PresignRequest {
@@ -627,7 +627,7 @@ export function parseFormSignature(
   if (scope?.service !== 's3' || field('x-amz-algorithm') !== ALGORITHM)
     throw new S3Error('InvalidArgument', 'Invalid x-amz-credential or x-amz-algorithm.');
   const sign = (secret: string): string =>
-    createHmac('sha256', deriveSigningKey(secret, scope).bytes).update(policy).digest('hex');
+    createHmac('sha256', deriveSigningKey(secret, scope)).update(policy).digest('hex');
   return {
     keyId: scope.keyId,
     attributes: describePresigned('POST', ALGORITHM, parseTimestamp(field('x-amz-date') ?? ''), nowMs),
