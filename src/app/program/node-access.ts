@@ -10,7 +10,7 @@ import { RefusalError } from './refusal.ts';
 
 /** For a node that has no peers yet, until it knows the mode. Its reads are local. */
 const FAST_POLL_MS = 100;
-/** A single node makes every change itself. It polls at once when another node joins, because it must store the mode. */
+/** A single node makes every change itself. It polls at once when another node joins, to store the mode. */
 const SINGLE_NODE_POLL_MS = 20_000;
 /** Interval between checks of whether authentication has been enabled, or this node's root key has been revoked. */
 const POLL_MS = 2_000;

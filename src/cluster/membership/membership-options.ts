@@ -128,4 +128,4 @@ export const MEMBERSHIP_TIMES: MembershipTimes = {
 };
 
 /** Interval of the periodic work of an idle node without peers. Wakeups are nearly all of its CPU usage. */
-export const SOLE_MEMBER_TICK_MS = 5_000;
+export const SOLE_MEMBER_TICK_MS = 10_000;

@@ -80,7 +80,8 @@ export class ClockMonitor implements ClusterTime {
 
   start(): void {
     this.#logNewSkew();
-    this.#sampleIfDue(this.#isAgreed ? ROUND_INTERVAL_MS : RETRY_INTERVAL_MS);
+    // A sole member's tick is as long as a round, and may fire a moment early.
+    this.#sampleIfDue(this.#isAgreed && !this.#isAlone ? ROUND_INTERVAL_MS : RETRY_INTERVAL_MS);
     this.#isAlone = this.#deps.views.current()?.layout.members.length === 1;
     this.#timer = this.#deps.clock.after(this.#isAlone ? SOLE_MEMBER_TICK_MS : TICK_MS, () => this.start());
   }

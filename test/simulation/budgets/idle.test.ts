@@ -30,11 +30,11 @@ test('a single node stays within its budget for an idle minute', async () => {
     wrapClock,
     wrapDisk: (disk) => watchDisk(disk, () => costs.fileCalls++),
   });
-  expect(timers).toBeLessThanOrEqual(130);
+  expect(timers).toBeLessThanOrEqual(112);
   expect(fileCalls).toBeLessThanOrEqual(80);
 });
 
-test.each([0, 1_700, 3_400])('a single node that has slept for 20 s and %i ms monitors its first peer', async (ms) => {
+test.each([0, 3_300, 6_600])('a single node that has slept for 20 s and %i ms monitors its first peer', async (ms) => {
   const scenario = new Scenario(ALL_RULES);
   const violations = await scenario.run(async () => {
     const first = scenario.addNode('node:1', [], 1);

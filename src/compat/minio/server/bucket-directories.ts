@@ -20,7 +20,7 @@ export interface BucketDirectoriesDeps {
 /** Polling also works on network and bind mounts, which may deliver no change notifications. */
 const POLL_MS = 1_000;
 /** While a volume does not change, the pause grows in steps. */
-const IDLE_POLL = { stepMs: 500, maxMs: 4_000 };
+const IDLE_POLL = { stepMs: 500, maxMs: 5_000 };
 /** Bounds the share of time that is spent on listing a volume with many entries. */
 const POLL_MS_PER_ENTRY = 1;
 
