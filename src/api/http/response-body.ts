@@ -12,9 +12,10 @@ import type { Clock } from '../../common/ports/clock.ts';
 
 /**
  * Large writes cost fewer system calls and wakeups on both sides. At 16 KiB/s, the slowest supported rate, even the
- * write to a client that was fast until then drains before the stall timeout expires.
+ * write to a client that was fast until then drains before the stall timeout expires. The kernel accepts data in
+ * bursts, so that can take twice as long as the size of the write suggests.
  */
-const WRITE_BYTES = { slow: 256 * 1024, fast: 1024 * 1024 };
+const WRITE_BYTES = { slow: 256 * 1024, fast: 512 * 1024 };
 /** Smaller, because TLS holds an encrypted copy of each pending write. */
 const TLS_WRITE_BYTES = { slow: 64 * 1024, fast: 256 * 1024 };
 const FAST_DRAIN_MS = 50;

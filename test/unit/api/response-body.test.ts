@@ -55,8 +55,18 @@ test('a plaintext client gets large writes from the start', async () => {
   expect((await simulateDownload(100 * MIB, 1)).sizes).toEqual(Array(4).fill(256 * 1024));
 });
 
-test('a fast plaintext client gets whole chunks', async () => {
-  expect((await simulateDownload(100 * MIB, 6)).sizes.slice(-2)).toEqual([MIB, MIB]);
+test('a fast plaintext client gets larger writes', async () => {
+  expect((await simulateDownload(100 * MIB, 6)).sizes.at(-1)).toBe(MIB / 2);
+});
+
+test('the largest write completes within the stall timeout at 16 KiB/s, with any send buffer', async () => {
+  const writeBytes = Math.max(...(await simulateDownload(100 * MIB, 6)).sizes);
+  for (let bufferBytes = MIB / 16; bufferBytes <= 4 * MIB; bufferBytes += MIB / 16) {
+    // Linux wakes the writer only when a third of the buffer is free.
+    const burstBytes = bufferBytes / 3;
+    const drainedBytes = Math.ceil(writeBytes / burstBytes) * burstBytes;
+    expect(drainedBytes / (16 * 1024)).toBeLessThan(100);
+  }
 });
 
 test('a TLS client gets large writes only if it is fast, because TLS copies each pending write', async () => {
