@@ -15,8 +15,8 @@ import { fileURLToPath } from 'node:url';
 
 const MIN_NODE_MAJOR = 24;
 const STARTUP_FLAGS = [
-  // Each minor collection copies the requests in flight. A larger size makes that rarer, but is resident twice.
-  '--max-semi-space-size=16',
+  // Keeps the heap small.
+  '--max-semi-space-size=8',
   // Growing it step by step would cost the start five more minor collections and two major ones.
   '--min-semi-space-size=8',
   // Each compiler thread leaves several MiB behind in the malloc heap.

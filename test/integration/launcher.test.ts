@@ -76,7 +76,7 @@ test('`dht node` re-executes under the same PID with a small V8 semi-space, unle
   const { pid, ...result } = run('node', ['--no-warnings']);
   expect(result).toMatchObject({
     status: 0,
-    stdout: expect.stringMatching(`^node 16 ${pid} --no-warnings --max-semi-space-size=16 .*\n$`),
+    stdout: expect.stringMatching(`^node 16 ${pid} --no-warnings --max-semi-space-size=8 .*\n$`),
     stderr: '',
   });
   const overridden = run('node', [], { NODE_OPTIONS: '--max-semi-space-size=32' });

@@ -204,7 +204,7 @@ export class RealCluster {
       process.execPath,
       [
         // The same V8 flags as bin/dht.js.
-        '--max-semi-space-size=16',
+        '--max-semi-space-size=8',
         '--min-semi-space-size=8',
         '--concurrent-turbofan-max-threads=1',
         '--no-memory-reducer',

@@ -8,9 +8,6 @@ const FLAGS = [
   // By default, a major collection between two bursts of requests frees the hidden classes of per-request objects.
   // That discards the optimized code that uses them, and the next burst costs up to a third more CPU.
   '--retain-maps-for-n-gc=1000',
-  // With the default of 3,000, a node serves about 25,000 requests before their code is fully optimized, instead of
-  // 8,000. The compiler does about the same work either way.
-  '--invocation-count-for-turbofan=600',
   // bin/dht.js has reset this flag, which some versions of V8 also read after the start.
   '--concurrent-turbofan-max-threads=1',
 ];
