@@ -5,12 +5,12 @@ import { findFirstViolation } from '../../support/seed-search.ts';
 
 const MAX_SEEDS = 1000;
 const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = {
-  acceptedIsNotDecided: 198,
+  acceptedIsNotDecided: 327,
   adoptHighest: 1001,
-  rebalanceWaitsForCatchUp: 26,
-  catchUpResetsOnNewEpoch: 104,
+  rebalanceWaitsForCatchUp: 29,
+  catchUpResetsOnNewEpoch: 159,
   abortsWithoutMajority: 30,
-  leavingNodeAwaitsQuorum: 74,
+  leavingNodeAwaitsQuorum: 1849,
 };
 
 describe('the cluster layout simulation detects the injected bug:', () => {
