@@ -80,7 +80,7 @@ export class DigestThread {
     return {
       update: (bytes) =>
         new Promise((resolve, reject) => {
-          if (stream.isEnded) return reject(createHashingError());
+          if (stream.isEnded) throw createHashingError();
           this.#writes.push({ stream, bytes, copied: { resolve, reject } });
           this.#fillBatches();
         }),

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { formatHlc } from '../../../../src/common/domain/ballot.ts';
+import { fc } from '../../../support/property-testing.ts';
 
 test('a clock value is formatted in hex, without leading zeros', () => {
   const examples: [number][] = [[0], [2 ** 28 - 1], [2 ** 28], [2 ** 28 + 1], [Number.MAX_SAFE_INTEGER]];
