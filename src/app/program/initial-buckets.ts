@@ -45,7 +45,7 @@ export async function createInitialBuckets(
   for (let attempt = 1; ; attempt++) {
     const errors = await runPending();
     if (errors.length === 0) return;
-    if (errors.some(isOutOfSpace) || attempt === MAX_BLOCKING_ATTEMPTS) {
+    if (errors.some(isInsufficientStorage) || attempt === MAX_BLOCKING_ATTEMPTS) {
       log.warn('Cannot create all initial buckets; retrying in the background', { detail: String(errors[0]) });
       break;
     }
@@ -57,6 +57,6 @@ export async function createInitialBuckets(
   });
 }
 
-function isOutOfSpace(error: unknown): boolean {
+function isInsufficientStorage(error: unknown): boolean {
   return error instanceof DhtError && ERRORS[error.code].status === INSUFFICIENT_STORAGE;
 }

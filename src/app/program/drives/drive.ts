@@ -15,7 +15,7 @@ import {
 import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
 import { withFileTimeout } from '../../../platform/runtime/read-timeout.ts';
 import { SupervisedProcess, type Connection, type ProcessExit } from '../../../platform/runtime/supervised-process.ts';
-import { decideGrant, type Grant } from '../enrollment/enrollment-rules.ts';
+import { releaseIfConfirmed, type Grant } from '../enrollment/enrollment-rules.ts';
 import type { Inspection } from './drive-plan.ts';
 import {
   assessNode,
@@ -149,7 +149,7 @@ export class Drive {
     this.#rootKeyChecks.delete(id);
     const { verdict = 'unknown', kmsKey } = report?.rootKeyCheck ?? {};
     const offer = { secret: secret ?? undefined, seed: this.#name ?? undefined, parity: report?.parity, kmsKey };
-    return decideGrant(verdict, offer);
+    return releaseIfConfirmed(verdict, offer);
   }
 
   /** Records why the node cannot start. */

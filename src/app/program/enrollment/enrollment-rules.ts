@@ -85,7 +85,7 @@ function findObstacle(local: LocalHost, contact: Contact): string | null {
 }
 
 /** Withholds the offer unless the cluster has confirmed that the root key is current. */
-export function decideGrant(verdict: RootKeyVerdict, offer: Grant): Grant {
+export function releaseIfConfirmed(verdict: RootKeyVerdict, offer: Grant): Grant {
   return verdict === 'current' && offer.secret !== undefined ? offer : { isRevoked: verdict === 'revoked' };
 }
 

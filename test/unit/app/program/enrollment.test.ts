@@ -4,7 +4,7 @@ import { checkRootKey } from '../../../../src/app/program/drives/supervisor-link
 import {
   ABSENCE_VALID_MS,
   assessRound,
-  decideGrant,
+  releaseIfConfirmed,
   findAdmission,
   isForming,
   type Contact,
@@ -187,7 +187,7 @@ describe('over TLS', () => {
 
 test('a member hands out the secret only for a root key that the cluster confirms', () => {
   const offer = { secret: 'secret', seed: 'a:7000' };
-  expect(decideGrant('current', offer)).toEqual(offer);
-  expect(decideGrant('revoked', offer)).toEqual({ isRevoked: true });
-  expect(decideGrant('unknown', offer)).toEqual({ isRevoked: false });
+  expect(releaseIfConfirmed('current', offer)).toEqual(offer);
+  expect(releaseIfConfirmed('revoked', offer)).toEqual({ isRevoked: true });
+  expect(releaseIfConfirmed('unknown', offer)).toEqual({ isRevoked: false });
 });
