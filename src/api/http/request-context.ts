@@ -8,6 +8,7 @@ import { elapsedMs, type MonotonicMs, type WallMs } from '../../common/domain/in
 import { MAX_CLOCK_ERROR_MS } from '../../common/domain/limits.ts';
 import { assert } from '../../common/domain/assert.ts';
 import { getClientKey } from '../../common/pacing/fair-shares.ts';
+import { countTransferredBytes } from '../../common/pacing/socket-progress.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { RequestAudit, AuditLog } from './audit-log.ts';
@@ -347,8 +348,7 @@ export class RequestContext implements EvictableRequest {
 
   /** Returns the bytes transferred on this connection in both directions. */
   transferredBytes(): number {
-    const { bytesRead, bytesWritten, writableLength } = this.req.socket;
-    return bytesRead + bytesWritten - writableLength;
+    return countTransferredBytes(this.req.socket);
   }
 
   /** Whether progress depends on the client sending more of the body or reading more of the response. */

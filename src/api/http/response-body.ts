@@ -1,6 +1,6 @@
 /**
- * Streams object data to the response with backpressure. Writes to a slow client are kept small, so that the server's
- * stall timeout sees progress. A disconnect cancels the reader.
+ * Streams object data to the response with backpressure. Each chunk is one write, except over TLS. A disconnect
+ * cancels the reader.
  *
  * Invariant: the response ends normally only if exactly the declared number of bytes was sent. Otherwise the connection
  * is closed, so that the client detects the failure.
@@ -11,13 +11,11 @@ import type { BodyReader } from '../../common/domain/object-operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 
 /**
- * Large writes cost fewer system calls and wakeups on both sides. At 16 KiB/s, the slowest supported rate, even the
- * write to a client that was fast until then drains before the stall timeout expires. The kernel accepts data in
- * bursts, so that can take twice as long as the size of the write suggests.
+ * Large writes cost fewer system calls and wakeups on both sides. But TLS holds an encrypted copy of each pending
+ * write, and the stall timeout sees no progress until the write completes.
  */
-const WRITE_BYTES = { slow: 256 * 1024, fast: 512 * 1024 };
-/** Smaller, because TLS holds an encrypted copy of each pending write. */
 const TLS_WRITE_BYTES = { slow: 64 * 1024, fast: 256 * 1024 };
+const PLAINTEXT_WRITE_BYTES = { slow: Infinity, fast: Infinity };
 const FAST_DRAIN_MS = 50;
 /** No client counts as fast until this much has been sent, because kernel buffering makes even a slow one seem fast. */
 const FAST_THRESHOLD_BYTES = 4 * 1024 * 1024;
@@ -65,7 +63,7 @@ export class ResponseBody {
   async send(firstChunk: Buffer | null, byteCount: number, onBytes: (count: number) => void): Promise<boolean> {
     let bytesLeft = byteCount;
     let sentBytes = 0;
-    const { slow, fast } = 'encrypted' in (this.#res.socket ?? {}) ? TLS_WRITE_BYTES : WRITE_BYTES;
+    const { slow, fast } = 'encrypted' in (this.#res.socket ?? {}) ? TLS_WRITE_BYTES : PLAINTEXT_WRITE_BYTES;
     let writeBytes = slow;
     for (let chunk = firstChunk; chunk !== null && !this.#isDisconnected; chunk = await this.next()) {
       bytesLeft -= chunk.length;

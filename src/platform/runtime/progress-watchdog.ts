@@ -4,10 +4,11 @@
  * are waiting for the server, or are between requests, are exempt.
  *
  * Downloads get more time because their progress is observed in bursts: the kernel wakes a writer only when a third of
- * the send buffer is free, and a write counts only when it completes. Each check is O(connections). Source:
+ * the send buffer is free, and a TLS write counts only when it completes. Each check is O(connections). Source:
  * protocol#overload.
  */
 import type { Socket } from 'node:net';
+import { countTransferredBytes, type SocketCounters } from '../../common/pacing/socket-progress.ts';
 import type { HttpExchange } from './http-connection.ts';
 
 export interface ProgressOptions {
@@ -20,7 +21,7 @@ export interface ProgressOptions {
 }
 
 export interface WatchedConnection {
-  readonly socket: Pick<Socket, 'bytesRead' | 'bytesWritten' | 'writableLength' | 'destroy'>;
+  readonly socket: SocketCounters & Pick<Socket, 'destroy'>;
   readonly exchange: HttpExchange | null;
 }
 
@@ -49,7 +50,7 @@ export class ProgressWatchdog {
       const { socket, exchange } = connection;
       const previous = this.#progress.get(connection) ?? { bytes: 0, phase: 'idle', stalledChecks: 0 };
       const phase = exchange === null ? 'idle' : getTransferPhase(exchange);
-      const bytes = socket.bytesRead + socket.bytesWritten - socket.writableLength;
+      const bytes = countTransferredBytes(socket);
       const transferredBytes = bytes - previous.bytes;
       const isSamePhase = phase === previous.phase;
       const stalledChecks =

@@ -47,20 +47,16 @@ async function simulateDownload(
   return { sizes, longestMs };
 }
 
-test('each write to a slow client completes within the 100 s stall timeout', async () => {
-  expect((await simulateDownload(5_000, 6)).longestMs).toBeLessThan(100_000);
+test('each TLS write to a slow client completes within the 100 s stall timeout', async () => {
+  expect((await simulateDownload(5_000, 6, { encrypted: true })).longestMs).toBeLessThan(100_000);
 });
 
-test('a plaintext client gets large writes from the start', async () => {
-  expect((await simulateDownload(100 * MIB, 1)).sizes).toEqual(Array(4).fill(256 * 1024));
+test('a plaintext client gets each chunk in one write', async () => {
+  expect((await simulateDownload(5_000, 2)).sizes).toEqual([MIB, MIB]);
 });
 
-test('a fast plaintext client gets larger writes', async () => {
-  expect((await simulateDownload(100 * MIB, 6)).sizes.at(-1)).toBe(MIB / 2);
-});
-
-test('the largest write completes within the stall timeout at 16 KiB/s, with any send buffer', async () => {
-  const writeBytes = Math.max(...(await simulateDownload(100 * MIB, 6)).sizes);
+test('the largest TLS write completes within the stall timeout at 16 KiB/s, with any send buffer', async () => {
+  const writeBytes = Math.max(...(await simulateDownload(100 * MIB, 6, { encrypted: true })).sizes);
   for (let bufferBytes = MIB / 16; bufferBytes <= 4 * MIB; bufferBytes += MIB / 16) {
     // Linux wakes the writer only when a third of the buffer is free.
     const burstBytes = bufferBytes / 3;
@@ -81,6 +77,7 @@ test.each([
 ])('frees the chunk once when the client disconnects %s', async (_name, chunkBytes, isWritten) => {
   const res = Object.assign(new EventEmitter(), {
     closed: false,
+    socket: { encrypted: true },
     destroy: () => undefined,
     write: (_part: Buffer, onWritten?: () => void): boolean => {
       if (isWritten) onWritten?.();
