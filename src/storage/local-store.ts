@@ -43,6 +43,7 @@ import { LogCache } from './log/log-cache.ts';
 import { LocalBodies } from './bodies/local-bodies.ts';
 import { writeIdentity, type Identity } from './volume/identity-file.ts';
 import { IndexBudget, type IndexMemory } from './index/index-budget.ts';
+import { NameFinder } from './index/name-finder.ts';
 import { WriteAheadLog } from './log/write-ahead-log.ts';
 import type { LogRecord } from './log/log-record.ts';
 import { LogMaintenance, type LogMaintenanceTuning, type MaintenanceStats } from './log/log-maintenance.ts';
@@ -132,9 +133,6 @@ export interface PinnedRecord {
   readonly record: ObjectRecord | null;
 }
 
-/** Names scanned before yielding to the event loop. */
-const NAME_SCAN_BATCH_SIZE = 2_000;
-
 /** Stands in for an unknown key in a `discard-body` record. */
 const NO_KEY = '0'.repeat(40) as ObjectKey;
 
@@ -163,6 +161,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   readonly #bodies: LocalBodies;
   readonly #spaceGuard: SpaceGuard;
   readonly #indexBudget: IndexBudget;
+  readonly #nameFinder: NameFinder;
   readonly #promiseCeiling: PromiseCeiling;
   /** The pins that have deferred a discard (C3). After a restart, the body sweeper deletes their shards instead. */
   readonly #discardedPins = new WeakSet<ShardPin>();
@@ -232,6 +231,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     const verifyOwnership = (): Promise<void> => this.#ownership.verifyOwnership();
     this.#spaceGuard = space;
     this.#indexBudget = new IndexBudget(state, options.indexBytesMax, deps.log);
+    this.#nameFinder = new NameFinder(state.names, deps.clock);
     this.#recordCache = new LogCache(options.recordCacheBytes);
     this.recoveredPosition = end.position;
     this.recoveredBatchMs = state.node.lastBatchMs;
@@ -480,7 +480,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (summary === null || summary.kind === 'none') return null;
     const loaded = await this.load(key, summary).catch(() => null);
     if (loaded !== null) return loaded.name;
-    return this.#scanForName(key);
+    return this.#nameFinder.find(key);
   }
 
   describeBody(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null> {
@@ -1016,27 +1016,6 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   #checkAdmission(key: ObjectKey, hasData: boolean, origin: WriteOrigin): DhtError | null {
     if (this.#spaceGuard.isStalled) return new DhtError('DHT_ERR_DISK_FULL', 'the volume has no space for the log');
     return (hasData ? this.#spaceGuard.checkCapacity(origin) : null) ?? this.#indexBudget.checkCapacity(key, origin);
-  }
-
-  /** Finds a name by hashing every entry of the name index, yielding to the event loop between batches. */
-  async #scanForName(key: ObjectKey): Promise<string | null> {
-    let name: string | null = null;
-    let isFound = false;
-    for (let isLast = false; !isFound && !isLast;) {
-      let remaining = NAME_SCAN_BATCH_SIZE;
-      const from = name === null ? null : { name, isInclusive: false };
-      const result = this.#state.names.scan('', from, (entry) => {
-        name = entry.name;
-        isFound = entry.key === key;
-        return isFound || --remaining === 0 ? 'stop' : 'continue';
-      });
-      isLast = result === 'end';
-      if (!isFound && !isLast)
-        await new Promise<void>((resolve) => {
-          this.#deps.clock.after(0, resolve);
-        });
-    }
-    return isFound ? name : null;
   }
 
   #appendPeerPositions(): void {

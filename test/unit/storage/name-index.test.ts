@@ -1,4 +1,4 @@
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
 import { MAX_NAME_BYTES } from '../../../src/common/domain/limits.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
@@ -249,6 +249,32 @@ describe('store listings', () => {
       }
       expect(await result).toBe(name);
     }
+  });
+
+  test('recover the names of many corrupt records with a shared scan, and remember them', async () => {
+    const disk = createTestDisk('1');
+    const clock = createTestClock();
+    const store = await openStoreOrThrow(disk.boot(), { recordCacheBytes: 0 }, { clock });
+    const makeName = (n: number): string => `name ${String(n).padStart(5, '0')}`;
+    for (let n = 0; n < 5000; n++)
+      void store.accept(hashName(makeName(n)), makeName(n), ballot(1), tombstone(ballot(1)));
+    await store.waitForFlush();
+    jest.spyOn(store, 'load').mockRejectedValue(new Error('corrupt'));
+    const scan = jest.spyOn(NameIndex.prototype, 'scan');
+    const find = (name: string): Promise<string | null> => store.findName(hashName(name));
+    const names = [4999, 4999, 4000, 3000, 2500].map(makeName);
+    const results = names.map(find);
+    for (let i = 0; i < 10; i++) {
+      await new Promise((resolve) => setImmediate(resolve));
+      // The scan has already passed this name.
+      if (i === 0) results.push(find(makeName(0)));
+      clock.advance(0);
+    }
+    expect(await Promise.all(results)).toEqual([...names, makeName(0)]);
+    expect(scan).toHaveBeenCalledTimes(4);
+    expect(await find(makeName(4999))).toBe(makeName(4999));
+    expect(scan).toHaveBeenCalledTimes(4);
+    scan.mockRestore();
   });
 
   test('free the memory of removed names incrementally after a bulk removal', async () => {
