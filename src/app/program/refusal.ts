@@ -37,10 +37,13 @@ export function getParity(cluster: {
  * with an outdated variable still restarts after a conversion.
  */
 export function checkParity(parity: RequiredParity, actual: number, log: Log): RefusalError | null {
-  const detail = describeParity(parity, actual);
   if (actual > parity.shards && parity.variable === 'MINIO_STORAGE_CLASS_STANDARD')
-    log.warn('Bootstrap-only setting is ignored', { detail });
-  return actual < parity.shards ? new RefusalError(detail) : null;
+    log.warn('Bootstrap-only setting is ignored', { detail: describeParity(parity, actual) });
+  return checkMinParity(parity, actual);
+}
+
+function checkMinParity(parity: RequiredParity, actual: number): RefusalError | null {
+  return actual < parity.shards ? new RefusalError(describeParity(parity, actual)) : null;
 }
 
 /** Refuses a cluster with too little parity before the join, because a node that joined and exited would degrade it. */
@@ -50,9 +53,9 @@ export function createJoinCheck(
 ): NodeDeps['authorizeJoin'] {
   if (parity === null) return undefined;
   return (layout) => {
-    const actual = getLayoutCode(layout).parityShards;
-    if (actual < parity.shards) refuse(new RefusalError(describeParity(parity, actual)));
-    return actual >= parity.shards;
+    const error = checkMinParity(parity, getLayoutCode(layout).parityShards);
+    if (error !== null) refuse(error);
+    return error === null;
   };
 }
 
