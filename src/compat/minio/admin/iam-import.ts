@@ -35,6 +35,8 @@ export interface IamImportOptions {
 interface Plan extends Pick<Entry, 'outcome' | 'problems'> {
   /** Present if the outcome is "created", or if a skipped policy needs a placeholder. */
   readonly create?: () => Promise<unknown>;
+  /** Set if a placeholder stands in for a skipped policy, or will after `create`. */
+  readonly hasPlaceholder?: true;
 }
 
 /** The plan for a policy or a group. */
@@ -193,7 +195,7 @@ export class IamImport {
     const existing = await policies.read(name);
     if (existing !== null && existing.document !== PLACEHOLDER) return { problems: reasons };
     const create = (): Promise<unknown> => policies.save({ name, document: PLACEHOLDER }, 'create');
-    return { problems: [...reasons, PLACEHOLDER_NOTE], ...(existing === null && { create }) };
+    return { problems: [...reasons, PLACEHOLDER_NOTE], hasPlaceholder: true, ...(existing === null && { create }) };
   }
 
   async #planGroup(name: string): Promise<AttachmentPlan> {
@@ -390,7 +392,7 @@ export class IamImport {
 }
 
 /** A token names policies in a claim, which the import cannot rewrite. Reports where no placeholder can stand in. */
-function listClaimGains(name: string, original: unknown, { outcome, problems }: Plan): readonly string[] {
+function listClaimGains(name: string, original: unknown, { outcome, hasPlaceholder }: Plan): readonly string[] {
   const builtIn = BUILT_IN_POLICIES.find((policy) => policy.name === name);
   const subject = 'OpenID tokens and roles that name it';
   if (builtIn !== undefined)
@@ -398,7 +400,7 @@ function listClaimGains(name: string, original: unknown, { outcome, problems }: 
       ? []
       : [`${subject} get dht's built-in policy, which may allow more than ${RENAMED_PREFIX}${name}.`];
   if (outcome === 'conflict') return [`${subject} get the existing policy, which may allow more.`];
-  const isDenyLost = outcome === 'skipped' && !problems.includes(PLACEHOLDER_NOTE) && translatePolicy(original).hasDeny;
+  const isDenyLost = outcome === 'skipped' && hasPlaceholder !== true && translatePolicy(original).hasDeny;
   return isDenyLost ? ['Its Deny does not bind OpenID tokens that name it.'] : [];
 }
 
