@@ -55,7 +55,7 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
   },
   startup: (report) => {
     build();
-    return runStartupBench(report, Number(values.idle));
+    return runStartupBench(report, idleSeconds);
   },
   compare: () => {
     build();
@@ -69,13 +69,13 @@ const USAGE = `Usage: npm run bench -- [NAME...] [OPTION...]
 Benchmarks: ${Object.keys(BENCHES).join(', ')}.
 With no names, runs all of them.
 
-  --objects N       million: number of objects (1000000); measures at 10% and at 100%
+  --objects N       million: number of objects (1000000), at least ${MIN_OBJECTS}; measures at 10% and at 100%
   --size 1024       million: bytes per object, at most 262144
   --replicas 3      million: number of nodes, 1 to 3; each stores every object
   --clone           million: load through the storage engine of the stopped nodes instead of S3
   --data-dir DIR    million: keep the data in DIR; a later run loads only what is missing
   --measure LIST    million: a subset of ${MILLION_MEASUREMENTS.join(',')}
-  --idle 600        million, startup: seconds over which idle CPU use is averaged
+  --idle 600        million, startup: seconds over which idle CPU use is averaged; with 0, startup skips that
   --nodes 3,12      scale: cluster sizes, from 3 to 200 (default 3,12,48,100)
   --kinds           scale: also list the traffic by message kind
   --baseline DIR    regression: a built checkout of the version to compare with
@@ -103,9 +103,10 @@ const { values, positionals: selected } = parseToolArguments(USAGE, {
     write: { type: 'boolean', default: false },
   },
 });
-const [rounds, seconds] = [Number(values.rounds), Number(values.seconds)];
+const [rounds, seconds, idleSeconds] = [Number(values.rounds), Number(values.seconds), Number(values.idle)];
 if (!Number.isInteger(rounds) || rounds < 1) exitWithUsage(USAGE, '--rounds must be a positive integer');
 if (!Number.isFinite(seconds) || seconds <= 0) exitWithUsage(USAGE, '--seconds must be positive');
+if (!Number.isFinite(idleSeconds) || idleSeconds < 0) exitWithUsage(USAGE, '--idle must be a number of seconds');
 const nodeCounts = values.nodes.split(',').map(Number);
 if (!nodeCounts.every((count) => Number.isInteger(count) && count >= 3 && count <= 200))
   exitWithUsage(USAGE, `Invalid --nodes: ${values.nodes}`);
@@ -139,6 +140,6 @@ function parseMillionOptions(): MillionOptions {
     shouldClone: values.clone,
     directory: values['data-dir'],
     measurements,
-    idleSeconds: Number(values.idle),
+    idleSeconds,
   };
 }

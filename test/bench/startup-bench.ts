@@ -11,13 +11,18 @@ const SETTLE_SECONDS = 130;
 
 export async function runStartupBench(report: Report, idleSeconds: number): Promise<void> {
   for (const { id, name, readVersion, start } of listSystems()) {
-    if (!id.endsWith('-single') || readVersion() === null) continue;
+    if (!id.endsWith('-single')) continue;
+    if (readVersion() === null) {
+      console.log(`Skipped ${name}: not on the PATH`);
+      continue;
+    }
     const sandbox = new Sandbox();
     try {
       const [endpoint] = await start(sandbox, KEY);
       await waitForHttp(sandbox, `http://${endpoint}/minio/health/cluster`);
       report({ label: `${name}: CPU ms until ready`, value: readCpuMs(sandbox) });
       if (idleSeconds === 0) continue;
+      console.error(`Settling for ${SETTLE_SECONDS} s, then idling for ${idleSeconds} s`);
       await sleep(SETTLE_SECONDS * 1000);
       const beforeMs = readCpuMs(sandbox);
       await sleep(idleSeconds * 1000);
