@@ -20,11 +20,10 @@ annotations:
   category: storage
   license: Apache-2.0
   artifacthub.io/license: Apache-2.0
-  artifacthub.io/prerelease: "true"
   artifacthub.io/changes: |
     - kind: changed
       description: The first pod generates a root key. On upgrade, the token "first" becomes that key.
     - kind: removed
       description: gateway.auth.existingSecret, gateway.auth.usersSecret, canary.tokenSecret and canary.api.
     - kind: added
-      description: gateway.auth.rootKeySecret and canary.accessKeySecret.
+      description: gateway.auth.rootKeySecret, canary.accessKeySecret and cluster.code.
