@@ -106,7 +106,6 @@ const { values, positionals: selected } = parseToolArguments(USAGE, {
 const [rounds, seconds, idleSeconds] = [Number(values.rounds), Number(values.seconds), Number(values.idle)];
 if (!Number.isInteger(rounds) || rounds < 1) exitWithUsage(USAGE, '--rounds must be a positive integer');
 if (!Number.isFinite(seconds) || seconds <= 0) exitWithUsage(USAGE, '--seconds must be positive');
-if (!Number.isFinite(idleSeconds) || idleSeconds < 0) exitWithUsage(USAGE, '--idle must be a number of seconds');
 const nodeCounts = values.nodes.split(',').map(Number);
 if (!nodeCounts.every((count) => Number.isInteger(count) && count >= 3 && count <= 200))
   exitWithUsage(USAGE, `Invalid --nodes: ${values.nodes}`);
