@@ -41,7 +41,7 @@ export interface BodySource {
   readonly getSha256?: () => string;
 }
 
-/** A pull-based sequential reader of a stored body. */
+/** A pull-based sequential reader of a stored body. The consumer must read until null, or cancel. */
 export interface BodyReader {
   /** Returns the next chunk, or null at the end. Rejects if no replica can supply it. */
   next(): Promise<Buffer | null>;

@@ -9,7 +9,8 @@
  * A coded body has a `ChunkSource` in place of replicas, and shares everything else.
  *
  * Memory: at most `readAheadWindowBytes` (or two stripes) plus one chunk per stream. A shared budget bounds the total
- * read-ahead, so many slow readers cannot exhaust memory. Source: protocol#reads, R8.
+ * read-ahead, including the fetches being consumed, so many slow readers cannot exhaust memory. A consumer must
+ * therefore read to the end or cancel. Source: protocol#reads, R8.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
@@ -93,7 +94,7 @@ interface StreamTask {
 }
 
 /** A body of which each replica has a full copy. */
-interface CopyTask {
+export interface CopyTask {
   readonly name: string;
   readonly bodyId: BodyId;
   readonly size: number;
@@ -126,6 +127,8 @@ export class RemoteBodyReader implements BodyReader {
   #offset: number;
   #window: PendingChunk[] = [];
   #reservedBytes = 0;
+  /** The budget of the chunk that the consumer has. */
+  #deliveredBytes = 0;
   /** Replicas whose last fetch failed. They are tried last. */
   readonly #failedReplicas = new Set<NodeId | null>();
   #failure: DhtError | null = null;
@@ -156,13 +159,17 @@ export class RemoteBodyReader implements BodyReader {
    */
   async next(): Promise<Buffer | null> {
     if (this.#isStopped) return this.#successor && (await this.#successor.next());
+    this.#releaseDelivered();
     this.#fillWindow({ isReaderWaiting: true });
     const chunk = this.#window.shift();
     if (chunk === undefined) return null;
     const bytes = await chunk.bytes;
-    // Release the budget even after cancellation: `cancel` only releases the chunks that are still in the window.
-    this.#releaseBudget(chunk);
-    if (this.#isStopped) return this.#discard(bytes);
+    this.#reservedBytes -= chunk.budgetBytes;
+    this.#deliveredBytes += chunk.budgetBytes;
+    if (this.#isStopped) {
+      this.#releaseDelivered();
+      return this.#discard(bytes);
+    }
     if (bytes === null) return await this.#recover(chunk.offset);
     this.#fillWindow({ isReaderWaiting: false });
     this.#readAt = this.#deps.sleeper.clock.monotonicNow();
@@ -193,8 +200,9 @@ export class RemoteBodyReader implements BodyReader {
   #stop(): void {
     this.#isStopped = true;
     this.#endKeepAlive?.();
+    this.#releaseDelivered();
     for (const chunk of this.#window) {
-      this.#releaseBudget(chunk);
+      this.#deps.readAheadBudget.release(chunk.budgetBytes);
       void chunk.bytes.then((bytes) => this.#discard(bytes));
     }
     this.#window = [];
@@ -230,9 +238,9 @@ export class RemoteBodyReader implements BodyReader {
     return null;
   }
 
-  #releaseBudget(chunk: PendingChunk): void {
-    this.#reservedBytes -= chunk.budgetBytes;
-    this.#deps.readAheadBudget.release(chunk.budgetBytes);
+  #releaseDelivered(): void {
+    this.#deps.readAheadBudget.release(this.#deliveredBytes);
+    this.#deliveredBytes = 0;
   }
 
   /**

@@ -136,7 +136,9 @@ export class BodyDownloads {
   constructor(deps: BodyDownloadDeps, options: BodyDownloadOptions) {
     this.#deps = deps;
     this.#options = options;
-    this.#readAheadBudget = new ReadAheadBudget(options.downloadsMax * options.readAheadWindowBytes);
+    this.#readAheadBudget = new ReadAheadBudget(
+      options.downloadsMax * (options.readAheadWindowBytes + options.fetchBytes),
+    );
     this.#cellSearch = new CellSearch(deps.views, deps.sleeper.clock);
   }
 

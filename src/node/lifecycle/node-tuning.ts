@@ -165,7 +165,7 @@ export const NODE_TUNING: NodeTuning = {
     unreachableTimeoutMs: 10_000,
     fanOutsMax: 256,
     fanOutBytesMax: 32 * 1024 * 1024,
-    readAheadBytesMax: 32 * 1024 * 1024,
+    readAheadBytesMax: 48 * 1024 * 1024,
     senderRetryTimeoutMs: 10_000,
     senderRetryMs: 100,
   },

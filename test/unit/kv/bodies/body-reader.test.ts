@@ -8,7 +8,7 @@ import { EventQueue } from '../../../simulation/harness/event-queue.ts';
 import { SimClock } from '../../../simulation/harness/sim-clock.ts';
 
 test.each([0, 2])(
-  'if the consumer stalls, the reader fetches at most one chunk beyond its read-ahead budget of %i chunks',
+  'if the consumer stalls, its chunk counts toward a read-ahead budget of %i chunks',
   async (budgetChunks) => {
     const [chunkBytes, size] = [4, 40];
     const reply = { kind: 'body-fetch-reply', hasBody: true, size, body: Buffer.alloc(chunkBytes) };
@@ -31,10 +31,11 @@ test.each([0, 2])(
       },
     );
     await reader.next();
-    expect(call).toHaveBeenCalledTimes(budgetChunks + 1);
+    expect(call).toHaveBeenCalledTimes(Math.max(budgetChunks, 1));
     let chunkCount = 1;
     while ((await reader.next()) !== null) chunkCount++;
     expect(chunkCount).toBe(size / chunkBytes);
+    expect(deps.readAheadBudget.tryAcquire(budgetChunks * chunkBytes)).toBe(true);
   },
 );
 
