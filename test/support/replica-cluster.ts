@@ -131,6 +131,8 @@ export type FaultInjector = (
   request: PeerRequest,
 ) => 'lose-request' | 'lose-reply' | 'hang' | 'late' | PeerReply | undefined;
 
+export const TRANSFER_TIMEOUT_MS = 3_000;
+
 export const OPTIONS: CoordinatorOptions = {
   operationTimeoutMs: 30_000,
   callTimeoutMs: 2_000,
@@ -157,7 +159,7 @@ export function createStreamOptions({ chunkBytes, progressTimeoutMs }: BodyLimit
     chunkBytes,
     fetchBytes: 2 * chunkBytes,
     readAheadWindowBytes: 4 * chunkBytes,
-    callTimeoutMs: 2_000,
+    callTimeoutMs: TRANSFER_TIMEOUT_MS,
     progressTimeoutMs,
   };
 }
@@ -183,7 +185,12 @@ export interface ReplicaNode {
 export class ReplicaCluster {
   readonly clock = new ManualClock();
   readonly nodes: readonly ReplicaNode[];
-  readonly calls: { readonly from: NodeId; readonly to: NodeId; readonly request: PeerRequest }[] = [];
+  readonly calls: {
+    readonly from: NodeId;
+    readonly to: NodeId;
+    readonly request: PeerRequest;
+    readonly timeoutMs: number;
+  }[] = [];
   /** Missed writes that coordinators reported for repair. */
   readonly missed: {
     readonly seenBy: NodeId;
@@ -340,7 +347,7 @@ export class ReplicaCluster {
     ): Promise<CallOutcome<K>> => {
       const to = this.nodes.find((node) => node.id === target.nodeId);
       if (to === undefined) return { kind: 'not-sent', detail: 'unknown node' };
-      this.calls.push({ from, to: to.id, request });
+      this.calls.push({ from, to: to.id, request, timeoutMs });
       const fault = this.injectFault(from, to.id, request);
       if (fault === 'lose-request') return { kind: 'not-sent', detail: 'disconnected' };
       if (fault === 'hang')
@@ -369,9 +376,9 @@ async function dispatch(node: ReplicaNode, request: PeerRequest): Promise<PeerRe
     case 'ballots':
       return node.replica.readBallots(request, 2_000);
     case 'body-fetch':
-      return node.replica.readBody(request);
+      return node.replica.readBody(request, 2_000);
     case 'shard-fetch':
-      return node.replica.readShard(request);
+      return node.replica.readShard(request, 2_000);
     case 'body-states':
       return node.lostBodies.handle(request);
     case 'inspect':

@@ -16,8 +16,7 @@ import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.t
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
 import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
-import type { CallOutcome } from '../../rpc/peer/peer-caller.ts';
-import { RemoteBodyReader, type ChunkSource } from '../bodies/body-reader.ts';
+import { RemoteBodyReader, type ChunkSource, type CopyTask } from '../bodies/body-reader.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
 import { CellFetcher } from '../bodies/cell-fetcher.ts';
 import { StripeSource, type StripeSourceOptions } from '../bodies/stripe-source.ts';
@@ -94,7 +93,7 @@ function openReader(
   name: string,
   body: RecordBody,
   range: ByteRange,
-  origin: { readonly source: ChunkSource } | { readonly getReplicas: () => readonly PeerTarget[] },
+  origin: { readonly source: ChunkSource } | Pick<CopyTask, 'getReplicas' | 'readLocal'>,
 ): BodyReader {
   const { largeBodies, caller, options, views } = context;
   const { bodyId, size } = body;
@@ -127,8 +126,8 @@ export interface LocatedBody {
 export interface LocateOptions {
   /** Called for each replica that reports the body missing, or if there are too few shards, for each that replies. */
   readonly onMissing?: (nodeId: NodeId) => void;
-  /** See `GetRequest`. */
-  readonly readsWhole?: boolean;
+  /** Set if the caller reads the whole body (see `GetRequest`). Applies to a fetch that replaces a probe. */
+  readonly wholeFetchTimeoutMs?: number | undefined;
 }
 
 /**
@@ -143,48 +142,81 @@ export async function locateBody(
   { body }: LiveRecord,
   holders: readonly NodeId[],
   callTimeoutMs: number,
-  { onMissing, readsWhole = false }: LocateOptions = {},
+  { onMissing, wholeFetchTimeoutMs }: LocateOptions = {},
 ): Promise<LocatedBody | null> {
   if (body.dataShards !== undefined) return await locateShards(context, name, body, callTimeoutMs, onMissing);
-  const { caller, timers, options, largeBodies } = context;
+  const { caller, timers, options, views } = context;
   const { bodyId, size } = body;
-  const fetch = (target: PeerTarget, length: number): Promise<CallOutcome<'body-fetch'>> =>
-    caller.call<'body-fetch'>(target, { kind: 'body-fetch', bodyId, name, offset: 0, length }, callTimeoutMs);
   const damaged: NodeId[] = [];
   const targets = rankTargets(context, name, holders);
-  const firstToFetch = readsWhole && size > 0 && size <= options.streams.fetchBytes ? targets[0] : undefined;
+  const [nearest] = targets;
+  const fetched =
+    nearest === undefined || wholeFetchTimeoutMs === undefined
+      ? null
+      : fetchWhole(context, nearest, name, body, wholeFetchTimeoutMs);
   const intact = await requestHedged(timers, targets, options.readHedgeDelayMs, async (target) => {
     const { nodeId } = target;
     if (nodeId === null) return null;
-    if (target === firstToFetch && largeBodies.readAheadBudget.tryAcquire(size)) {
-      const fetched = await fetch(target, size);
-      largeBodies.readAheadBudget.release(size);
-      if (fetched.kind !== 'reply') return null;
-      const { reply } = fetched;
-      if (reply.kind === 'body-fetch-reply' && reply.size === size && reply.body?.length === size)
-        return { nodeId, bytes: reply.body };
+    if (target === nearest && fetched !== null) {
+      const result = await fetched;
+      if (result !== 'refused') return result === 'silent' ? null : nodeId;
     }
-    const outcome = await fetch(target, 0);
+    const probe = { kind: 'body-fetch', bodyId, name, offset: 0, length: 0 } as const;
+    const outcome = await caller.call<'body-fetch'>(target, probe, callTimeoutMs);
     if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply') return null;
     if (!outcome.reply.hasBody) onMissing?.(nodeId);
     else if (outcome.reply.size < size) damaged.push(nodeId);
-    else return { nodeId, bytes: null };
+    else return nodeId;
     return null;
   });
-  const first = intact?.nodeId ?? damaged[0];
+  const first = intact ?? damaged[0];
   if (first === undefined) return null;
-  const open = createReplicaBodyOpener(context, name, body, [first, ...holders.filter((id) => id !== first)]);
-  return { open: intact?.bytes ? openFetchedFirst(intact.bytes, open) : open, isDamaged: intact === null };
+  const ranked = [first, ...holders.filter((id) => id !== first)];
+  const getReplicas = (): readonly PeerTarget[] => rankTargets(context, name, ranked);
+  // A probe may have overtaken the fetch. The reader prefers this node regardless, and would read the body again.
+  const isUsed = fetched !== null && (nearest?.nodeId === first || nearest?.nodeId === views.current()?.self);
+  if (!isUsed) void fetched?.then(discard);
+  const origin = isUsed ? { getReplicas, readLocal: serveOnce(fetched) } : { getReplicas };
+  return { open: (range) => openReader(context, name, body, range, origin), isDamaged: intact === null };
 }
 
-/** Gives a fetched body to the first reader of all of it, which then owns the buffer. Other readers use `open`. */
-function openFetchedFirst(bytes: Buffer, open: BodyOpener): BodyOpener {
+type WholeFetch = Promise<Buffer | 'refused' | 'silent'>;
+
+/** Returns null if one fetch does not cover the body, or the read-ahead budget is exhausted. Never rejects. */
+function fetchWhole(
+  { caller, options, largeBodies: { readAheadBudget } }: OperationContext,
+  target: PeerTarget,
+  name: string,
+  { bodyId, size }: RecordBody,
+  timeoutMs: number,
+): WholeFetch | null {
+  if (size === 0 || size > options.streams.fetchBytes || !readAheadBudget.tryAcquire(size)) return null;
+  const request = { kind: 'body-fetch', bodyId, name, offset: 0, length: size } as const;
+  return caller.call<'body-fetch'>(target, request, timeoutMs).then((outcome) => {
+    readAheadBudget.release(size);
+    if (outcome.kind !== 'reply') return 'silent';
+    const { reply } = outcome;
+    return reply.kind === 'body-fetch-reply' && reply.size === size && reply.body?.length === size
+      ? reply.body
+      : 'refused';
+  });
+}
+
+/** Gives a fetched body to the first read, which then owns the buffer, if it asks for all of it. */
+function serveOnce(fetched: WholeFetch): NonNullable<CopyTask['readLocal']> {
   let isTaken = false;
-  return (range) => {
-    if (isTaken || range.offset > 0 || range.length < bytes.length) return open(range);
+  return async (offset, length) => {
+    if (isTaken) return null;
     isTaken = true;
-    return { ...createMemoryBodyOpener(bytes)(range), free: () => freeBody(bytes) };
+    const bytes = await fetched;
+    return typeof bytes !== 'string' && offset === 0 && length === bytes.length ? bytes : discard(bytes);
   };
+}
+
+/** Frees an unused body, which the reader would otherwise retain outside the budget. */
+function discard(fetched: Awaited<WholeFetch>): null {
+  if (typeof fetched !== 'string') freeBody(fetched);
+  return null;
 }
 
 async function locateShards(

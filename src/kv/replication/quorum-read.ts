@@ -420,12 +420,12 @@ export class QuorumRead {
 
   /** Completes only if a replica still has the body. Otherwise the object was replaced, and the read restarts. */
   #deliverLargeBody(round: Round, record: LiveRecord, holders: readonly NodeId[]): void {
-    const timeoutMs = Math.max(
-      1,
-      Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)),
-    );
+    const { callTimeoutMs, streams } = this.#context.options;
+    const remainingMs = Math.max(1, getRemainingMs(this.#context, this.#deadline));
+    const timeoutMs = Math.min(callTimeoutMs, remainingMs);
+    const wholeFetchTimeoutMs = this.#readsWhole ? Math.min(streams.callTimeoutMs, remainingMs) : undefined;
     const onMissing = (id: NodeId): number => round.bodyMisses.push(id);
-    const options = { onMissing, readsWhole: this.#readsWhole };
+    const options = { onMissing, wholeFetchTimeoutMs };
     void locateBody(this.#context, this.#name, record, holders, timeoutMs, options).then((located) => {
       if (located !== null) this.#completeStreamed(record, located.open, located.isDamaged);
       else this.#retryUnlessBodyLost(round, record);

@@ -64,6 +64,7 @@ import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import type { AwaitedBody, BodyDownloads } from '../bodies/download.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { ReadQueue } from '../bodies/read-queue.ts';
 import { serveShardFetch, type ShardFetchReply } from '../bodies/shard-fetch.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
 import type { UploadSessions } from '../bodies/upload-sessions.ts';
@@ -102,6 +103,7 @@ export interface ReplicaOptions {
 const NO_DEADLINE = 0;
 
 const NO_BODY_REPLY: BodyFetchReply = { kind: 'body-fetch-reply', hasBody: false, size: 0, body: null };
+const BUSY_DISK_FAULT = buildFault('DHT_ERR_OVERLOADED', 'too many queued reads of object data');
 const ADMITTED = { kind: 'admitted' } as const;
 
 /** The local state of the requested key's Paxos register, after the request has passed the epoch check. */
@@ -125,12 +127,14 @@ export class Replica {
   readonly #pendingDownloads: PendingDownloads;
   readonly #hotKeyHistory: HotKeyHistory;
   readonly #turns: TurnQueues;
+  readonly #reads: ReadQueue;
 
   constructor(deps: ReplicaDeps, options: ReplicaOptions) {
     this.#deps = deps;
     this.#options = options;
     this.#hotKeyHistory = new HotKeyHistory(options.hotKeys);
     this.#turns = new TurnQueues(deps.sleeper);
+    this.#reads = new ReadQueue(deps.sleeper.clock);
     this.#pendingDownloads = new PendingDownloads(
       { ...deps, retryAccept: (request) => this.accept(request, NO_DEADLINE) },
       options.pendingDownloads,
@@ -335,7 +339,22 @@ export class Replica {
    * Reads part of a body. Needs no epoch check, because a body is immutable and addressed by ID. A transient read error
    * is a fault, because callers conclude from `hasBody: false` that the data is lost.
    */
-  async readBody(request: BodyFetchRequest): Promise<BodyFetchReply | FaultReply> {
+  readBody(request: BodyFetchRequest, remainingMs: number): Promise<BodyFetchReply | FaultReply> {
+    return this.#queueRead(request.length, remainingMs, () => this.#readBody(request));
+  }
+
+  /** Like `readBody`, for this node's shard of a coded body. */
+  readShard(request: RequestOf<'shard-fetch'>, remainingMs: number): Promise<ShardFetchReply | FaultReply> {
+    return this.#queueRead(request.length, remainingMs, () => this.#readShard(request));
+  }
+
+  /** An empty read does not wait, because it must open the file before an overwrite removes it. */
+  #queueRead<T>(length: number, remainingMs: number, read: () => Promise<T>): Promise<T | FaultReply> {
+    if (length === 0) return read();
+    return this.#reads.run(remainingMs, read).then((reply) => reply ?? BUSY_DISK_FAULT);
+  }
+
+  async #readBody(request: BodyFetchRequest): Promise<BodyFetchReply | FaultReply> {
     const { store, views, sleeper, lostBodies } = this.#deps;
     const layout = views.current()?.layout;
     if (layout === undefined) return NO_BODY_REPLY;
@@ -362,8 +381,7 @@ export class Replica {
     }
   }
 
-  /** Like `readBody`, for this node's shard of a coded body. */
-  async readShard(request: RequestOf<'shard-fetch'>): Promise<ShardFetchReply | FaultReply> {
+  async #readShard(request: RequestOf<'shard-fetch'>): Promise<ShardFetchReply | FaultReply> {
     const { store, lostBodies } = this.#deps;
     const { key, bodyId, length } = request;
     if (request.reopensFile === true) store.invalidateBodyHandle(key, bodyId);

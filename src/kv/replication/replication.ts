@@ -185,9 +185,9 @@ export class Replication {
       case 'history':
         return this.#replica.readHistory(request);
       case 'body-fetch':
-        return this.#replica.readBody(request);
+        return this.#replica.readBody(request, remainingMs);
       case 'shard-fetch':
-        return this.#replica.readShard(request);
+        return this.#replica.readShard(request, remainingMs);
       case 'body-chunk':
         return this.#partialCopies.readChunk(request);
       case 'body-states':

@@ -2,7 +2,7 @@ import { describe, expect, jest, test } from '@jest/globals';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { GetOutcome } from '../../../../src/common/domain/object-operation.ts';
-import { type ReplicaCluster, flushMicrotasks } from '../../../support/replica-cluster.ts';
+import { type ReplicaCluster, flushMicrotasks, TRANSFER_TIMEOUT_MS } from '../../../support/replica-cluster.ts';
 import {
   getBodyId,
   generateBytes,
@@ -22,6 +22,52 @@ async function createClusterWithObject(bytes: Buffer): Promise<ReplicaCluster> {
   await putBytes(cluster, cluster.node(0), bytes);
   return cluster;
 }
+
+/** Delays the non-empty body reads of the first node. */
+function slowDownReads(cluster: ReplicaCluster, delayMs: number): { startedCount: () => number } {
+  const { store } = cluster.node(0);
+  const readBody = store.readBody.bind(store);
+  let count = 0;
+  store.readBody = async (key, bodyId, offset, length) => {
+    if (length > 0) count++;
+    if (length > 0) await new Promise<void>((resolve) => cluster.clock.after(delayMs, resolve));
+    return await readBody(key, bodyId, offset, length);
+  };
+  return { startedCount: () => count };
+}
+
+describe('a busy disk', () => {
+  async function fetchConcurrently(count: number, readMs: number) {
+    const cluster = await createClusterWithObject(BYTES);
+    const { bodyId } = (await getExisting(cluster, cluster.node(0))).record.body;
+    const { startedCount } = slowDownReads(cluster, readMs);
+    const fetch = async (length: number): Promise<string> => {
+      const request = { kind: 'body-fetch', name: 'n', bodyId, offset: 0, length } as const;
+      const reply = await cluster.node(0).replica.readBody(request, 3_000);
+      return reply.kind === 'fault' ? reply.code : 'read';
+    };
+    const results = Promise.all(Array.from({ length: count }, () => fetch(1)));
+    await flushMicrotasks();
+    return { startedCount, fetch, finish: () => cluster.clock.runUntilSettled(results) };
+  }
+
+  test('gets eight reads at a time, which leaves threads for fsync, and probes do not wait', async () => {
+    const { startedCount, fetch, finish } = await fetchConcurrently(40, 10);
+    expect([startedCount(), await fetch(0)]).toEqual([8, 'read']);
+    expect(await finish()).toEqual(Array(40).fill('read'));
+  });
+
+  test('gets no read whose caller would probably time out', async () => {
+    const { startedCount, fetch, finish } = await fetchConcurrently(40, 1_000);
+    expect(await finish()).toEqual([
+      ...Array<string>(16).fill('read'),
+      ...Array<string>(24).fill('DHT_ERR_OVERLOADED'),
+    ]);
+    void fetch(1);
+    await flushMicrotasks();
+    expect(startedCount()).toBe(17);
+  });
+});
 
 describe('reading a large object', () => {
   test('returns the same bytes through every node', async () => {
@@ -118,6 +164,22 @@ describe('a caller that reads the whole body', () => {
     const cluster = await createClusterWithObject(SMALL);
     const { open } = await getWhole(cluster);
     expect(await readAll(cluster, open({ offset: 0, length: 40 }))).toEqual(SMALL.subarray(0, 40));
+  });
+
+  test('allows the fetch as much time as a streamed read', async () => {
+    const cluster = await createClusterWithObject(SMALL);
+    await getWhole(cluster);
+    const timeouts = cluster.calls.flatMap(({ request, timeoutMs }) =>
+      request.kind === 'body-fetch' ? timeoutMs : [],
+    );
+    expect(timeouts).toEqual([TRANSFER_TIMEOUT_MS]);
+  });
+
+  test('reads the body once if a hedged probe overtakes the local fetch', async () => {
+    const cluster = await createClusterWithObject(SMALL);
+    const { startedCount } = slowDownReads(cluster, 100);
+    expect(await readAll(cluster, (await getWhole(cluster)).open(RANGE))).toEqual(SMALL);
+    expect(startedCount()).toBe(1);
   });
 
   test.each(['lose-reply', 'hang'] as const)('fails over if the first fetch meets %s', async (fault) => {

@@ -225,13 +225,15 @@ describe('bodies', () => {
     const { replica, store } = createCluster().node(3);
     await store.stage(KEY, BODY_ID, BODY);
     const request = { kind: 'body-fetch', bodyId: BODY_ID, name: 'n', offset: 1, length: 3 } as const;
-    expect(await replica.readBody(request)).toEqual({
+    expect(await replica.readBody(request, 2_000)).toEqual({
       kind: 'body-fetch-reply',
       hasBody: true,
       size: 5,
       body: Buffer.from('ell'),
     });
-    expect(await replica.readBody({ ...request, bodyId: '2'.repeat(32) as BodyId })).toMatchObject({ hasBody: false });
+    expect(await replica.readBody({ ...request, bodyId: '2'.repeat(32) as BodyId }, 2_000)).toMatchObject({
+      hasBody: false,
+    });
   });
 });
 
