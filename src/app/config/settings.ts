@@ -322,7 +322,7 @@ export const settingsSchema = z.object({
     help:
       'Maximum worker threads that hash uploads above 128 KiB. They start under load and exit when idle. With 0, ' +
       'the main thread hashes everything.',
-    defaultText: 'one less than the cores per node of this host, rounded up, at most 2',
+    defaultText: '0 if the host has no more cores than nodes, otherwise 1 or 2',
   }),
   indexMemory: setting(integer(16, 99_999_999, 'MIB'), null, {
     help:
