@@ -21,6 +21,7 @@ import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../common/ports/dis
 import { getErrnoCode } from './error-code.ts';
 import { FileDescriptor } from './file-descriptor.ts';
 import { makeDirectory } from './make-directory.ts';
+import { limitRead } from './read-limit.ts';
 import { retryOnResourceShortage, toShortageError } from './resource-shortage.ts';
 
 const LOCK_NAME = 'lock';
@@ -54,7 +55,11 @@ class NodeDiskFile implements DiskFile {
     this.#handle = handle;
   }
 
-  async read(position: number, length: number): Promise<Buffer> {
+  read(position: number, length: number): Promise<Buffer> {
+    return limitRead(() => this.#read(position, length));
+  }
+
+  async #read(position: number, length: number): Promise<Buffer> {
     const buffer = allocateBuffer(length);
     let bytesFilled = 0;
     while (bytesFilled < length) {
@@ -184,10 +189,9 @@ export class NodeDisk implements Disk {
   }
 
   async open(file: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> {
-    return new NodeDiskFile(
-      file,
-      await retryOnResourceShortage(() => FileDescriptor.open(file, OPEN_FLAGS[mode], 0o640)),
-    );
+    const open = (): Promise<FileDescriptor> =>
+      retryOnResourceShortage(() => FileDescriptor.open(file, OPEN_FLAGS[mode], 0o640));
+    return new NodeDiskFile(file, await (mode === 'read' ? limitRead(open) : open()));
   }
 
   rename(from: string, to: string): Promise<void> {
