@@ -18,6 +18,7 @@ import { freeBody } from '../../common/domain/body-memory.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { BODY_LINGER_MS } from '../../common/domain/limits.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
+import { isOverloaded } from './rejection.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 
@@ -67,6 +68,8 @@ export interface FetchMiss {
   readonly isMissingEverywhere: boolean;
   /** A source that has not replied may still supply the bytes. */
   readonly shouldWait: boolean;
+  /** A source was too busy to read, and so may well have the bytes. */
+  readonly isOverloaded?: boolean;
 }
 
 export interface ChunkSource {
@@ -132,6 +135,7 @@ export class RemoteBodyReader implements BodyReader {
   /** Replicas whose last fetch failed. They are tried last. */
   readonly #failedReplicas = new Set<NodeId | null>();
   #failure: DhtError | null = null;
+  #hasSeenOverload = false;
   #isStopped = false;
   #isCanceled = false;
   /** Continues the stream after a failure. */
@@ -154,8 +158,8 @@ export class RemoteBodyReader implements BodyReader {
   /**
    * Returns the next chunk, or null at the end of the range.
    *
-   * @throws DhtError DHT_ERR_DATA_LOST or DHT_ERR_BODY_GONE if every replica lacks it, or DHT_ERR_NO_QUORUM if no
-   *   other can supply it.
+   * @throws DhtError DHT_ERR_DATA_LOST or DHT_ERR_BODY_GONE if every replica lacks it, or, if no other can supply
+   *   it, DHT_ERR_OVERLOADED (one was too busy) or DHT_ERR_NO_QUORUM.
    */
   async next(): Promise<Buffer | null> {
     if (this.#isStopped) return this.#successor && (await this.#successor.next());
@@ -285,6 +289,7 @@ export class RemoteBodyReader implements BodyReader {
         : this.#fetchFromReplicas(task, offset, lengths[0] ?? 0));
       if (result === null || Array.isArray(result)) return result;
       if (this.#isStopped) return null;
+      this.#hasSeenOverload ||= result.isOverloaded === true;
       if (result.isMissingEverywhere)
         this.#failure = new DhtError(
           'DHT_ERR_BODY_GONE',
@@ -294,7 +299,9 @@ export class RemoteBodyReader implements BodyReader {
         !result.shouldWait ||
         elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= this.#options.progressTimeoutMs
       )
-        this.#failure = new DhtError('DHT_ERR_NO_QUORUM', 'no replica that holds the object data responded');
+        this.#failure = this.#hasSeenOverload
+          ? new DhtError('DHT_ERR_OVERLOADED', 'the disks that hold the object data are too busy')
+          : new DhtError('DHT_ERR_NO_QUORUM', 'no replica that holds the object data responded');
       else if (sleeper.isStopped) this.#failure = new DhtError('DHT_ERR_NO_QUORUM', 'the node is shutting down');
       if (this.#failure !== null) return null;
       await sleeper.wait(RETRY_DELAY_MS);
@@ -324,6 +331,7 @@ export class RemoteBodyReader implements BodyReader {
         this.#source = target;
         return [reply.body];
       }
+      this.#hasSeenOverload ||= isOverloaded(outcome);
       if (reply?.hasBody === false) isMissingSomewhere = true;
       else {
         isMissingEverywhere = false;

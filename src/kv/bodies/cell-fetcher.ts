@@ -23,6 +23,7 @@ import { findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../../
 import { fetchNodeCells, findUsableIndex } from '../../rpc/peer/node-cells.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { BodyIdentity } from '../../storage/register-store.ts';
+import { isOverloaded } from './rejection.ts';
 import type { ShardFetchReply } from './shard-fetch.ts';
 
 export interface CellFetcherDeps {
@@ -98,6 +99,8 @@ const SUSPICION_MS = 10_000;
 export class CellFetcher {
   readonly body: BodyIdentity;
   readonly dataShards: number;
+  /** Whether any node has been too busy to read its cell. */
+  hasSeenOverload = false;
   readonly #deps: CellFetcherDeps;
   readonly #task: CellFetcherTask;
   /** The shard number in each node's latest reply. */
@@ -258,6 +261,7 @@ export class CellFetcher {
       },
       timeoutMs,
     );
+    this.hasSeenOverload ||= isOverloaded(outcome);
     return outcome.kind === 'reply' && outcome.reply.kind === 'shard-fetch-reply' ? outcome.reply : null;
   }
 

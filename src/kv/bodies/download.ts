@@ -454,5 +454,5 @@ function classifyRebuildFailure(error: unknown): DownloadFailure | 'mismatch' {
 function classifyFailure(error: unknown): DownloadFailure {
   const code = error instanceof DhtError ? error.code : null;
   if (code === 'DHT_ERR_BODY_GONE') return 'lost';
-  return code === 'DHT_ERR_NO_QUORUM' ? 'unavailable' : 'failed';
+  return code === 'DHT_ERR_NO_QUORUM' || code === 'DHT_ERR_OVERLOADED' ? 'unavailable' : 'failed';
 }

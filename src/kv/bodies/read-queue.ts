@@ -1,57 +1,79 @@
 /**
- * Limits the concurrent reads of object data on a replica.
- *
- * File operations share one thread pool. Without a limit, the reads of a saturated disk and their retries would queue
- * ahead of every fsync, until the disk monitor took the disk for failed. Source: protocol#overload.
+ * Sheds the reads of object data that a replica's disk cannot serve in time. Otherwise, reads that have timed out and
+ * their retries would queue up without bound, and every read would finish too late. Source: protocol#overload.
  */
-import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 
-/** Half of the thread pool (bin/dht.js). */
-const MAX_READS = 8;
+interface Read {
+  readonly bodyId: BodyId;
+  readonly timeoutMs: number;
+  /** While the read waits, when it is dropped. While it runs, when it becomes overdue. */
+  deadline: MonotonicMs;
+}
 
 interface Waiter {
-  readonly queuedAt: MonotonicMs;
-  readonly maxWaitMs: number;
-  readonly resolve: (isAdmitted: boolean) => void;
+  readonly read: Read;
+  readonly resolve: (isStarted: boolean) => void;
 }
 
 export class ReadQueue {
   readonly #clock: Clock;
-  /** Oldest first. Bounded, because each new request removes the expired ones. */
+  readonly #maxReads: number;
+  /** Oldest first. Bounded, because each new read removes the expired ones. */
   readonly #waiters: Waiter[] = [];
-  #readCount = 0;
+  #running: Read[] = [];
+  /** Reads that have run for longer than their timeout. They hold no slot, so that a hung file blocks no other. */
+  readonly #overdue = new Set<Read>();
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, maxReads: number) {
     this.#clock = clock;
+    this.#maxReads = maxReads;
+  }
+
+  get isFull(): boolean {
+    return this.#running.length >= this.#maxReads;
   }
 
   /**
-   * Runs `read` in order of arrival. Resolves to null without running it if half of the caller's time has passed by
-   * then, because the caller would probably time out and the disk would have worked for nothing.
+   * Runs `work` in order of arrival. Resolves to null without running it if half of `timeoutMs` has passed by then, or
+   * if a read of the same body is overdue.
    */
-  async run<T>(remainingMs: number, read: () => Promise<T>): Promise<T | null> {
-    if (this.#readCount < MAX_READS) this.#readCount++;
-    else if (!(await this.#wait(remainingMs / 2))) return null;
+  async run<T>(bodyId: BodyId, timeoutMs: number, work: () => Promise<T>): Promise<T | null> {
+    const now = this.#clock.monotonicNow();
+    const read = { bodyId, timeoutMs, deadline: plusMs(now, timeoutMs / 2) };
+    this.#advance(now);
+    const isStarted = this.isFull
+      ? await new Promise<boolean>((resolve) => {
+          this.#waiters.push({ read, resolve });
+        })
+      : this.#tryStart(read, now);
+    if (!isStarted) return null;
     try {
-      return await read();
+      return await work();
     } finally {
-      this.#dropExpired();
-      const next = this.#waiters.shift();
-      if (next === undefined) this.#readCount--;
-      else next.resolve(true);
+      if (!this.#overdue.delete(read)) this.#running.splice(this.#running.indexOf(read), 1);
+      if (this.#waiters.length > 0) this.#advance(this.#clock.monotonicNow());
     }
   }
 
-  #wait(maxWaitMs: number): Promise<boolean> {
-    this.#dropExpired();
-    return new Promise((resolve) => this.#waiters.push({ queuedAt: this.#clock.monotonicNow(), maxWaitMs, resolve }));
-  }
-
-  #dropExpired(): void {
+  #advance(now: MonotonicMs): void {
+    const isLate = ({ deadline }: Read): boolean => elapsedMs(deadline, now) > 0;
+    if (this.#running.some(isLate)) {
+      for (const read of this.#running.filter(isLate)) this.#overdue.add(read);
+      this.#running = this.#running.filter((read) => !isLate(read));
+    }
     for (let oldest = this.#waiters[0]; oldest !== undefined; oldest = this.#waiters[0]) {
-      if (elapsedMs(oldest.queuedAt, this.#clock.monotonicNow()) <= oldest.maxWaitMs) return;
-      this.#waiters.shift()?.resolve(false);
+      if (this.isFull && !isLate(oldest.read)) return;
+      this.#waiters.shift()?.resolve(!isLate(oldest.read) && this.#tryStart(oldest.read, now));
     }
+  }
+
+  #tryStart(read: Read, now: MonotonicMs): boolean {
+    for (const { bodyId } of this.#overdue) if (bodyId === read.bodyId) return false;
+    read.deadline = plusMs(now, read.timeoutMs);
+    this.#running.push(read);
+    return true;
   }
 }

@@ -61,6 +61,7 @@ export class StripeSource implements ChunkSource {
     return {
       isMissingEverywhere: silent.length === 0,
       shouldWait: awaited.length > 0 && foundCount + silent.length >= dataShards,
+      isOverloaded: this.#fetcher.hasSeenOverload,
     };
   }
 

@@ -121,20 +121,27 @@ type ReadFailure = 'unreadable' | 'read-failed';
 /** The delay before a read that failed with EIO is repeated. */
 const READ_RETRY_DELAY_MS = 50;
 
+/** Concurrent reads. A disk of 5 MiB/s completes them within half of their timeout. */
+const MAX_FETCHES = 8;
+const MAX_INLINE_READS = 32;
+
 export class Replica {
   readonly #deps: ReplicaDeps;
   readonly #options: ReplicaOptions;
   readonly #pendingDownloads: PendingDownloads;
   readonly #hotKeyHistory: HotKeyHistory;
   readonly #turns: TurnQueues;
-  readonly #reads: ReadQueue;
+  readonly #fetches: ReadQueue;
+  /** Separate, so that cached small objects do not wait behind large reads. */
+  readonly #inlineReads: ReadQueue;
 
   constructor(deps: ReplicaDeps, options: ReplicaOptions) {
     this.#deps = deps;
     this.#options = options;
     this.#hotKeyHistory = new HotKeyHistory(options.hotKeys);
     this.#turns = new TurnQueues(deps.sleeper);
-    this.#reads = new ReadQueue(deps.sleeper.clock);
+    this.#fetches = new ReadQueue(deps.sleeper.clock, MAX_FETCHES);
+    this.#inlineReads = new ReadQueue(deps.sleeper.clock, MAX_INLINE_READS);
     this.#pendingDownloads = new PendingDownloads(
       { ...deps, retryAccept: (request) => this.accept(request, NO_DEADLINE) },
       options.pendingDownloads,
@@ -267,15 +274,12 @@ export class Replica {
     if (register.kind !== 'admitted') return register;
     const { key, summary, state } = register;
     const startedAt = operations.begin();
-    const wantsBody =
-      request.wantBody &&
-      summary?.kind === 'object' &&
-      summary.bodyId !== null &&
-      summary.size <= this.#options.inlineBytesMax;
+    const wantsBody = request.wantBody && summary?.kind === 'object' && summary.size <= this.#options.inlineBytesMax;
+    const { bodyId = null, size = 0 } = wantsBody ? summary : {};
     const body =
-      wantsBody && summary.bodyId !== null
-        ? store.readBody(key, summary.bodyId, 0, summary.size).catch(() => null)
-        : null;
+      bodyId === null
+        ? null
+        : this.#inlineReads.run(bodyId, remainingMs, () => store.readBody(key, bodyId, 0, size)).catch(() => null);
     const accepted = await this.#loadAccepted(key, request.name, summary, store.whenDurable(key));
     if (typeof accepted === 'string') {
       operations.end('read', startedAt, false);
@@ -340,18 +344,25 @@ export class Replica {
    * is a fault, because callers conclude from `hasBody: false` that the data is lost.
    */
   readBody(request: BodyFetchRequest, remainingMs: number): Promise<BodyFetchReply | FaultReply> {
-    return this.#queueRead(request.length, remainingMs, () => this.#readBody(request));
+    return this.#queueFetch(request, remainingMs, (fetch) => this.#readBody(fetch));
   }
 
   /** Like `readBody`, for this node's shard of a coded body. */
   readShard(request: RequestOf<'shard-fetch'>, remainingMs: number): Promise<ShardFetchReply | FaultReply> {
-    return this.#queueRead(request.length, remainingMs, () => this.#readShard(request));
+    return this.#queueFetch(request, remainingMs, (fetch) => this.#readShard(fetch));
   }
 
-  /** An empty read does not wait, because it must open the file before an overwrite removes it. */
-  #queueRead<T>(length: number, remainingMs: number, read: () => Promise<T>): Promise<T | FaultReply> {
-    if (length === 0) return read();
-    return this.#reads.run(remainingMs, read).then((reply) => reply ?? BUSY_DISK_FAULT);
+  /** Only the data waits. An empty read opens the file at once, so that an overwrite cannot remove it meanwhile. */
+  #queueFetch<R extends RequestOf<'body-fetch' | 'shard-fetch'>, T>(
+    request: R,
+    remainingMs: number,
+    read: (request: R) => Promise<T>,
+  ): Promise<T | FaultReply> {
+    if (request.length === 0) return read(request);
+    if (request.offset === 0 && this.#fetches.isFull) void read({ ...request, length: 0 });
+    return this.#fetches
+      .run(request.bodyId, remainingMs, () => read(request))
+      .then((reply) => reply ?? BUSY_DISK_FAULT);
   }
 
   async #readBody(request: BodyFetchRequest): Promise<BodyFetchReply | FaultReply> {

@@ -24,23 +24,28 @@ async function createClusterWithObject(bytes: Buffer): Promise<ReplicaCluster> {
 }
 
 /** Delays the non-empty body reads of the first node. */
-function slowDownReads(cluster: ReplicaCluster, delayMs: number): { startedCount: () => number } {
+function slowDownReads(cluster: ReplicaCluster, delayMs: number): Record<'startedCount' | 'emptyCount', () => number> {
   const { store } = cluster.node(0);
   const readBody = store.readBody.bind(store);
-  let count = 0;
+  let [count, emptyCount] = [0, 0];
   store.readBody = async (key, bodyId, offset, length) => {
-    if (length > 0) count++;
-    if (length > 0) await new Promise<void>((resolve) => cluster.clock.after(delayMs, resolve));
+    if (length === 0) emptyCount++;
+    else {
+      count++;
+      await new Promise<void>((resolve) => {
+        cluster.clock.after(delayMs, resolve);
+      });
+    }
     return await readBody(key, bodyId, offset, length);
   };
-  return { startedCount: () => count };
+  return { startedCount: () => count, emptyCount: () => emptyCount };
 }
 
 describe('a busy disk', () => {
   async function fetchConcurrently(count: number, readMs: number) {
     const cluster = await createClusterWithObject(BYTES);
     const { bodyId } = (await getExisting(cluster, cluster.node(0))).record.body;
-    const { startedCount } = slowDownReads(cluster, readMs);
+    const counts = slowDownReads(cluster, readMs);
     const fetch = async (length: number): Promise<string> => {
       const request = { kind: 'body-fetch', name: 'n', bodyId, offset: 0, length } as const;
       const reply = await cluster.node(0).replica.readBody(request, 3_000);
@@ -48,13 +53,27 @@ describe('a busy disk', () => {
     };
     const results = Promise.all(Array.from({ length: count }, () => fetch(1)));
     await flushMicrotasks();
-    return { startedCount, fetch, finish: () => cluster.clock.runUntilSettled(results) };
+    return { ...counts, fetch, finish: () => cluster.clock.runUntilSettled(results) };
   }
 
-  test('gets eight reads at a time, which leaves threads for fsync, and probes do not wait', async () => {
+  test('gets eight reads at a time, and probes do not wait', async () => {
     const { startedCount, fetch, finish } = await fetchConcurrently(40, 10);
     expect([startedCount(), await fetch(0)]).toEqual([8, 'read']);
     expect(await finish()).toEqual(Array(40).fill('read'));
+  });
+
+  test('opens the file of a queued read at once, so that an overwrite cannot remove it', async () => {
+    const { emptyCount, finish } = await fetchConcurrently(9, 10);
+    expect(emptyCount()).toBe(1);
+    await finish();
+  });
+
+  test('fails a download as overloaded, which is no evidence of data loss', async () => {
+    const cluster = await createClusterWithObject(BYTES);
+    const { open } = await getExisting(cluster, cluster.node(0));
+    cluster.injectFault = (_from, to) =>
+      to === cluster.node(1).id ? { kind: 'fault', code: 'DHT_ERR_OVERLOADED', detail: '' } : 'lose-request';
+    await expect(readAll(cluster, open(FULL_RANGE))).rejects.toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
   });
 
   test('gets no read whose caller would probably time out', async () => {
