@@ -123,7 +123,7 @@ const READ_RETRY_DELAY_MS = 50;
 
 /** Concurrent reads. A disk of 5 MiB/s completes them within half of their timeout. */
 const MAX_FETCHES = 8;
-const MAX_INLINE_READS = 32;
+const MAX_INLINE_READS = 16;
 
 export class Replica {
   readonly #deps: ReplicaDeps;
