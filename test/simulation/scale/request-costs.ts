@@ -21,8 +21,8 @@ const MIB = 2 ** 20;
 const NEW_OBJECT = toNewObject({ ...NO_ATTRIBUTES, label: 'application/octet-stream' });
 /** Lets the replicas outside the quorum finish. */
 const SETTLE_MS = 20;
-/** Periodic traffic, and the handshakes of connections that a busy cluster keeps open. */
-const UNRELATED_KINDS = /^(ping|system-|hello)/;
+/** Periodic traffic, and the handshakes of connections that a busy cluster keeps open (`other`: a dial-back's token). */
+const UNRELATED_KINDS = /^(ping|system-|time|hello|dial-back|other)/;
 const LIST_PAGE_SIZE = 100;
 
 const put =
