@@ -5,7 +5,9 @@
  *   stalled  operations are pending and none has completed for `stallMs`
  *   fatal    an fsync exceeded `syncTimeoutMs`, or a stall lasted `stallTimeoutMs`; the process exits
  *
- * Any completed operation counts as progress, so a long recovery is not mistaken for a stall.
+ * Any completed operation counts as progress, so a long recovery is not mistaken for a stall. Reads have only a share
+ * of the threads, which hung files can use up while writes go on, so a stall of all reads is fatal too. One hung read
+ * is not, because the ownership check keeps reading.
  *
  * The node reports a slow disk in its pings, so that peers prefer other replicas. An idle disk is probed with a 4 KiB
  * write and fsync, to detect failures before a client does. If the periodic check itself runs late, the process was
@@ -79,6 +81,9 @@ export class DiskMonitor {
   readonly #pendingOperations = new SlotMap<PendingOperation>();
   /** When an operation last completed, or was started on an idle disk. */
   #lastProgressAt: MonotonicMs;
+  #pendingReadCount = 0;
+  /** Like `#lastProgressAt`, for reads only. */
+  #lastReadProgressAt: MonotonicMs;
   #isStalled = false;
   #lastSlowAt: MonotonicMs | null = null;
   #lastSyncAt: MonotonicMs;
@@ -94,10 +99,10 @@ export class DiskMonitor {
     this.#options = options;
     this.#lastSyncAt = deps.clock.monotonicNow();
     this.#nextCheckAt = this.#lastSyncAt;
-    this.#lastProgressAt = this.#lastSyncAt;
+    this.#lastProgressAt = this.#lastReadProgressAt = this.#lastSyncAt;
     this.disk = new TimedDisk(deps.disk, {
       time: (sync) => this.#timeSync(sync),
-      track: (path, operation) => this.#trackOperation(path, operation),
+      track: (path, operation, kind) => this.#trackOperation(path, operation, kind === 'read'),
     });
     this.#timer = this.#scheduleNextCheck();
   }
@@ -131,14 +136,18 @@ export class DiskMonitor {
     await probe?.file?.close();
   }
 
-  #trackOperation<T>(path: string, operation: () => Promise<T>): Promise<T> {
+  #trackOperation<T>(path: string, operation: () => Promise<T>, isRead: boolean): Promise<T> {
     if (this.#pendingOperations.size === 0) this.#lastProgressAt = this.#deps.clock.monotonicNow();
+    if (isRead && this.#pendingReadCount++ === 0) this.#lastReadProgressAt = this.#deps.clock.monotonicNow();
     const slot = this.#pendingOperations.add({ path });
     this.#ensureCheckWithin(this.#options.stallMs);
     const result = operation();
     const onSettled = (): void => {
       this.#pendingOperations.delete(slot);
       this.#lastProgressAt = this.#deps.clock.monotonicNow();
+      if (!isRead) return;
+      this.#pendingReadCount--;
+      this.#lastReadProgressAt = this.#lastProgressAt;
     };
     result.then(onSettled, onSettled);
     return result;
@@ -202,7 +211,7 @@ export class DiskMonitor {
       this.#fail(new Error(`fsync timed out after ${Math.round(ageMs / 1000)} s`));
       return;
     }
-    if (wasPaused) this.#lastProgressAt = now;
+    if (wasPaused) this.#lastProgressAt = this.#lastReadProgressAt = now;
     this.#checkStall(now);
     if (!this.#isStopped && this.#pendingSyncs.size === 0 && elapsedMs(this.#lastSyncAt, now) >= this.#probeIntervalMs)
       this.#startProbe();
@@ -221,6 +230,8 @@ export class DiskMonitor {
           `disk I/O stalled for ${Math.round(durationMs / 1000)} s (oldest operation: ${this.stall?.path ?? ''})`,
         ),
       );
+    else if (this.#pendingReadCount > 0 && elapsedMs(this.#lastReadProgressAt, now) >= stallTimeoutMs)
+      this.#fail(new Error(`no disk read has completed for ${Math.round(stallTimeoutMs / 1000)} s`));
   }
 
   #startProbe(): void {
@@ -256,7 +267,7 @@ interface DiskHooks {
   /** Measures the latency of an fsync. */
   time(sync: () => Promise<void>): Promise<void>;
   /** Tracks an operation as pending until it settles. */
-  track<T>(path: string, operation: () => Promise<T>): Promise<T>;
+  track<T>(path: string, operation: () => Promise<T>, kind?: 'read'): Promise<T>;
 }
 
 class TimedDisk implements Disk {
@@ -275,7 +286,8 @@ class TimedDisk implements Disk {
     return this.#hooks.track(path, () => this.#disk.list(path));
   }
   async open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> {
-    return new TimedFile(path, await this.#hooks.track(path, () => this.#disk.open(path, mode)), this.#hooks);
+    const opening = this.#hooks.track(path, () => this.#disk.open(path, mode), mode === 'read' ? mode : undefined);
+    return new TimedFile(path, await opening, this.#hooks);
   }
   rename(from: string, to: string): Promise<void> {
     return this.#hooks.track(to, () => this.#disk.rename(from, to));
@@ -312,7 +324,7 @@ class TimedFile implements DiskFile {
   }
 
   read(position: number, length: number): Promise<Buffer> {
-    return this.#hooks.track(this.#path, () => this.#file.read(position, length));
+    return this.#hooks.track(this.#path, () => this.#file.read(position, length), 'read');
   }
   write(position: number, chunks: readonly Uint8Array[]): Promise<void> {
     return this.#hooks.track(this.#path, () => this.#file.write(position, chunks));

@@ -136,6 +136,22 @@ describe('DiskMonitor', () => {
     expect(failures.map(String)).toEqual(['Error: disk I/O stalled for 60 s (oldest operation: /data/log)']);
   });
 
+  test.each([
+    ['fails if only writes complete', false, ['Error: no disk read has completed for 60 s']],
+    ['tolerates it while other reads complete', true, []],
+  ])('with a hung read, %s', async (_name, readsOthers, expected) => {
+    const { monitor, otherLatency, advance, failures } = await createFixture();
+    const file = await monitor.disk.open('/data/file', 'create');
+    Object.assign(otherLatency, { minMs: 1e9, maxMs: 1e9 });
+    void file.read(0, 1);
+    Object.assign(otherLatency, { minMs: 0, maxMs: 0 });
+    for (let i = 0; i < 14; i++) {
+      await (readsOthers ? file.read(0, 1) : file.write(0, [Buffer.alloc(1)]));
+      await advance(5_000);
+    }
+    expect(failures.map(String)).toEqual(expected);
+  });
+
   test('does not fail while slow operations keep completing', async () => {
     const { monitor, otherLatency, advance, failures, stalls } = await createFixture();
     const file = await monitor.disk.open('/data/file', 'create');
