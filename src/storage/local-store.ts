@@ -507,6 +507,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#bodies.readAnyLink(key, bodyId, offset, length, size).catch(throwReadError);
   }
 
+  isBodyCached(key: ObjectKey, bodyId: BodyId): boolean {
+    return this.#bodies.isCached(key, bodyId);
+  }
+
   hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean {
     return this.#bodies.hasPartial(key, bodyId);
   }

@@ -275,6 +275,8 @@ export interface RegisterStore {
   linkIdenticalBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<boolean | 'busy'>;
   /** If this node has no file of a lost body, links to a corrupt file of the same data, if any. Never rejects. */
   linkPartialBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<void>;
+  /** Returns whether `readBody` would be served from memory. */
+  isBodyCached(key: ObjectKey, bodyId: BodyId): boolean;
   /** Returns whether the body is staged, or stored for the accepted record, but is known to be corrupt. */
   hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean;
   /** Returns whether a record at the key's ring position, such as another version, has a missing or damaged body. */

@@ -15,7 +15,7 @@ import { assertNever } from '../../common/domain/assert.ts';
 import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
-import type { Epoch, NodeId } from '../../common/domain/ids.ts';
+import type { BodyId, Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
@@ -55,6 +55,7 @@ import { isCorruptCopy } from '../../common/domain/lost-record.ts';
 import { findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
 import {
   isBodyStored,
+  type BodyBytes,
   type RegisterSummary,
   type RegisterStore,
   type WriteOrigin,
@@ -132,7 +133,7 @@ export class Replica {
   readonly #hotKeyHistory: HotKeyHistory;
   readonly #turns: TurnQueues;
   readonly #fetches: ReadQueue;
-  /** Separate, so that cached small objects do not wait behind large reads. */
+  /** Separate, so that small objects do not wait behind large reads. */
   readonly #inlineReads: ReadQueue;
 
   constructor(deps: ReplicaDeps, options: ReplicaOptions) {
@@ -276,10 +277,7 @@ export class Replica {
     const startedAt = operations.begin();
     const wantsBody = request.wantBody && summary?.kind === 'object' && summary.size <= this.#options.inlineBytesMax;
     const { bodyId = null, size = 0 } = wantsBody ? summary : {};
-    const body =
-      bodyId === null
-        ? null
-        : this.#inlineReads.run(bodyId, remainingMs, () => store.readBody(key, bodyId, 0, size)).catch(() => null);
+    const body = bodyId === null ? null : this.#readInline(key, bodyId, size, remainingMs).catch(() => null);
     const accepted = await this.#loadAccepted(key, request.name, summary, store.whenDurable(key));
     if (typeof accepted === 'string') {
       operations.end('read', startedAt, false);
@@ -296,6 +294,13 @@ export class Replica {
       watermark: state.watermark,
       body: isInline ? (bytes?.bytes ?? null) : null,
     };
+  }
+
+  /** A cached body does not wait, or the reads of a frequently overwritten key would always come too late. */
+  #readInline(key: ObjectKey, bodyId: BodyId, size: number, remainingMs: number): Promise<BodyBytes | null> {
+    const { store } = this.#deps;
+    const read = (): Promise<BodyBytes | null> => store.readBody(key, bodyId, 0, size);
+    return store.isBodyCached(key, bodyId) ? read() : this.#inlineReads.run(bodyId, remainingMs, read);
   }
 
   /** Returns accepted ballots from the in-memory index, for reads that get the record from another replica. */

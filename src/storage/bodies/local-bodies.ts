@@ -211,6 +211,11 @@ export class LocalBodies {
     this.#cache.put(at, body);
   }
 
+  isCached(key: ObjectKey, bodyId: BodyId): boolean {
+    const at = this.locate(key, bodyId)?.at ?? BODY_IN_FILE;
+    return at !== BODY_IN_FILE && this.#cache.read(at, 0, 0) !== null;
+  }
+
   /** Reads bytes [offset, offset + length). Returns null if they are missing or corrupt. Disk errors propagate. */
   async read(
     key: ObjectKey,

@@ -263,6 +263,10 @@ export class MemoryStore implements RepairStore {
     return Promise.resolve();
   }
 
+  isBodyCached(): boolean {
+    return false;
+  }
+
   hasPartialBody(): boolean {
     return false;
   }

@@ -68,6 +68,21 @@ describe('a busy disk', () => {
     await finish();
   });
 
+  test.each([
+    [false, 16],
+    [true, 20],
+  ])('gets 16 inline reads at a time, unless they are cached (%s)', async (isCached, expected) => {
+    const cluster = await createClusterWithObject(generateBytes(4));
+    const { store, replica, views } = cluster.node(0);
+    jest.spyOn(store, 'isBodyCached').mockReturnValue(isCached);
+    const { startedCount } = slowDownReads(cluster, 10);
+    const request = { kind: 'read', epoch: views.view.layout.epoch, name: 'n', wantBody: true } as const;
+    const replies = Promise.all(Array.from({ length: 20 }, () => replica.read(request, 2_000)));
+    await flushMicrotasks();
+    expect(startedCount()).toBe(expected);
+    await cluster.clock.runUntilSettled(replies);
+  });
+
   test('fails a download as overloaded, which is no evidence of data loss', async () => {
     const cluster = await createClusterWithObject(BYTES);
     const { open } = await getExisting(cluster, cluster.node(0));
