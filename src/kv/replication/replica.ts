@@ -133,6 +133,8 @@ export class Replica {
   readonly #hotKeyHistory: HotKeyHistory;
   readonly #turns: TurnQueues;
   readonly #fetches: ReadQueue;
+  /** Never full. It refuses the probes of a hung file, each of which would hold a request slot of its connection. */
+  readonly #probes: ReadQueue;
   /** Separate, so that small objects do not wait behind large reads. */
   readonly #inlineReads: ReadQueue;
 
@@ -142,6 +144,7 @@ export class Replica {
     this.#hotKeyHistory = new HotKeyHistory(options.hotKeys);
     this.#turns = new TurnQueues(deps.sleeper);
     this.#fetches = new ReadQueue(deps.sleeper.clock, MAX_FETCHES);
+    this.#probes = new ReadQueue(deps.sleeper.clock, Infinity);
     this.#inlineReads = new ReadQueue(deps.sleeper.clock, MAX_INLINE_READS);
     this.#pendingDownloads = new PendingDownloads(
       { ...deps, retryAccept: (request) => this.accept(request, NO_DEADLINE) },
@@ -363,11 +366,10 @@ export class Replica {
     remainingMs: number,
     read: (request: R) => Promise<T>,
   ): Promise<T | FaultReply> {
-    if (request.length === 0) return read(request);
-    if (request.offset === 0 && this.#fetches.isFull) void read({ ...request, length: 0 });
-    return this.#fetches
-      .run(request.bodyId, remainingMs, () => read(request))
-      .then((reply) => reply ?? BUSY_DISK_FAULT);
+    const { bodyId, offset, length } = request;
+    const queue = length === 0 ? this.#probes : this.#fetches;
+    if (offset === 0 && length > 0 && queue.isFull) void this.#queueFetch({ ...request, length: 0 }, remainingMs, read);
+    return queue.run(bodyId, remainingMs, () => read(request)).then((reply) => reply ?? BUSY_DISK_FAULT);
   }
 
   async #readBody(request: BodyFetchRequest): Promise<BodyFetchReply | FaultReply> {

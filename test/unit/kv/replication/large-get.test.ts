@@ -83,6 +83,17 @@ describe('a busy disk', () => {
     await cluster.clock.runUntilSettled(replies);
   });
 
+  test('gets no more probes of a file whose probe hangs', async () => {
+    const cluster = await createClusterWithObject(BYTES);
+    const { bodyId } = (await getExisting(cluster, cluster.node(0))).record.body;
+    const { store, replica } = cluster.node(0);
+    jest.spyOn(store, 'readBody').mockReturnValueOnce(Promise.withResolvers<null>().promise);
+    const probe = { kind: 'body-fetch', name: 'n', bodyId, offset: 0, length: 0 } as const;
+    void replica.readBody(probe, 2_000);
+    await cluster.clock.runUntilSettled(new Promise<void>((resolve) => void cluster.clock.after(2_001, resolve)));
+    expect(await replica.readBody(probe, 2_000)).toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
+  });
+
   test('fails a download as overloaded, which is no evidence of data loss', async () => {
     const cluster = await createClusterWithObject(BYTES);
     const { open } = await getExisting(cluster, cluster.node(0));
