@@ -21,7 +21,7 @@ const MIB = 2 ** 20;
 const NEW_OBJECT = toNewObject({ ...NO_ATTRIBUTES, label: 'application/octet-stream' });
 /** Lets the replicas outside the quorum finish. */
 const SETTLE_MS = 20;
-/** Periodic traffic, and the handshakes of connections that a busy cluster keeps open (`other`: a dial-back's token). */
+/** Periodic traffic, and the handshakes of connections that a busy cluster keeps open. `other` is a dial-back. */
 const UNRELATED_KINDS = /^(ping|system-|time|hello|dial-back|other)/;
 const LIST_PAGE_SIZE = 100;
 
