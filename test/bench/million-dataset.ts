@@ -20,6 +20,8 @@ export const OBJECTS_PER_DAY = 20;
 /** The versioned bucket has ten versions of one key per tenant. */
 export const VERSION_COUNT = 10 * TENANTS;
 const LOAD_CONCURRENCY = 256;
+/** Below one client's share of a node's large uploads, beyond which it gets SlowDown. */
+const LARGE_LOAD_CONCURRENCY = 64;
 const LOG_GROWTH_CONCURRENCY = 16;
 export const BATCH_SIZE = 10_000;
 const BATCH_ATTEMPTS = 3;
@@ -185,7 +187,7 @@ export class Dataset {
     for (let attempt = 0; attempt < BATCH_ATTEMPTS; attempt++) {
       const { failures, perSecond } = await runLoad(this.#targets, {
         ...UNLIMITED_PUTS,
-        concurrency: LOAD_CONCURRENCY,
+        concurrency: this.#body.length > BODY_LIMITS.inlineBytesMax ? LARGE_LOAD_CONCURRENCY : LOAD_CONCURRENCY,
         maxRequests: size,
         buildRequest: (i) => buildPutRequest(`/${bucket}/${formatKey(keyIndex(first + i))}`, this.#body),
       });
