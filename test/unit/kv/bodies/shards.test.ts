@@ -33,7 +33,7 @@ const STRIPE_COUNT = 12;
 
 interface Peer {
   file: { readonly index: number; readonly bytes: Buffer } | null;
-  state: 'up' | 'down' | 'hung';
+  state: 'up' | 'down' | 'hung' | 'busy';
   readonly corruptStripes: Set<number>;
   readonly stripesWithoutChecksum: Set<number>;
   hasDamagedTrailer?: boolean;
@@ -137,6 +137,7 @@ class Cluster {
     const { file, state, corruptStripes, stripesWithoutChecksum, hasDamagedTrailer } = this.peer(node);
     const { offset, length, wantsDamaged } = request;
     if (state === 'hung') await new Promise<void>((resolve) => this.clock.after(timeoutMs, resolve));
+    if (state === 'busy') return { kind: 'reply', reply: { kind: 'fault', code: 'DHT_ERR_OVERLOADED', detail: '' } };
     if (state !== 'up') return { kind: 'no-reply', detail: state };
     const stripe = Math.floor(offset / CHUNK);
     const isUnverified = stripesWithoutChecksum.has(stripe);
@@ -225,6 +226,13 @@ describe('a read of a coded body', () => {
     for (const node of [0, 1]) cluster.peer(node).file = null;
     cluster.peer(2).state = 'down';
     expect(await cluster.read()).toBe('DHT_ERR_NO_QUORUM');
+  });
+
+  test('fails as overloaded if a needed replica is busy, which is no evidence of data loss', async () => {
+    const cluster = new Cluster();
+    for (const node of [0, 1]) cluster.peer(node).file = null;
+    cluster.peer(2).state = 'busy';
+    expect(await cluster.read()).toBe('DHT_ERR_OVERLOADED');
   });
 });
 
