@@ -30,7 +30,7 @@ import {
 } from '../layout/layout-paxos-proposer.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { FaultReply, LayoutAcceptRequest, LayoutPrepareRequest, PeerReply } from '../../rpc/protocol/message.ts';
-import { findMember } from '../ring/placement.ts';
+import { findMember, toTarget } from '../ring/placement.ts';
 import type { RequestResult, EffectTracker } from './effect-tracker.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MembershipTimes } from './membership-options.ts';
@@ -183,8 +183,7 @@ export class LayoutPaxosDriver {
   #sendToVoter(round: Round, voter: NodeId, request: LayoutPaxosRequest): void {
     const { effectTracker, rules, times } = this.#deps;
     const { phase, layout } = round.proposer;
-    const advertise = findMember(layout, voter)?.advertise ?? '';
-    const target = { advertise, nodeId: voter };
+    const target = toTarget(layout, voter);
     const onResult = (result: RequestResult<'layout-prepare' | 'layout-accept'>, now: MonotonicMs): void => {
       if (this.#round !== round) return;
       if (result.kind === 'reply') {

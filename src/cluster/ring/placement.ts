@@ -7,10 +7,12 @@
  * recovery waits for it.
  */
 import { assertDefined } from '../../common/domain/assert.ts';
+import { getNamePosition } from '../../common/domain/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutRange, LayoutMember } from '../../common/domain/layout.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import type { Position } from '../../common/domain/ring-position.ts';
+import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import { getKeyPosition, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
 
 /** The token range (from, end] and its replica sets. If from === end, it covers the whole ring. */
 export interface ReplicaSets {
@@ -26,6 +28,10 @@ export interface ReplicaSets {
   readonly all: readonly NodeId[];
   /** See `LayoutRange.slots`. */
   readonly slots?: ReadonlyMap<NodeId, number> | undefined;
+}
+
+export interface MemberTarget extends PeerTarget {
+  readonly nodeId: NodeId;
 }
 
 interface LayoutIndex {
@@ -51,6 +57,16 @@ export function findReplicaSets(layout: Layout, position: Position): ReplicaSets
   return sets[low === ends.length ? 0 : low] as ReplicaSets;
 }
 
+/** Returns the replica sets of the register with this index key. */
+export function findReplicasOf(layout: Layout, key: ObjectKey): ReplicaSets {
+  return findReplicaSets(layout, getKeyPosition(key, layout.keyBits));
+}
+
+/** Returns the replica sets of the register with this name. */
+export function findReplicasOfName(layout: Layout, name: string): ReplicaSets {
+  return findReplicaSets(layout, getNamePosition(name, layout.keyBits));
+}
+
 /**
  * Like `findReplicaSets`, but without the additional replicas of the system position. Ownership and the Chord API use
  * these sets; quorums never do.
@@ -69,6 +85,11 @@ export function getAllReplicaSets(layout: Layout): readonly ReplicaSets[] {
 
 export function findMember(layout: Layout, nodeId: NodeId): LayoutMember | undefined {
   return getIndex(layout).members.get(nodeId);
+}
+
+/** Returns the target for calls to a member. A call to a node that is not in the layout fails as `not-sent`. */
+export function toTarget(layout: Layout, nodeId: NodeId): MemberTarget {
+  return { nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' };
 }
 
 /**

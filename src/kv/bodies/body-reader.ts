@@ -19,7 +19,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { BODY_LINGER_MS } from '../../common/domain/limits.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import { isOverloaded } from './rejection.ts';
-import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 
 /** Read-ahead memory budget, in bytes, shared by a group of streams. */
@@ -324,7 +324,7 @@ export class RemoteBodyReader implements BodyReader {
         { kind: 'body-fetch', bodyId, name, offset, length },
         callTimeoutMs,
       );
-      const reply = outcome.kind === 'reply' && outcome.reply.kind === 'body-fetch-reply' ? outcome.reply : null;
+      const reply = getReply(outcome, 'body-fetch-reply');
       if (this.#isStopped) return this.#discard(reply?.body ?? null);
       if (reply?.hasBody === true && reply.size === size && reply.body?.length === length) {
         this.#failedReplicas.delete(target.nodeId);

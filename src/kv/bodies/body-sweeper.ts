@@ -16,14 +16,14 @@
  * Cost: one request per member and batch, and none while there are no candidates. Checkpoints and orphans do not name
  * their register, so each member scans its index for those. Source: protocol#sweeping, R7.
  */
-import { findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
+import { findReplicasOf, isRemoved } from '../../cluster/ring/placement.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { isUnsupported, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PeerReply, ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
@@ -174,7 +174,7 @@ export class BodySweeper {
     if (view === null || summary?.bodyId !== bodyId || !store.hasBody(key, bodyId)) return;
     if (sleeper.isStopped || isRestoring()) return;
     const { layout, unreachable } = view;
-    const { slots } = findReplicaSets(layout, getKeyPosition(key, layout.keyBits));
+    const { slots } = findReplicasOf(layout, key);
     const fileBytes = getShardSize(summary.size, summary.dataShards);
     const probe = { key, bodyId, fileBytes, offset: 0, length: 0, wantsDamaged: false, preferredIndex: null };
     const owned = new Set<number>();
@@ -267,6 +267,6 @@ function isGarbage({ layout, self }: ClusterView, claims: readonly Claim[]): boo
   const [first] = claims;
   if (first === undefined) return true;
   if (claims.some(({ nodeId, isStored }) => nodeId === self || !isStored)) return false;
-  const replicas = findReplicaSets(layout, getKeyPosition(first.key, layout.keyBits)).all;
+  const replicas = findReplicasOf(layout, first.key).all;
   return replicas.every((replica) => claims.some(({ nodeId }) => nodeId === replica));
 }

@@ -13,15 +13,15 @@ import { getShardSize } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
-import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Cell } from '../../common/encoding/reed-solomon.ts';
 import type { HeldCell, WrongCellTest } from '../../common/encoding/shard-audit.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicasOf, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { fetchNodeCells, findUsableIndex } from '../../rpc/peer/node-cells.ts';
-import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { BodyIdentity } from '../../storage/register-store.ts';
 import { isOverloaded } from './rejection.ts';
 import type { ShardFetchReply } from './shard-fetch.ts';
@@ -156,7 +156,7 @@ export class CellFetcher {
   }
 
   #findSets({ layout }: ClusterView): ReplicaSets {
-    return findReplicaSets(layout, getKeyPosition(this.#task.key, layout.keyBits));
+    return findReplicasOf(layout, this.#task.key);
   }
 
   #listCandidates(): Candidate[] {
@@ -262,7 +262,7 @@ export class CellFetcher {
       timeoutMs,
     );
     this.hasSeenOverload ||= isOverloaded(outcome);
-    return outcome.kind === 'reply' && outcome.reply.kind === 'shard-fetch-reply' ? outcome.reply : null;
+    return getReply(outcome, 'shard-fetch-reply');
   }
 
   #end(round: Round, isComplete: boolean): void {

@@ -20,12 +20,12 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
-import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
 import type { WrongCellTest } from '../../common/encoding/shard-audit.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicasOf, isRemoved } from '../../cluster/ring/placement.ts';
 import type { BodyIdentity, BodyWriter, RegisterStore, WriteOrigin } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
 import { ReadAheadBudget, RemoteBodyReader, type ChunkSource, type RemoteBodyReaderOptions } from './body-reader.ts';
@@ -432,7 +432,7 @@ export class BodyDownloads {
     const view = this.#deps.views.current();
     if (view === null) return [];
     const targets: PeerTarget[] = [];
-    const { all } = findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits));
+    const { all } = findReplicasOf(view.layout, key);
     for (const nodeId of new Set([...holders, ...all])) {
       const member = findMember(view.layout, nodeId);
       // A removed member would never reply, so no download could end as `lost`. The first holder has just replied.

@@ -7,9 +7,9 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import { findMember, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { LinkRequest } from '../../rpc/protocol/message.ts';
+import { getReply } from '../../rpc/peer/peer-caller.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import { createShardQuorum } from '../register/shard-count.ts';
 import { buildOutOfSpaceRejection, parseOutOfSpace, type WriteRejection } from './rejection.ts';
@@ -74,14 +74,14 @@ export class LinkFanOut {
     const request = { kind: 'stage-abort', name, bodyId } as const;
     for (const [nodeId, call] of this.#calls)
       void call.then(() =>
-        this.#deps.caller.call<'stage-abort'>(this.#toTarget(nodeId), request, this.#options.callTimeoutMs),
+        this.#deps.caller.call<'stage-abort'>(toTarget(this.#layout, nodeId), request, this.#options.callTimeoutMs),
       );
   }
 
   async #link(nodeId: NodeId): Promise<void> {
     const { callTimeoutMs } = this.#options;
-    const outcome = await this.#deps.caller.call<'link'>(this.#toTarget(nodeId), this.#request, callTimeoutMs);
-    const reply = outcome.kind === 'reply' ? outcome.reply : null;
+    const outcome = await this.#deps.caller.call<'link'>(toTarget(this.#layout, nodeId), this.#request, callTimeoutMs);
+    const reply = getReply(outcome);
     const outOfSpace = parseOutOfSpace(reply);
     if (outOfSpace !== null) {
       this.#withSpace.recordFailure(nodeId);
@@ -92,9 +92,5 @@ export class LinkFanOut {
     this.#linked.recordVote(nodeId);
     this.#firstLink.resolve();
     if (this.#linked.isReached) this.#quorumLinked.resolve();
-  }
-
-  #toTarget(nodeId: NodeId): PeerTarget {
-    return { nodeId, advertise: findMember(this.#layout, nodeId)?.advertise ?? '' };
   }
 }

@@ -15,11 +15,11 @@ import { LRUCache } from 'lru-cache';
 import { equalBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { LostItems } from '../../common/domain/lost-items.ts';
-import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { findMember, findReplicasOf, isRemoved } from '../../cluster/ring/placement.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { BodyReport } from '../../rpc/protocol/lost-body-messages.ts';
 import type { BodyStatesReply, BodyStatesRequest } from '../../rpc/protocol/message.ts';
 import type { BodyIdentity, RegisterStore } from '../../storage/register-store.ts';
@@ -165,7 +165,7 @@ export class LostBodies {
     if (view !== null && (isDue || !this.canAcceptWithout(key, bodyId))) {
       const { layout, self, unreachable } = view;
       // A replica that is down hands its copy over before it deletes it.
-      const { all } = findReplicaSets(layout, getKeyPosition(key, layout.keyBits));
+      const { all } = findReplicasOf(layout, key);
       const sources = layout.members
         .filter(({ nodeId }) => all.includes(nodeId) && nodeId !== self && !unreachable.has(nodeId))
         .map(({ nodeId, advertise }) => ({ nodeId, advertise }));
@@ -181,7 +181,7 @@ export class LostBodies {
     const view = this.#deps.views.current();
     if (view === null) return false;
     const { layout, self, unreachable } = view;
-    const peers = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.filter((id) => id !== self);
+    const peers = findReplicasOf(layout, key).all.filter((id) => id !== self);
     const ask = async (id: NodeId): Promise<(BodyReport | null)[]> => {
       // A removed member stays in `old` until the rebalance ends, which may depend on this result.
       const isOptional = isRemoved(layout, id);
@@ -217,7 +217,7 @@ export class LostBodies {
     const layout = views.current()?.layout;
     const target = { nodeId, advertise: (layout && findMember(layout, nodeId)?.advertise) ?? '' };
     const outcome = await caller.call<'body-states'>(target, { kind: 'body-states', entries }, CALL_TIMEOUT_MS);
-    return outcome.kind === 'reply' && outcome.reply.kind === 'body-states-reply' ? outcome.reply.reports : null;
+    return getReply(outcome, 'body-states-reply')?.reports ?? null;
   }
 
   async handle({ entries }: BodyStatesRequest): Promise<BodyStatesReply> {

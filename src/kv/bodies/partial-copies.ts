@@ -16,7 +16,7 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import { selectChunk } from '../../storage/bodies/damaged-chunks.ts';
 import type { BodyIdentity, BodyWriter, RegisterStore } from '../../storage/register-store.ts';
@@ -235,7 +235,7 @@ export class PartialCopies {
     const { callTimeoutMs } = this.#options;
     if (shard === null) {
       const outcome = await caller.call<'body-chunk'>(source, request, callTimeoutMs);
-      return outcome.kind === 'reply' && outcome.reply.kind === 'body-chunk-reply' ? outcome.reply : null;
+      return getReply(outcome, 'body-chunk-reply');
     }
     const fetch = {
       ...request,
@@ -245,8 +245,8 @@ export class PartialCopies {
       preferredIndex: shard.index,
     } as const;
     const outcome = await caller.call<'shard-fetch'>(source, fetch, callTimeoutMs);
-    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'shard-fetch-reply') return null;
-    const { reply } = outcome;
+    const reply = getReply(outcome, 'shard-fetch-reply');
+    if (reply === null) return null;
     const isSameShard = reply.shard?.index === shard.index && reply.shard.dataShards === shard.dataShards;
     return isSameShard ? reply : { ...reply, state: 'absent' };
   }

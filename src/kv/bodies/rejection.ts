@@ -1,6 +1,6 @@
 /** The error returned to the client for a write that was rejected before its Paxos round started. */
 import { ERRORS, type DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
-import type { CallOutcome } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type CallOutcome } from '../../rpc/peer/peer-caller.ts';
 import type { FaultReply, PeerReply } from '../../rpc/protocol/message.ts';
 
 export interface WriteRejection {
@@ -32,5 +32,5 @@ export function buildOutOfSpaceRejection(nodeName: string, { code, detail }: Wri
 
 /** Whether a replica replied that it was too busy to read. */
 export function isOverloaded(outcome: CallOutcome<'body-fetch' | 'shard-fetch'>): boolean {
-  return outcome.kind === 'reply' && outcome.reply.kind === 'fault' && outcome.reply.code === 'DHT_ERR_OVERLOADED';
+  return getReply(outcome, 'fault')?.code === 'DHT_ERR_OVERLOADED';
 }

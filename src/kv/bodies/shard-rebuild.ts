@@ -11,7 +11,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyReader } from '../../common/domain/object-operation.ts';
-import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
 import type { Cell } from '../../common/encoding/reed-solomon.ts';
 import {
@@ -22,7 +22,7 @@ import {
 } from '../../common/encoding/shard-audit.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
+import { findReplicasOf, isRemoved } from '../../cluster/ring/placement.ts';
 import type { BodyIdentity } from '../../storage/register-store.ts';
 import type { ChunkSource, RemoteBodyReaderOptions } from './body-reader.ts';
 import { freeCells, type CellFetcher } from './cell-fetcher.ts';
@@ -38,13 +38,13 @@ const MAX_FAILED_SEARCHES = 100_000;
 /** Returns the shard that this node must store of a body, or null if it is not coded or this node has no slot. */
 export function findOwnShard(view: ClusterView | null, key: ObjectKey, { dataShards }: BodyIdentity): ShardId | null {
   if (view === null || dataShards === undefined) return null;
-  const index = findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits)).slots?.get(view.self);
+  const index = findReplicasOf(view.layout, key).slots?.get(view.self);
   return index === undefined ? null : { dataShards, index };
 }
 
 /** Lists the other live replicas with this slot: during a rebalance, its previous or next holder. */
 export function listSlotPeers({ layout, self, unreachable }: ClusterView, key: ObjectKey, slot: number): NodeId[] {
-  const { all, slots } = findReplicaSets(layout, getKeyPosition(key, layout.keyBits));
+  const { all, slots } = findReplicasOf(layout, key);
   return all.filter((id) => id !== self && slots?.get(id) === slot && !unreachable.has(id) && !isRemoved(layout, id));
 }
 

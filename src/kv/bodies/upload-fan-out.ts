@@ -30,7 +30,7 @@ import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import { createShardQuorum } from '../register/shard-count.ts';
-import { findMember, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { UploadSender, type UploadSenderOptions } from './upload-sender.ts';
 import { StripeSplitter } from './stripe-splitter.ts';
@@ -135,11 +135,10 @@ export class UploadFanOut {
     const getIndex = (nodeId: NodeId): number =>
       dataShards === 1 ? 0 : assertDefined(sets.slots?.get(nodeId), 'slot');
     this.#replicas = sets.all.map((nodeId) => {
-      const member = findMember(layout, nodeId);
-      const target = { nodeId, advertise: member?.advertise ?? '' };
+      const target = toTarget(layout, nodeId);
       const shard = dataShards === 1 ? null : { dataShards, index: getIndex(nodeId) };
       const sender = new UploadSender({ ...deps, onChange }, options, { target, name, bodyId, shard, freesSpace });
-      return { nodeId, name: member?.name ?? nodeId, sender };
+      return { nodeId, name: findMember(layout, nodeId)?.name ?? nodeId, sender };
     });
     this.#shards = [...new Set(sets.all.map(getIndex))].map((index) => ({
       index,

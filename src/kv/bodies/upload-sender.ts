@@ -12,7 +12,7 @@ import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts'
 import type { BodyId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import type { CallOutcome, PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type CallOutcome, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { RequestOf, StageReply } from '../../rpc/protocol/message.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { parseOutOfSpace, type WriteRejection } from './rejection.ts';
@@ -143,7 +143,7 @@ export class UploadSender {
     void this.#deps.caller.call<ChunkKind>(target, request, this.#options.callTimeoutMs).then((outcome) => {
       this.#inFlight--;
       if (!this.#recordOutcome(outcome)) return;
-      this.#handleReply(outcome.kind === 'reply' && outcome.reply.kind === 'stage-reply' ? outcome.reply : null);
+      this.#handleReply(getReply(outcome, 'stage-reply'));
     });
   }
 
@@ -152,7 +152,7 @@ export class UploadSender {
     if (this.#state !== 'sending') return false;
     this.#isUnreachable = this.#task.shard !== null && outcome.kind === 'not-sent';
     if (this.#isUnreachable) this.#deps.onChange();
-    this.#outOfSpaceRejection = parseOutOfSpace(outcome.kind === 'reply' ? outcome.reply : null);
+    this.#outOfSpaceRejection = parseOutOfSpace(getReply(outcome));
     if (this.#outOfSpaceRejection !== null) this.drop();
     return this.#outOfSpaceRejection === null;
   }
@@ -203,7 +203,7 @@ export class UploadSender {
     void this.#deps.caller.call<EndKind>(target, request, this.#options.callTimeoutMs).then((outcome) => {
       this.#inFlight--;
       if (!this.#recordOutcome(outcome)) return;
-      const reply = outcome.kind === 'reply' && outcome.reply.kind === 'stage-end-reply' ? outcome.reply : null;
+      const reply = getReply(outcome, 'stage-end-reply');
       if (reply?.state === 'stored') {
         this.#state = 'stored';
         this.#ackedBytes = getShardSize(size, shard?.dataShards);

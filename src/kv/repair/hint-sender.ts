@@ -7,11 +7,11 @@
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import { MAX_HINTS_PER_MESSAGE } from '../../rpc/protocol/repair-messages.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
-import { findMember } from '../../cluster/ring/placement.ts';
+import { findMember, toTarget, type MemberTarget } from '../../cluster/ring/placement.ts';
 import type { HintStore, HintCause } from './hint-store.ts';
 
 export interface HintSenderDeps {
@@ -71,11 +71,11 @@ export class HintSender {
     hintStore.prune((nodeId) => findMember(view.layout, nodeId) !== undefined, clock.wallNow());
     for (const nodeId of hintStore.nodes()) {
       if (!view.unreachable.has(nodeId) && !this.#nodesInFlight.has(nodeId))
-        void this.#deliver(nodeId, findMember(view.layout, nodeId)?.advertise ?? '');
+        void this.#deliver(toTarget(view.layout, nodeId));
     }
   }
 
-  async #deliver(nodeId: NodeId, advertise: string): Promise<void> {
+  async #deliver({ nodeId, advertise }: MemberTarget): Promise<void> {
     const { caller, hintStore, onDelivered } = this.#deps;
     this.#nodesInFlight.add(nodeId);
     for (
@@ -89,10 +89,7 @@ export class HintSender {
         { kind: 'missed', cause, entries },
         this.#options.callTimeoutMs,
       );
-      const acceptedCount =
-        outcome.kind === 'reply' && outcome.reply.kind === 'missed-reply'
-          ? Math.min(outcome.reply.queued, entries.length)
-          : 0;
+      const acceptedCount = Math.min(getReply(outcome, 'missed-reply')?.queued ?? 0, entries.length);
       hintStore.markDelivered(nodeId, entries.slice(0, acceptedCount));
       onDelivered(acceptedCount);
       if (acceptedCount < entries.length) break;

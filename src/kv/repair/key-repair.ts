@@ -28,7 +28,7 @@ import type { Random } from '../../common/ports/random.ts';
 import type { HintsReply, HintsRequest } from '../../rpc/protocol/message.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
-import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicaSets, findReplicasOf, toTarget } from '../../cluster/ring/placement.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { RangeSync, type RangeSyncDeps, type RangeSyncOptions, type SyncOutcome } from './range-sync.ts';
 import { getNextRetryDelayMs } from './retry-delay.ts';
@@ -175,7 +175,7 @@ export class KeyRepair {
     const { views, store } = this.#deps;
     const view = views.current();
     if (view === null || compareBallots(store.getSummary(key)?.accepted ?? ZERO_BALLOT, accepted) >= 0) return false;
-    return findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits)).all.includes(view.self);
+    return findReplicasOf(view.layout, key).all.includes(view.self);
   }
 
   /** Returns false if the queue is full or stopped. */
@@ -267,7 +267,7 @@ export class KeyRepair {
     const sources = old
       .filter((id) => id !== self)
       .sort((a, b) => Number(view.unreachable.has(a)) - Number(view.unreachable.has(b)))
-      .map((nodeId) => ({ nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' }));
+      .map((nodeId) => toTarget(layout, nodeId));
     const requiredReplies = majoritySize(old.length) - (old.includes(self) ? 1 : 0);
     const previousPosition = (position === 0 ? getRingSize(layout.keyBits) - 1 : position - 1) as Position;
     for (const range of splitWrappingRange({ from: previousPosition, to: position }, layout.keyBits)) {

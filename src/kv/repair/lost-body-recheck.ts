@@ -7,8 +7,8 @@ import type { LostItem, LostItems } from '../../common/domain/lost-items.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { findReplicaSets } from '../../cluster/ring/placement.ts';
-import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import { findReplicasOf } from '../../cluster/ring/placement.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { KeyRepair } from './key-repair.ts';
@@ -54,8 +54,7 @@ export class LostBodyRecheck {
     const view = views.current();
     if (view === null) return;
     const { layout, self } = view;
-    if (!findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.includes(self))
-      return lostItems.clear(key, 'body');
+    if (!findReplicasOf(layout, key).all.includes(self)) return lostItems.clear(key, 'body');
     // A file that was restored in place needs no rebuild.
     await store.verify(key, () => Promise.resolve());
     const summary = store.getSummary(key);

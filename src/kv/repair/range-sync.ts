@@ -32,7 +32,7 @@ import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { ObjectKey, TokenRange } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PageReply, RecordsReply, TransferredRecord } from '../../rpc/protocol/message.ts';
 import { decideCatchUp, decideRepair, type CatchUpDecision } from '../register/copy-decision.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
@@ -362,9 +362,8 @@ export class RangeSync {
       { kind: 'records', epoch, keys },
       this.#options.callTimeoutMs,
     );
-    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'records-reply' || outcome.reply.epoch !== epoch)
-      return null;
-    return outcome.reply;
+    const reply = getReply(outcome, 'records-reply');
+    return reply?.epoch === epoch ? reply : null;
   }
 
   /**

@@ -7,7 +7,7 @@
  */
 import { createHash } from 'node:crypto';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicaSets, findReplicasOf } from '../../cluster/ring/placement.ts';
 import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { getCodeWidth } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -189,7 +189,7 @@ export class Recoder {
   #listFullReplicas(key: ObjectKey): readonly NodeId[] {
     const view = this.#deps.views.current();
     if (view === null || view.overload.full.size === 0) return [];
-    const { all } = findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits));
+    const { all } = findReplicasOf(view.layout, key);
     return all.filter((nodeId) => view.overload.full.has(nodeId));
   }
 

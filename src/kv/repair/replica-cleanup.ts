@@ -23,12 +23,12 @@ import { ID_HEX_LENGTH, type BodyId, type NodeId } from '../../common/domain/ids
 import type { Layout } from '../../common/domain/layout.ts';
 import type { ObjectKey, TokenRange } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
-import { findMember, getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
 import type { BodySweeper } from '../bodies/body-sweeper.ts';
 import type { BodyRef, LostBodies } from '../bodies/lost-bodies.ts';
@@ -272,13 +272,11 @@ export class ReplicaCleanup {
     const request = { kind: 'body-handover', epoch: layout.epoch, ...body } as const;
     const outcomes = await Promise.all(
       range.new.map((nodeId) => {
-        const target = { nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' };
+        const target = toTarget(layout, nodeId);
         return this.#deps.caller.call<'body-handover'>(target, request, this.#options.callTimeoutMs);
       }),
     );
-    return outcomes.every(
-      (outcome) => outcome.kind === 'reply' && outcome.reply.kind === 'body-handover-reply' && outcome.reply.isDone,
-    );
+    return outcomes.every((outcome) => getReply(outcome, 'body-handover-reply')?.isDone === true);
   }
 
   /**
@@ -334,14 +332,10 @@ export class ReplicaCleanup {
             },
             this.#options.callTimeoutMs,
           );
-          if (
-            outcome.kind !== 'reply' ||
-            outcome.reply.kind !== 'receipts-reply' ||
-            outcome.reply.epoch !== layout.epoch
-          )
-            return;
+          const reply = getReply(outcome, 'receipts-reply');
+          if (reply?.epoch !== layout.epoch) return;
           replyCount += 1;
-          for (const [i, state] of outcome.reply.states.entries()) {
+          for (const [i, state] of reply.states.entries()) {
             const key = acceptedEntries[i]?.key;
             if (key === undefined || state === 'missing') continue;
             const counts = state === 'stored' ? ackCounts : purgedCounts;

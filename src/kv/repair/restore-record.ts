@@ -4,12 +4,12 @@
  * protocol#lost-records.
  */
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicasOf } from '../../cluster/ring/placement.ts';
 import { compareBallots, equalBallots } from '../../common/domain/ballot.ts';
 import { isCorruptCopy, isLostRecord } from '../../common/domain/lost-record.ts';
-import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { LiveRecord, ObjectRecord } from '../../common/domain/stored-object.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { RegisterStore, RegisterSummary } from '../../storage/register-store.ts';
 
 export interface RestoreRecordDeps {
@@ -56,13 +56,13 @@ export async function restoreFromPreviousReplica(
 ): Promise<boolean> {
   const view = views.current();
   if (view === null) return false;
-  const { epoch, members, keyBits } = view.layout;
-  const { all } = findReplicaSets(view.layout, getKeyPosition(key, keyBits));
+  const { epoch, members } = view.layout;
+  const { all } = findReplicasOf(view.layout, key);
   for (const { nodeId, advertise } of members) {
     if (all.includes(nodeId) || nodeId === view.self || view.unreachable.has(nodeId)) continue;
     const request = { kind: 'records', epoch, keys: [key] } as const;
     const outcome = await caller.call<'records'>({ nodeId, advertise }, request, CALL_TIMEOUT_MS);
-    const copy = outcome.kind === 'reply' && outcome.reply.kind === 'records-reply' ? outcome.reply.records[0] : null;
+    const copy = getReply(outcome, 'records-reply')?.records[0] ?? null;
     const summary = store.getSummary(key);
     if (copy?.key !== key || summary === null || !isCopyOf(copy.record, summary)) continue;
     await rewriteRecord(store, { key, name: copy.name, record: copy.record }, summary);

@@ -37,13 +37,13 @@ import {
   SALVAGED_ROW_TAG,
   VERSION_PREFIX,
 } from '../../common/domain/restore.ts';
-import { getKeyPosition, type ObjectKey, type TokenRange } from '../../common/domain/ring-position.ts';
+import type { ObjectKey, TokenRange } from '../../common/domain/ring-position.ts';
 import type { LiveRecord, ObjectRecord, RecordBody } from '../../common/domain/stored-object.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PageReply, TransferredRecord } from '../../rpc/protocol/message.ts';
-import { findReplicaSets, getAllReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicasOf, getAllReplicaSets } from '../../cluster/ring/placement.ts';
 import { isBodyStored } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
 import type { BodyDownloadResult, BodyDownloads, BodyDownloadTask } from '../bodies/download.ts';
@@ -415,7 +415,7 @@ export class SnapshotMerge {
   async #salvageShard(key: ObjectKey, body: RecordBody, rowName: string, bodyId: BodyId): Promise<boolean> {
     const { store, layout, self } = this.#deps;
     const rowKey = objectKey(rowName, layout.keyBits);
-    if (findReplicaSets(layout, getKeyPosition(rowKey, layout.keyBits)).all.includes(self))
+    if (findReplicasOf(layout, rowKey).all.includes(self))
       return await this.#rebuildShard(rowKey, rowName, { ...body, bodyId });
     // `restore-shard` links only the shard of a node's slot, and a previous replica has none.
     await store.linkBody(rowKey, key, body.bodyId, bodyId);
@@ -461,7 +461,7 @@ export class SnapshotMerge {
         ? ({ kind: 'records', epoch, keys: [key] } as const)
         : ({ kind: 'restore-record', epoch, key, below } as const);
     const outcome = await caller.call<'records' | 'restore-record'>(source, request, this.#options.callTimeoutMs);
-    const reply = outcome.kind === 'reply' ? outcome.reply : null;
+    const reply = getReply(outcome);
     if (reply?.kind === 'fault' && reply.code === 'DHT_ERR_DATA_DAMAGED') return 'corrupt';
     if (reply?.kind !== 'records-reply') throw createNoReplyError(source);
     const [record] = reply.records;

@@ -17,14 +17,14 @@
  */
 import { getBallotWallMs, isFarAhead, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { Epoch, NodeId } from '../../common/domain/ids.ts';
+import type { Epoch } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { TokenRange } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import { getDeletedMs, PurgeTally } from '../register/tombstone-purge.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { getAllReplicaSets, findMember, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterStore, TombstoneEntry } from '../../storage/register-store.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
@@ -167,14 +167,12 @@ export class TombstoneGc {
     await Promise.all(
       sets.old.map(async (nodeId) => {
         const outcome = await caller.call<'tombstones'>(
-          toPeerTarget(layout, nodeId),
+          toTarget(layout, nodeId),
           { kind: 'tombstones', epoch, entries },
           callTimeoutMs,
         );
-        const matches =
-          outcome.kind === 'reply' && outcome.reply.kind === 'tombstones-reply' && outcome.reply.epoch === epoch
-            ? outcome.reply.isEqual
-            : [];
+        const reply = getReply(outcome, 'tombstones-reply');
+        const matches = reply?.epoch === epoch ? reply.isEqual : [];
         for (const [i, tally] of tallies.entries()) {
           const isEqual = matches[i];
           if (isEqual === undefined) tally.fail(nodeId);
@@ -186,11 +184,7 @@ export class TombstoneGc {
     if (purgeable.length > 0) {
       await Promise.all(
         sets.old.map((nodeId) =>
-          caller.call<'erase'>(
-            toPeerTarget(layout, nodeId),
-            { kind: 'erase', epoch, entries: purgeable },
-            callTimeoutMs,
-          ),
+          caller.call<'erase'>(toTarget(layout, nodeId), { kind: 'erase', epoch, entries: purgeable }, callTimeoutMs),
         ),
       );
     }
@@ -209,8 +203,4 @@ export class TombstoneGc {
     const loaded = summary === null ? null : await store.load(key, summary).catch(() => null);
     if (loaded !== null) await writeBack(loaded.name, accepted);
   }
-}
-
-function toPeerTarget(layout: Layout, nodeId: NodeId): PeerTarget {
-  return { nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' };
 }

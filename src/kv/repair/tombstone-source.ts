@@ -21,7 +21,7 @@ import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { AcceptorState } from '../register/acceptor.ts';
 import { decidePurge, compareTombstone, getDeletedMs } from '../register/tombstone-purge.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicasOf } from '../../cluster/ring/placement.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import { checkEpochMismatch } from './epoch-mismatch.ts';
 import type { TombstoneGcOptions } from './tombstone-gc.ts';
@@ -110,7 +110,7 @@ export class TombstoneSource {
   #isStableReplica(key: ObjectKey): boolean {
     const view = this.#deps.views.current();
     if (view?.layout.phase !== 'stable') return false;
-    return findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits)).old.includes(view.self);
+    return findReplicasOf(view.layout, key).old.includes(view.self);
   }
 
   #getAcceptorState(key: ObjectKey): AcceptorState {

@@ -7,7 +7,7 @@ import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { MAX_BALLOT_KEYS } from '../../rpc/protocol/register-messages.ts';
 
@@ -65,7 +65,7 @@ export class AcceptedBallots {
       void this.#caller.call<'ballots'>(target, request, this.#timeoutMs).then((outcome) => {
         if (outcome.kind === 'not-sent') this.#failedAt.set(target.nodeId, this.#clock.monotonicNow());
         else if (this.#failedAt.size > 0) this.#failedAt.delete(target.nodeId);
-        const reply = outcome.kind === 'reply' && outcome.reply.kind === 'ballots-reply' ? outcome.reply : null;
+        const reply = getReply(outcome, 'ballots-reply');
         queries.forEach(({ done }, i) => {
           done(reply?.accepted[i] ?? null);
         });

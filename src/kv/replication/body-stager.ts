@@ -12,7 +12,7 @@ import type { BodySource } from '../../common/domain/object-operation.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { CopyBodyRequest, NotApplied, StagedBody, StageOutcome } from '../../common/domain/register-update.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicasOfName, isRemoved, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { BodyHolds } from '../bodies/body-holds.ts';
 import { readInline } from '../bodies/inline-body.ts';
 import { LinkFanOut } from '../bodies/link-fan-out.ts';
@@ -93,7 +93,7 @@ export class BodyStager {
     const { body } = request.source;
     const view = this.#context.views.current();
     if (view === null) return NOT_READY;
-    const sets = findSets(view, sourceName);
+    const sets = findReplicasOfName(view.layout, sourceName);
     if (body.where === 'file' && request.recode !== undefined) return await this.#recode(request, request.recode);
     if (body.where === 'file') return await this.#link(request, view, sets);
     let missCount = 0;
@@ -116,8 +116,8 @@ export class BodyStager {
     if (location.kind === 'replicas') location.discard();
     else if (location.isSent && location.bytes.length > 0 && view !== null) {
       const request = { kind: 'stage-abort', name: body.name, bodyId: body.descriptor.bodyId } as const;
-      for (const nodeId of findSets(view, body.name).all) {
-        const target = { nodeId, advertise: findMember(view.layout, nodeId)?.advertise ?? '' };
+      for (const nodeId of findReplicasOfName(view.layout, body.name).all) {
+        const target = toTarget(view.layout, nodeId);
         void caller.call<'stage-abort'>(target, request, options.callTimeoutMs);
       }
     }
@@ -172,7 +172,7 @@ export class BodyStager {
     if (this.#uploadCount >= this.#options.fanOutsMax * (purpose === 'restage' ? 2 : 1))
       return { code: 'DHT_ERR_OVERLOADED', detail: 'too many concurrent large uploads' };
     const { layout } = view;
-    const sets = findSets(view, name);
+    const sets = findReplicasOfName(view.layout, name);
     const isUsable = (nodeId: NodeId): boolean => !plan.isExcluded(nodeId) && isHealthy(view, nodeId, freesSpace);
     const isCoded = layout.code !== undefined && getNamePosition(name, layout.keyBits) !== SYSTEM_POSITION;
     const isRecode = purpose === 'recode';
@@ -266,10 +266,6 @@ function isRejection(result: WriteRejection | null): boolean {
 function isHealthy({ layout, unreachable, overload }: ClusterView, nodeId: NodeId, freesSpace: boolean): boolean {
   if (unreachable.has(nodeId) || overload.slow.has(nodeId) || isRemoved(layout, nodeId)) return false;
   return freesSpace || !overload.full.has(nodeId);
-}
-
-function findSets({ layout }: ClusterView, name: string): ReplicaSets {
-  return findReplicaSets(layout, getNamePosition(name, layout.keyBits));
 }
 
 function toSource(bytes: Buffer): BodySource {

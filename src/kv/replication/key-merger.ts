@@ -19,8 +19,14 @@ import {
   type ReplicaSets,
 } from '../register/joint-quorum.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { findPartitionPosition, getNamePosition } from '../../common/domain/hasher.ts';
-import { getAllReplicaSets, findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findPartitionPosition } from '../../common/domain/hasher.ts';
+import {
+  findMember,
+  findReplicaSets,
+  findReplicasOfName,
+  getAllReplicaSets,
+  toTarget,
+} from '../../cluster/ring/placement.ts';
 import { computeRingShares, getRangeShare } from '../../cluster/ring/shares.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import type { ListLowerBound } from '../../common/domain/list-cursor.ts';
@@ -91,7 +97,7 @@ export class KeyMerger {
     }
     if (name === null) return null;
     const { layout } = this.#view;
-    const replicaSets = findReplicaSets(layout, getNamePosition(name, layout.keyBits));
+    const replicaSets = findReplicasOfName(layout, name);
     let highest: ListedEntry | null = null;
     let holders: NodeId[] = [];
     for (const stream of this.#streams) {
@@ -176,7 +182,7 @@ export class KeyMerger {
     isDone: () => boolean,
   ): Promise<'filled' | 'superseded' | 'failed'> {
     const { layout } = this.#view;
-    const target = { advertise: findMember(layout, stream.nodeId)?.advertise ?? '', nodeId: stream.nodeId };
+    const target = toTarget(layout, stream.nodeId);
     const request = stream.buildRequest(layout.epoch, keyCount);
     let outcome = await this.#context.caller.call<'list'>(target, request, callTimeoutMs);
     if (outcome.kind === 'reply' && outcome.reply.kind === 'stale-epoch' && !isDone()) {

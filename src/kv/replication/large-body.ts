@@ -14,8 +14,8 @@ import type { BodyReader, ByteRange } from '../../common/domain/object-operation
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
-import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
+import { objectKey } from '../../common/domain/hasher.ts';
+import { findMember, findReplicasOfName, isRemoved } from '../../cluster/ring/placement.ts';
 import { RemoteBodyReader, type ChunkSource, type CopyTask } from '../bodies/body-reader.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
 import { CellFetcher } from '../bodies/cell-fetcher.ts';
@@ -243,7 +243,7 @@ function rankTargets(context: OperationContext, name: string, holders: readonly 
   const view = context.views.current();
   if (view === null) return [];
   const { layout } = view;
-  const { all } = findReplicaSets(layout, getNamePosition(name, layout.keyBits));
+  const { all } = findReplicasOfName(layout, name);
   const candidates = [...holders, ...all.filter((id) => !holders.includes(id) && !isRemoved(layout, id))];
   const getRank = (id: NodeId): number =>
     view.unreachable.has(id) ? 4 : view.overload.slow.has(id) ? 3 : id === view.self ? 0 : holders.includes(id) ? 1 : 2;

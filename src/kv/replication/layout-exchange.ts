@@ -5,6 +5,7 @@
 import type { Epoch } from '../../common/domain/ids.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { StaleEpochReply } from '../../rpc/protocol/message.ts';
+import { getReply } from '../../rpc/peer/peer-caller.ts';
 import type { OperationContext } from './operation-context.ts';
 
 /**
@@ -31,7 +32,7 @@ export async function exchangeLayouts(
     { kind: 'layout-announce', layout },
     options.callTimeoutMs,
   );
-  const isPeerUpdated = outcome.kind === 'reply' && outcome.reply.kind === 'layout-reply';
+  const isPeerUpdated = getReply(outcome, 'layout-reply') !== null;
   if ((views.current()?.layout.epoch ?? 0) > epoch) return 'superseded';
   return isPeerUpdated ? 'peer-updated' : 'failed';
 }

@@ -12,7 +12,6 @@
 import { equalBallots } from '../../common/domain/ballot.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { getKeyPosition } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 import {
   isVisibleEntry,
@@ -31,7 +30,7 @@ import type {
 } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
-import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicasOf } from '../../cluster/ring/placement.ts';
 import type { NamedEntry, RegisterStore } from '../../storage/register-store.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import { getResumeBound, findCommonPrefix, type ListLowerBound } from '../../common/domain/list-cursor.ts';
@@ -73,8 +72,7 @@ export class ListSource {
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const view = views.current();
     if (view?.layout.epoch !== request.epoch) return buildStaleEpochReply(view?.layout ?? null, request.epoch);
-    const isReplicatedHere = ({ key }: NamedEntry): boolean =>
-      findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits)).all.includes(view.self);
+    const isReplicatedHere = ({ key }: NamedEntry): boolean => findReplicasOf(view.layout, key).all.includes(view.self);
     const startedAt = operations.begin();
     const page = this.#collectPage(request, isReplicatedHere);
     await store.waitForFlush();

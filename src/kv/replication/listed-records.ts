@@ -12,7 +12,8 @@ import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { MAX_DESCRIBE_ENTRIES } from '../../rpc/protocol/list-messages.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { findMember } from '../../cluster/ring/placement.ts';
+import { toTarget } from '../../cluster/ring/placement.ts';
+import { getReply } from '../../rpc/peer/peer-caller.ts';
 import { getRemainingMs, type OperationContext } from './operation-context.ts';
 
 export interface RecordRef extends Pick<ListedEntry, 'name' | 'version'> {
@@ -81,13 +82,12 @@ async function fetchFromReplica(
   recordsByName: Records,
   deadline: MonotonicMs,
 ): Promise<void> {
-  const target = { nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' };
+  const target = toTarget(layout, nodeId);
   for (let offset = 0; offset < refs.length;) {
     const entries = refs.slice(offset).map(({ name, version }) => ({ name, version }));
     const timeoutMs = Math.max(1, Math.min(context.options.callTimeoutMs, getRemainingMs(context, deadline)));
     const outcome = await context.caller.call<'describe'>(target, { kind: 'describe', entries }, timeoutMs);
-    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'describe-reply') return;
-    const { records } = outcome.reply;
+    const records = getReply(outcome, 'describe-reply')?.records ?? [];
     if (records.length === 0) return;
     for (const [i, record] of records.entries()) {
       const entry = entries[i];

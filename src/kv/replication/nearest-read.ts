@@ -5,14 +5,14 @@
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { GetOutcome } from '../../common/domain/object-operation.ts';
 import type { ReadRequest } from '../../rpc/protocol/message.ts';
-import { getNamePosition } from '../../common/domain/hasher.ts';
 import { isCorruptCopy, isLostRecord } from '../../common/domain/lost-record.ts';
-import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicasOfName, toTarget } from '../../cluster/ring/placement.ts';
 import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';
 import { locateBody, createMemoryBodyOpener, createReplicaBodyOpener } from './large-body.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import { rankReplicas, getBodySourceDeps, getRemainingMs, type OperationContext } from './operation-context.ts';
 import { compareBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { getReply } from '../../rpc/peer/peer-caller.ts';
 
 /** Maximum passes over the replicas. Each pass tries them in sequence, using the latest layout. */
 const MAX_PASSES = 3;
@@ -31,7 +31,7 @@ export async function readNearest(
     if (view === null)
       return { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' };
     const { layout, self } = view;
-    const rankedReplicas = rankReplicas(view, findReplicaSets(layout, getNamePosition(name, layout.keyBits)));
+    const rankedReplicas = rankReplicas(view, findReplicasOfName(layout, name));
     const nearestFirst = rankedReplicas.includes(self)
       ? [self, ...rankedReplicas.filter((id) => id !== self)]
       : rankedReplicas;
@@ -39,9 +39,9 @@ export async function readNearest(
     for (const nodeId of nearestFirst) {
       const timeoutMs = Math.min(options.callTimeoutMs, getRemainingMs(context, deadline));
       if (timeoutMs === 0) return buildUnavailableOutcome();
-      const target = { advertise: findMember(layout, nodeId)?.advertise ?? '', nodeId };
+      const target = toTarget(layout, nodeId);
       const outcome = await caller.call<'read'>(target, request, timeoutMs);
-      const reply = outcome.kind === 'reply' ? outcome.reply : null;
+      const reply = getReply(outcome);
       if (
         reply?.kind === 'stale-epoch' &&
         (await exchangeLayouts(context, layout.epoch, target, reply)) === 'superseded'

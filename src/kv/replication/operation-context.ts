@@ -6,7 +6,6 @@ import type { Ballot } from '../../common/domain/ballot.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
-import { getNamePosition } from '../../common/domain/hasher.ts';
 import type { NotApplied } from '../../common/domain/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
@@ -15,7 +14,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { HybridClock } from '../register/hybrid-clock.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicasOfName, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import type { ReadAheadBudget, RemoteBodyReaderOptions } from '../bodies/body-reader.ts';
 import { buildOutOfSpaceRejection } from '../bodies/rejection.ts';
@@ -128,7 +127,7 @@ export function isQuorumOutOfSpace(
 export function checkCapacity({ views }: OperationContext, name: string): NotApplied | null {
   const view = views.current();
   if (view === null || view.overload.full.size === 0) return null;
-  const sets = findReplicaSets(view.layout, getNamePosition(name, view.layout.keyBits));
+  const sets = findReplicasOfName(view.layout, name);
   if (!isQuorumOutOfSpace(view, sets, [])) return null;
   const names = sets.all
     .filter((id) => view.overload.full.has(id))

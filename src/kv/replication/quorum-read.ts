@@ -15,9 +15,7 @@ import { assertNever } from '../../common/domain/assert.ts';
 import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
 import type { GetOutcome } from '../../common/domain/object-operation.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { ReadReply, ReadRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { Timer } from '../../common/ports/clock.ts';
@@ -25,9 +23,10 @@ import { CorruptCopies, type CopyReport } from '../register/corrupt-copies.ts';
 import { JointQuorum, majoritySize } from '../register/joint-quorum.ts';
 import { ReadTally, type AcceptedValue } from '../register/read-decision.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { objectKey, getNamePosition } from '../../common/domain/hasher.ts';
+import { objectKey } from '../../common/domain/hasher.ts';
 import { isLostRecord, RECORD_LOST, RECORD_UNAVAILABLE } from '../../common/domain/lost-record.ts';
-import { findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicasOfName, isRemoved, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { getReply } from '../../rpc/peer/peer-caller.ts';
 import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';
 import { locateBody, createMemoryBodyOpener, createReplicaBodyOpener, type BodyOpener } from './large-body.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
@@ -129,7 +128,7 @@ export class QuorumRead {
       return;
     }
     const { layout } = view;
-    const sets = findReplicaSets(layout, getNamePosition(this.#name, layout.keyBits));
+    const sets = findReplicasOfName(layout, this.#name);
     const order = this.#rankReplicas(view, sets);
     const quorum = sets.isMoving || this.#attempt > 0 ? order.length : majoritySize(order.length);
     const bodyReplicaId = this.#wantBody ? (order[0] ?? null) : null;
@@ -191,7 +190,7 @@ export class QuorumRead {
   #requestBallot(round: Round, id: NodeId): void {
     const { layout } = round.view;
     const key = objectKey(this.#name, layout.keyBits);
-    this.#context.acceptedBallots.query(toPeerTarget(layout, id), layout.epoch, key, (accepted) => {
+    this.#context.acceptedBallots.query(toTarget(layout, id), layout.epoch, key, (accepted) => {
       if (round !== this.#round) return;
       if (accepted === null) return this.#requestRecord(round, id, false);
       round.ballotReplies.push({ id, accepted });
@@ -218,13 +217,13 @@ export class QuorumRead {
   #requestRecord(round: Round, id: NodeId, wantBody: boolean): void {
     round.readsInFlight++;
     const request: ReadRequest = { kind: 'read', epoch: round.view.layout.epoch, name: this.#name, wantBody };
-    const target = toPeerTarget(round.view.layout, id);
+    const target = toTarget(round.view.layout, id);
     const timeoutMs = Math.max(
       1,
       Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)),
     );
     void this.#context.caller.call<'read'>(target, request, timeoutMs).then((outcome) => {
-      const reply = outcome.kind === 'reply' ? outcome.reply : null;
+      const reply = getReply(outcome);
       if (round !== this.#round) return;
       round.readsInFlight--;
       if (reply?.kind === 'stale-epoch') {
@@ -461,7 +460,7 @@ export class QuorumRead {
       return;
     }
     round.layoutSentTo = [...(round.layoutSentTo ?? []), id];
-    const target = toPeerTarget(layout, id);
+    const target = toTarget(layout, id);
     void exchangeLayouts(this.#context, layout.epoch, target, reply).then((outcome) => {
       if (round !== this.#round) return;
       if (outcome === 'superseded') {
@@ -471,8 +470,4 @@ export class QuorumRead {
       else this.#recordReply(round, id, 'failed');
     });
   }
-}
-
-function toPeerTarget(layout: Layout, nodeId: NodeId): PeerTarget {
-  return { nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' };
 }

@@ -21,9 +21,10 @@ import type { Position } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/stored-object.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
 import { NO_OVERLOAD, type ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicaSets, isRemoved, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { AcceptRequest, PrepareRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { WriteOrigin } from '../../storage/register-store.ts';
+import { getReply } from '../../rpc/peer/peer-caller.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import type { WriteIntent } from '../register/proposal.ts';
 import {
@@ -193,12 +194,12 @@ export class QuorumWrite {
   }
 
   #prepare(round: Round, id: NodeId, request: PrepareRequest): void {
-    const target = { advertise: findMember(round.view.layout, id)?.advertise ?? '', nodeId: id };
+    const target = toTarget(round.view.layout, id);
     const onFailure = (): void => {
       this.#executeStep(round, this.#operation.onPrepareFailure(id));
     };
     void this.#context.caller.call<'prepare'>(target, request, this.#getCallTimeoutMs()).then((outcome) => {
-      const reply = outcome.kind === 'reply' ? outcome.reply : null;
+      const reply = getReply(outcome);
       // The owner may reply after the round has ended.
       if (reply?.kind === 'prepare-reply' && reply.isContended) this.#task.onContended();
       if (round !== this.#round) return;
@@ -226,13 +227,13 @@ export class QuorumWrite {
   }
 
   #accept(round: Round, id: NodeId, request: AcceptRequest): void {
-    const target = { advertise: findMember(round.view.layout, id)?.advertise ?? '', nodeId: id };
+    const target = toTarget(round.view.layout, id);
     const onFailure = (): void => {
       this.#executeStep(round, this.#operation.onAcceptFailure(id));
     };
     round.acceptsInFlight++;
     void this.#context.caller.call<'accept'>(target, request, this.#getCallTimeoutMs()).then((outcome) => {
-      const reply = outcome.kind === 'reply' ? outcome.reply : null;
+      const reply = getReply(outcome);
       round.acceptsInFlight--;
       if (reply?.kind === 'accept-reply' && reply.state === 'accepted') round.ackCount++;
       if (round.isChosen) this.#recordWriteMetric(round);
@@ -384,7 +385,7 @@ export class QuorumWrite {
     const histories: (readonly OpResult[])[] = [];
     let pendingReplyCount = all.length;
     for (const id of all) {
-      const target = { advertise: findMember(round.view.layout, id)?.advertise ?? '', nodeId: id };
+      const target = toTarget(round.view.layout, id);
       void this.#context.caller
         .call<'history'>(target, { kind: 'history', name: this.#name }, this.#getCallTimeoutMs())
         .then((outcome) => {
@@ -488,7 +489,7 @@ export class QuorumWrite {
       return;
     }
     round.layoutSentTo = [...(round.layoutSentTo ?? []), id];
-    const target = { advertise: findMember(layout, id)?.advertise ?? '', nodeId: id };
+    const target = toTarget(layout, id);
     void exchangeLayouts(this.#context, layout.epoch, target, reply).then((outcome) => {
       if (outcome !== 'peer-updated' || round !== this.#round) onNotResent();
       if (round !== this.#round) return;

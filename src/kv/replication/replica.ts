@@ -19,7 +19,7 @@ import type { BodyId, Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
-import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
@@ -52,7 +52,7 @@ import type { AcceptedValue } from '../register/read-decision.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import { isCorruptCopy } from '../../common/domain/lost-record.ts';
-import { findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
+import { findReplicasOf, isRemoved } from '../../cluster/ring/placement.ts';
 import {
   isBodyStored,
   type BodyBytes,
@@ -264,7 +264,7 @@ export class Replica {
   #defersRepair({ layout, key, summary }: LocalRegister, { name, record }: AcceptRequest): boolean {
     const { views, onMissingBody } = this.#deps;
     if (record.kind !== 'object' || summary?.bodyId !== record.body.bodyId) return false;
-    const { all } = findReplicaSets(layout, getKeyPosition(key, layout.keyBits));
+    const { all } = findReplicasOf(layout, key);
     const isReplicaDown = all.some((id) => views.current()?.unreachable.has(id) === true && !isRemoved(layout, id));
     if (!isReplicaDown || !equalBallots(summary.version, record.version)) return false;
     onMissingBody(name);
@@ -484,7 +484,7 @@ export class Replica {
     if (this.#deps.rules.epochFence) {
       if (layout.epoch !== epoch)
         return { kind: 'stale-epoch', epoch: layout.epoch, layout: layout.epoch > epoch ? layout : null };
-      if (!findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.includes(self))
+      if (!findReplicasOf(layout, key).all.includes(self))
         return buildFault('DHT_ERR_CONFLICT', 'this node is not a replica of the key in this epoch');
     }
     return ADMITTED;
@@ -564,7 +564,7 @@ export class Replica {
   ): Promise<Buffer | 'lost' | null> {
     const timeoutMs = Math.min(this.#options.bodyFetchTimeoutMs, remainingMs);
     const { caller, sleeper, lostBodies } = this.#deps;
-    const peers = this.#listPeers(holders, findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all);
+    const peers = this.#listPeers(holders, findReplicasOf(layout, key).all);
     const deps = { caller, clock: sleeper.clock, hedgeDelayMs: this.#options.bodyHedgeDelayMs };
     const bytes = await fetchBody(deps, layout, name, body, peers, timeoutMs);
     // An inline body is a single chunk, so the replicas' reports alone show whether it is missing everywhere.

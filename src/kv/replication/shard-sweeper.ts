@@ -11,13 +11,13 @@
  * Cost: nothing while there are no pins. Source: erasure-coding.md#c4.
  */
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicasOf, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { compareBallots, equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { isLostRecord } from '../../common/domain/lost-record.ts';
 import { isReservedName } from '../../common/domain/reserved-name.ts';
 import { holdsVersionWithId, PART_PREFIX, VERSION_PREFIX } from '../../common/domain/restore.ts';
-import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { SpaceLevel } from '../../common/domain/space-level.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
@@ -195,7 +195,7 @@ export class ShardSweeper {
     const { store, rules } = this.#deps;
     const name = store.getPinnedName(key);
     if (name === null) return [];
-    const sets = findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits));
+    const sets = findReplicasOf(view.layout, key);
     const summary = store.getSummary(key);
     const promised = maxBallot(summary?.promised ?? ZERO_BALLOT, store.recoveredPromiseCeiling);
     return [{ key, name, pins, view, sets, summary, minBallot: rules.sweepPromise ? promised : ZERO_BALLOT }];
@@ -241,7 +241,7 @@ export class ShardSweeper {
     let pendingCount = replicas.length;
     return await new Promise((resolve) => {
       for (const nodeId of replicas) {
-        const target = { nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' };
+        const target = toTarget(layout, nodeId);
         coordinator.acceptedBallots.query(target, layout.epoch, key, (accepted) => {
           if (accepted !== null && equalBallots(accepted, summary.accepted)) quorum.recordVote(nodeId);
           if (--pendingCount === 0 || quorum.isReached) resolve(quorum.isReached);

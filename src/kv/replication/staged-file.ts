@@ -3,13 +3,14 @@
  * *restaged*: read from the shards that it has, and uploaded again under a new ID, usually with a lower k.
  * Source: docs/internals/erasure-coding.md#writes.
  */
-import { isRemoved, findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicasOfName, isRemoved, toTarget } from '../../cluster/ring/placement.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
+import { objectKey } from '../../common/domain/hasher.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { BodyReport } from '../../rpc/protocol/lost-body-messages.ts';
+import { getReply } from '../../rpc/peer/peer-caller.ts';
 import type { BodyHolds } from '../bodies/body-holds.ts';
 import type { WriteRejection } from '../bodies/rejection.ts';
 import { createReplicaBodyOpener } from './large-body.ts';
@@ -232,11 +233,11 @@ async function fetchBodyStates(
   const entries = [{ key: objectKey(name, layout.keyBits), bodyId: body.bodyId }];
   const fetchState = async (nodeId: NodeId): Promise<BodyReport['state'] | null> => {
     if (unreachable.has(nodeId)) return null;
-    const target = { nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' };
+    const target = toTarget(layout, nodeId);
     const outcome = await caller.call<'body-states'>(target, { kind: 'body-states', entries }, options.callTimeoutMs);
-    const reply = outcome.kind === 'reply' && outcome.reply.kind === 'body-states-reply' ? outcome.reply : null;
+    const reply = getReply(outcome, 'body-states-reply');
     return reply?.reports[0]?.state ?? null;
   };
-  const { all } = findReplicaSets(layout, getNamePosition(name, layout.keyBits));
+  const { all } = findReplicasOfName(layout, name);
   return await Promise.all(all.filter((nodeId) => !isRemoved(layout, nodeId)).map(fetchState));
 }

@@ -13,7 +13,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
-import { findMember } from '../../cluster/ring/placement.ts';
+import { toTarget } from '../../cluster/ring/placement.ts';
 import { getRemainingMs, type OperationContext } from './operation-context.ts';
 import { TURN_LEASE_MS } from './turn-queues.ts';
 
@@ -132,7 +132,7 @@ export class WriteScheduler {
     const view = views.current();
     const ownerId = view && findOwner(view, getNamePosition(name, view.layout.keyBits));
     if (view === null || ownerId === null) return Promise.resolve();
-    const owner = { nodeId: ownerId, advertise: findMember(view.layout, ownerId)?.advertise ?? '' };
+    const owner = toTarget(view.layout, ownerId);
     const turn: Turn = { owner, self: view.self, whenSettled: Promise.resolve(), expiresAt: null };
     key.turn = turn;
     turn.whenSettled = this.#requestTurn(name, turn, deadline).then(() => {

@@ -12,7 +12,7 @@ import type { LayoutMember } from '../../common/domain/layout.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Log } from '../../common/ports/log.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { TimeReply } from '../../rpc/protocol/message.ts';
 import { MIN_WARNING_SKEW_MS } from '../status/clock-report.ts';
 
@@ -290,9 +290,9 @@ export class ClockMonitor implements ClusterTime {
     const { clock, caller } = this.#deps;
     const sentAt = clock.monotonicNow();
     const outcome = await caller.call<'time'>({ nodeId, advertise }, { kind: 'time' }, CALL_TIMEOUT_MS);
-    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'time-reply') return null;
-    const { wallMs, agreedMs } = outcome.reply;
+    const reply = getReply(outcome, 'time-reply');
+    if (reply === null) return null;
     const toOffset = (ms: number): ClockOffset => ({ low: ms - clock.monotonicNow(), high: ms - sentAt });
-    return { offset: toOffset(wallMs), agreed: agreedMs === 0 ? null : toOffset(agreedMs) };
+    return { offset: toOffset(reply.wallMs), agreed: reply.agreedMs === 0 ? null : toOffset(reply.agreedMs) };
   }
 }

@@ -18,7 +18,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { compareLineage } from '../../cluster/layout/lineage.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
 
@@ -116,9 +116,7 @@ async function fetchPeers(
       caller.call<'peers'>({ nodeId: null, advertise }, { kind: 'peers' }, callTimeoutMs),
     ),
   );
-  return outcomes.flatMap((outcome) =>
-    outcome.kind === 'reply' && outcome.reply.kind === 'peers-reply' ? outcome.reply.addresses : [],
-  );
+  return outcomes.flatMap((outcome) => getReply(outcome, 'peers-reply')?.addresses ?? []);
 }
 
 async function fetchLayouts(

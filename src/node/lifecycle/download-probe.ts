@@ -1,11 +1,11 @@
 /** Asks all members whether they are downloading a deleted multipart object. Source: protocol#objects. */
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicasOfName } from '../../cluster/ring/placement.ts';
 import { formatBallot } from '../../common/domain/ballot.ts';
-import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
+import { objectKey } from '../../common/domain/hasher.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { DeletedUpload } from '../../common/ports/download-probe.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 
 const TIMEOUT_MS = 5_000;
 
@@ -26,19 +26,17 @@ export async function confirmNoDownloads(
   const outcomes = await Promise.all(
     members.map((member) => caller.call<'download-lease'>(member, request, TIMEOUT_MS)),
   );
-  return outcomes.every(
-    (outcome) => outcome.kind === 'reply' && outcome.reply.kind === 'download-lease-reply' && !outcome.reply.isLeased,
-  );
+  return outcomes.every((outcome) => getReply(outcome, 'download-lease-reply')?.isLeased === false);
 }
 
 /** A majority has the deletion, so then all replicas do, and no snapshot gets the deletion of the parts without it. */
 async function isHeadUnanimous(caller: PeerCaller, layout: Layout, name: string): Promise<boolean> {
-  const { all } = findReplicaSets(layout, getNamePosition(name, layout.keyBits));
+  const { all } = findReplicasOfName(layout, name);
   const request = { kind: 'ballots', epoch: layout.epoch, keys: [objectKey(name, layout.keyBits)] } as const;
   const replicas = layout.members.filter(({ nodeId }) => all.includes(nodeId));
   const outcomes = await Promise.all(replicas.map((member) => caller.call<'ballots'>(member, request, TIMEOUT_MS)));
   const ballots = outcomes.map((outcome) => {
-    const accepted = outcome.kind === 'reply' && outcome.reply.kind === 'ballots-reply' && outcome.reply.accepted[0];
+    const accepted = getReply(outcome, 'ballots-reply')?.accepted[0];
     return accepted ? formatBallot(accepted) : null;
   });
   return ballots.every((ballot) => ballot !== null && ballot === ballots[0]);

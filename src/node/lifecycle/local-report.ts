@@ -1,11 +1,10 @@
 /** Builds this node's status report, from which every node derives the cluster's health. Source: protocol#health. */
-import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicasOf } from '../../cluster/ring/placement.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import type { FsckResultsJson } from '../../common/domain/api-types.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { getKeyPosition } from '../../common/domain/ring-position.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { AwaitedBody } from '../../kv/bodies/download.ts';
 import type { SystemRecords } from '../../kv/repair/system/system-records.ts';
@@ -155,9 +154,7 @@ export class LocalReporter {
       ...listOverdue(replication.listAwaitedBodies(), REPAIR_GRACE_MS),
     ];
     // A newcomer's shard is still on its predecessor, or else part of `rebuildShare`.
-    const own = overdue.filter(({ key }) =>
-      findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).old.includes(self),
-    );
+    const own = overdue.filter(({ key }) => findReplicasOf(layout, key).old.includes(self));
     return new Set(own.map(({ body }) => body.bodyId)).size;
   }
 

@@ -9,7 +9,7 @@ import {
 } from '../../common/domain/activity.ts';
 import type { ActivityJson, LagJson, RequestStatsJson } from '../../common/domain/api-types.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 
 export interface ClusterActivity extends NodeActivity {
   /** The names of the members that did not reply. */
@@ -27,7 +27,7 @@ export async function fetchActivity(
     layout.members.map(async (member) => {
       if (unreachable.has(member.nodeId)) return null;
       const outcome = await caller.call<'activity'>(member, { kind: 'activity' }, TIMEOUT_MS);
-      return outcome.kind === 'reply' && outcome.reply.kind === 'activity-reply' ? outcome.reply : null;
+      return getReply(outcome, 'activity-reply');
     }),
   );
   return {

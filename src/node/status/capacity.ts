@@ -1,6 +1,6 @@
 /** Collects disk usage and rebalance progress from all members. */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { CapacityReply } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
@@ -66,7 +66,7 @@ export async function fetchCapacity(
       .filter(({ nodeId }) => !unreachable.has(nodeId))
       .map(async (member) => {
         const outcome = await caller.call<'capacity'>(member, { kind: 'capacity' }, CAPACITY_TIMEOUT_MS);
-        const reply = outcome.kind === 'reply' && outcome.reply.kind === 'capacity-reply' ? outcome.reply : null;
+        const reply = getReply(outcome, 'capacity-reply');
         return [member.nodeId, reply] as const;
       }),
   );
@@ -78,6 +78,6 @@ export async function findOutdatedMembers(caller: PeerCaller, { layout }: Cluste
   const outcomes = await Promise.all(
     layout.members.map((member) => caller.call<'coding-check'>(member, { kind: 'coding-check' }, CAPACITY_TIMEOUT_MS)),
   );
-  const isOutdated = outcomes.map((each) => each.kind !== 'reply' || each.reply.kind !== 'coding-check-reply');
+  const isOutdated = outcomes.map((each) => getReply(each, 'coding-check-reply') === null);
   return new Set(layout.members.filter((_, i) => isOutdated[i]).map(({ nodeId }) => nodeId));
 }

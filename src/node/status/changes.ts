@@ -1,6 +1,6 @@
 import type { ChangePage } from '../../common/domain/change-feed.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 
 /** A member that is slower than this is polled again from the same cursor. */
 const TIMEOUT_MS = 2_000;
@@ -17,8 +17,8 @@ export async function fetchChanges(
     if (unreachable.has(member.nodeId)) return;
     const request = { kind: 'changes', feed, cursor: cursors.get(member.nodeId) ?? 0 } as const;
     const outcome = await caller.call<'changes'>(member, request, TIMEOUT_MS);
-    if (outcome.kind === 'reply' && outcome.reply.kind === 'changes-reply')
-      pages.set(member.nodeId, { cursor: outcome.reply.cursor, changes: outcome.reply.body });
+    const reply = getReply(outcome, 'changes-reply');
+    if (reply !== null) pages.set(member.nodeId, { cursor: reply.cursor, changes: reply.body });
   });
   await Promise.all(polls);
   return pages;

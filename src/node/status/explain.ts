@@ -4,11 +4,17 @@ import { formatBallot } from '../../common/domain/ballot.ts';
 import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
-import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { InspectReply } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findNextOwner, findOwner } from '../../cluster/ring/owner.ts';
-import { findMember, findOrdinaryReplicas, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import {
+  findMember,
+  findOrdinaryReplicas,
+  findReplicaSets,
+  toTarget,
+  type ReplicaSets,
+} from '../../cluster/ring/placement.ts';
 import type { ExplainView, Liveness } from './node-service.ts';
 import { fetchCells } from './shard-check.ts';
 
@@ -36,9 +42,9 @@ export async function explain(deps: ExplainDeps, options: ExplainOptions, name: 
   const preferenceList = await Promise.all(
     sets.all.map(async (nodeId) => {
       const member = findMember(view.layout, nodeId);
-      const target = { nodeId, advertise: member?.advertise ?? '' };
+      const target = toTarget(view.layout, nodeId);
       const outcome = await caller.call<'inspect'>(target, { kind: 'inspect', name }, options.callTimeoutMs);
-      const reply = outcome.kind === 'reply' && outcome.reply.kind === 'inspect-reply' ? outcome.reply : null;
+      const reply = getReply(outcome, 'inspect-reply');
       return {
         node: member?.name ?? nodeId,
         nodeId,

@@ -1,7 +1,7 @@
 /** Merges the members' registries of lost items. Needs no quorum. Source: docs/operations/lost-data.md. */
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import type { LostItem, LostItems } from '../../common/domain/lost-items.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import { MAX_LOST_PAGE_SIZE, MAX_LOST_SAMPLE_SIZE } from '../../rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 
@@ -28,7 +28,7 @@ export async function fetchLostItems(
     layout.members.map(async (member) => {
       if (unreachable.has(member.nodeId)) return null;
       const outcome = await caller.call<'lost-items'>(member, { kind: 'lost-items', after, limit }, TIMEOUT_MS);
-      return outcome.kind === 'reply' && outcome.reply.kind === 'lost-items-reply' ? outcome.reply.body : null;
+      return getReply(outcome, 'lost-items-reply')?.body ?? null;
     }),
   );
   // The earliest report of an item comes last, and so takes precedence.

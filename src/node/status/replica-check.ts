@@ -1,14 +1,13 @@
 /** Implements ReplicaChecker. It avoids `inspect`, which hashes the whole body in one call, whatever its size. */
 import { createHash } from 'node:crypto';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicasOfName } from '../../cluster/ring/placement.ts';
 import { freeBody } from '../../common/domain/body-memory.ts';
-import { getNamePosition } from '../../common/domain/hasher.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { ReplicaReport } from '../../common/ports/replica-checker.ts';
-import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
 
 export interface ReplicaQuery {
   readonly name: string;
@@ -25,7 +24,7 @@ export async function checkReplicas(
   { layout, unreachable }: ClusterView,
   query: ReplicaQuery,
 ): Promise<ReplicaReport[]> {
-  const sets = findReplicaSets(layout, getNamePosition(query.name, layout.keyBits));
+  const sets = findReplicasOfName(layout, query.name);
   const reports = sets.all.map(async (nodeId): Promise<ReplicaReport[]> => {
     const { name: node = nodeId, advertise = '' } = findMember(layout, nodeId) ?? {};
     const contents = unreachable.has(nodeId) ? null : await readReplica(caller, { nodeId, advertise }, query);
@@ -46,8 +45,8 @@ export async function checkRecord(
 ): Promise<boolean | null> {
   const request = { kind: 'describe', entries: [{ name, version }] } as const;
   const described = await caller.call<'describe'>(target, request, CALL_TIMEOUT_MS);
-  if (described.kind !== 'reply' || described.reply.kind !== 'describe-reply') return null;
-  return described.reply.records[0]?.kind === 'object';
+  const reply = getReply(described, 'describe-reply');
+  return reply === null ? null : reply.records[0]?.kind === 'object';
 }
 
 /** Returns null if the replica does not reply. */
@@ -62,9 +61,10 @@ async function readReplica(caller: PeerCaller, target: PeerTarget, query: Replic
     const length = Math.min(CHUNK_BYTES, end - offset);
     const request = { kind: 'body-fetch', bodyId, name, offset, length, reopensFile: offset === range.offset } as const;
     const fetched = await caller.call<'body-fetch'>(target, request, CALL_TIMEOUT_MS);
-    if (fetched.kind !== 'reply' || fetched.reply.kind !== 'body-fetch-reply') return null;
-    const { body } = fetched.reply;
-    if (body?.length !== length || fetched.reply.size !== size) return { hasRecord, sha256: null };
+    const reply = getReply(fetched, 'body-fetch-reply');
+    if (reply === null) return null;
+    const { body } = reply;
+    if (body?.length !== length || reply.size !== size) return { hasRecord, sha256: null };
     digest.update(body);
     // An inline body may be shared with a cache.
     if (where === 'file') freeBody(body);

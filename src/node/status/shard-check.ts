@@ -1,10 +1,10 @@
 /** Checks the shards of a coded body for `dht fsck`. Source: docs/internals/erasure-coding.md#verification. */
 import { LRUCache } from 'lru-cache';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicaSets, findReplicasOfName, toTarget } from '../../cluster/ring/placement.ts';
 import { freeBody } from '../../common/domain/body-memory.ts';
 import { findStripe, getShardSize } from '../../common/domain/erasure-code.ts';
-import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
+import { objectKey } from '../../common/domain/hasher.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
@@ -20,7 +20,7 @@ import {
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ShardCheck, ShardReport } from '../../common/ports/replica-checker.ts';
 import { fetchNodeCells } from '../../rpc/peer/node-cells.ts';
-import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import { CALL_TIMEOUT_MS, checkRecord } from './replica-check.ts';
 
 export interface ShardCheckDeps {
@@ -102,11 +102,10 @@ class ShardChecker {
     this.#deps = deps;
     this.#query = query;
     this.#key = objectKey(query.name, layout.keyBits);
-    this.#sets = findReplicaSets(layout, getNamePosition(query.name, layout.keyBits));
+    this.#sets = findReplicasOfName(layout, query.name);
     this.#dataShards = query.record.body.dataShards ?? 1;
     this.#replicas = this.#sets.all.map((nodeId) => ({
-      nodeId,
-      advertise: findMember(layout, nodeId)?.advertise ?? '',
+      ...toTarget(layout, nodeId),
       isReachable: !unreachable.has(nodeId),
       hasRecord: false,
       state: 'intact',
@@ -221,7 +220,7 @@ class ShardChecker {
       if (countShards(others) < this.#dataShards) continue;
       const request = { kind: 'shard-mismatch', key: this.#key, bodyId, ...cell } as const;
       const outcome = await this.#deps.caller.call<'shard-mismatch'>(replica, request, CALL_TIMEOUT_MS);
-      if (outcome.kind === 'reply' && outcome.reply.kind === 'shard-mismatch-reply') replica.state = 'rejected';
+      if (getReply(outcome, 'shard-mismatch-reply') !== null) replica.state = 'rejected';
     }
     return true;
   }

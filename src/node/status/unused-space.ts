@@ -1,7 +1,7 @@
 /** Gathers the disk space that holds no object from all members, for `dht fsck`. Source: docs/operations/fsck.md. */
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import type { UnusedSpaceJson } from '../../common/domain/api-types.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 
 const TIMEOUT_MS = 5_000;
 
@@ -14,7 +14,7 @@ export async function fetchUnusedSpace(
     layout.members.map(async (member) => {
       if (unreachable.has(member.nodeId)) return null;
       const outcome = await caller.call<'unused-space'>(member, { kind: 'unused-space' }, TIMEOUT_MS);
-      return outcome.kind === 'reply' && outcome.reply.kind === 'unused-space-reply' ? outcome.reply : null;
+      return getReply(outcome, 'unused-space-reply');
     }),
   );
   return {

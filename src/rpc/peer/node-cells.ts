@@ -5,7 +5,7 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { HeldCell } from '../../common/encoding/shard-audit.ts';
 import type { ReplyOf } from '../protocol/message.ts';
-import type { PeerCaller, PeerTarget } from './peer-caller.ts';
+import { getReply, type PeerCaller, type PeerTarget } from './peer-caller.ts';
 
 export interface NodeCellsRequest extends ByteRange {
   readonly key: ObjectKey;
@@ -41,8 +41,8 @@ export async function fetchNodeCells(
   for (const preferredIndex of preferredIndexes) {
     const request = { kind: 'shard-fetch', ...fields, preferredIndex, reopensFile } as const;
     const outcome = await caller.call<'shard-fetch'>(target, request, timeoutMs);
-    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'shard-fetch-reply') return null;
-    const { reply } = outcome;
+    const reply = getReply(outcome, 'shard-fetch-reply');
+    if (reply === null) return null;
     if (preferredIndex === null) preferredIndexes.push(...reply.displaced);
     const index = findUsableIndex(reply, dataShards, length, wantsDamaged);
     // A node that lacks the range in a displaced shard returns its own file again.

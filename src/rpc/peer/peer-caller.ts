@@ -4,7 +4,7 @@
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { PeerIdentity, PeerTarget } from '../../common/domain/peer-identity.ts';
-import type { ReplyOf, RequestKind, RequestOf } from '../protocol/message.ts';
+import type { PeerReply, ReplyOf, RequestKind, RequestOf } from '../protocol/message.ts';
 
 export type { PeerIdentity, PeerTarget };
 
@@ -18,6 +18,18 @@ export type CallFailure =
 
 export type CallOutcome<K extends RequestKind> =
   { readonly kind: 'reply'; readonly from: NodeId; readonly reply: ReplyOf<K> } | CallFailure;
+
+/**
+ * Returns the call's reply, or null if the call failed or the reply is not of the given kind. A caller that must know
+ * whether the request may have been applied inspects the outcome instead.
+ */
+export function getReply<R extends PeerReply, Kind extends R['kind'] = R['kind']>(
+  outcome: { readonly kind: 'reply'; readonly reply: R } | CallFailure,
+  kind?: Kind,
+): Extract<R, { readonly kind: Kind }> | null {
+  if (outcome.kind !== 'reply' || (kind !== undefined && outcome.reply.kind !== kind)) return null;
+  return outcome.reply as Extract<R, { readonly kind: Kind }>;
+}
 
 export const UNSUPPORTED_DETAIL = 'is not supported by negotiated protocol version';
 

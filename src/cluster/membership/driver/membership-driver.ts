@@ -17,7 +17,7 @@ import type { Membership } from '../membership.ts';
 import type { MembershipEffect } from '../membership-effect.ts';
 import type { MembershipEvent, MembershipRequest } from '../membership-event.ts';
 import type { MembershipMetrics } from '../membership-metrics.ts';
-import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import type { Clock, Timer } from '../../../common/ports/clock.ts';
 import type { BootstrapAuthorization } from '../../../common/ports/cluster-info.ts';
 import type { Log } from '../../../common/ports/log.ts';
@@ -296,7 +296,7 @@ export class MembershipDriver implements ViewSource {
     // A member also forwards the join requests of others.
     if (authorizeJoin !== undefined && request.kind === 'join' && request.node.nodeId === state.nodeId) {
       const fetched = await caller.call<'layout-fetch'>(target, { kind: 'layout-fetch' }, timeoutMs);
-      const layout = fetched.kind === 'reply' && fetched.reply.kind === 'layout-reply' ? fetched.reply.layout : null;
+      const layout = getReply(fetched, 'layout-reply')?.layout ?? null;
       if (layout === null || !authorizeJoin(layout))
         return this.dispatch({ kind: 'no-reply', effectId, failure: 'not-sent', detail: 'the join is not authorized' });
     }

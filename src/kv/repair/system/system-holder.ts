@@ -12,7 +12,7 @@ import {
 import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import type { ReplyByRequest, RequestOf } from '../../../rpc/protocol/message.ts';
 import { MAX_SYSTEM_RECORD_KEYS, type SystemOrigin } from '../../../rpc/protocol/system-messages.ts';
-import { findMember } from '../../../cluster/ring/placement.ts';
+import { findMember, toTarget } from '../../../cluster/ring/placement.ts';
 import type { SystemRequest } from './system-source.ts';
 
 export interface HolderContext {
@@ -79,7 +79,7 @@ export class SystemHolder {
 
   async #call<K extends SystemRequest['kind']>(request: RequestOf<K> & { readonly kind: K }): Promise<Reply<K>> {
     const { caller, callTimeoutMs, layout } = this.#context;
-    const target = { nodeId: this.#nodeId, advertise: findMember(layout, this.#nodeId)?.advertise ?? '' };
+    const target = toTarget(layout, this.#nodeId);
     const outcome = await caller.call<K>(target, request, callTimeoutMs);
     if (outcome.kind !== 'reply') throw this.#createError(outcome.detail);
     const reply: { readonly kind: string; readonly detail?: string } = outcome.reply;
