@@ -1,7 +1,7 @@
 /** The steps of a node's startup that only `dht server` has. */
 import { ignoreLost } from '../../common/domain/lost-record.ts';
 import type { Log } from '../../common/ports/log.ts';
-import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
+import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import type { GatewayServices } from './gateway-services.ts';
 import { checkKmsKey } from './refusal.ts';
 

@@ -29,7 +29,7 @@ export async function runNode(settings: NodeSettings): Promise<void> {
 export async function runDriveNode(link: SupervisorLink): Promise<void> {
   const { settings } = link;
   await runProcess(settings, { node: formatAddress(settings), drive: settings.dataDir }, (log) =>
-    serve(settings, log, link, link.minio).catch((error: unknown) => {
+    serve(settings, log, link, link.minio ?? undefined).catch((error: unknown) => {
       link.reportStartupFailure(error instanceof Error ? error.message : String(error), error instanceof RefusalError);
       throw error;
     }),

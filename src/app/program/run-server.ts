@@ -43,7 +43,7 @@ async function superviseDrives(settings: NodeSettings, { options, drives }: Serv
   const hostList = (settings.clusterSecret ?? settings.clusterSecretFile) === null ? drives?.hostList : null;
   await supervise(settings, log, {
     minio: options,
-    ...(hostList && (await prepareEnrollment(settings, hostList, options.defaultCors, log))),
+    ...(hostList && (await prepareEnrollment(settings, hostList, options.defaultCors ?? [], log))),
   });
 }
 

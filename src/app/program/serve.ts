@@ -8,7 +8,7 @@ import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { ALL_RULES } from '../../common/domain/rules.ts';
-import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
+import { DEFAULT_SERVER_OPTIONS, type ServerOptions } from '../../compat/minio/server/server-options.ts';
 import type { Installation } from '../../platform/kubernetes/installation.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { needsClusterKey } from '../../iam/identity/auth-mode.ts';
@@ -81,22 +81,11 @@ const INITIAL_STATE = {
   operatorToken: null,
 };
 
-/** MinIO ignores `x-amz-acl: public-read`, which many applications send by default. Their objects must stay private. */
-const MINIO_BUCKET_DEFAULTS = {
-  publicAccessBlock: {
-    blockPublicAcls: false,
-    ignorePublicAcls: true,
-    blockPublicPolicy: false,
-    restrictPublicBuckets: false,
-  },
-};
-
-/** @param minio - Null unless the command is `dht server`. */
 export async function serve(
   parsedSettings: NodeSettings,
   log: Log,
   supervisor: SupervisorLink | null,
-  minio: ServerOptions | null = null,
+  options: ServerOptions = DEFAULT_SERVER_OPTIONS,
 ): Promise<void> {
   const version = readProgramVersion();
   const clock = new NodeClock();
@@ -122,11 +111,11 @@ export async function serve(
   const services = createGatewayServices(settings, {
     audit: audit?.log ?? null,
     declaredWebhooks: await loadDeclaredWebhooks(settings, files),
-    mayReuseRootKey: minio !== null,
-    consoleListen: minio?.consoleListen,
-    kmsKey: minio?.kmsKey,
-    bucketDefaults: minio === null ? {} : MINIO_BUCKET_DEFAULTS,
-    dropsLeadingSlash: minio !== null,
+    mayReuseRootKey: options.mayReuseRootKey,
+    consoleListen: options.consoleListen,
+    kmsKey: options.kmsKey,
+    bucketDefaults: options.bucketDefaults,
+    dropsLeadingSlash: options.dropsLeadingSlash,
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,
     clusterSecret: () => secret,
@@ -136,11 +125,11 @@ export async function serve(
     log,
     meter,
   });
-  if (minio !== null) configureOidc(minio, services, log);
+  configureOidc(options, services, log);
   await watchOidcProviders(settings, { scope, files, log }, services.federation.providers);
   const servers = await openServers(
     settings,
-    { clock, random, log, meter, connections, version, tls, services, audit: audit?.log ?? null, supervisor, minio },
+    { clock, random, log, meter, connections, version, tls, services, audit: audit?.log ?? null, supervisor, options },
     state,
   );
   const { gateway } = servers;
@@ -174,7 +163,7 @@ export async function serve(
   const { promise: whenRefused, resolve: refuse } = Promise.withResolvers<RefusalError>();
   const node = await startNode(
     { ...settings, bootstrapExpect },
-    { clock, random, log, meter, connections, installation, secret, services, network, disk, minio, refuse },
+    { clock, random, log, meter, connections, installation, secret, services, network, disk, options, refuse },
     state,
   );
   node.setPorts(ports);
@@ -189,8 +178,8 @@ export async function serve(
   log.info('Node listening', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
   monitorStartup(settings, node, { scope, log });
   scope.run('parity-check', async () => {
-    if (!minio?.parity || !(await waitUntilReady(node, scope))) return;
-    const error = checkParity(minio.parity, getParity(node.ring()), log);
+    if (options.parity === null || !(await waitUntilReady(node, scope))) return;
+    const error = checkParity(options.parity, getParity(node.ring()), log);
     if (error !== null) refuse(error);
   });
   if (installation !== null) monitorInstallation(installation, node, scope, log);
@@ -202,14 +191,14 @@ export async function serve(
     supervisor?.reportProvisioned();
     if (supervisor === null && state.drainReason === null) notifySystemd('READY', log);
   };
-  startBackgroundWork(settings, node, { ...provisioning, onProvisioned, refuse, minio }, { scope, log });
+  startBackgroundWork(settings, node, { ...provisioning, onProvisioned, refuse, options }, { scope, log });
   const shutdown = new GracefulShutdown(settings, { scope, log, node, gateway, installation });
   onSignal = (signal) => {
     state.drainReason = 'draining: the node received a stop signal';
     services.notifications.listeners.stop();
     shutdown.begin(signal);
   };
-  const whenStopped = exitWhenStopped(node, { supervisor, processScope, shutdown, servers, audit, log });
+  const whenStopped = exitWhenStopped(node, { options, supervisor, processScope, shutdown, servers, audit, log });
   const refusal = await Promise.race([whenStopped, whenRefused]);
   if (refusal !== undefined) throw refusal;
 }
@@ -223,7 +212,7 @@ interface Provisioning {
   readonly dropSecondSecret: () => void;
   readonly migrateToken?: InstallationRootKey['migrateToken'];
   readonly onProvisioned?: () => void;
-  readonly minio?: ServerOptions | null;
+  readonly options?: ServerOptions;
   /** Exits the process. */
   readonly refuse: (error: RefusalError) => void;
 }
@@ -232,13 +221,22 @@ interface Provisioning {
 export function startBackgroundWork(
   { buckets, declarationFile }: NodeSettings,
   node: DhtNode,
-  { services, hasSecret, whenRestored, dropSecondSecret, migrateToken, onProvisioned, refuse, minio }: Provisioning,
+  {
+    services,
+    hasSecret,
+    whenRestored,
+    dropSecondSecret,
+    migrateToken,
+    onProvisioned,
+    refuse,
+    options = DEFAULT_SERVER_OPTIONS,
+  }: Provisioning,
   { scope, log }: { readonly scope: TaskScope; readonly log: Log },
 ): void {
   const { store, keyring, identities, authRequirement } = services;
   // A full node must get through these steps, so each write either uses the reserved space or is optional.
   const provision = async (): Promise<void> => {
-    if (minio) await registerKmsKey(services, log);
+    if (options.checksKmsKey) await registerKmsKey(services, log);
     // This comes early, because a new root key must not revoke the one that the keyring is still wrapped with.
     await keyring.rewrap();
     if (keyring.isSecondSecretRevoked) {
@@ -250,7 +248,7 @@ export function startBackgroundWork(
     // The root key is shared with other nodes in encrypted form, and decrypting it requires the cluster secret.
     await authRequirement.enable(hasSecret ? identities : null);
     const bucketDeps = { buckets: store.buckets, files: createServerFiles(), scope, log };
-    await createInitialBuckets(bucketDeps, buckets, minio?.volumes ?? []);
+    await createInitialBuckets(bucketDeps, buckets, options.volumes);
     if (declarationFile !== null) services.declarations.watch(declarationFile, createFileReader(scope.clock));
   };
   const provisionWhenReady = async (): Promise<void> => {
@@ -275,6 +273,7 @@ export function startBackgroundWork(
 }
 
 interface ExitDeps {
+  readonly options: ServerOptions;
   readonly supervisor: SupervisorLink | null;
   readonly processScope: TaskScope;
   readonly shutdown: GracefulShutdown;
@@ -286,11 +285,11 @@ interface ExitDeps {
 /** Waits for the node to stop, closes the servers and exits the process. */
 async function exitWhenStopped(
   node: DhtNode,
-  { supervisor, processScope, shutdown, servers, audit, log }: ExitDeps,
+  { options, supervisor, processScope, shutdown, servers, audit, log }: ExitDeps,
 ): Promise<void> {
   const termination = await node.whenTerminated;
   // Containers restart by themselves, so a removed pool would rejoin and hold data again when its hosts are stopped.
-  if (termination.kind === 'left' && supervisor?.minio)
+  if (termination.kind === 'left' && supervisor !== null && options.marksDecommissioned)
     await markDecommissioned(supervisor.settings.dataDir).catch((error: unknown) =>
       log.error('Cannot mark the drive as decommissioned; a restart would use it again', { detail: String(error) }),
     );
@@ -315,13 +314,13 @@ interface StartDeps {
   readonly services: GatewayServices;
   readonly network: NodeNetwork;
   readonly disk: NodeDisk;
-  readonly minio: ServerOptions | null;
+  readonly options: ServerOptions;
   readonly refuse: Provisioning['refuse'];
 }
 
 async function startNode(
   settings: NodeSettings,
-  { clock, random, log, meter, connections, installation, secret, services, network, disk, minio, refuse }: StartDeps,
+  { clock, random, log, meter, connections, installation, secret, services, network, disk, options, refuse }: StartDeps,
   state: ServerState,
 ): Promise<DhtNode> {
   const transportSecret = settings.insecureTransport ? null : secret;
@@ -355,23 +354,23 @@ async function startNode(
     isDownloading: (name: string, uploadId: string) => services.store.uploadData.leases.isLeased(name, uploadId),
     rules: ALL_RULES,
     authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),
-    authorizeJoin: createJoinCheck(minio?.parity ?? null, refuse),
+    authorizeJoin: createJoinCheck(options.parity, refuse),
     ...refusal,
   };
   const transport = transportSecret === null ? 'plaintext' : 'tls-psk';
-  const options = {
+  const nodeOptions = {
     ...toNodeOptions(settings, getBindInterfaces(settings).listen, transport, acceptedConnectionsMax),
     zone: await resolveZone(settings, installation),
     // The chart lists the same seeds at any scale, but the bootstrap count follows the StatefulSet.
     ...(installation !== null && { hasPlannedPeers: settings.bootstrapExpect > 1 }),
   };
-  await rejectChangedHostName(deps.disk, options);
+  await rejectChangedHostName(deps.disk, nodeOptions);
   const onBlocked = (detail: string | null): void => void (state.blockedReason = detail);
   const onRestoreProgress = (detail: string | null): void => void (state.waitReason = detail);
-  const start = (): Promise<DhtNode> => DhtNode.start(deps, options, onBlocked, onRestoreProgress);
-  if (minio === null) return await withPortHint('--port', start());
+  const start = (): Promise<DhtNode> => DhtNode.start(deps, nodeOptions, onBlocked, onRestoreProgress);
+  if (options.peerPort === 'configured') return await withPortHint('--port', start());
   // The node records its port in the volume before it binds it.
-  if (minio.isNewVolume)
+  if (options.peerPort === 'unrecorded')
     await withPortHint('DHT_PORT', checkPortIsFree(getBindInterfaces(settings).listen, settings.port));
   return await withPortAdvice('the volume keeps its first peer port, so stop the process that uses it', start());
 }

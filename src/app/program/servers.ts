@@ -19,8 +19,7 @@ import { RequestIds } from '../../api/http/request-ids.ts';
 import { SignInThrottle } from '../../api/http/sign-in-throttle.ts';
 import { MetricsRoute } from '../../compat/minio/metrics-route.ts';
 import { MinioRoutes, reserveMinioHost } from '../../compat/minio/minio-routes.ts';
-import { translatePortFlags } from '../../compat/minio/server/server-arguments.ts';
-import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
+import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import type { OperationMetrics } from '../../api/http/operation-metrics.ts';
 import { withRequestContext, getContext, type RequestContextDeps } from '../../api/http/request-context.ts';
 import { MemoryBudget } from '../../api/http/memory-budget.ts';
@@ -82,8 +81,7 @@ export interface Supervision {
 
 export interface ServersDeps {
   readonly supervisor: Supervision | null;
-  /** Null unless the command is `dht server`. */
-  readonly minio: ServerOptions | null;
+  readonly options: ServerOptions;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -136,7 +134,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
     ...(supervisor === null ? { host, port } : { host: LOOPBACK, port: 0 }),
     isExposed: !isLoopback(host),
   });
-  const toSetting = (flag: string): string => (deps.minio === null ? flag : translatePortFlags(flag));
+  const toSetting = (flag: string): string => deps.options.portSettings[flag] ?? flag;
   const context = createContext(settings, deps, state);
   const apps = createApps(context, () => supervisor?.ports.httpPort ?? gateway.port);
 
@@ -190,13 +188,13 @@ export function bindConsolePort<T>(
 }
 
 /** Returns null if the console is off. */
-function getConsoleInterface({ settings, minio }: AppContext): string | null {
-  return minio === null ? getBindInterfaces(settings).httpListen : minio.consoleListen;
+function getConsoleInterface({ settings, options: { consoleListen } }: AppContext): string | null {
+  return consoleListen === undefined ? getBindInterfaces(settings).httpListen : consoleListen;
 }
 
 function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerState): AppContext {
   const resolver = createHostBucketResolver(settings.s3Domain);
-  const parseHostBucket = deps.minio === null ? resolver : reserveMinioHost(resolver);
+  const parseHostBucket = deps.options.reservesMinioHost ? reserveMinioHost(resolver) : resolver;
   return {
     ...deps,
     clock: replaceWallTime(deps.clock, () => deps.services.store.clusterTime.getEstimate()),
@@ -308,16 +306,14 @@ function createApps(
 }
 
 function createGateway(context: AppContext, access: Authenticator): App {
-  const { settings, services, clock, meter, hostBucket, throttle, servers } = context;
+  const { settings, options, services, clock, meter, hostBucket, throttle, servers } = context;
   const gatewayServices = {
     ...services,
     throttle,
-    ...(context.minio && {
-      defaultCors: context.minio.defaultCors,
-      rejectsExistingBucket: true,
-      sendsUtf8Overrides: true,
-      translateSessionPolicy: extendExclusions,
-    }),
+    rejectsExistingBucket: options.rejectsExistingBucket,
+    sendsUtf8Overrides: options.sendsUtf8Overrides,
+    ...(options.defaultCors && { defaultCors: options.defaultCors }),
+    ...(options.extendsSessionExclusions && { translateSessionPolicy: extendExclusions }),
   };
   return createGatewayApp(
     {
@@ -353,11 +349,11 @@ function createMinioRoutes(context: AppContext, access: Authenticator, metrics: 
         supervisor === null
           ? meter
           : createSupervisorMetrics(getBindInterfaces(settings).adminListen, supervisor.ports.adminPort, meter),
-      isPublic: context.minio?.hasPublicMetrics === true,
+      isPublic: context.options.hasPublicMetrics,
     }),
-    ...(context.minio?.consoleRedirect && {
+    ...(context.options.consoleRedirect && {
       consoleRedirect: {
-        ...context.minio.consoleRedirect,
+        ...context.options.consoleRedirect,
         isTls: context.tls !== null,
         getPort: () => context.consolePort,
       },

@@ -1,5 +1,5 @@
 /** The messages between the supervisor and its nodes, and the routing and restart decisions. Does no I/O. */
-import type { ServerOptions } from '../../../compat/minio/server/server-plan.ts';
+import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import type { ExternalKeyId } from '../../../model/encryption/object-cipher.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 

@@ -4,7 +4,7 @@ import { formatAddress } from '../../../common/domain/node-address.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
-import type { ServerOptions } from '../../../compat/minio/server/server-plan.ts';
+import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import {
   readDrive,
   readVolumeDrive,

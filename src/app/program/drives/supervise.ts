@@ -14,7 +14,7 @@ import { DhtError } from '../../../common/domain/error-catalog.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import { translatePortFlags } from '../../../compat/minio/server/server-arguments.ts';
-import type { ServerOptions } from '../../../compat/minio/server/server-plan.ts';
+import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import { mergeExpositions } from '../../../platform/metrics/merge-expositions.ts';
 import { PromMeter } from '../../../platform/metrics/prom-meter.ts';
 import { readManifestText } from '../../../platform/runtime/drive-files.ts';
@@ -107,7 +107,7 @@ export async function supervise(settings: NodeSettings, log: Log, server?: Super
   );
   const requestIds = new RequestIds(random);
   const adminPort = await openAdminPorts(settings, { clock, log, requestIds, supervisor, toSetting });
-  const consoleListen = server === undefined ? httpListen : server.minio.consoleListen;
+  const consoleListen = server === undefined ? httpListen : (server.minio.consoleListen ?? null);
   const acceptConsole = (host: string, port: number): ReturnType<typeof acceptConnections> =>
     acceptConnections(host, port, (connection) => supervisor.route('console', connection));
   const consoleListener =

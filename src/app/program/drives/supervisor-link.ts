@@ -4,7 +4,7 @@ import type { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { assertNever } from '../../../common/domain/assert.ts';
 import { ignoreLost } from '../../../common/domain/lost-record.ts';
-import type { ServerOptions } from '../../../compat/minio/server/server-plan.ts';
+import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import type { AuthRequirement } from '../../../iam/identity/auth-requirement.ts';
 import type { ExternalKey } from '../../../model/encryption/external-key.ts';
 import type { NodeTermination } from '../../../node/lifecycle/node-options.ts';

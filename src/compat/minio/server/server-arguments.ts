@@ -40,13 +40,13 @@ const UNSUPPORTED_FLAGS = new Map([
 ]);
 
 /** What sets each port of `dht node` under `dht server`. */
-const PORT_SETTINGS = new Map([
-  ['--port', 'DHT_PORT'],
-  ['--http-port', '--address'],
-  ['--admin-port', 'DHT_ADMIN_PORT'],
-  ['--console-port', '--console-address'],
-  ['--probe-port', 'DHT_PROBE_PORT'],
-]);
+export const PORT_SETTINGS: Readonly<Record<string, string>> = {
+  '--port': 'DHT_PORT',
+  '--http-port': '--address',
+  '--admin-port': 'DHT_ADMIN_PORT',
+  '--console-port': '--console-address',
+  '--probe-port': 'DHT_PROBE_PORT',
+};
 
 export interface ServerArguments {
   readonly directories: readonly string[];
@@ -79,7 +79,7 @@ export function parseServerArguments(args: readonly string[]): ServerArguments |
 
 /** Replaces the port flags of `dht node` in a message, because `dht server` rejects them. */
 export function translatePortFlags(message: string): string {
-  return message.replace(/--[\w-]+/g, (flag) => PORT_SETTINGS.get(flag) ?? flag);
+  return message.replace(/--[\w-]+/g, (flag) => PORT_SETTINGS[flag] ?? flag);
 }
 
 function tokenize(args: readonly string[]): NonNullable<ReturnType<typeof parseArgs>['tokens']> {

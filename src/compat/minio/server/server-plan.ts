@@ -2,19 +2,18 @@
 import { posix } from 'node:path';
 import type { CorsRule } from '../../../model/buckets/bucket.ts';
 import type { Credential } from '../../../iam/identity/identities.ts';
-import type { ProviderConfig } from '../../../iam/oidc/provider-config.ts';
-import type { ExternalKeySetting } from '../../../model/encryption/external-key.ts';
 import { readKmsKey } from './kms-variables.ts';
 import { translateOpenId } from './openid-variables.ts';
 import { readRootKey } from './root-credentials.ts';
-import { parseListenAddress, type ListenAddress, type ServerArguments } from './server-arguments.ts';
+import { parseListenAddress, PORT_SETTINGS, type ListenAddress, type ServerArguments } from './server-arguments.ts';
 import { planHosts, selectHost, translateHost, type DrivesPlan, type LocateHost } from './server-drives.ts';
 import { ServerEnvironment, type Environment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
 import type { ServerFiles } from './server-files.ts';
 import { DEFAULT_PEER_PORT, DEFAULT_PORT, parseDeployment, type Deployment } from './server-hosts.ts';
+import type { ServerOptions } from './server-options.ts';
 import { inspectVolume, inspectVolumes, type ServerVolume } from './server-volume.ts';
-import { readRedundancy, type RequiredParity } from './storage-class.ts';
+import { readRedundancy } from './storage-class.ts';
 import { translateWebhooks } from './webhook-variables.ts';
 
 const DEFAULT_CONSOLE_PORT = 9001;
@@ -24,25 +23,27 @@ const ALL_INTERFACES = '::';
 /** A browser does not expand "*" for a request with credentials, so the headers that SDKs need are also named. */
 const EXPOSED_HEADERS = ['ETag', 'Content-Range', 'Accept-Ranges', 'x-amz-version-id', 'x-amz-request-id', '*'];
 
-/** The behavior of `dht server` that no setting of `dht node` selects. Contains secrets, and must stay in memory. */
-export interface ServerOptions {
-  /** The interface of the console, or null if it is off. */
-  readonly consoleListen: string | null;
-  /** Null if browsers are not redirected to the console. A null `url` is derived from each request. */
-  readonly consoleRedirect: { readonly url: string | null } | null;
-  /** Applies wherever no bucket has its own CORS configuration. */
-  readonly defaultCors: readonly CorsRule[];
-  /** Whether the gateway port serves the metrics without authentication. */
-  readonly hasPublicMetrics: boolean;
-  /** The parity that the cluster must have, if the operator has set one. */
-  readonly parity: RequiredParity | null;
-  /** No node has run on the volume, so its peer port can still be chosen. */
-  readonly isNewVolume: boolean;
-  /** The directories in which an empty directory becomes a bucket. */
-  readonly volumes: readonly string[];
-  readonly oidcProviders: readonly ProviderConfig[];
-  readonly kmsKey: ExternalKeySetting | null;
-}
+/** The options that every `dht server` has. */
+const MINIO_OPTIONS = {
+  bucketDefaults: {
+    // MinIO ignores `x-amz-acl: public-read`, which many applications send by default. Their objects must stay private.
+    publicAccessBlock: {
+      blockPublicAcls: false,
+      ignorePublicAcls: true,
+      blockPublicPolicy: false,
+      restrictPublicBuckets: false,
+    },
+  },
+  rejectsExistingBucket: true,
+  sendsUtf8Overrides: true,
+  mayReuseRootKey: true,
+  checksKmsKey: true,
+  reservesMinioHost: true,
+  extendsSessionExclusions: true,
+  marksDecommissioned: true,
+  dropsLeadingSlash: true,
+  portSettings: PORT_SETTINGS,
+} as const satisfies Partial<ServerOptions>;
 
 export interface ServerPlan {
   /** The DHT_* variables for the settings parser. */
@@ -88,13 +89,14 @@ export async function planServer(
     DHT_HTTP_PORT: String(gateway.port),
     DHT_CONSOLE_PORT: String(webConsole?.port ?? 0),
   };
-  const options = {
+  const options: ServerOptions = {
+    ...MINIO_OPTIONS,
     consoleListen: webConsole && (webConsole.host ?? httpListen),
     consoleRedirect: readConsoleRedirect(environment, webConsole !== null),
     defaultCors: readDefaultCors(environment),
     hasPublicMetrics: readMetricsAccess(environment),
     parity,
-    isNewVolume: drives === null && volumes[0]?.node === null,
+    peerPort: drives === null && volumes[0]?.node === null ? 'unrecorded' : 'recorded',
     volumes: volumes.map(({ directory }) => directory),
     oidcProviders: translateOpenId(environment, webConsole !== null, inputs.warnings),
     kmsKey,

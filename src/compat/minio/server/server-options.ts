@@ -1,0 +1,67 @@
+import type { ProviderConfig } from '../../../iam/oidc/provider-config.ts';
+import type { BucketSettings, CorsRule } from '../../../model/buckets/bucket.ts';
+import type { ExternalKeySetting } from '../../../model/encryption/external-key.ts';
+import type { RequiredParity } from './storage-class.ts';
+
+/**
+ * The behavior of `dht server` that no setting of `dht node` selects. Contains secrets, and must stay in memory. The
+ * supervisor sends it to its nodes as JSON.
+ */
+export interface ServerOptions {
+  /** The interface of the console, or null if it is off. Defaults to the gateway's. */
+  readonly consoleListen?: string | null;
+  /** Null if browsers are not redirected to the console. A null `url` is derived from each request. */
+  readonly consoleRedirect: { readonly url: string | null } | null;
+  /** Applies wherever no bucket has its own CORS configuration. By default there are no such rules, as on AWS. */
+  readonly defaultCors?: readonly CorsRule[];
+  /** See `S3Service`. */
+  readonly rejectsExistingBucket: boolean;
+  /** See `S3Service`. */
+  readonly sendsUtf8Overrides: boolean;
+  /** Settings that a new bucket gets unless its creator specifies them. */
+  readonly bucketDefaults: Partial<BucketSettings>;
+  /** Whether the gateway port serves the metrics without authentication. */
+  readonly hasPublicMetrics: boolean;
+  /** The parity that the cluster must have, if the operator has set one. */
+  readonly parity: RequiredParity | null;
+  /** A volume records its first peer port and keeps it. It is `unrecorded` until a node has run on the volume. */
+  readonly peerPort: 'configured' | 'unrecorded' | 'recorded';
+  /** By flag, the setting that errors name in its place. */
+  readonly portSettings: Readonly<Record<string, string>>;
+  /** The directories in which an empty directory becomes a bucket. */
+  readonly volumes: readonly string[];
+  readonly oidcProviders: readonly ProviderConfig[];
+  readonly kmsKey: ExternalKeySetting | null;
+  /** Whether `kmsKey` is compared with the cluster's at startup. */
+  readonly checksKmsKey: boolean;
+  /** Whether all members together may return to a replaced root key. */
+  readonly mayReuseRootKey: boolean;
+  /** Whether the host minio.DOMAIN is the server itself instead of a bucket. */
+  readonly reservesMinioHost: boolean;
+  /** Whether session policies are translated with `extendExclusions`. */
+  readonly extendsSessionExclusions: boolean;
+  /** Whether a supervised drive whose node has left stays out after a restart. */
+  readonly marksDecommissioned: boolean;
+  readonly dropsLeadingSlash: boolean;
+}
+
+/** The options of `dht node`. */
+export const DEFAULT_SERVER_OPTIONS: ServerOptions = {
+  consoleRedirect: null,
+  rejectsExistingBucket: false,
+  sendsUtf8Overrides: false,
+  bucketDefaults: {},
+  hasPublicMetrics: false,
+  parity: null,
+  peerPort: 'configured',
+  portSettings: {},
+  volumes: [],
+  oidcProviders: [],
+  kmsKey: null,
+  checksKmsKey: false,
+  mayReuseRootKey: false,
+  reservesMinioHost: false,
+  extendsSessionExclusions: false,
+  marksDecommissioned: false,
+  dropsLeadingSlash: false,
+};
