@@ -34,9 +34,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/cluster/membership/driver/membership-driver.test.ts'],
     [['a rejoin discards the last intact record', 'await this.#deps.prepareJoin();', 'void 0;']],
   ),
-  ...createMutants('src/rpc/protocol/message.ts', CLUSTER, [
-    ['an older peer receives a corrupt copy', 'version >= CORRUPT_COPY_MIN_VERSION', 'true'],
-  ]),
   ...createMutants('src/model/transaction/transaction.ts', MODEL, [
     ['a commit drops the lock of a lost row', '[...kept, ...change.pending]', 'change.pending'],
     ['a row that has just returned is deleted despite its lock', '.length < deferred.length', '.length < 0'],

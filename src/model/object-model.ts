@@ -6,6 +6,7 @@ import type { DigestWorkers } from '../common/ports/digest-workers.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
 import { replaceWallTime, type ClusterTime } from '../common/ports/cluster-time.ts';
+import { OPEN_VERSION_GATE, type VersionGate } from '../common/ports/version-gate.ts';
 import { Buckets, type BucketsDeps } from './buckets/buckets.ts';
 import { Quotas } from './buckets/quotas.ts';
 import { Documents } from '../documents/documents.ts';
@@ -31,6 +32,8 @@ export interface ObjectModelDeps extends JobsEnvironment, Pick<BucketsDeps, 'buc
   readonly digestWorkers?: DigestWorkers;
   /** Whether this is the only node in the cluster. Defaults to true. */
   readonly isSingleNode?: () => boolean;
+  /** Defaults to a gate with every version enabled. */
+  readonly versionGate?: VersionGate;
   /** See `BucketsDeps`. Defaults to 0. */
   readonly getRecoveryEpoch?: () => number;
   /** See `AuthorizerDeps`. Defaults to false. */
@@ -41,6 +44,7 @@ export class ObjectModel {
   /** Owns the background tasks of the model and of the services on top of it. */
   readonly scope: TaskScope;
   readonly clusterTime: ClusterTime;
+  readonly versionGate: VersionGate;
   readonly documents: Documents;
   readonly ciphers: Ciphers;
   readonly buckets: Buckets;
@@ -57,7 +61,9 @@ export class ObjectModel {
 
   constructor(nodeDeps: ObjectModelDeps, options: JobsOptions) {
     // Nothing in the model may be dated by a clock that the cluster contradicts.
-    const deps = { ...nodeDeps, clock: replaceWallTime(nodeDeps.clock, () => nodeDeps.clusterTime.getTimestamp()) };
+    const clock = replaceWallTime(nodeDeps.clock, () => nodeDeps.clusterTime.getTimestamp());
+    const deps = { versionGate: OPEN_VERSION_GATE, ...nodeDeps, clock };
+    this.versionGate = deps.versionGate;
     this.clusterTime = deps.clusterTime;
     const { isSingleNode = () => true, getRecoveryEpoch = () => 0, dropsLeadingSlash = false } = deps;
     const documents = new Documents(deps.registers);

@@ -12,6 +12,7 @@
  *
  * Source: protocol#registers, protocol#log, R1, R6, R7.
  */
+import { isDeepStrictEqual } from 'node:util';
 import type { BodyLimits } from '../common/domain/body-limits.ts';
 import { compareBallots, equalBallots, type Ballot } from '../common/domain/ballot.ts';
 import { getShardSize } from '../common/domain/erasure-code.ts';
@@ -41,7 +42,7 @@ import { getBodyPath, getStagedPath } from './bodies/body-format.ts';
 import { findReferences, isFullyStored, listPartitionBodies, type BodyReference } from './bodies/body-references.ts';
 import { LogCache } from './log/log-cache.ts';
 import { LocalBodies } from './bodies/local-bodies.ts';
-import { writeIdentity, type Identity } from './volume/identity-file.ts';
+import { raiseFormat, type DirectoryFormat, writeIdentity, type Identity } from './volume/identity-file.ts';
 import { IndexBudget, type IndexMemory } from './index/index-budget.ts';
 import { NameFinder } from './index/name-finder.ts';
 import { WriteAheadLog } from './log/write-ahead-log.ts';
@@ -167,7 +168,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   readonly #discardedPins = new WeakSet<ShardPin>();
   /** The last update of the identity file. Never rejects. */
   #identityUpdate = Promise.resolve();
-  #formatUpdate: Promise<void> | null = null;
+  #formatUpdate: { readonly format: DirectoryFormat; readonly done: Promise<void> } | null = null;
   #isHasLogRequested = false;
   /** The last layout whose members were passed to the identity file. */
   #persistedLayout: Layout | null = null;
@@ -957,13 +958,14 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (this.#state.node.recordPeerPosition(peer, bootCount, position)) this.#dirtyPeers.add(peer);
   }
 
-  /** Raises the data format before the first coded layout. Later layout changes queue behind it, in order. */
+  /** Raises the data format before a layout that needs it. Later layout changes queue behind it, in order. */
   #commitLayoutChange(record: LogRecord, layout: Layout | undefined): Promise<void> {
     const commit = (): Promise<void> =>
       this.#commitChange(record, null, record.kind === 'adopt-layout' ? 'all' : 'none');
-    if (layout?.code !== undefined && !this.#identity.isCoded)
-      this.#formatUpdate ??= this.#updateIdentity({ isCoded: true });
-    return this.#formatUpdate === null ? commit() : this.#formatUpdate.then(commit);
+    const current = this.#formatUpdate?.format ?? raiseFormat(this.#identity);
+    const format = raiseFormat(current, layout);
+    if (!isDeepStrictEqual(format, current)) this.#formatUpdate = { format, done: this.#updateIdentity(format) };
+    return this.#formatUpdate === null ? commit() : this.#formatUpdate.done.then(commit);
   }
 
   /** Appends, applies and commits a record. If it cannot be stored, rejects without side effects. */

@@ -4,7 +4,6 @@
  */
 import { parseArgs } from 'node:util';
 import { isLoopback, type NodeAddress } from '../../common/domain/node-address.ts';
-import { CODING_PROTOCOL_VERSION } from '../../common/domain/protocol-versions.ts';
 import { describeRemovedSetting } from '../../common/domain/removed-settings.ts';
 import { findDirectoryOverlap, listDataDirectories } from './data-directories.ts';
 import { findPortConflict } from './port-conflict.ts';
@@ -148,12 +147,10 @@ function checkCombinations(settings: NodeSettings): void {
     fail(`--bootstrap-expect is ${bootstrapExpect}, which exceeds the number of --join addresses (${join.length})`);
 }
 
-function checkCode({ code, explicitKeys, protocolMax }: NodeSettings): void {
+function checkCode({ code, explicitKeys }: NodeSettings): void {
   if (code === null) return;
   if (explicitKeys?.includes('replicas') === true)
     fail('--code and --replicas are mutually exclusive; the code K+M has K + M replicas');
-  if (protocolMax < CODING_PROTOCOL_VERSION)
-    fail(`--code requires a --protocol-max of at least ${CODING_PROTOCOL_VERSION}`);
 }
 
 function checkDrives(settings: NodeSettings): void {

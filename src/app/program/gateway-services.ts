@@ -1,4 +1,5 @@
 /** Builds the gateway's object, bucket and identity services on top of the node's replicated key-value store. */
+import type { VersionGate } from '../../common/ports/version-gate.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { openCollections, type Collections } from '../../documents/collections.ts';
@@ -147,6 +148,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
       meter,
       localReplica,
       isSingleNode,
+      versionGate: createLazyVersionGate(node),
       getRecoveryEpoch: () => startedNode()?.recoveryEpoch ?? 0,
       confirmNoDownloads: async (upload) => (await node()?.confirmNoDownloads(upload)) ?? false,
       bucketDefaults: deps.bucketDefaults,
@@ -303,5 +305,14 @@ function createLazyReplica(node: () => DhtNode | null, startedNode: () => DhtNod
     load: async (name) => (await node()?.localReplica.load(name)) ?? null,
     readState: async (file) => (await startedNode()?.localReplica.readState(file)) ?? null,
     writeState: async (file, text) => await startedNode()?.localReplica.writeState(file, text),
+  };
+}
+
+/** Nothing is enabled until the node has started. */
+function createLazyVersionGate(getNode: () => DhtNode | null): VersionGate {
+  return {
+    isEnabled: (version) => getNode()?.versionGate.isEnabled(version) ?? false,
+    enable: async (version) => (await getNode()?.versionGate.enable(version)) ?? false,
+    findBlockers: async (version) => (await getNode()?.versionGate.findBlockers(version)) ?? [],
   };
 }

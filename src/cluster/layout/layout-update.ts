@@ -1,5 +1,5 @@
 /**
- * Changes the replication factor, the erasure code and the attributes of members.
+ * Changes the replication factor, the erasure code, the minimum version and the attributes of members.
  *
  * An update produces a stable layout with the same token ranges, so it moves no data and needs only the voters. If the
  * ranges then differ from the wanted placement, the leader starts an ordinary rebalance (next-layout.ts). An aborted
@@ -12,6 +12,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { formatCode, getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import { getMinVersion } from '../../common/domain/protocol-versions.ts';
 import { isWeighted } from '../ring/token-allocation.ts';
 import { balanceTokens } from '../ring/token-balancing.ts';
 import { inheritRecoveries } from './lineage.ts';
@@ -25,6 +26,8 @@ export interface LayoutUpdate {
   readonly replicas: number | null;
   /** The new code. One data shard means full copies. */
   readonly code?: ErasureCode;
+  /** Raises the layout's minimum version. Request it on its own, because its message carries nothing else. */
+  readonly minVersion?: number;
   readonly weights: readonly { readonly nodeId: NodeId; readonly weight: number }[];
   readonly locations: readonly (MemberLocation & { readonly nodeId: NodeId })[];
   /** Starts a new epoch even if nothing changes. Not sent to other voters, so only a voter can request it. */
@@ -43,9 +46,11 @@ export function mergeUpdates(earlier: LayoutUpdate, later: LayoutUpdate): Layout
     ...new Map(entries.map((entry) => [entry.nodeId, entry])).values(),
   ];
   const code = later.code ?? earlier.code;
+  const minVersion = Math.max(earlier.minVersion ?? 0, later.minVersion ?? 0);
   return {
     replicas: later.replicas ?? earlier.replicas,
     ...(code && { code }),
+    ...(minVersion > 0 && { minVersion }),
     weights: keepLatest([...earlier.weights, ...later.weights]),
     locations: keepLatest([...earlier.locations, ...later.locations]),
     ...((earlier.isForced ?? later.isForced) && { isForced: true }),
@@ -63,8 +68,11 @@ export function findUnappliedUpdate(layout: Layout, update: LayoutUpdate): Layou
   const locations = update.locations.filter((location) =>
     layout.members.some((member) => member.nodeId === location.nodeId && !isSameLocation(member, location)),
   );
-  const unapplied = { replicas, ...(code && { code }), weights, locations };
+  const minVersion = getMinVersion(update);
+  const raisesVersion = minVersion > getMinVersion(layout);
+  const unapplied = { replicas, ...(code && { code }), ...(raisesVersion && { minVersion }), weights, locations };
   if (update.isForced) return { ...unapplied, isForced: true };
+  if (raisesVersion) return unapplied;
   return replicas === null && code === undefined && weights.length + locations.length === 0 ? null : unapplied;
 }
 
@@ -108,7 +116,8 @@ export function applyUpdate(layout: Layout, requested: LayoutUpdate): Layout | n
   }));
   const recoveries = inheritRecoveries(layout, members);
   const replicas = update.replicas ?? layout.replicas;
-  const next = { ...withCode(layout, update.code), epoch: layout.epoch + 1, replicas, members, recoveries };
+  const version = update.minVersion !== undefined && { minVersion: update.minVersion };
+  const next = { ...withCode(layout, update.code), ...version, epoch: layout.epoch + 1, replicas, members, recoveries };
   const hasNewDomain = members.some(
     ({ zone, machine }, i) => zone !== layout.members[i]?.zone || machine !== layout.members[i].machine,
   );

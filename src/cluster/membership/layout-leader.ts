@@ -13,6 +13,7 @@ import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { getMinVersion } from '../../common/domain/protocol-versions.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { JoiningNode } from '../layout/initial-layout.ts';
@@ -39,6 +40,7 @@ import type {
   LeaveReply,
   LeaveRequest,
   NodeRef,
+  RequestOf,
 } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
 import type { LayoutPaxosDriver } from './layout-paxos-driver.ts';
@@ -61,6 +63,7 @@ const NO_NODES: ReadonlySet<NodeId> = new Set();
 
 export interface LayoutLeaderDeps {
   readonly self: NodeRef;
+  readonly versionMax: number;
   readonly effectTracker: EffectTracker;
   readonly layoutState: LayoutState;
   readonly table: MemberTable;
@@ -87,8 +90,9 @@ export class LayoutLeader {
   readonly #checkedLeaves = new Map<NodeId, MonotonicMs>();
   /** The updates requested in the current epoch, merged. */
   #update: { readonly value: LayoutUpdate; readonly lastRequestAt: MonotonicMs } | null = null;
-  /** When each member last proved that it supports erasure coding. */
-  readonly #codingCheckedAt = new Map<NodeId, MonotonicMs>();
+  /** The highest protocol version that each member has reported in the current epoch, and when. */
+  readonly #reportedVersions = new Map<NodeId, { readonly versionMax: number; readonly at: MonotonicMs }>();
+  #minVersion: number;
   readonly #caughtUpRangeEnds = new Map<NodeId, Set<Position>>();
   #caughtUpSince: MonotonicMs | null = null;
   /** Set while a rebalance waits for a full member, and kept until that member has had time to clean up. */
@@ -103,6 +107,7 @@ export class LayoutLeader {
 
   constructor(deps: LayoutLeaderDeps, caughtUp: ReadonlySet<Position>) {
     this.#deps = deps;
+    this.#minVersion = getMinVersion(deps.layoutState.layout);
     if (caughtUp.size > 0) this.#caughtUpRangeEnds.set(deps.self.nodeId, new Set(caughtUp));
   }
 
@@ -231,12 +236,9 @@ export class LayoutLeader {
     const { layout } = layoutState;
     if (layout?.epoch !== epoch || layout.phase !== 'stable') return;
     this.serveUpdate(epoch, update, now);
-    const { code } = update;
-    const request = code
-      ? ({ kind: 'code-update', epoch, ...update, code } as const)
-      : ({ kind: 'layout-update', epoch, ...update } as const);
+    const request = buildUpdateRequest(epoch, update);
     for (const voter of this.#getOtherVoters(layout))
-      effectTracker.request<'layout-update' | 'code-update'>(voter, request, times.requestTimeoutMs, () => undefined);
+      effectTracker.request<UpdateRequest['kind']>(voter, request, times.requestTimeoutMs, () => undefined);
   }
 
   /**
@@ -246,27 +248,37 @@ export class LayoutLeader {
   serveUpdate(epoch: Epoch, update: LayoutUpdate, now: MonotonicMs): void {
     const { layout } = this.#deps.layoutState;
     if (layout?.epoch !== epoch || layout.phase !== 'stable') return;
+    if (!this.#checkSupport(layout, getMinVersion(update), now)) return;
     const value = findUnappliedUpdate(layout, mergeUpdates(this.#update?.value ?? EMPTY_UPDATE, update));
-    if (value?.code !== undefined && layout.code === undefined && !this.#checkCodingSupport(layout, now)) return;
     this.#update = value === null ? null : { value, lastRequestAt: now };
     this.#nextPlanAt = now;
   }
 
   /**
-   * Returns whether every member has just proved that it can read a coded layout, and asks those that have not. The
-   * proof expires, because a member can be rolled back.
+   * Returns whether every member has just reported that it supports `version`, and asks those that have not. A report
+   * expires, because a member can be rolled back.
    */
-  #checkCodingSupport({ members }: Layout, now: MonotonicMs): boolean {
-    const { effectTracker, self, times } = this.#deps;
-    const unchecked = members.filter(({ nodeId }) => {
-      const checkedAt = nodeId === self.nodeId ? now : this.#codingCheckedAt.get(nodeId);
-      return checkedAt === undefined || elapsedMs(checkedAt, now) > times.pendingChangeTtlMs;
+  #checkSupport(layout: Layout, version: number, now: MonotonicMs): boolean {
+    const { effectTracker, self, times, versionMax } = this.#deps;
+    if (version <= getMinVersion(layout)) return true;
+    this.#reportedVersions.set(self.nodeId, { versionMax, at: now });
+    const unconfirmed = layout.members.filter(({ nodeId }) => {
+      const report = this.#reportedVersions.get(nodeId);
+      return (
+        report === undefined || report.versionMax < version || elapsedMs(report.at, now) > times.pendingChangeTtlMs
+      );
     });
-    for (const member of unchecked)
-      effectTracker.request<'coding-check'>(member, { kind: 'coding-check' }, times.requestTimeoutMs, (result, at) => {
-        if (result.kind === 'reply') this.#codingCheckedAt.set(member.nodeId, at);
-      });
-    return unchecked.length === 0;
+    for (const member of unconfirmed)
+      effectTracker.request<'version-check'>(
+        member,
+        { kind: 'version-check' },
+        times.requestTimeoutMs,
+        (result, at) => {
+          if (result.kind === 'reply')
+            this.#reportedVersions.set(result.from, { versionMax: result.reply.versionMax, at });
+        },
+      );
+    return unconfirmed.length === 0;
   }
 
   // ---------------------------------------------------------------------------------------------- catch-up reports
@@ -324,9 +336,10 @@ export class LayoutLeader {
     this.#nextPlanAt = null;
     this.#update = null;
     this.#checkedLeaves.clear();
-    // A node that asked to join before the code was set may not support it. One that does will ask again.
-    if (layout?.code !== undefined && this.#codingCheckedAt.size > 0) this.#joins.clear();
-    this.#codingCheckedAt.clear();
+    // A node that asked to join before the version was raised may not support it. One that does will ask again.
+    if (getMinVersion(layout) > this.#minVersion) this.#joins.clear();
+    this.#minVersion = getMinVersion(layout);
+    this.#reportedVersions.clear();
     this.#abortedReplacements = this.#joiningMembers.filter(
       ({ nodeId, name }) =>
         this.#joins.size > 0 && layout?.members.some((member) => member.name === name && member.nodeId !== nodeId),
@@ -464,6 +477,13 @@ export class LayoutLeader {
       .filter((member) => member !== undefined)
       .filter((member) => member.nodeId !== this.#deps.self.nodeId);
   }
+}
+
+type UpdateRequest = RequestOf<'layout-update' | 'code-update' | 'version-update'>;
+
+function buildUpdateRequest(epoch: Epoch, { code, minVersion, ...update }: LayoutUpdate): UpdateRequest {
+  if (minVersion !== undefined) return { kind: 'version-update', epoch, minVersion };
+  return code ? { kind: 'code-update', epoch, ...update, code } : { kind: 'layout-update', epoch, ...update };
 }
 
 function buildJoinReply(state: JoinReply['state'], detail: string): JoinReply {

@@ -28,7 +28,8 @@ export const MEMBERSHIP_KINDS = [
   'layout-accept',
   'layout-update',
   'code-update',
-  'coding-check',
+  'version-update',
+  'version-check',
   'recover-prepare',
   'recover-adopt',
   'caught', // Reports the token ranges that a node has finished streaming.

@@ -21,6 +21,8 @@ export interface MembershipOptions {
   readonly self: NodeRef;
   /** Persisted counter that increases on every start. */
   readonly bootCount: number;
+  /** The highest peer protocol version that this node negotiates. */
+  readonly versionMax: number;
   readonly zone: string;
   readonly machine: string;
   readonly weight: number;

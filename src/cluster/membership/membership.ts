@@ -15,6 +15,7 @@
  * deterministically (test/simulation/harness/membership).
  * Source: protocol#identities, protocol#liveness, protocol#layouts, protocol#bootstrap.
  */
+import { EMPTY_UPDATE } from '../layout/layout-update.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
@@ -144,6 +145,7 @@ export class Membership {
       {
         ...commonDeps,
         isUp,
+        versionMax: options.versionMax,
         paxos: this.#paxos,
         unreachable: () => failureDetector.unreachable,
         full: () => failureDetector.overload.full,
@@ -392,11 +394,12 @@ export class Membership {
       case 'layout-prepare':
       case 'layout-accept':
         return this.#paxos.serve(id, from.nodeId, request, now);
-      case 'coding-check':
-        return this.#reply(id, { kind: 'coding-check-reply' });
+      case 'version-check':
+        return this.#reply(id, { kind: 'version-check-reply', versionMax: this.#options.versionMax });
       case 'layout-update':
       case 'code-update':
-        this.#leader.serveUpdate(request.epoch, request, now);
+      case 'version-update':
+        this.#leader.serveUpdate(request.epoch, { ...EMPTY_UPDATE, ...request }, now);
         this.#reply(id, { kind: 'layout-update-reply' });
         return this.#leader.maybePropose(now);
       case 'recover-prepare':

@@ -83,6 +83,8 @@ export interface Layout {
    * cluster has never been coded. After a conversion back to copies it has one data shard, because the slots remain.
    */
   readonly code?: ErasureCode;
+  /** The peer protocol version that every member must support. Absent until the version gate first raises it. */
+  readonly minVersion?: number;
   readonly tokensPerNode: number;
   readonly candidatesPerToken: number;
   /** Sorted by nodeId. */

@@ -3,13 +3,8 @@
  * upgrades and rollbacks. A new version only adds message kinds. If the negotiated version does not support a request,
  * the request fails as `not-sent`, and the caller must fall back or treat the peer as unreachable.
  *
- * Version 7 is the baseline. Older nodes would misread its records and place rows on the wrong replicas, so the upgrade
- * to it requires stopping every node. Version 8 (release 0.4.0) adds the messages that handle damaged data and clock
- * skew. Version 9 adds erasure coding, and version 10 the dial-back of upload connections.
- *
- * There is no cluster-wide version, because all supported versions encode a layout without a code in the same way
- * (docs/internals/decisions.md). Once the layout has a code, its nodes reject peers below version 9.
- * A rollback can still fail if the newer build has upgraded the format of the data directory.
+ * Release 0.4.0 supports versions up to 10. Version 11 adds the version gate (ports/version-gate.ts), which guards the
+ * stored formats that an older node would misread.
  */
 
 /** An inclusive range of versions. */
@@ -19,7 +14,9 @@ export interface VersionSpan {
 }
 
 /** The versions that this build supports. */
-export const PROTOCOL_VERSIONS: VersionSpan = { min: 7, max: 10 };
+export const PROTOCOL_VERSIONS: VersionSpan = { min: 10, max: 11 };
 
-/** The first version that supports erasure coding. */
-export const CODING_PROTOCOL_VERSION = 9;
+/** Returns the lowest version that a member must support, given a layout or the identity of a data directory. */
+export function getMinVersion(source: { readonly minVersion?: number | undefined } | null | undefined): number {
+  return source?.minVersion ?? PROTOCOL_VERSIONS.min;
+}

@@ -18,6 +18,8 @@ import type { Codec } from './field-codecs.ts';
 
 const LAYOUT_ENCODING_VERSION = 1;
 const CODED_LAYOUT_ENCODING_VERSION = 2;
+/** Followed by the minimum protocol version, and then by one of the other encodings. */
+const GATED_LAYOUT_ENCODING_VERSION = 3;
 export const MEMBER_STATES: readonly MemberState[] = ['joining', 'member', 'leaving', 'lost'];
 /**
  * Flags in the phase byte: a rebalance is running (phase `moving`), disaster recovery records follow the ranges, and
@@ -76,8 +78,7 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
     w.u16(index);
   };
   const hasLostShares = layout.recoveries.some(({ lostShare }) => lostShare !== undefined);
-  writer.u8(layout.code === undefined ? LAYOUT_ENCODING_VERSION : CODED_LAYOUT_ENCODING_VERSION);
-  if (layout.code !== undefined) erasureCode.write(writer, layout.code);
+  writeHeader(writer, layout);
   writer.hex(layout.clusterId, 16);
   writer.u64(layout.epoch);
   writer.u8(layout.keyBits);
@@ -126,8 +127,17 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
   });
 }
 
+function writeHeader(writer: BinaryWriter, { code, minVersion }: Layout): void {
+  if (minVersion !== undefined) {
+    writer.u8(GATED_LAYOUT_ENCODING_VERSION);
+    writer.u16(minVersion);
+  }
+  writer.u8(code === undefined ? LAYOUT_ENCODING_VERSION : CODED_LAYOUT_ENCODING_VERSION);
+  if (code !== undefined) erasureCode.write(writer, code);
+}
+
 export function readLayout(reader: BinaryReader): Layout {
-  const code = readVersionAndCode(reader);
+  const header = readHeader(reader);
   const clusterId = reader.hex(16) as ClusterId;
   const epoch = reader.epoch();
   const keyBits = reader.u8();
@@ -170,14 +180,14 @@ export function readLayout(reader: BinaryReader): Layout {
       new: r.list(MAX_MEMBERS, 2, readMember),
       replicaStartEpochs: new Map(r.list(MAX_MEMBERS, 10, (v) => [readMember(v), v.u64()] as const)),
     };
-    return code === undefined ? range : readSlots(r, range);
+    return header.code === undefined ? range : readSlots(r, range);
   });
   return {
     clusterId,
     epoch,
     keyBits,
     replicas,
-    ...(code && { code }),
+    ...header,
     tokensPerNode,
     candidatesPerToken,
     members,
@@ -189,11 +199,13 @@ export function readLayout(reader: BinaryReader): Layout {
   };
 }
 
-function readVersionAndCode(reader: BinaryReader): ErasureCode | undefined {
-  const version = reader.u8();
-  if (version === CODED_LAYOUT_ENCODING_VERSION) return erasureCode.read(reader);
+function readHeader(reader: BinaryReader): Pick<Layout, 'code' | 'minVersion'> {
+  const first = reader.u8();
+  const gate = first === GATED_LAYOUT_ENCODING_VERSION ? { minVersion: reader.u16() } : null;
+  const version = gate === null ? first : reader.u8();
+  if (version === CODED_LAYOUT_ENCODING_VERSION) return { ...gate, code: erasureCode.read(reader) };
   if (version !== LAYOUT_ENCODING_VERSION) throw new DecodeError(`unsupported layout encoding version ${version}`);
-  return undefined;
+  return { ...gate };
 }
 
 function readRecoveries(reader: BinaryReader, phase: number): readonly RecoveryRecord[] {

@@ -40,6 +40,7 @@ import {
   setBodiesAside,
 } from '../../storage/salvage/salvage-writer.ts';
 import {
+  raiseFormat,
   describeUnmigrated,
   getIdentityPath,
   hasIdentityFile,
@@ -164,7 +165,7 @@ class NodeSalvage {
       logSalt: random.hex(SALT_BYTES),
       hasLog: true,
       // A reconstructed identity has lost its format.
-      ...(state.node.layout?.code && { isCoded: true }),
+      ...raiseFormat(store.identity, state.node.layout),
       ...(soleLayout === null && { rolledBackAfter: store.identity.rolledBackAfter ?? '', restore: undefined }),
     };
     for (const range of store.skipped) this.#report({ status: 'skipped', ...range });

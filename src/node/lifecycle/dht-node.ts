@@ -21,6 +21,7 @@ import type { Registers } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-checker.ts';
+import type { VersionGate } from '../../common/ports/version-gate.ts';
 import { getUploadWeight } from '../../kv/replication/body-stager.ts';
 import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
 import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
@@ -66,6 +67,7 @@ import { NodeMonitor } from './node-monitor.ts';
 import type { NodeDeps, NodeTermination, NodeOptions } from './node-options.ts';
 import { NodeReplica } from './node-replica.ts';
 import { getNodeDirectory } from './node-storage.ts';
+import { NodeVersionGate } from './node-version-gate.ts';
 import { findUnfinishedRestore } from './pending-restore.ts';
 import { JoinAndLayoutMetrics } from './join-and-layout-metrics.ts';
 import { StatusReporter } from './status-reporter.ts';
@@ -87,6 +89,7 @@ export class DhtNode implements NodeService {
   readonly #resolveTermination: (termination: NodeTermination) => void;
   #termination: NodeTermination | null = null;
   #localReplica: LocalReplica | null = null;
+  #versionGate: VersionGate | null = null;
   #stopPromise: Promise<void> | null = null;
   #ports: Pick<NodeView, 'httpPort' | 'adminPort'> = { httpPort: null, adminPort: null };
 
@@ -247,6 +250,11 @@ export class DhtNode implements NodeService {
 
   get clusterTime(): ClusterTime {
     return this.#components.clockMonitor;
+  }
+
+  get versionGate(): VersionGate {
+    const { member, transfers, caller } = this.#components;
+    return (this.#versionGate ??= new NodeVersionGate({ driver: member.driver, sleeper: transfers.sleeper, caller }));
   }
 
   /** This node's own registers, for the object model's background jobs. */

@@ -3,7 +3,7 @@ import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import { AddressDiscovery } from '../../cluster/membership/driver/address-discovery.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { CODING_PROTOCOL_VERSION } from '../../common/domain/protocol-versions.ts';
+import { getMinVersion } from '../../common/domain/protocol-versions.ts';
 import { AddressBook } from '../../rpc/peer/address-book.ts';
 import { DialBacks } from '../../rpc/peer/dial-backs.ts';
 import type { PeersReply } from '../../rpc/protocol/message.ts';
@@ -41,10 +41,10 @@ export function createNodePeers(
   const getLayout = (): Layout | null => store.layout();
   const onAddressRejected = (): void => discovery.requestRound();
   const addressBook = new AddressBook({ self: identity, getLayout, onAddressRejected }, join);
-  const codedVersions = { ...versions, min: CODING_PROTOCOL_VERSION };
   const local: LocalNode = {
     get versions() {
-      return getLayout()?.code === undefined ? versions : codedVersions;
+      const min = getMinVersion(getLayout());
+      return min > versions.min ? { ...versions, min } : versions;
     },
     addressBook,
     identity: () => identity,

@@ -7,7 +7,7 @@ import { getBallotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { formatAddress, type NodeAddress } from '../../common/domain/node-address.ts';
-import { CODING_PROTOCOL_VERSION } from '../../common/domain/protocol-versions.ts';
+import { getMinVersion } from '../../common/domain/protocol-versions.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerClient } from '../../rpc/peer/peer-client.ts';
@@ -67,7 +67,7 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
   });
   if (outcome.kind !== 'corrupt') {
     const store = requireOpened(outcome, directory);
-    if (context.options.versions.max < CODING_PROTOCOL_VERSION) await rejectIfCoded(store, context.options);
+    if (context.options.versions.max < getMinVersion(store.layout())) await rejectProtocolMax(store, context.options);
     const isRolledBack = store.rolledBackAfter !== null && findPendingRestore(store, context.options) === null;
     return await (isRolledBack ? replaceRolledBackStore(context, store) : waitForPromiseCeiling(store, clock));
   }
@@ -142,13 +142,13 @@ async function openWithStoredKeyBits(context: OpenStoreContext): Promise<OpenOut
   return outcome;
 }
 
-/** @throws DhtError if --protocol-max would keep the node from reaching the other members of a coded cluster. */
-async function rejectIfCoded(store: LocalStore, { versions }: NodeOptions): Promise<void> {
-  if (store.layout()?.code === undefined) return;
+/** @throws DhtError, because the other members would reject this node. */
+async function rejectProtocolMax(store: LocalStore, { versions }: NodeOptions): Promise<never> {
+  const minVersion = getMinVersion(store.layout());
   await store.close();
   throw new DhtError(
     'DHT_ERR_PEER_VERSION',
-    `erasure coding needs peer protocol version ${CODING_PROTOCOL_VERSION}; remove --protocol-max ${versions.max}`,
+    `the cluster requires peer protocol version ${minVersion}; remove --protocol-max ${versions.max}`,
   );
 }
 

@@ -129,7 +129,8 @@ export class RequestRouter implements RequestHandler {
       case 'layout-accept':
       case 'layout-update':
       case 'code-update':
-      case 'coding-check':
+      case 'version-update':
+      case 'version-check':
       case 'recover-prepare':
       case 'recover-adopt':
       case 'caught':

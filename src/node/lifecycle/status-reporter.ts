@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto';
+import { getMinVersion } from '../../common/domain/protocol-versions.ts';
 import { NO_OVERLOAD, type ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { getEffectiveReplicas, findMember } from '../../cluster/ring/placement.ts';
 import { computeNeighbors } from '../../cluster/ring/neighbors.ts';
@@ -9,7 +10,7 @@ import { MAX_FILES_PAGE_SIZE, OPERATION_DEADLINE_MS } from '../../common/domain/
 import { getRingSize } from '../../common/domain/ring-position.ts';
 import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-checker.ts';
 import { toAddressView } from '../status/address-view.ts';
-import { fetchCapacity, findOutdatedMembers, buildCapacityView } from '../status/capacity.ts';
+import { fetchCapacity, buildCapacityView } from '../status/capacity.ts';
 import { planChange, previewChange, type ChangePreviewInput } from '../status/change-preview.ts';
 import { explain } from '../status/explain.ts';
 import { listFilesPage } from '../status/files-listing.ts';
@@ -77,7 +78,7 @@ export class StatusReporter {
       N: getRingSize(keyBits),
       key: self.key,
       nodeId: store.nodeId,
-      protocolMin: this.#node.options.versions.min,
+      protocolMin: getMinVersion(this.#components.store.layout()),
       protocolMax: this.#node.options.versions.max,
       clusterId: view?.layout.clusterId ?? null,
       incarnation: store.bootCount,
@@ -197,7 +198,6 @@ export class StatusReporter {
     if (hasCode || setsCode) await collector.refresh();
     return {
       ...((hasCode || setsCode) && { reports: indexReports(collector.reports) }),
-      ...(!hasCode && setsCode && { outdated: await findOutdatedMembers(caller, view) }),
       layout: view.layout,
       isUp: (nodeId) => isLive(this.liveness(nodeId)),
       isRestarting: (nodeId) => this.liveness(nodeId) === 'restarting',

@@ -72,12 +72,3 @@ export async function fetchCapacity(
   );
   return new Map(replies.flatMap(([nodeId, reply]) => (reply === null ? [] : [[nodeId, reply]])));
 }
-
-/** Returns the members that do not reply to a request that needs the peer protocol version of erasure coding. */
-export async function findOutdatedMembers(caller: PeerCaller, { layout }: ClusterView): Promise<ReadonlySet<NodeId>> {
-  const outcomes = await Promise.all(
-    layout.members.map((member) => caller.call<'coding-check'>(member, { kind: 'coding-check' }, CAPACITY_TIMEOUT_MS)),
-  );
-  const isOutdated = outcomes.map((each) => getReply(each, 'coding-check-reply') === null);
-  return new Set(layout.members.filter((_, i) => isOutdated[i]).map(({ nodeId }) => nodeId));
-}

@@ -51,8 +51,6 @@ export interface ChangePreviewInput {
   readonly capacity: ReadonlyMap<NodeId, MemberCapacity>;
   /** The status reports of the members that replied. Present only if the cluster has or is to get a code. */
   readonly reports?: ReadonlyMap<NodeId, MemberReport>;
-  /** The members that did not confirm their support for erasure coding. Present only before the first code. */
-  readonly outdated?: ReadonlySet<NodeId>;
 }
 
 /** ID of the hypothetical node to be added. */

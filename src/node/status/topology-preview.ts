@@ -11,7 +11,6 @@ import { formatCode, getCodeWidth, parseCode, type ErasureCode } from '../../com
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
-import { CODING_PROTOCOL_VERSION } from '../../common/domain/protocol-versions.ts';
 import { getVolumeWeight } from '../../common/domain/topology.ts';
 import { encodeLayouts } from '../../rpc/protocol/message-fields.ts';
 import { EMPTY_PREVIEW, previewRebalance, type ChangePreviewInput } from './change-preview.ts';
@@ -79,10 +78,7 @@ export function previewUpdate(update: LayoutUpdate, input: ChangePreviewInput): 
   };
 }
 
-function validateCode(
-  code: ErasureCode,
-  { layout: { members }, reports, outdated, isUp }: ChangePreviewInput,
-): string | null {
+function validateCode(code: ErasureCode, { layout: { members }, reports, isUp }: ChangePreviewInput): string | null {
   const width = getCodeWidth(code);
   if (code.dataShards > 1 && width > members.length)
     return `${formatCode(code)} needs ${width} nodes, but the cluster has ${members.length}. Add nodes first.`;
@@ -92,13 +88,7 @@ function validateCode(
       `${silent.map(({ name }) => name).join(', ')} did not respond. ` +
       'A conversion needs every member; restart or replace the down nodes first.'
     );
-  const names = members
-    .filter(({ nodeId }) => outdated?.has(nodeId) === true || reports?.get(nodeId)?.extension?.bodies === undefined)
-    .map(({ name }) => name);
-  return names.length === 0
-    ? null
-    : `Erasure coding needs peer protocol ${CODING_PROTOCOL_VERSION}, which is not available with ` +
-        `${names.join(', ')}. Upgrade every node, and remove --protocol-max.`;
+  return null;
 }
 
 function previewPlacement(update: LayoutUpdate, input: ChangePreviewInput): TopologyPreview {

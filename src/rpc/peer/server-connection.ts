@@ -15,7 +15,6 @@ import { freeBody } from '../../common/domain/body-memory.ts';
 import { decodeMessage } from '../protocol/codec.ts';
 import type { Frame } from '../protocol/frame.ts';
 import {
-  adaptReply,
   findFreeableBody,
   getChannel,
   canFreeBody,
@@ -175,7 +174,7 @@ export class ServerConnection {
     this.#requestsInFlight--;
     this.#bytesInFlight -= bytes;
     if (canFreeBody(request.kind) && reply.kind !== 'fault') freeBody(body);
-    this.#reply(reqId, adaptReply(reply, this.#frames.version));
+    this.#reply(reqId, reply);
     this.#resumeIfBelowLimits();
   }
 

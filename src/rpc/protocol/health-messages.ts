@@ -159,12 +159,11 @@ export const HEALTH_MESSAGES = defineMessages({
   /** Asks for the receiver's lost items whose keys follow `after`. */
   'lost-items': {
     type: 0xf6,
-    minVersion: 8,
     channel: 'data',
     replies: ['lost-items-reply'],
     fields: { after: field.text(2 * field.KEY_BYTES), limit: field.u16 },
   },
-  'lost-items-reply': { type: 0xf7, minVersion: 8, fields: { body: field.bodyList(lostItem, MAX_LOST_PAGE_SIZE, 31) } },
+  'lost-items-reply': { type: 0xf7, fields: { body: field.bodyList(lostItem, MAX_LOST_PAGE_SIZE, 31) } },
   report: {
     type: 0xb8,
     channel: 'control',

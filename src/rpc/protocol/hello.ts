@@ -16,7 +16,6 @@
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { ClusterId, Epoch } from '../../common/domain/ids.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
-import { CODING_PROTOCOL_VERSION } from '../../common/domain/protocol-versions.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { readErrorCode } from './transfer-messages.ts';
@@ -153,13 +152,9 @@ export function negotiateHello(local: Hello, remote: Hello): HelloNegotiation {
   const version = Math.min(local.versionMax, remote.versionMax);
   if (version < local.versionMin || version < remote.versionMin) {
     const [older, newer] = version < local.versionMin ? [remote, local] : [local, remote];
-    const advice =
-      newer.versionMin === CODING_PROTOCOL_VERSION
-        ? ' and remove --protocol-max, because the cluster uses erasure coding'
-        : ', through release 0.3.0 if it is older';
     const detail =
       `${older.identity.name} supports peer protocol versions up to ${older.versionMax}, but ${newer.identity.name} ` +
-      `requires at least version ${newer.versionMin}; upgrade ${older.identity.name}${advice}, ` +
+      `requires at least version ${newer.versionMin}; upgrade ${older.identity.name} and remove --protocol-max, ` +
       'as described in docs/operations/upgrade.md';
     return { kind: 'rejected', rejection: { code: 'DHT_ERR_PEER_VERSION', detail } };
   }

@@ -23,28 +23,24 @@ const bodyRef = field.struct({ key: field.key, bodyId: field.bodyId });
 export const LOST_BODY_MESSAGES = defineMessages({
   'body-states': {
     type: 0xf2,
-    minVersion: 8,
     channel: 'data',
     replies: ['body-states-reply'],
     fields: { entries: field.bodyList(bodyRef, MAX_PAGE_ENTRIES, field.KEY_BYTES + 16) },
   },
   'body-states-reply': {
     type: 0xf3,
-    minVersion: 8,
     /** One report per entry, in order. */
     fields: { reports: field.bodyList(bodyReport, MAX_PAGE_ENTRIES, 1 + field.BALLOT_BYTES) },
   },
   /** Like `body-fetch` for one chunk, but also returns damaged bytes. */
   'body-chunk': {
     type: 0xec,
-    minVersion: 8,
     channel: 'body',
     replies: ['body-chunk-reply'],
     fields: { key: field.key, bodyId: field.bodyId, offset: field.u64, length: field.u32 },
   },
   'body-chunk-reply': {
     type: 0xed,
-    minVersion: 8,
     fields: {
       /** `absent`: the receiver has no copy of the body at all. */
       state: field.oneOf(['absent', 'damaged', 'intact']),
@@ -57,41 +53,36 @@ export const LOST_BODY_MESSAGES = defineMessages({
   /** Asks a replica to copy whatever the sender, a previous replica, has of a body. Repeated until it is done. */
   'body-handover': {
     type: 0xee,
-    minVersion: 8,
     channel: 'data',
     replies: ['body-handover-reply'],
     fields: { epoch: field.u64, key: field.key, bodyId: field.bodyId },
   },
-  'body-handover-reply': { type: 0xef, minVersion: 8, fields: { isDone: field.bool } },
+  'body-handover-reply': { type: 0xef, fields: { isDone: field.bool } },
   /** Reports a cell that passes its checksum but is wrong. If the receiver still has it, it rebuilds its shard. */
   'shard-mismatch': {
     type: 0xf8,
-    minVersion: 9,
     channel: 'data',
     replies: ['shard-mismatch-reply'],
     fields: { key: field.key, bodyId: field.bodyId, offset: field.u64, length: field.u32, sha256: field.sha256 },
   },
-  'shard-mismatch-reply': { type: 0xf9, minVersion: 9, fields: {} },
+  'shard-mismatch-reply': { type: 0xf9, fields: {} },
   /** Lists the keys whose record is lost or that await repair, in order. Only the last page is not full. */
   'corrupt-keys': {
     type: 0xea,
-    minVersion: 8,
     channel: 'data',
     replies: ['corrupt-keys-reply'],
     fields: { after: field.text(2 * field.KEY_BYTES) },
   },
   'corrupt-keys-reply': {
     type: 0xeb,
-    minVersion: 8,
     fields: { keys: field.bodyList(field.key, MAX_CORRUPT_KEYS, field.KEY_BYTES) },
   },
   /** Supplies an intact copy of a record that the receiver has reported as corrupt. Source: protocol#lost-records. */
   'record-handover': {
     type: 0xf4,
-    minVersion: 8,
     channel: 'data',
     replies: ['record-handover-reply'],
     fields: { key: field.key, name: field.name, record: field.record },
   },
-  'record-handover-reply': { type: 0xf5, minVersion: 8, fields: {} },
+  'record-handover-reply': { type: 0xf5, fields: {} },
 });

@@ -1,6 +1,5 @@
 /** Membership messages: pings, gossip, joins and leaves. They use the control connection. */
 import { MAX_FRAME_METADATA_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
-import { CODING_PROTOCOL_VERSION } from '../../common/domain/protocol-versions.ts';
 import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
 import { erasureCode } from '../../common/encoding/layout-encoding.ts';
 import { defineMessages } from './message-entry.ts';
@@ -50,6 +49,15 @@ export type DiskHealth = Pick<NodeHealth, 'diskUsed' | 'space' | 'isDiskSlow'>;
 const MAX_RANGE_ENDS = MAX_FRAME_METADATA_BYTES / 8;
 const gossip = field.list(gossipEntry, MAX_MEMBERS, 41);
 const weight = field.checked(field.f64, 'weight', (value) => value > 0 && value < Infinity);
+
+/** Release 0.4.0 sends an empty reply, which stands for its highest version. */
+const UNSTATED_VERSION = 10;
+const versionMax: field.Codec<number> = {
+  write: (writer, version) => {
+    if (version !== UNSTATED_VERSION) writer.u16(version);
+  },
+  read: (reader) => (reader.remaining > 0 ? reader.u16() : UNSTATED_VERSION),
+};
 
 const layoutUpdateFields = {
   epoch: field.u64,
@@ -157,20 +165,21 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
   /** A `layout-update` that also sets the code. */
   'code-update': {
     type: 0x94,
-    minVersion: CODING_PROTOCOL_VERSION,
     channel: 'control',
     replies: ['layout-update-reply'],
     fields: { ...layoutUpdateFields, code: erasureCode },
   },
-  /** Only a node that supports erasure coding can receive this request, so any reply proves that it does. */
-  'coding-check': {
-    type: 0x95,
-    minVersion: CODING_PROTOCOL_VERSION,
+  /** Like `layout-update`, but raises the layout's minimum version. */
+  'version-update': {
+    type: 0x9f,
+    minVersion: 11,
     channel: 'control',
-    replies: ['coding-check-reply'],
-    fields: {},
+    replies: ['layout-update-reply'],
+    fields: { epoch: field.u64, minVersion: field.u16 },
   },
-  'coding-check-reply': { type: 0x96, minVersion: CODING_PROTOCOL_VERSION, fields: {} },
+  /** Asks for the highest version that the receiver negotiates. Release 0.4.0 sends it before it sets the first code. */
+  'version-check': { type: 0x95, channel: 'control', replies: ['version-check-reply'], fields: {} },
+  'version-check-reply': { type: 0x96, fields: { versionMax } },
   /** Sent by a leaving node to its predecessor. Only a hint that speeds up convergence; the layout is authoritative. */
   notify: {
     type: 0x1c,

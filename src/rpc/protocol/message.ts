@@ -5,7 +5,6 @@
  * types are derived from the entry, and the compiler reports a missing case.
  */
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
-import { isCorruptCopy } from '../../common/domain/lost-record.ts';
 import { ACTIVITY_MESSAGES } from './activity-messages.ts';
 import { CHANGE_MESSAGES } from './change-messages.ts';
 import { CAPACITY_MESSAGES } from './capacity-messages.ts';
@@ -137,8 +136,6 @@ export type BallotsRequest = MessageByKind['ballots'];
 export type BallotsReply = MessageByKind['ballots-reply'];
 export type StaleEpochReply = MessageByKind['stale-epoch'];
 
-const CORRUPT_COPY_MIN_VERSION = 8;
-
 const getRequestEntry = (kind: RequestKind): RequestOptions<MessageKind> & { readonly freesBody?: true } =>
   MESSAGES[kind];
 
@@ -171,16 +168,6 @@ export function getChannel(kind: RequestKind): Channel {
 /** Returns the lowest supported protocol version that includes this message kind. */
 export function getMinProtocolVersion(kind: MessageKind): number {
   return MESSAGES[kind].minVersion;
-}
-
-/** Peers before version 8 would take a corrupt copy (lost-record.ts) for a value, so they get a fault instead. */
-export function adaptReply(reply: PeerReply, version: number): PeerReply {
-  if (version >= CORRUPT_COPY_MIN_VERSION) return reply;
-  const hasCorruptCopy =
-    reply.kind === 'records-reply'
-      ? reply.records.some(({ record }) => isCorruptCopy(record))
-      : (reply.kind === 'prepare-reply' || reply.kind === 'read-reply') && isCorruptCopy(reply.accepted?.record);
-  return hasCorruptCopy ? { kind: 'fault', code: 'DHT_ERR_DATA_DAMAGED', detail: 'the record is corrupt' } : reply;
 }
 
 /** Whether the request body can be freed once the request has been handled. */

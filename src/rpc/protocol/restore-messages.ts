@@ -29,7 +29,6 @@ export const RESTORE_MESSAGES = defineMessages({
    */
   'restore-record': {
     type: 0x98,
-    minVersion: 9,
     channel: 'data',
     replies: ['records-reply', 'stale-epoch'],
     fields: { epoch: field.u64, key: field.key, below: field.ballot },
@@ -37,7 +36,6 @@ export const RESTORE_MESSAGES = defineMessages({
   /** Asks which shard of a body the receiver's snapshot has, under the body's ID or that of another hard link. */
   'restore-shard': {
     type: 0x97,
-    minVersion: 9,
     channel: 'body',
     replies: ['shard-fetch-reply'],
     fields: { key: field.key, bodyId: field.bodyId, size: field.u64, sha256: field.sha256, dataShards: field.u8 },

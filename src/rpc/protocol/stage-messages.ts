@@ -27,7 +27,7 @@ export const STAGE_MESSAGES = defineMessages({
   /** One chunk of a large body. An upload starts at offset 0 or resumes where an earlier attempt ended. */
   stage: { type: 0x60, ...CHUNK },
   /** Like `stage`, for a body that a delete must restage. It may use the replica's reserved capacity. */
-  'stage-freeing': { type: 0x6d, minVersion: 9, ...CHUNK },
+  'stage-freeing': { type: 0x6d, ...CHUNK },
   'stage-reply': {
     type: 0x61,
     fields: {
@@ -50,7 +50,6 @@ export const STAGE_MESSAGES = defineMessages({
   /** Like `stage-end`, if the chunks were one shard. `size` and `sha256` are those of the whole body. */
   'shard-end': {
     type: 0x6c,
-    minVersion: 9,
     ...ORDERED_BY_BODY,
     replies: ['stage-end-reply'],
     fields: { ...END_FIELDS, shard },
@@ -70,12 +69,11 @@ export const STAGE_MESSAGES = defineMessages({
    */
   'dial-back': {
     type: 0x6e,
-    minVersion: 10,
     channel: 'data',
     replies: ['dial-back-reply'],
     fields: { token: field.dialBackToken },
   },
-  'dial-back-reply': { type: 0x6f, minVersion: 10, fields: {} },
+  'dial-back-reply': { type: 0x6f, fields: {} },
   /** Stages `bodyId` for the key `name` as a hard link to a large body of another key. */
   link: {
     type: 0x6a,
@@ -94,7 +92,6 @@ export const STAGE_MESSAGES = defineMessages({
   /** Asks which of these bodies the member holds or references. `key` is null if the sender does not know it. */
   claims: {
     type: 0xe6,
-    minVersion: 8,
     channel: 'data',
     replies: ['claims-reply'],
     fields: {
@@ -109,16 +106,14 @@ export const STAGE_MESSAGES = defineMessages({
   /** Asks whether the member may be reading the parts of a multipart upload. */
   'download-lease': {
     type: 0xd8,
-    minVersion: 8,
     channel: 'data',
     replies: ['download-lease-reply'],
     fields: { name: field.name, uploadId: field.name },
   },
-  'download-lease-reply': { type: 0xd9, minVersion: 8, fields: { isLeased: field.bool } },
-  'unused-space': { type: 0xe8, minVersion: 8, channel: 'data', replies: ['unused-space-reply'], fields: {} },
+  'download-lease-reply': { type: 0xd9, fields: { isLeased: field.bool } },
+  'unused-space': { type: 0xe8, channel: 'data', replies: ['unused-space-reply'], fields: {} },
   'unused-space-reply': {
     type: 0xe9,
-    minVersion: 8,
     fields: { unreferencedBytes: field.u64, setAsideBytes: field.u64 },
   },
   /**
@@ -127,7 +122,6 @@ export const STAGE_MESSAGES = defineMessages({
    */
   'claims-reply': {
     type: 0xe7,
-    minVersion: 8,
     fields: {
       body: field.bodyList(
         field.struct({ bodyId: field.bodyId, key: field.key, isStored: field.bool }),

@@ -3,10 +3,10 @@ import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 
 export const TIME_MESSAGES = defineMessages({
-  time: { type: 0xfb, minVersion: 8, channel: 'control', replies: ['time-reply'], fields: {} },
+  time: { type: 0xfb, channel: 'control', replies: ['time-reply'], fields: {} },
   /**
    * Unix milliseconds. Only `wallMs`, the receiver's own clock, is a vote. `agreedMs` is the time according to the last
    * agreement that it knows, or 0.
    */
-  'time-reply': { type: 0xfc, minVersion: 8, fields: { wallMs: field.u64, agreedMs: field.u64 } },
+  'time-reply': { type: 0xfc, fields: { wallMs: field.u64, agreedMs: field.u64 } },
 });

@@ -76,7 +76,6 @@ export const TRANSFER_MESSAGES = defineMessages({
   /** Requests bytes [offset, offset + length) of the receiver's shard file. An empty read probes for the file. */
   'shard-fetch': {
     type: 0x74,
-    minVersion: 9,
     channel: 'body',
     replies: ['shard-fetch-reply'],
     fields: {
@@ -96,7 +95,6 @@ export const TRANSFER_MESSAGES = defineMessages({
   },
   'shard-fetch-reply': {
     type: 0x75,
-    minVersion: 9,
     freesBody: true,
     fields: {
       /** In reply to a probe, `damaged` means that only some of the file's chunks may be intact. */
@@ -162,7 +160,6 @@ export const TRANSFER_MESSAGES = defineMessages({
   /** Requests the names of keys, which a Paxos round needs. Sent during the catch-up of an erasure-coded range (C6). */
   'key-names': {
     type: 0x7c,
-    minVersion: 9,
     channel: 'data',
     replies: ['key-names-reply'],
     fields: { keys: field.list(field.key, MAX_KEY_NAMES, field.KEY_BYTES) },
@@ -170,7 +167,6 @@ export const TRANSFER_MESSAGES = defineMessages({
   /** One entry per key, which is null if the replica has neither a record nor a pinned shard. */
   'key-names-reply': {
     type: 0x7d,
-    minVersion: 9,
     fields: { names: field.list(field.optional(field.name), MAX_KEY_NAMES, 1) },
   },
   /**

@@ -12,6 +12,8 @@
  */
 import { crc32 } from 'node:zlib';
 import { isValidId, type NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { getMinVersion, PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
 import { RESTORE_STAGES, type RestoreProgress } from '../../common/domain/restore.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { openIfExists } from '../bodies/disk-errors.ts';
@@ -27,6 +29,8 @@ import { parseSegmentName } from '../log/log-format.ts';
 export const IDENTITY_FORMAT_VERSION = 3;
 /** Adds coded layouts, shard files and their pins. A directory gets it only when needed, because it ends rollback. */
 const CODED_FORMAT_VERSION = 4;
+/** From here on, the format version is the layout's minimum protocol version, so an older release refuses to start. */
+const FIRST_GATED_FORMAT_VERSION = 11;
 /** Initial name of the log directory. It changes if the node gets a new ID after data loss (identity-renewal.ts). */
 export const INITIAL_LOG_NAME = 'log';
 const LOG_NAME_PATTERN = /^log(-[0-9a-f]{32})?$/;
@@ -57,6 +61,8 @@ export interface Identity {
   readonly hasShrunk?: true | undefined;
   /** Set before the log first holds a coded layout, which an older release would mistake for corruption. */
   readonly isCoded?: true;
+  /** Likewise, set before the log first holds a layout with this minimum version. */
+  readonly minVersion?: number;
   /** The log position at the last clean shutdown. A shorter log is corrupt. */
   readonly logEnd?: number | undefined;
   /** Set while a restore from snapshots is unfinished. */
@@ -71,6 +77,17 @@ export type IdentityOutcome =
   | { readonly kind: 'unmigrated' }
   | { readonly kind: 'unsupported-version'; readonly version: number }
   | { readonly kind: 'corrupt'; readonly file: string; readonly detail: string };
+
+export type DirectoryFormat = Pick<Identity, 'isCoded' | 'minVersion'>;
+
+/** Returns the format that a directory of format `current` needs in order to hold `layout`. It never decreases. */
+export function raiseFormat(current: DirectoryFormat, layout?: Layout | null): DirectoryFormat {
+  const minVersion = Math.max(getMinVersion(current), getMinVersion(layout));
+  return {
+    ...((current.isCoded ?? layout?.code) && { isCoded: true }),
+    ...(minVersion >= FIRST_GATED_FORMAT_VERSION && { minVersion }),
+  };
+}
 
 export function describeUnmigrated(directory: string): string {
   return (
@@ -137,7 +154,8 @@ async function overwrite(disk: Disk, path: string, bytes: Buffer): Promise<void>
 export function formatIdentity(identity: Identity): string {
   const { name, keyBits, nodeId, bootCount, logSalt, logName, hasLog, rejoinSeeds } = identity;
   const line = JSON.stringify({
-    format: identity.isCoded ? CODED_FORMAT_VERSION : IDENTITY_FORMAT_VERSION,
+    format: identity.minVersion ?? (identity.isCoded ? CODED_FORMAT_VERSION : IDENTITY_FORMAT_VERSION),
+    ...(identity.minVersion !== undefined && { isCoded: identity.isCoded }),
     name,
     keyBits,
     nodeId,
@@ -179,6 +197,7 @@ export function parseIdentity(text: string): IdentityOutcome {
     hasLog = false,
     rejoin: rejoinSeeds = [],
     legacyFormat,
+    isCoded,
     members,
     hasShrunk,
     logEnd,
@@ -186,7 +205,7 @@ export function parseIdentity(text: string): IdentityOutcome {
     rolledBackAfter,
   } = value as Record<string, unknown>;
   // Check the version first, because a newer format may use a different checksum.
-  if (typeof format === 'number' && format > CODED_FORMAT_VERSION)
+  if (typeof format === 'number' && format > CODED_FORMAT_VERSION && !isGatedFormat(format))
     return { kind: 'unsupported-version', version: format };
   if (crcLine !== `crc32 ${computeChecksum(line)}`) return toCorruption('checksum mismatch');
   if (typeof format !== 'number') return toCorruption('missing or invalid field');
@@ -222,13 +241,24 @@ export function parseIdentity(text: string): IdentityOutcome {
       logName,
       hasLog,
       rejoinSeeds,
-      ...(format === CODED_FORMAT_VERSION && { isCoded: true }),
+      ...parseFormat(format, isCoded),
       ...(members !== undefined && { members }),
       ...(hasShrunk === true && { hasShrunk }),
       ...(logEnd !== undefined && { logEnd }),
       ...(restore !== undefined && { restore }),
       ...(rolledBackAfter !== undefined && { rolledBackAfter }),
     },
+  };
+}
+
+function isGatedFormat(format: number): boolean {
+  return format >= FIRST_GATED_FORMAT_VERSION && format <= PROTOCOL_VERSIONS.max;
+}
+
+function parseFormat(format: number, isCoded: unknown): DirectoryFormat {
+  return {
+    ...((format === CODED_FORMAT_VERSION || isCoded === true) && { isCoded: true }),
+    ...(isGatedFormat(format) && { minVersion: format }),
   };
 }
 

@@ -11,7 +11,7 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { readIdentity, writeIdentity } from './identity-file.ts';
+import { raiseFormat, readIdentity, writeIdentity } from './identity-file.ts';
 import { SALT_BYTES } from '../log/log-format.ts';
 
 /**
@@ -27,7 +27,7 @@ export async function renewIdentity(
   const { disk, random } = deps;
   const existing = await readIdentity(disk, directory);
   if (existing.kind !== 'identity') return;
-  const { name, keyBits, isCoded } = existing.identity;
+  const { name, keyBits } = existing.identity;
   const nodeId = random.hex(16) as NodeId;
   await writeIdentity(disk, directory, {
     name,
@@ -38,7 +38,7 @@ export async function renewIdentity(
     logName: `log-${nodeId}`,
     hasLog: false,
     rejoinSeeds,
-    // The shard files stay.
-    ...(isCoded && { isCoded }),
+    // The body files stay.
+    ...raiseFormat(existing.identity),
   });
 }

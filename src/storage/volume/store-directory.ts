@@ -27,7 +27,14 @@ import type { Disk, DiskLock } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { isOutOfSpace, removeIfExists } from '../bodies/disk-errors.ts';
-import { INITIAL_LOG_NAME, listLogs, readIdentity, writeIdentity, type Identity } from './identity-file.ts';
+import {
+  raiseFormat,
+  INITIAL_LOG_NAME,
+  listLogs,
+  readIdentity,
+  writeIdentity,
+  type Identity,
+} from './identity-file.ts';
 import { readMinLogEnd } from './log-end-file.ts';
 import { keepTornWrite } from '../salvage/salvage-writer.ts';
 import { SALT_BYTES } from '../log/log-format.ts';
@@ -174,7 +181,7 @@ async function openLocked(
   // An empty segment does not count as a log, because its file may exist only in the page cache and vanish in a crash.
   const hasLog = previousIdentity.hasLog || recovered.checkpoint !== null || recovered.lastBatch !== null;
   // A salvage may have reconstructed the identity file without its format.
-  const format = recovered.state.node.layout?.code && ({ isCoded: true } as const);
+  const format = raiseFormat(previousIdentity, recovered.state.node.layout);
   const identity: Identity = { ...previousIdentity, ...format, bootCount: previousIdentity.bootCount + 1, hasLog };
   try {
     if (recovered.truncateTo !== null && recovered.state.node.layout?.members.length === 1)

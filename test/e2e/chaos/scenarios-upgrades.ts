@@ -1,6 +1,6 @@
 /** Chaos scenarios for rolling upgrades, certificate renewal and cluster secret rotation under load. */
 import { connect } from 'node:tls';
-import { CODING_PROTOCOL_VERSION, PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import type { ChaosCluster } from './chaos-cluster.ts';
 import { LOOSE_LIMITS, STRICT_LIMITS, type Scenario, type ScenarioContext } from './scenario.ts';
 
@@ -24,8 +24,7 @@ export const UPGRADE_SCENARIOS: readonly Scenario[] = [
     replicas: 3,
     requiredCapabilities: ['versions'],
     steps: async (cluster, context) => {
-      const { min, max: newVersion } = PROTOCOL_VERSIONS;
-      const oldVersion = context.isCoded ? Math.max(min, CODING_PROTOCOL_VERSION) : min;
+      const { min: oldVersion, max: newVersion } = PROTOCOL_VERSIONS;
       for (const [phase, steps] of [
         [
           'downgrade',

@@ -81,20 +81,6 @@ describe('the body sweeper', () => {
     });
   });
 
-  test('waits for the upgrade of a member that cannot report its claims', async () => {
-    const mixed = new Scenario(ALL_RULES);
-    mixed.protocolMax.set('node:1', 7);
-    await runOnThreeNodes(async (scenario, [a, b, c]) => {
-      await leakBody(scenario, a);
-      await scenario.sleep(2 * SWEEP_MS);
-      expect(countFiles([b, c])).toEqual([1, 1]);
-      scenario.protocolMax.clear();
-      await scenario.restartAll([a]);
-      await scenario.sleep(SWEEP_MS);
-      expect(countFiles([a, b, c])).toEqual([0, 0, 0]);
-    }, mixed);
-  });
-
   test.each([1, 3])('deletes what a crashed coordinator left, also from a checkpoint (%d nodes)', async (count) => {
     await runOnNodes(count, async (scenario, nodes) => {
       expect(await scenario.put(scenario.getNode('node:1'), 'other', BYTES.toString())).toBe('stored');

@@ -210,16 +210,15 @@ test('while a replica is down, bodies that are corrupt on the others block neith
   });
 });
 
-test.each(['down', 'on protocol 7'])('a replica that is %s is no evidence', async (condition) => {
+test('a replica that is down is no evidence', async () => {
   const scenario = new Scenario(ALL_RULES);
-  if (condition !== 'down') scenario.protocolMax.set('node:3', 7);
   await runOnNodes(
     3,
     async (_, nodes) => {
       const fixture = await new Fixture(scenario, nodes[0]).createBucket('off');
       await fixture.put('a', LARGE);
       await scenario.sleep(500);
-      if (condition === 'down') nodes[2]?.crash();
+      nodes[2]?.crash();
       await damageBodies(scenario, nodes, 'corrupt file');
       await scenario.sleep(3 * DETECTION_MS);
       expect(fixture.countLost()).not.toContain(1);

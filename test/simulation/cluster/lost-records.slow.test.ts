@@ -2,7 +2,6 @@
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { encodeRow } from '../../../src/model/records/record-codec.ts';
 import { buildStreamingPut } from '../../support/builders.ts';
 import { createDamageScenario, readOrFail } from '../../support/damage-scenario.ts';
@@ -303,15 +302,4 @@ test.each([
     },
     createDamageScenario(),
   );
-});
-
-test('a peer of release 0.3.0 gets a fault instead of a corrupt copy, so it has no evidence of a loss', async () => {
-  const scenario = createDamageScenario();
-  scenario.protocolMax.set('node:1', PROTOCOL_VERSIONS.min);
-  await runOnThreeNodes(async (_, nodes) => {
-    await scenario.put(nodes[0], 'k', 'data');
-    await scenario.sleep(1_000);
-    for (const node of nodes) corruptRecord(node, 'k');
-    expect(await readOrFail(scenario, nodes[0], 'k')).toBe('DHT_ERR_NO_QUORUM');
-  }, scenario);
 });

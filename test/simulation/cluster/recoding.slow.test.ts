@@ -353,18 +353,14 @@ test('recoding waits for a full volume that lacks the body, and a link follows a
   expect(violations).toEqual([]);
 });
 
-test('a code is refused without enough nodes, a confirmation or the protocol on every member', () => {
+test('a code is refused without enough nodes or a confirmation', () => {
   const scenario = new Scenario(ALL_RULES);
-  scenario.protocolMax.set('node:4', 8);
   return runOnNodes(
     4,
     async (_, nodes) => {
       const { service } = scenario.getInstance(assertDefined(nodes[0], 'a node'));
       await expect(service.changeTopology({ code: '4+2' })).rejects.toThrow('needs 6 nodes');
-      await expect(service.changeTopology({ code: '2+2' })).rejects.toThrow('not available with node:4');
       expect(await service.changeTopology({ code: 'none' })).toMatchObject({ outcome: 'unchanged' });
-      scenario.protocolMax.clear();
-      await scenario.restartAll(nodes.slice(3));
       await expect(service.changeTopology({ code: '2+1' })).rejects.toThrow('--accept-fewer-replicas');
       expect(await service.changeTopology({ code: '2+1', dryRun: true })).toMatchObject({ needsConfirmation: true });
       expect(await service.changeTopology({ code: '2+2', dryRun: true })).toMatchObject({ needsConfirmation: false });

@@ -1,7 +1,6 @@
 /** No single wrong clock deletes data early or misdates a write (protocol#time). */
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { BucketSettings } from '../../../src/model/buckets/bucket.ts';
 import { DAY_MS } from '../../../src/model/buckets/lifecycle-rules.ts';
@@ -203,21 +202,4 @@ test("every node's status names a wrong clock until it is corrected", async () =
     expect(await listWarnings(-30_000)).toEqual([expect.stringContaining('node:3 is 30 seconds behind')]);
     expect(await listWarnings(0)).toEqual([]);
   });
-});
-
-test('during an upgrade, a retention period ends once a majority of the nodes reports its time', async () => {
-  const scenario = new Scenario(ALL_RULES);
-  for (const name of ['node:2', 'node:3']) scenario.protocolMax.set(name, PROTOCOL_VERSIONS.min);
-  await runOnThreeNodes(async (_, [upgraded, next]) => {
-    const model = connect(scenario, upgraded);
-    await createBucket(model, LOCKED);
-    const retention = { mode: 'COMPLIANCE', untilMs: scenario.sim.clock.wallNow() } as const;
-    const { version } = await model.objects.put(KEY, buildPut('ledger', { retention }));
-    expect(await deleteVersion(model, version.id)).toBe('DHT_ERR_NO_QUORUM');
-    scenario.protocolMax.delete(next.name);
-    await next.stop();
-    next.start();
-    await scenario.sleep(ROUND_MS);
-    expect(await deleteVersion(model, version.id)).toBe('deleted');
-  }, scenario);
 });

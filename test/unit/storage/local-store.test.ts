@@ -524,9 +524,10 @@ describe('opening a store', () => {
     expect(await openStore(diskHandle)).toMatchObject({ kind: 'corrupt', addresses: ['a.example:7001'] });
   });
 
+  const readFormat = (): string | undefined =>
+    /"format":(\d+)/.exec(String(disk.snapshot('node.json').get(`${DIRECTORY}/node.json`)))?.[1];
+
   test('raises the format before it logs a coded layout, and keeps the order of the changes', async () => {
-    const readFormat = (): string | undefined =>
-      /"format":(\d)/.exec(String(disk.snapshot('node.json').get(`${DIRECTORY}/node.json`)))?.[1];
     const store = await openStoreOrThrow(disk.boot());
     const plain = buildInitialLayout([buildJoiningNode('a.example:7001')], { keyBits: 48 });
     await store.adoptLayout(plain, []);
@@ -542,14 +543,22 @@ describe('opening a store', () => {
     expect(readFormat()).toBe('4');
   });
 
-  test('rejects a directory in a newer format', async () => {
+  test('raises the format to the minimum version of a layout, and keeps it', async () => {
+    const store = await openStoreOrThrow(disk.boot());
+    const layout = { ...makeSingleNodeLayout(1), minVersion: 11 };
+    await store.adoptLayout(layout, []);
+    expect(readFormat()).toBe('11');
+    expect((await restart(store, disk)).layout()).toEqual(layout);
+    expect(readFormat()).toBe('11');
+  });
+
+  test.each([5, 99])('rejects a directory in the unknown format %d', async (version) => {
     const diskHandle = disk.boot();
     await (await openStoreOrThrow(diskHandle)).close();
     const file = await diskHandle.open(`${DIRECTORY}/node.json`, 'update');
-    await file.write(0, [Buffer.from('{"format":5}\n')]);
-    await file.truncate(13);
+    await file.write(0, [Buffer.from(`{"format":${version}}\n`)]);
     await file.close();
-    expect(await openStore(diskHandle)).toEqual({ kind: 'unsupported-version', version: 5 });
+    expect(await openStore(diskHandle)).toEqual({ kind: 'unsupported-version', version });
   });
 });
 

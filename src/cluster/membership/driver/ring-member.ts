@@ -17,6 +17,7 @@ import type { Clock } from '../../../common/ports/clock.ts';
 import type { BootstrapAuthorization } from '../../../common/ports/cluster-info.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { Meter } from '../../../common/ports/meter.ts';
+import type { VersionSpan } from '../../../common/domain/protocol-versions.ts';
 import type { Random } from '../../../common/ports/random.ts';
 import type { PeerReply, RequestOf } from '../../../rpc/protocol/message.ts';
 import type { NodeStateStore, RegisterStore } from '../../../storage/register-store.ts';
@@ -42,6 +43,7 @@ export interface RingMemberDeps {
 }
 
 export interface RingMemberOptions extends Pick<MembershipOptions, 'machine' | 'weight' | 'ring'> {
+  readonly versions: VersionSpan;
   /** Null keeps the zone that the stored layout records for this node. */
   readonly zone: string | null;
   /** How long a member may be down before it is removed automatically. Null disables removal. */
@@ -82,7 +84,7 @@ export class RingMember {
 
   #buildMembership(
     { clock, random, meter, rules, store, authorizeBootstrap, events }: RingMemberDeps,
-    { zone, machine, weight, ring, outAfterMs, metricsPerPeer, tuning }: RingMemberOptions,
+    { versions, zone, machine, weight, ring, outAfterMs, metricsPerPeer, tuning }: RingMemberOptions,
     names: Pick<PeerIdentity, 'name' | 'advertise'>,
   ): Membership {
     const detectorMetrics = registerFailureDetectorMetrics(meter, { isPerPeer: metricsPerPeer }, () => ({
@@ -106,6 +108,7 @@ export class RingMember {
       {
         self: { ...names, nodeId: store.nodeId },
         bootCount: store.bootCount,
+        versionMax: versions.max,
         zone: zone ?? store.layout()?.members.find(({ nodeId }) => nodeId === store.nodeId)?.zone ?? '',
         machine,
         weight,

@@ -2,6 +2,7 @@
  * One node of the membership simulation: a persistent disk, plus a Membership state machine while the node is running.
  * Writes become durable in order after a delay. As in a log, a crash keeps a random prefix of the pending writes.
  */
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
@@ -91,6 +92,7 @@ export class MembershipNode {
         machine: '',
         weight: 1,
         ring: this.#tokenOptions,
+        versionMax: PROTOCOL_VERSIONS.max,
         needsBootstrapAuthorization: this.#needsBootstrapAuthorization,
         times: this.#times,
         rules: ALL_RULES,

@@ -2,6 +2,7 @@
  * Runs the production node core on a MemoryStore and a MemoryNetwork. The log survives a crash; timers and in-flight
  * replies do not.
  */
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { BodyId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -33,7 +34,7 @@ export interface MemoryNodeDeps {
   readonly coverage: CodingCoverage | undefined;
 }
 
-export interface MemoryNodeOptions extends NodeCoreOptions {
+export interface MemoryNodeOptions extends Omit<NodeCoreOptions, 'versions'> {
   /** Maximum sync latency, in whole milliseconds. */
   readonly syncMsMax: number;
 }
@@ -139,7 +140,7 @@ export class MemoryNode implements ShardNode {
           throw new Error('the simulated store does not report capacity');
         },
       },
-      this.#options,
+      { ...this.#options, versions: PROTOCOL_VERSIONS },
       names,
     );
     const peer: Peer = {

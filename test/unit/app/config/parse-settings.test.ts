@@ -101,7 +101,7 @@ describe('parseSettings', () => {
     [['--no-join', '--join', 'a:1'], '--no-join and --join are mutually exclusive'],
     [['--code', '2+3'], 'invalid --code "2+3": expected K+M'],
     [['--code', '4+2', '--replicas', '6'], '--code and --replicas are mutually exclusive'],
-    [['--code', '4+2', '--protocol-max', '8'], '--code requires a --protocol-max of at least 9'],
+    [['--protocol-max', '9'], 'invalid --protocol-max "9"'],
     [['--host', 'n1.example'], '--cluster-secret-file is required'],
     [['--listen', '0.0.0.0'], '--cluster-secret-file is required'],
     [['--advertise', 'a:1'], '--advertise "a" is not a loopback address, so --cluster-secret-file is required'],

@@ -3,6 +3,7 @@
  * the agreed membership and replica placement; its voters choose the next layout with Paxos.
  */
 import { describe, expect, test } from '@jest/globals';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -61,6 +62,7 @@ class MachineDriver {
         machine: '',
         weight: 1,
         ring: RING,
+        versionMax: PROTOCOL_VERSIONS.max,
         needsBootstrapAuthorization: false,
         times: MEMBERSHIP_TIMES,
         rules: ALL_RULES,
@@ -444,5 +446,29 @@ describe('a node whose name is taken by another node', () => {
     expect(machine.state).toBe('member');
     announce(machine, buildLayout(7, other));
     expect(machine.state).toBe('replaced');
+  });
+});
+
+describe('a leader that is asked to raise the minimum version', () => {
+  const layout = bootstrapLayout('a:1');
+  const leader = NAMES.find((name) => toNodeId(name) === layout.voters[0]) ?? '';
+  const peer = NAMES.find((name) => name !== leader) ?? '';
+  const { min, max } = PROTOCOL_VERSIONS;
+
+  test.each([
+    ['proposes it once every member supports it', [max, max], 0, true],
+    ['waits for an older member', [max, min], 0, false],
+    ['waits for a silent member', [max], 0, false],
+    ['distrusts old reports', [max, max], MEMBERSHIP_TIMES.pendingChangeTtlMs + 1, false],
+  ])('%s', (_title, reported, ageMs, isProposed) => {
+    const machine = new MachineDriver(leader, { ...NEW_DISK, layout });
+    const request = { kind: 'version-update', epoch: layout.epoch, minVersion: max } as const;
+    machine.request(peer, request, layout.epoch);
+    for (const versionMax of reported)
+      machine.takeRequest('version-check').reply({ kind: 'version-check-reply', versionMax });
+    machine.tick(ageMs);
+    machine.request(peer, request, layout.epoch);
+    const kinds = machine.effects.flatMap((effect) => (effect.kind === 'send' ? [effect.request.kind] : []));
+    expect(kinds.includes('layout-prepare')).toBe(isProposed);
   });
 });

@@ -1,7 +1,6 @@
 /** The receiver of an upload opens its connection. The sender does so only if that fails. */
 import { describe, expect, jest, test } from '@jest/globals';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import { encodeDialBack } from '../../../../src/rpc/protocol/hello.ts';
 import { encodeFakeHello } from './hello-bytes.ts';
 import { runPeerSimulation, type PeerNode, type PeerSimulation } from './peer-simulation.ts';
@@ -58,7 +57,6 @@ describe('an upload connection', () => {
     }));
 
   test.each<readonly [string, (pair: Pair) => void, number]>([
-    ['runs an older release', ({ receiver }) => (receiver.self.versions = { ...PROTOCOL_VERSIONS, max: 7 }), 0],
     ['does not know the sender as a member', ({ receiver }) => (receiver.self.isMember = false), 0],
     [
       'cannot reach the sender',

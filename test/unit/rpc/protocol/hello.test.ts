@@ -67,12 +67,12 @@ describe('HELLO', () => {
     else expect(result).toEqual({ kind: 'accepted', version });
   });
 
-  test('both sides reject a handshake with a node that predates record values, and name the node to upgrade', () => {
+  test('both sides reject a handshake with release 0.3.0, and name the node to upgrade', () => {
     const current = buildHello({});
-    const outdated = buildHello({ versionMin: 3, versionMax: 6, identity: { ...current.identity, name: 'old:1' } });
+    const outdated = buildHello({ versionMin: 7, versionMax: 7, identity: { ...current.identity, name: 'old:1' } });
     const detail =
-      'old:1 supports peer protocol versions up to 6, but a:1 requires at least version 7; ' +
-      'upgrade old:1, through release 0.3.0 if it is older, as described in docs/operations/upgrade.md';
+      'old:1 supports peer protocol versions up to 7, but a:1 requires at least version 10; ' +
+      'upgrade old:1 and remove --protocol-max, as described in docs/operations/upgrade.md';
     const expected = { kind: 'rejected', rejection: { code: 'DHT_ERR_PEER_VERSION', detail } };
     expect(negotiateHello(current, outdated)).toEqual(expected);
     expect(negotiateHello(outdated, current)).toEqual(expected);

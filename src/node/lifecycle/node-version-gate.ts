@@ -1,0 +1,61 @@
+/** Asks the voters to raise the layout's minimum version. They check the members themselves (layout-leader.ts). */
+import { EMPTY_UPDATE } from '../../cluster/layout/layout-update.ts';
+import { getMinVersion } from '../../common/domain/protocol-versions.ts';
+import type { VersionGate } from '../../common/ports/version-gate.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { requestLayoutChange, type LayoutChangeDeps } from './request-layout-change.ts';
+
+const CHECK_TIMEOUT_MS = 2_000;
+/** A client's request may be waiting. The timeout allows for another voter to take over from the leader. */
+const TIMES = { timeoutMs: 5_000, pollMs: 25, resendMs: 50 };
+
+export interface NodeVersionGateDeps extends LayoutChangeDeps {
+  readonly caller: PeerCaller;
+}
+
+export class NodeVersionGate implements VersionGate {
+  readonly #deps: NodeVersionGateDeps;
+  readonly #attempts = new Map<number, Promise<boolean>>();
+
+  constructor(deps: NodeVersionGateDeps) {
+    this.#deps = deps;
+  }
+
+  isEnabled(version: number): boolean {
+    return getMinVersion(this.#deps.driver.current()?.layout) >= version;
+  }
+
+  enable(version: number): Promise<boolean> {
+    if (this.isEnabled(version)) return Promise.resolve(true);
+    const attempt = this.#attempts.get(version) ?? this.#request(version).finally(() => this.#attempts.delete(version));
+    this.#attempts.set(version, attempt);
+    return attempt;
+  }
+
+  async findBlockers(version: number): Promise<readonly string[]> {
+    const { driver, caller } = this.#deps;
+    const view = driver.current();
+    if (view === null || this.isEnabled(version)) return [];
+    const { members } = view.layout;
+    const isSupported = await Promise.all(
+      members.map(async (member) => {
+        if (view.unreachable.has(member.nodeId)) return false;
+        const outcome = await caller.call<'version-check'>(member, { kind: 'version-check' }, CHECK_TIMEOUT_MS);
+        return (getReply(outcome, 'version-check-reply')?.versionMax ?? 0) >= version;
+      }),
+    );
+    return members.filter((_, i) => isSupported[i] !== true).map(({ name }) => name);
+  }
+
+  async #request(minVersion: number): Promise<boolean> {
+    // Spares the caller the timeout of a request that the voters would ignore.
+    const blockers = await this.findBlockers(minVersion);
+    const layout = this.#deps.driver.current()?.layout;
+    if (blockers.length === 0 && layout?.phase === 'stable' && !this.isEnabled(minVersion)) {
+      const { epoch } = layout;
+      const update = { ...EMPTY_UPDATE, minVersion };
+      await requestLayoutChange(this.#deps, epoch, { kind: 'update', epoch, update }, TIMES);
+    }
+    return this.isEnabled(minVersion);
+  }
+}

@@ -1,0 +1,80 @@
+/** A version is enabled only if every member supports it, and then keeps older nodes out. */
+import { describe, expect, test } from '@jest/globals';
+import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import type { VersionGate } from '../../../src/common/ports/version-gate.ts';
+import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
+import { Scenario } from '../../support/scenario.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+import { runOnNodes, runOnThreeNodes } from './run-scenario.ts';
+
+const { min: OLD, max: NEW } = PROTOCOL_VERSIONS;
+
+const getNode = (scenario: Scenario, node: SimNode): DhtNode => scenario.getInstance(node).service as DhtNode;
+const getGate = (scenario: Scenario, node: SimNode): VersionGate => getNode(scenario, node).versionGate;
+
+describe('a version stays disabled', () => {
+  test('until the last member is upgraded', async () => {
+    const mixed = new Scenario(ALL_RULES);
+    mixed.protocolMax.set('node:3', OLD);
+    await runOnThreeNodes(async (scenario, [a, , c]) => {
+      expect(await getGate(scenario, a).findBlockers(NEW)).toEqual(['node:3']);
+      expect(await getGate(scenario, a).enable(NEW)).toBe(false);
+      expect(await getGate(scenario, c).enable(NEW)).toBe(false);
+      scenario.protocolMax.clear();
+      await scenario.restartAll([c]);
+      expect(await getGate(scenario, a).enable(NEW)).toBe(true);
+    }, mixed);
+  });
+
+  test('while a member is down', async () => {
+    await runOnThreeNodes(async (scenario, [a, , c]) => {
+      c.crash();
+      expect(await getGate(scenario, a).findBlockers(NEW)).toEqual(['node:3']);
+      expect(await getGate(scenario, a).enable(NEW)).toBe(false);
+    });
+  });
+});
+
+describe('an enabled version', () => {
+  test.each([1, 4])('reaches all of %d nodes, and survives their restart', async (count) => {
+    await runOnNodes(count, async (scenario, nodes) => {
+      const results = await Promise.all(nodes.map((node) => getGate(scenario, node).enable(NEW)));
+      expect(results).not.toContain(false);
+      await scenario.restartAll(nodes);
+      for (const node of nodes) expect(scenario.getInstance(node).service.view().protocolMin).toBe(NEW);
+    });
+  });
+
+  test('can be requested by a node that is not a voter', async () => {
+    await runOnNodes(2, async (scenario, nodes) => {
+      const voters: readonly string[] = scenario.cluster.newestLayout()?.voters ?? [];
+      const others = nodes.filter((node) => !voters.includes(getNode(scenario, node).nodeId));
+      expect(await Promise.all(others.map((node) => getGate(scenario, node).enable(NEW)))).toEqual([true]);
+    });
+  });
+
+  test('keeps an older node from joining, and admits it after its upgrade', async () => {
+    await runOnThreeNodes(async (scenario, [a]) => {
+      await getGate(scenario, a).enable(NEW);
+      scenario.protocolMax.set('node:4', OLD);
+      const node = scenario.addNode('node:4', ['node:1'], 1);
+      await scenario.sleep(3_000);
+      expect(scenario.getInstance(node).service.readiness().reason).toContain(`requires at least version ${NEW}`);
+      expect(scenario.cluster.newestLayout()?.members).toHaveLength(3);
+      scenario.protocolMax.clear();
+      await scenario.restartAll([node]);
+      expect(getGate(scenario, node).isEnabled(NEW)).toBe(true);
+    });
+  });
+
+  test('keeps a member from restarting with a lower --protocol-max', async () => {
+    const scenario = new Scenario(ALL_RULES);
+    const run = runOnThreeNodes(async (_, [a]) => {
+      await getGate(scenario, a).enable(NEW);
+      scenario.protocolMax.set(a.name, OLD);
+      await scenario.restartAll([a]);
+    }, scenario);
+    await expect(run).rejects.toThrow(`requires peer protocol version ${NEW}; remove --protocol-max ${OLD}`);
+  });
+});
