@@ -77,6 +77,7 @@ async function expectMinioSessionPolicy(host: string): Promise<void> {
   const token = { 'x-amz-security-token': read('SessionToken') };
   expect((await send(host, key, 'GET /minio', undefined, token)).status).toBe(200);
   expect((await send(host, key, 'DELETE /minio/a?versionId=null', undefined, token)).status).toBe(403);
+  expect((await send(host, key, 'DELETE /minio?policy=', undefined, token)).status).toBe(403);
 }
 
 async function expectPublicAclsIgnored(host: string): Promise<void> {

@@ -1,13 +1,30 @@
 /**
  * In an identity policy, MinIO matches the resources of a bucket-level action against "BUCKET/", so that "BUCKET/*"
  * also covers the bucket. dht follows AWS, where it does not. MinIO's bucket policies follow AWS too.
+ *
+ * The translation follows MinIO wherever that denies more. It allows more only for `IMPLIED_PATTERNS`: a session for a
+ * bucket's objects could otherwise publish the bucket, and that would outlast the session.
  */
-import { getResourceType, KNOWN_ACTIONS } from '../../../iam/access/actions.ts';
+import { getResourceType, KNOWN_ACTIONS, RESOURCE_ACTIONS } from '../../../iam/access/actions.ts';
 import { parseIdentityPolicy } from '../../../iam/access/identity-policy.ts';
 import { createActionMatcher } from '../../../iam/access/implied-actions.ts';
 import { ARN_PREFIX, parseStatements, type JsonObject } from '../../../iam/access/policy-parser.ts';
 
-const BUCKET_ACTIONS = KNOWN_ACTIONS.filter((action) => getResourceType(action) !== 'object');
+const BUCKET_ACTIONS = [...KNOWN_ACTIONS, 's3:HeadBucket'].filter((action) => getResourceType(action) !== 'object');
+/** The bucket-level actions that an Allow of "BUCKET/*" covers. Wildcards keep session tokens small. */
+const IMPLIED_PATTERNS = [
+  's3:CreateBucket',
+  's3:Get*Configuration',
+  's3:GetBucket*',
+  's3:HeadBucket',
+  's3:List*Bucket*',
+  's3:PutBucketTagging',
+].map((pattern) => ({ pattern, actions: BUCKET_ACTIONS.filter(createActionMatcher([pattern])) }));
+const IMPLIED_ACTIONS = new Set(IMPLIED_PATTERNS.flatMap(({ actions }) => actions));
+/** They change a bucket's access or protection, or delete it. A new action is protected unless it is implied. */
+export const PROTECTED_ACTIONS = RESOURCE_ACTIONS.filter(
+  (action) => getResourceType(action) === 'bucket' && !IMPLIED_ACTIONS.has(action),
+);
 /** Captures the part before the character that matches the slash. */
 const BUCKET_WITH_SLASH = new RegExp(`^(${ARN_PREFIX}[^/]+)[/?]\\**$`);
 
@@ -21,31 +38,55 @@ export function addBucketResources(text: string): string {
   const statements = parseStatements(text, false).statements as readonly JsonObject[];
   const existing = new Set(statements.map((statement) => JSON.stringify(statement)));
   const isNew = (statement: JsonObject): boolean => !existing.has(JSON.stringify(statement));
-  const translated = statements.flatMap((statement) => {
-    const [extended, ...added] = translateStatement(statement);
-    return [extended, ...added.filter(isNew)];
-  });
+  const translations = statements.map(translateStatement);
+  const added = mergeResources(translations.flatMap(([, ...rest]) => rest)).filter(isNew);
+  const translated = [...translations.map(([extended]) => extended), ...added];
   return translated.some(isNew) ? JSON.stringify({ ...(JSON.parse(text) as object), Statement: translated }) : text;
 }
 
-/** A bucket ARN with a wildcard also matches objects: "*-logs" matches "photos/old-logs". */
+/** Returns the statement's replacement, followed by the statements to add. */
 function translateStatement(statement: JsonObject): readonly [JsonObject, ...JsonObject[]] {
   const element = 'NotResource' in statement ? 'NotResource' : 'Resource';
   const resources = toStrings(statement[element]);
-  const buckets = resources
-    .flatMap((resource) => BUCKET_WITH_SLASH.exec(resource)?.[1] ?? [])
-    .filter((bucket) => !resources.includes(bucket));
+  const buckets = [...new Set(resources.flatMap((resource) => BUCKET_WITH_SLASH.exec(resource)?.[1] ?? []))].filter(
+    (bucket) => !resources.includes(bucket),
+  );
   const actions = buckets.length === 0 ? [] : listBucketActions(statement);
   if (actions.length === 0) return [statement];
-  const { exact = [], wildcard = [] } = Object.groupBy(new Set(buckets), (arn) =>
-    /[*?]/.test(arn) ? 'wildcard' : 'exact',
-  );
+  // A bucket ARN with a wildcard also matches objects: "*-logs" matches "photos/old-logs".
+  const { exact = [], wildcard = [] } = Object.groupBy(buckets, (arn) => (/[*?]/.test(arn) ? 'wildcard' : 'exact'));
   const { Effect, Condition } = statement;
-  // Excluding too much from an Allow is safe, and so is excluding too little from a Deny.
-  const added = element === 'NotResource' && Effect === 'Allow' ? [...exact, ...wildcard] : exact;
-  const extended = added.length === 0 ? statement : { ...statement, [element]: [...resources, ...added] };
-  if (element === 'NotResource' || wildcard.length === 0) return [extended];
-  return [extended, { Effect, Action: actions, Resource: wildcard, Condition }];
+  const extend = (arns: readonly string[]): JsonObject =>
+    arns.length === 0 ? statement : { ...statement, [element]: [...resources, ...arns] };
+  const add = (Action: readonly string[], arns: readonly string[]): readonly JsonObject[] =>
+    Action.length === 0 || arns.length === 0 ? [] : [{ Effect, Action, [element]: arns, Condition }];
+  const implied = actions.filter((action) => IMPLIED_ACTIONS.has(action));
+  if (element === 'NotResource') {
+    // Excluding too much from an Allow is safe, and so is excluding too little from a Deny.
+    if (Effect === 'Allow') return [extend([...exact, ...wildcard])];
+    if (implied.length === 0 || exact.length === 0) return [statement];
+    const stillDenied = PROTECTED_ACTIONS.filter((action) => actions.includes(action));
+    return [extend(exact), ...add(stillDenied, resources)];
+  }
+  if (Effect === 'Deny' || implied.length === actions.length) return [extend(exact), ...add(actions, wildcard)];
+  return [statement, ...add(abbreviate(implied), buckets)];
+}
+
+function abbreviate(impliedActions: readonly string[]): readonly string[] {
+  const names = IMPLIED_PATTERNS.flatMap(({ pattern, actions }) => {
+    const named = actions.filter((action) => impliedActions.includes(action));
+    return named.length === actions.length ? pattern : named;
+  });
+  return [...new Set(names)];
+}
+
+/** Merges the statements that differ only in their Resource, because policies and session tokens have a size limit. */
+function mergeResources(statements: readonly JsonObject[]): readonly JsonObject[] {
+  const groups = Map.groupBy(statements, (statement) => JSON.stringify({ ...statement, Resource: undefined }));
+  return [...groups.values()].map((group) => {
+    const Resource = [...new Set(group.flatMap((statement) => toStrings(statement['Resource'])))];
+    return { ...group[0], ...(Resource.length > 0 && { Resource }) };
+  });
 }
 
 function listBucketActions(statement: JsonObject): readonly string[] {

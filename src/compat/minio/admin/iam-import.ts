@@ -19,7 +19,7 @@ import { changeGroups, encodeAccess, parseUserRecord, type UserDefinition } from
 import { createRootStandIn, isEmptyPolicy, NO_PERMISSIONS, parseExpiration, ROOT_STAND_IN } from './accounts.ts';
 import type { AdminServices } from './admin-call.ts';
 import type { ExportedServiceAccount, IamExport } from './iam-export.ts';
-import { listBucketDenials, listLostRequests } from './lost-permissions.ts';
+import { listBucketDenials, listLostBucketChanges, listLostRequests } from './lost-permissions.ts';
 import { coversBuiltIn, matchesBuiltIn, translatePolicy } from './policy-translation.ts';
 
 type Entry = IamImportJson['entries'][number];
@@ -266,8 +266,10 @@ export class IamImport {
     return [...this.#source['groups.json']].filter(([, { members }]) => members?.includes(name) === true);
   }
 
-  /** Lists what an imported user or service account could do in MinIO, but cannot in dht. */
+  /** Lists what an imported policy, user or service account could do in MinIO, but cannot in dht. */
   async #listLosses(kind: Entry['kind'], name: string): Promise<readonly string[]> {
+    if (kind === 'policy' && this.#bucketDenials === undefined)
+      return listLostBucketChanges((await this.#findPlan(kind, name)).policy ?? []);
     const account = kind === 'service-account' ? this.#source['svcaccts.json'].get(name) : undefined;
     if (account === undefined ? kind !== 'user' : isDisabledAccount(account)) return [];
     const userName = account?.parent ?? name;

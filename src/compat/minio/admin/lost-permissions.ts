@@ -6,11 +6,13 @@
  * conditions. Such a request is taken to meet those conditions and no others.
  */
 import { getResourceType, RESOURCE_ACTIONS, type Action } from '../../../iam/access/actions.ts';
+import { ADMIN_ACTIONS } from '../../../iam/access/decision.ts';
 import type { Condition } from '../../../iam/access/policy-condition.ts';
 import { ARN_PREFIX, type Policy, type Statement } from '../../../iam/access/policy-parser.ts';
 import { evaluatePolicy, matchesAction, type PolicyResult } from '../../../iam/access/policy.ts';
 import type { User } from '../../../iam/access/principal.ts';
 import type { Budget, Pattern } from '../../../iam/access/wildcard.ts';
+import { PROTECTED_ACTIONS } from './bucket-resources.ts';
 
 /** MinIO allows a request with the action `minio`. dht also checks the actions in `dht`. */
 type StricterRule = readonly [request: string, minio: string, dht: readonly Action[], options?: RuleOptions];
@@ -101,6 +103,11 @@ const UNAVAILABLE_ACTIONS = (
   .split(' ')
   .map((name) => `s3:${name}`);
 
+/** MinIO has no requests for the others. */
+const BUCKET_CHANGES = PROTECTED_ACTIONS.filter(
+  (action) => !ADMIN_ACTIONS.includes(action) && !/Acl|CORS|OwnershipControls|PublicAccessBlock/.test(action),
+);
+
 /** Stands for whatever a wildcard or variable matches. */
 const FILLER = '~';
 /** About 50 ms for one user or key. */
@@ -132,7 +139,18 @@ export function listLostRequests(
   const unavailable = UNAVAILABLE_ACTIONS.filter((action) => !mayReplicate || action !== REPLICATION).filter(
     (action) => policies.flat().some((statement) => allowsByName(statement, action)) && sampler.mayAllow(action),
   );
-  return [...lost, ...unavailable, ...(sampler.isExhausted ? [INCOMPLETE] : [])];
+  return [...describeBucketChanges(sampler), ...lost, ...unavailable, ...(sampler.isExhausted ? [INCOMPLETE] : [])];
+}
+
+/** The part of `listLostRequests` that MinIO allowed through "BUCKET/*", for a policy that may have no stored user. */
+export function listLostBucketChanges(policy: Policy): readonly string[] {
+  const sampler = new Sampler(FILLER, [policy]);
+  return [...describeBucketChanges(sampler), ...(sampler.isExhausted ? [INCOMPLETE] : [])];
+}
+
+function describeBucketChanges(sampler: Sampler): readonly string[] {
+  const actions = BUCKET_CHANGES.filter((action) => sampler.needsBucketArn(action));
+  return actions.length === 0 ? [] : [`${actions.join(', ')} through BUCKET/* (needs the bucket's own ARN)`];
 }
 
 /** Like `listLostRequests`, for the Deny statements of a bucket policy, which in MinIO do not bind users. */
@@ -191,6 +209,25 @@ class Sampler {
     });
   }
 
+  /** Whether MinIO allows the action on some bucket only because it also matches resources against "BUCKET/". */
+  needsBucketArn(action: Action): boolean {
+    // The translation repeats such a Deny, to keep its exceptions from covering the action.
+    const originals = this.#lenientPolicies.map((policy) => ({
+      policy,
+      withoutExceptions: policy.filter(({ isDeny, isNotResource }) => !isDeny || !isNotResource),
+    }));
+    return this.#resources.some((resource) => {
+      const isAllowedInMinio = originals.every(({ policy, withoutExceptions }) => {
+        const results = [
+          this.#evaluate(withoutExceptions, action, resource),
+          this.#evaluate(policy, action, resource, ''),
+        ];
+        return results.includes('allow') && !results.includes('deny');
+      });
+      return isAllowedInMinio && originals.some(({ policy }) => this.#evaluate(policy, action, resource) !== 'allow');
+    });
+  }
+
   mayAllow(action: string): boolean {
     return this.#listAllowed(action).length > 0;
   }
@@ -219,8 +256,12 @@ class Sampler {
       .map((statement) => ({ ...statement, conditions: statement.conditions.filter(isOnUser) }));
   }
 
-  /** Returns "unknown" once the budget is exhausted. */
-  #evaluate(policy: Policy, name: string, { bucket, key }: Resource): PolicyResult {
+  /**
+   * Returns "unknown" once the budget is exhausted.
+   *
+   * @param bucketKey - The key for a bucket-level action.
+   */
+  #evaluate(policy: Policy, name: string, { bucket, key }: Resource, bucketKey: '' | null = null): PolicyResult {
     this.#budget.steps -= STEPS_PER_CALL;
     if (this.isExhausted) return 'unknown';
     const result = evaluatePolicy(policy, {
@@ -228,7 +269,7 @@ class Sampler {
       // Actions are matched by name, so one that only MinIO has works too.
       action: name as Action,
       bucket: name === 's3:ListAllMyBuckets' ? '*' : bucket,
-      key: getResourceType(name) === 'object' ? key : null,
+      key: getResourceType(name) === 'object' ? key : bucketKey,
       conditionValues: () => [FILLER],
       sharedBudget: this.#budget,
     });

@@ -109,6 +109,11 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       ],
     },
     {
+      subject: "An Allow of `BUCKET/*` in a user's, key's or session's policy",
+      dht: '[Does not cover](mc-admin.md#differences-from-minio) deleting the bucket, or changing its access or protection',
+      minio: 'Covers every action on the bucket',
+    },
+    {
       subject: 'A bucket policy',
       dht: 'Applies to everyone',
       minio: 'Applies only to anonymous clients',

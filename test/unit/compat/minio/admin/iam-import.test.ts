@@ -417,7 +417,7 @@ describe('lost permissions', () => {
   }
 
   test.each<[string, string | RegExp | null, object[]]>([
-    ['all actions', null, [allow(['s3:*'], on('photos/*'))]],
+    ['all actions', null, [allow(['s3:*'], on('photos/*')), allow(['s3:*'], on('photos'))]],
     ['reading', null, [allow(['s3:GetObject'])]],
     ['deleting', VERSION_LOSS, [allow(DELETE)]],
     ['deleting versions too', null, [allow(DELETE, on('photos/a/*')), allow(DELETE_VERSION, on('photos/*'))]],
@@ -437,7 +437,7 @@ describe('lost permissions', () => {
     [
       'copying between buckets',
       'copying a tagged object (needs s3:GetObjectTagging and s3:GetObjectVersionTagging)',
-      [allow(['s3:GetObject'], on('photos/*')), allow(['s3:*'], on('copies/*'))],
+      [allow(['s3:GetObject'], on('photos/*')), allow(['s3:*'], on('copies/*')), allow(['s3:*'], on('copies'))],
     ],
     [
       'a Deny of deletes',
@@ -460,6 +460,20 @@ describe('lost permissions', () => {
     expect(losses).toEqual(expected === null ? {} : { anna: loss, robot: loss });
   });
 
+  test.each<[string, object[]]>([
+    ['an Allow', [allow(['s3:*'], on('photos/*'))]],
+    ['a Deny', [allow(['s3:*']), { Effect: 'Deny', Action: ['s3:*'], NotResource: ['arn:aws:s3:::photos/*'] }]],
+  ])('%s that confines to BUCKET/* loses changing the bucket', async (_title, statements) => {
+    const policies = { own: createPolicy(...statements) };
+    const losses = await findLosses({
+      policies,
+      user_mappings: { anna: { policy: 'own' } },
+      svcaccts: { robot: ROBOT },
+    });
+    const loss = expect.stringMatching(/^s3:DeleteBucket, .*s3:PutBucketPolicy.* through BUCKET\/\*/);
+    expect(losses).toEqual({ own: loss, anna: loss, robot: loss });
+  });
+
   test('a service account loses only what both its inline policy and its user allowed', async () => {
     const withPolicy = (statement: object, parent = 'anna'): object => ({
       ...ROBOT,
@@ -474,7 +488,7 @@ describe('lost permissions', () => {
       backup: withPolicy(allow(DELETE), 'minioadmin'),
       unlimited: { ...ROBOT, parent: 'minioadmin' },
     };
-    const policies = { own: createPolicy(allow(['s3:*'], on('photos/*'))) };
+    const policies = { own: createPolicy(allow(['s3:*'], on('photos/*')), allow(['s3:*'], on('photos'))) };
     const source = { policies, user_mappings: { anna: { policy: 'own' } }, svcaccts };
     const losses = await findLosses(source, { sourceRootUser: 'minioadmin' });
     expect(losses).toEqual({ deleter: VERSION_LOSS, backup: VERSION_LOSS });
