@@ -20,6 +20,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/maintenance/fsck/lost-system-records.test.ts'],
     [
       ['a rebuilt bucket has no Deny', "Effect: 'Deny'", "Effect: 'Allow'"],
+      ['a rebuilt bucket obeys ACLs', "ownership: 'BucketOwnerEnforced',", ''],
+      ['a discarded policy is deleted', 'value: { name: id, document: PLACEHOLDER_POLICIES.lost },', ''],
       ['a rebuilt bucket is unversioned', "versioning: 'enabled'", "versioning: 'off'"],
       ['a rebuilt bucket loses its objects', 'newestId || toSeq', 'toSeq'],
     ],

@@ -53,8 +53,8 @@ export const MUTANTS: readonly Mutant[] = [
     [
       ['a dry run imports', 'if (!this.#options.dryRun) await result.create?.();', 'await result.create?.();'],
       ["an OpenID token escapes a skipped policy's Deny", 'needsPlaceholder = hasDeny', 'needsPlaceholder = false'],
-      ["an import replaces an administrator's policy", 'existing.document === PLACEHOLDER && ', ''],
-      ["a built-in policy replaces another's placeholder", 'PLACEHOLDER && builtIn === undefined', 'PLACEHOLDER'],
+      ["an import replaces an administrator's policy", 'isPlaceholderPolicy(existing) && ', ''],
+      ["a built-in policy replaces another's placeholder", '(existing) && builtIn === undefined', '(existing)'],
       ["a user escapes a policy's Deny", 'policies.isDenyLost || groups.isDenyLost', 'groups.isDenyLost'],
       ["a user escapes a group's Deny", 'policies.isDenyLost || groups.isDenyLost', 'policies.isDenyLost'],
       ['a member of a disabled group is enabled', '!isEnabled || disabledGroup !== undefined', '!isEnabled'],

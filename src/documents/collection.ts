@@ -5,7 +5,14 @@ import { DhtError } from '../common/domain/error-catalog.ts';
 import { ignoreLost } from '../common/domain/lost-record.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from './document-cache.ts';
-import type { Document, DocumentCondition, DocumentPage, Documents, NamePage } from './documents.ts';
+import {
+  ifUnchanged,
+  type Document,
+  type DocumentCondition,
+  type DocumentPage,
+  type Documents,
+  type NamePage,
+} from './documents.ts';
 import { toCollectionPrefix, toRevocation } from './reserved-names.ts';
 
 export interface NamedRecord {
@@ -41,6 +48,8 @@ export interface CollectionDefinition<T extends NamedRecord, Field = keyof T> {
   /** A deletion leaves a revocation record, so that an import does not bring the record back. */
   readonly staysDeleted?: true;
   readonly cachesAbsence?: true;
+  /** Whether a stored record only stands in for a missing one, so that an import may replace it. */
+  isPlaceholder?(record: T): boolean;
 }
 
 export interface CollectionDeps {
@@ -164,7 +173,17 @@ export class Collection<T extends NamedRecord> {
 
   /** Stores a record that has passed the schema, regardless of `maxCount`. Returns false if the name is taken. */
   async import(record: T): Promise<boolean> {
-    return await this.#writeIfAbsent(await this.#mapSecret(record, 'encrypt'));
+    const { documents } = this.#deps;
+    const stored = await this.#mapSecret(record, 'encrypt');
+    if (await this.#writeIfAbsent(stored)) return true;
+    const existing = await documents.read(this.#prefix + record.name);
+    if (existing === null || !this.isPlaceholder(existing.value as T)) return false;
+    return await this.#write(record.name, (key) => documents.write(key, stored, ifUnchanged(existing)));
+  }
+
+  /** @see CollectionDefinition.isPlaceholder */
+  isPlaceholder(record: T): boolean {
+    return this.#definition.isPlaceholder?.(record) === true;
   }
 
   /**

@@ -6,6 +6,7 @@ import { z } from 'zod';
 import { RECORD_NAME, RECORD_NAME_RULE } from '../common/domain/identity-names.ts';
 import { TARGET_FIELDS, TARGET_NAME } from '../common/domain/replication-target.ts';
 import { WEBHOOK_NAME, webhookDefinitionSchema } from '../common/domain/webhook.ts';
+import { isPlaceholderPolicy } from '../common/domain/placeholder-policy.ts';
 import {
   Collection,
   type CollectionDefinition,
@@ -40,6 +41,7 @@ export const COLLECTIONS = {
     // `document` is the JSON text, as it was submitted.
     schema: z.strictObject({ name: recordName, document: z.string(), managedBy }),
     maxCount: 5000,
+    isPlaceholder: (policy) => isPlaceholderPolicy(policy),
     // Deleting an attached policy would lift its Deny statements.
     references: {
       problem: 'is still attached to',

@@ -3,6 +3,7 @@ import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import type { ConfigImportJson, PolicyListJson } from '../../src/common/domain/api-types.ts';
 import type { MonotonicMs } from '../../src/common/domain/instant.ts';
+import { PLACEHOLDER_POLICIES } from '../../src/common/domain/placeholder-policy.ts';
 import { restrictUser } from '../../src/iam/access/principal.ts';
 import { Documents } from '../../src/documents/documents.ts';
 import { toCollectionPrefix } from '../../src/documents/reserved-names.ts';
@@ -326,6 +327,14 @@ test('an import restores policies and groups, but attaches no namesake and reviv
   } finally {
     await Promise.all([fresh.stop(), other.stop()]);
   }
+});
+
+test('an import replaces the placeholder of a discarded policy', async () => {
+  await attach(NO_PHOTOS);
+  const file: unknown = await (await call('POST', 'config/export')).json();
+  await change('PUT', 'policies/own', { document: PLACEHOLDER_POLICIES.lost });
+  await change('POST', 'config/import', { file });
+  expect(await gateway.identities.policies.read('own')).toMatchObject({ document: toText(NO_PHOTOS) });
 });
 
 test.each([

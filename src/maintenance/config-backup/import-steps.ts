@@ -38,7 +38,10 @@ type Entry = ConfigImportJson['entries'][number];
 type Verdict = Pick<Entry, 'outcome' | 'detail'>;
 type Item<Section extends keyof ExportedConfig> = NonNullable<ExportedConfig[Section]>[number];
 
-type AnyCollection = Pick<Collection<NamedRecord>, 'kind' | 'read' | 'list' | 'decrypt' | 'isRevoked' | 'import'>;
+type AnyCollection = Pick<
+  Collection<NamedRecord>,
+  'kind' | 'read' | 'list' | 'decrypt' | 'isRevoked' | 'isPlaceholder' | 'import'
+>;
 
 interface Step {
   /** Returns null if the entry should be created. */
@@ -126,7 +129,8 @@ function planRecord(
   return {
     check: async () => {
       const existing = await collection.read(record.name);
-      if (existing !== null) return compare(await collection.decrypt(existing), record);
+      const verdict = existing && compare(await collection.decrypt(existing), record);
+      if (existing !== null && (verdict === UNCHANGED || !collection.isPlaceholder(existing))) return verdict;
       if (await collection.isRevoked(record.name)) return REVOKED;
       return await checkReferences(identities, config, record);
     },
@@ -148,9 +152,11 @@ async function checkReferences(
     if (differs(existing, config.groups)) return conflict(`its group ${name} differs here`);
     for (const policy of existing?.policies ?? []) names.add(policy);
   }
-  for (const name of names)
-    if (!isBuiltInPolicy(name) && differs(await identities.policies.read(name), config.policies))
+  for (const name of names) {
+    const existing = isBuiltInPolicy(name) ? null : await identities.policies.read(name);
+    if (existing !== null && !identities.policies.isPlaceholder(existing) && differs(existing, config.policies))
       return conflict(`its policy ${name} differs here`);
+  }
   return null;
 }
 

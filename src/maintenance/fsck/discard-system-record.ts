@@ -11,6 +11,7 @@ import type { Registers } from '../../common/domain/register-update.ts';
 import { UNKNOWN_SHA256, type LiveRecord } from '../../common/domain/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { DOCUMENT_RECORD } from '../../documents/documents.ts';
+import { PLACEHOLDER_POLICIES } from '../../common/domain/placeholder-policy.ts';
 import { ROOT_USER } from '../../iam/access/principal.ts';
 import { newBucket, type BucketRecord } from '../../model/buckets/bucket.ts';
 import { decodeHead, decodeRow } from '../../model/records/record-codec.ts';
@@ -82,7 +83,10 @@ async function planReplacement(deps: RecordDiscardDeps, record: string, lost: Li
         effect: "The group's members are denied everything until you replace its policies.",
       };
     case 'policy':
-      return { effect: `Its users and groups are denied everything until it exists again. ${IMPORT_ADVICE}` };
+      return {
+        value: { name: id, document: PLACEHOLDER_POLICIES.lost },
+        effect: `It denies everything to all who name it until you replace it. ${IMPORT_ADVICE}`,
+      };
     case 'user':
       return { effect: `The user's access keys stay invalid, also for a new user of that name. ${IMPORT_ADVICE}` };
     case 'key':
@@ -135,13 +139,15 @@ async function planBucket({ registers }: RecordDiscardDeps, name: string, lost: 
     firstId: id,
     createdMs: Math.floor(parseSeq(id).hlc / HLC_STEPS_PER_MS),
     versioning: 'enabled',
+    // The lost settings may have kept the ACLs of its objects from taking effect.
+    ownership: 'BucketOwnerEnforced',
     objectLock: hasLocks ? { default: null } : null,
     policy: JSON.stringify({ Version: '2012-10-17', Statement: [denial] }),
   };
   const effect =
     'The bucket keeps its objects and their locks, but loses its settings, including default retention, encryption ' +
-    'and replication. Root owns it, versioning is enabled, and only administrators have access until you replace ' +
-    'its policy.';
+    'and replication. Root owns it, versioning is enabled, ACLs are disabled, and only administrators have access ' +
+    'until you replace its policy.';
   return { value, effect };
 }
 

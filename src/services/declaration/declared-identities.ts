@@ -4,6 +4,7 @@ import { rejectIfInUse, type NamedRecord } from '../../documents/collection.ts';
 import { ifUnchanged, type Document, type Documents } from '../../documents/documents.ts';
 import { toCollectionPrefix, USER_PREFIX } from '../../documents/reserved-names.ts';
 import type { Identities } from '../../iam/identity/identities.ts';
+import type { PolicyRecord } from '../../iam/identity/policies.ts';
 import { toStoredFields } from '../../iam/identity/user-record.ts';
 import type { Declaration, DeclaredUser } from './declaration-format.ts';
 import { createConflict, type Pass, type Write } from './pass.ts';
@@ -59,6 +60,8 @@ function defineUser({ disabled, keys: _keys, webIdentities, ...user }: DeclaredU
 async function planRecord(deps: DeclaredIdentitiesDeps, pass: Pass, definition: Definition): Promise<Write> {
   const { kind, name, fields, policies = [], groups = [] } = definition;
   const document = await deps.documents.read(PREFIXES[kind] + name);
+  if (document !== null && kind === 'policy' && deps.identities.policies.isPlaceholder(document.value as PolicyRecord))
+    return pass.planUpdate(PREFIXES[kind] + name, document, { ...fields, managedBy });
   if (document !== null && !isManaged(document)) throw createConflict('It was not created by a declaration.');
   if (document === null && kind === 'user' && deps.identities.isReservedName(name))
     throw createConflict('A built-in principal has this name.');

@@ -1,6 +1,6 @@
 /**
- * Creates the policies, groups, users and service accounts of an IAM export. It changes no existing one except its
- * own placeholders, so it can be repeated, and no user gets more permissions than in MinIO.
+ * Creates the policies, groups, users and service accounts of an IAM export. It changes no existing one except
+ * placeholders, so it can be repeated, and no user gets more permissions than in MinIO.
  *
  * Each entry is decided from the export and the cluster alone, so that the pages need no state between them.
  */
@@ -8,6 +8,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { IamImportJson } from '../../../common/domain/api-types.ts';
 import { canonicalizePolicy } from '../../../common/domain/canonical-policy.ts';
 import { DhtError, type ErrorCode } from '../../../common/domain/error-catalog.ts';
+import { isPlaceholderPolicy, PLACEHOLDER_POLICIES } from '../../../common/domain/placeholder-policy.ts';
 import { deniesService, parseStoredIdentityPolicy } from '../../../iam/access/identity-policy.ts';
 import { parseStoredPolicy, type Policy } from '../../../iam/access/policy-parser.ts';
 import { changePolicies } from '../../../iam/identity/groups.ts';
@@ -72,9 +73,6 @@ const REJECTIONS: readonly ErrorCode[] = ['DHT_ERR_REQUEST_INVALID', 'DHT_ERR_NO
 const EXTERNAL_IDENTITY = 'LDAP, OpenID and STS identities are not imported.';
 const UNKNOWN_EXPIRY =
   'This MinIO release does not export expiry times, so the key never expires in dht. Check its expiry in MinIO.';
-/** Without it, an OpenID token that names a skipped policy would get its other policies, but not this one's Deny. */
-const PLACEHOLDER =
-  '{"Version":"2012-10-17","Statement":[{"Sid":"NotImported","Effect":"Deny","Action":["*"],"Resource":["*"]}]}';
 const PLACEHOLDER_NOTE = 'A policy of this name denies everything to OpenID tokens that name it, until you replace it.';
 const ROOT_POLICY = parseStoredIdentityPolicy('{"Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}');
 
@@ -182,7 +180,7 @@ export class IamImport {
     const base = { name, hasDeny, policy: parseStoredIdentityPolicy(document) };
     if (existing === null) return { ...base, outcome: 'created', problems, create };
     // A placeholder under the name of a renamed built-in policy stands for another policy.
-    if (existing.document === PLACEHOLDER && builtIn === undefined) {
+    if (isPlaceholderPolicy(existing) && builtIn === undefined) {
       const replace = (): Promise<unknown> => policies.saveIfUnchanged({ name, document }, getPolicyVersion(existing));
       return { ...base, outcome: 'created', problems, create: replace };
     }
@@ -193,8 +191,9 @@ export class IamImport {
   async #planPlaceholder(name: string, reasons: readonly string[]): Promise<Omit<Plan, 'outcome'>> {
     const { policies } = this.#services.identities;
     const existing = await policies.read(name);
-    if (existing !== null && existing.document !== PLACEHOLDER) return { problems: reasons };
-    const create = (): Promise<unknown> => policies.save({ name, document: PLACEHOLDER }, 'create');
+    if (existing !== null && !isPlaceholderPolicy(existing)) return { problems: reasons };
+    const create = (): Promise<unknown> =>
+      policies.save({ name, document: PLACEHOLDER_POLICIES.notImported }, 'create');
     return { problems: [...reasons, PLACEHOLDER_NOTE], hasPlaceholder: true, ...(existing === null && { create }) };
   }
 

@@ -1,6 +1,7 @@
 /** `mc admin policy`. */
 import { z } from 'zod';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { PLACEHOLDER_POLICIES } from '../../../common/domain/placeholder-policy.ts';
 import { parseIdentityPolicy } from '../../../iam/access/identity-policy.ts';
 import type { GroupChange, GroupRecord } from '../../../iam/identity/groups.ts';
 import type { Identities } from '../../../iam/identity/identities.ts';
@@ -33,12 +34,6 @@ const entitiesQuery = z.strictObject({
   policy: repeatedParameter.default([]),
 });
 
-/** Stands in for a lost policy in a listing, and has the same effect. */
-const LOST_POLICY = {
-  Version: '2012-10-17',
-  Statement: [{ Sid: 'RecordLost', Effect: 'Deny', Action: ['s3:*'], Resource: ['arn:aws:s3:::*'] }],
-};
-
 export const POLICY_CALLS = {
   'PUT add-canned-policy': defineCall({
     operation: 'PutPolicy',
@@ -69,7 +64,7 @@ export const POLICY_CALLS = {
       const { items, lost = [] } = await services.identities.policies.list({ skipsLost: true });
       return Object.fromEntries([
         ...[...BUILT_IN_POLICIES, ...items].map((policy) => [policy.name, parseDocument(policy)] as const),
-        ...lost.map((name) => [name, LOST_POLICY] as const),
+        ...lost.map((name) => [name, parseDocument({ name, document: PLACEHOLDER_POLICIES.lost })] as const),
       ]);
     },
   }),

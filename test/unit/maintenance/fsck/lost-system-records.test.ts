@@ -3,9 +3,11 @@ import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { SYSTEM_PREFIX } from '../../../../src/common/domain/partition.ts';
 import { describeEmptyBody, type LiveRecord } from '../../../../src/common/domain/stored-object.ts';
+import { evaluatePolicy } from '../../../../src/iam/access/policy.ts';
 import { createAdminUser } from '../../../../src/iam/access/principal.ts';
 import { Identities } from '../../../../src/iam/identity/identities.ts';
-import { NO_ACCESS } from '../../../../src/iam/identity/policies.ts';
+import { Federation } from '../../../../src/iam/oidc/federation.ts';
+import type { Providers } from '../../../../src/iam/oidc/providers.ts';
 import { discardSystemRecord } from '../../../../src/maintenance/fsck/discard-system-record.ts';
 import { SimLog } from '../../../simulation/harness/sim-log.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
@@ -68,6 +70,13 @@ describe('a bucket', () => {
       null;
     expect([await mayRead(admin), await mayRead(reader)]).toEqual([true, false]);
   });
+
+  test('has its ACLs disabled by a discard, because the lost settings may have overridden public ones', async () => {
+    const { fixture, lose, discard } = await setUp();
+    await lose(BUCKET_RECORD);
+    await discard(BUCKET_RECORD);
+    expect(await fixture.peer.buckets.findUncached(BUCKET)).toMatchObject({ ownership: 'BucketOwnerEnforced' });
+  });
 });
 
 describe('identities', () => {
@@ -90,11 +99,26 @@ describe('identities', () => {
     const { identities, lose, discard } = await setUp();
     const document = JSON.stringify({ Statement: [{ Effect: 'Deny', Action: 's3:PutObject', Resource: '*' }] });
     await identities.policies.save({ name: 'limit', document });
-    await identities.groups.save({ name: 'team', policies: ['limit'] });
+    await identities.groups.save({ name: 'team', policies: ['limit', 'readwrite'] });
     await lose(record);
     await expect(identities.resolveGroups(['team'])).rejects.toMatchObject(LOST);
     await discard(record);
-    expect(await identities.resolveGroups(['team'])).toEqual(NO_ACCESS);
+    const { policy } = await identities.resolveGroups(['team']);
+    const request = { principal: createAdminUser('anna'), bucket: BUCKET, key: 'a', conditionValues: () => [] };
+    expect(evaluatePolicy(policy, { ...request, action: 's3:GetObject' })).toBe('deny');
+  });
+
+  test.each(['limit', '/limit'])('an OpenID claim that names the discarded policy as %s is denied', async (name) => {
+    const { identities, lose, discard } = await setUp();
+    const document = JSON.stringify({ Statement: [{ Effect: 'Deny', Action: 's3:PutObject', Resource: '*' }] });
+    await identities.policies.save({ name: 'limit', document });
+    await lose('policy/limit');
+    await discard('policy/limit');
+    const providers = { find: () => ({ config: { policySource: { kind: 'claim' } } }) } as unknown as Providers;
+    const token = { provider: 'corp', subject: 'ann', issuer: '', audience: '', expiresMs: 0 };
+    const readProfile = () => ({ name: 'ann', groups: [], policies: ['readwrite', name] });
+    const mapping = new Federation({ providers, identities }).mapToPermissions({ ...token, readProfile });
+    await expect(mapping).rejects.toMatchObject({ reason: 'denied' });
   });
 
   test('a discard keeps revocations and the authentication requirement', async () => {

@@ -3,6 +3,7 @@ import type { Registers } from '../../../../src/common/domain/register-update.ts
 import { parseDeclaration } from '../../../../src/services/declaration/declaration-format.ts';
 import { readRevision } from '../../../../src/services/declaration/revision-record.ts';
 import { REVOKED_PREFIX, USER_PREFIX } from '../../../../src/documents/reserved-names.ts';
+import { PLACEHOLDER_POLICIES } from '../../../../src/common/domain/placeholder-policy.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 import { allow, DeclarationNode, declareUser, type Files } from '../../../support/declaration-node.ts';
@@ -55,6 +56,13 @@ function reset(): void {
 }
 
 beforeEach(reset);
+
+test('replaces the placeholder of a discarded policy, and manages it afterward', async () => {
+  await node.deps.identities.policies.save({ name: 'custom', document: PLACEHOLDER_POLICIES.lost });
+  await node.reconcile({ ...FULL, revision: 1 });
+  expect(await node.listEffects()).toEqual(FULL_EFFECTS);
+  expect(await node.deps.identities.policies.read('custom')).toMatchObject({ managedBy: 'declaration' });
+});
 
 describe('revisions', () => {
   test('creates what is declared, and deletes everything but buckets when it is removed', async () => {
