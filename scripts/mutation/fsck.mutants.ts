@@ -40,7 +40,6 @@ export const MUTANTS: readonly Mutant[] = [
       'plan, event: null',
       "plan, event: { type: 'ObjectRemoved:Delete', principal: null } as const",
     ],
-    ['a discard ignores nodes of release 0.3.0', "outdated !== ''", 'false'],
     ['a dry run discards a version', 'isDryRun ? null : change', 'change'],
     ['a dry run discards a record', 'if (!this.#request.isDryRun) await replaceLost', 'await replaceLost'],
     ['discarding a head drops the older versions', 'if (prev === null) return { kind', 'return { kind'],

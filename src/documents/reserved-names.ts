@@ -18,7 +18,7 @@
  *   sso-sessions/HASH      the groups and console sessions of an OIDC subject
  *   revoked-token/HASH     a gateway token that release 0.3.0 revoked; it cannot become the root key
  *   snapshots/EPOCH        present once the restore from snapshots that created this epoch is complete
- *   provisioned/...        unused; written by release 0.3.0 and kept for rollbacks
+ *   provisioned/...        unused; written by release 0.3.0
  *   declaration/revision   the highest revision of --declaration-file, and its conflicts
  *   fsck                   the results of `dht fsck`
  *   auth-required          present if the cluster requires authentication; lists the revoked root keys

@@ -783,7 +783,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void> {
     const pin = this.getPin(bodyId);
     if (pin?.key !== key) return Promise.resolve();
-    // Release 0.3.0 must be able to replay the log of a cluster that has never had a code.
+    // Only a shard can outlive its pin.
     if (pin.shard === undefined) return this.#commitChange({ kind: 'discard-body', key, bodyId }, null, 'none');
     const isDiscarded = release === 'unpin' && this.#discardedPins.has(pin);
     const record = { kind: 'release-pin', key, bodyId, release: isDiscarded ? 'delete' : release } as const;

@@ -58,12 +58,9 @@ export function implementLostItems(services: LostItemServices): Implementation[]
     implement(DiscardLostObject, async (input, context) => {
       const request = beginRequest(services, input, context);
       const deps = { registers: node().objects, buckets, quotas, transactions, uploadData, clock };
-      const { items, missingNodes } = await node().fetchLostItems('', Infinity);
-      const { members } = node().ring();
-      const downNodes = members.flatMap(({ name, liveness }) => (liveness === 'alive' ? [] : name));
-      const outdatedNodes = missingNodes.filter((name) => !downNodes.includes(name));
+      const { items } = await node().fetchLostItems('', Infinity);
       const lostNames = new Set(items.map(({ name }) => name));
-      const result = await discardLost({ ...deps, lostNames, outdatedNodes }, request);
+      const result = await discardLost({ ...deps, lostNames }, request);
       context.audit?.set({ versionId: result.versionId });
       return result;
     }),

@@ -535,11 +535,7 @@ export const ringSchema = z.object({
   isSafe: boolean.describe('Whether `health` is "healthy".'),
   /** The verdict and its first cause, as one line of text. */
   safety: string,
-  lostItems: int
-    .optional()
-    .describe(
-      'Items without an intact copy. A lower bound if a member knows of more than 48. Absent in release 0.3.0.',
-    ),
+  lostItems: int.describe('Items without an intact copy. A lower bound if a member knows of more than 48.'),
   /** Whether this node can be removed permanently now. `removal` explains why. */
   isRemovable: boolean,
   removal: string,

@@ -94,23 +94,6 @@ export function parsePolicy(text: string, bucket: string): Policy | string {
 }
 
 /**
- * Returns the text to store for a valid bucket policy. It is unchanged unless release 0.3.0 would misread it during a
- * rolling upgrade: that release takes the account ID for a user, expands no variables if Version is "", and denies
- * everything if Statement is null.
- */
-export function toStoredPolicy(text: string): string {
-  const toArn = (_key: string, value: unknown): unknown => (value === ACCOUNT_ID ? OWN_ACCOUNT_ARN : value);
-  const document = JSON.parse(text) as Record<string, unknown>;
-  const original = JSON.stringify(document);
-  if (document['Version'] === '' && original.includes('${')) document['Version'] = '2012-10-17';
-  document['Statement'] ??= [];
-  for (const statement of toList(document['Statement']) as Record<string, unknown>[])
-    if (parseEffect(statement)) statement['Principal'] = JSON.parse(JSON.stringify(statement['Principal']), toArn);
-  const rewritten = JSON.stringify(document);
-  return rewritten === original ? text : rewritten;
-}
-
-/**
  * Parses a stored policy and fails closed: an unsupported principal or condition matches in a Deny and does not match
  * in an Allow, and an unreadable policy denies everything.
  */

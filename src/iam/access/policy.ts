@@ -31,7 +31,6 @@ export {
   MAX_CACHED_POLICY_LENGTH,
   parsePolicy,
   parseStoredPolicy,
-  toStoredPolicy,
   type Policy,
   type PrincipalIds,
 } from './policy-parser.ts';

@@ -33,7 +33,7 @@ export interface UserChange extends GroupChange {
 
 export const MAX_GROUPS_PER_USER = 20;
 
-/** Nodes of release 0.3.0 read the same records and configuration files, so both keep that release's names. */
+/** The names in stored records and configuration files, which date from release 0.3.0. */
 export const STORED_ROLES = { viewer: 'see', operator: 'run', admin: 'own' } as const satisfies Record<Role, string>;
 
 interface StoredAccess {

@@ -30,7 +30,7 @@ export interface FederatedParent {
   /** For display, such as an email address. */
   readonly name: string;
   readonly groups: readonly string[];
-  /** Replaces `groups`, which is then empty, so that an older node rejects the session. */
+  /** Replaces `groups`, which is then empty. */
   readonly policies?: { readonly names: readonly string[]; readonly configHash: string };
 }
 

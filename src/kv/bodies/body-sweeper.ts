@@ -25,7 +25,7 @@ import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids
 import type { Layout } from '../../common/domain/layout.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
-import { isUnsupported, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PeerReply, ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import { MAX_CLAIM_BODIES } from '../../rpc/protocol/stage-messages.ts';
 import { isFullyStored, type BodyReference } from '../../storage/bodies/body-references.ts';
@@ -137,7 +137,7 @@ export class BodySweeper {
     bodies: readonly BodyReference[],
   ): Promise<ReadonlySet<BodyId> | null> {
     const members = layout.members.filter(({ nodeId }) => replicas.includes(nodeId));
-    const claims = await this.#fetchClaims({ ...layout, members }, bodies, true);
+    const claims = await this.#fetchClaims({ ...layout, members }, bodies);
     return claims && new Set((await this.#shareRemains(bodies, claims)).keys());
   }
 
@@ -207,7 +207,7 @@ export class BodySweeper {
     const candidates = store
       .listUnreferenced(intervalMs)
       .map(({ bodyId, key }) => ({ bodyId, key: key ?? previous.get(bodyId)?.key ?? null }));
-    // An empty request spares the members their scans while one of them cannot reply, as during an upgrade.
+    // An empty request spares the members their scans while one of them cannot reply.
     if (candidates.some(({ key }) => key === null) && (await this.#fetchClaims(view.layout, [])) === null) return false;
     for (let start = 0; start < candidates.length; start += MAX_CLAIM_BODIES) {
       const batch = candidates.slice(start, start + MAX_CLAIM_BODIES);
@@ -234,12 +234,8 @@ export class BodySweeper {
     return true;
   }
 
-  /**
-   * Returns null unless every member replies.
-   *
-   * @param skipsOldPeers - Members that run release 0.3.0 need not reply.
-   */
-  async #fetchClaims(layout: Layout, body: readonly UnreferencedBody[], skipsOldPeers = false): Promise<Claims | null> {
+  /** Returns null unless every member replies. */
+  async #fetchClaims(layout: Layout, body: readonly UnreferencedBody[]): Promise<Claims | null> {
     const request = { kind: 'claims', epoch: layout.epoch, body } as const;
     const outcomes = await Promise.all(
       layout.members.map(({ nodeId, advertise }) =>
@@ -248,7 +244,6 @@ export class BodySweeper {
     );
     const claims = new Map<BodyId, Claim[]>();
     for (const outcome of outcomes) {
-      if (skipsOldPeers && isUnsupported(outcome)) continue;
       if (outcome.kind !== 'reply' || outcome.reply.kind !== 'claims-reply') return null;
       for (const { bodyId, key, isStored } of outcome.reply.body)
         claims.set(bodyId, [...(claims.get(bodyId) ?? []), { nodeId: outcome.from, key, isStored }]);

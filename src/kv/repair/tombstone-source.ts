@@ -3,7 +3,7 @@
  * requester: it rechecks its own state and layout epoch atomically with the purge. Replies wait for fsync (R1).
  *
  * The replica also requires that half of the minimum tombstone age has elapsed by its confirmed time. This prevents
- * a 0.3.0 requester with a fast clock from purging a tombstone while clients are still retrying.
+ * a requester with a fast clock from purging a tombstone while clients are still retrying.
  *
  * Source: protocol R13; register/tombstone-purge.ts. The `rules` flags are always true, except in tests.
  */

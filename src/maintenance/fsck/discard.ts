@@ -47,8 +47,6 @@ export interface DiscardDeps {
   readonly clock: Clock;
   /** The registers that are known to be lost. They are read first, which spares reading all parts of an object. */
   readonly lostNames: ReadonlySet<string>;
-  /** The running members that may have release 0.3.0, which would replicate a discard as a deletion. */
-  readonly outdatedNodes: readonly string[];
 }
 
 type Outcome = Pick<DiscardJson, 'discarded' | 'current' | 'isLockUnknown'> & Partial<Pick<DiscardJson, 'versionId'>>;
@@ -57,18 +55,12 @@ const UNCHANGED = { kind: 'unchanged', versionId: null } as const;
 const ABSENT = { kind: 'absent', versionId: null } as const;
 
 /**
- * @throws DhtError DHT_ERR_CONFLICT if the version is not lost, or if its off-site copy would be at risk.
+ * @throws DhtError DHT_ERR_CONFLICT if the version is not lost.
  * @throws ModelError ObjectLocked if the version is known to be locked.
  */
 export async function discardLost(deps: DiscardDeps, request: LostVersionRequest): Promise<DiscardJson> {
   const { name, versionId, isDryRun } = request;
   const bucket = await findBucket(deps.buckets, name);
-  const outdated = deps.outdatedNodes.join(', ');
-  if (bucket.replication && outdated !== '')
-    throw new DhtError(
-      'DHT_ERR_CONFLICT',
-      `These nodes run release 0.3.0, which would delete the off-site copy, or did not reply: ${outdated}.`,
-    );
   const outcome = await new Discard(deps, request, bucket).run();
   return { name, versionId, ...outcome, isDryRun };
 }

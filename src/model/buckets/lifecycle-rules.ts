@@ -16,7 +16,7 @@ export interface LifecycleRule {
   /** ExpiredObjectDeleteMarker was given as false. It has no effect, and is stored for the same reason. */
   readonly keepsMarkers?: true;
   readonly expiration: { readonly days: number } | { readonly atMs: number } | { readonly markers: true } | null;
-  /** With `isCountOnly`, versions expire regardless of their age. `days` is then 0, so older releases skip the rule. */
+  /** With `isCountOnly`, versions expire regardless of their age. `days` is then 0. */
   readonly noncurrent: { readonly days: number; readonly kept: number; readonly isCountOnly?: true } | null;
   readonly abortUploadsDays: number | null;
 }

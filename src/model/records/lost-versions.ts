@@ -11,7 +11,7 @@ import { NO_PROTECTION, type Version } from './object-version.ts';
 import { EMPTY_HEAD, type Head } from './records.ts';
 import { formatVersionId, NULL_VERSION_ID, toSeq, type Seq } from './seq.ts';
 
-/** Release 0.3.0 takes it for an upload without a manifest, so its reads fail too. */
+/** Part of the stored format: an upload without a manifest, which no read can mistake for data. */
 const LOST_DATA = { kind: 'upload', uploadId: '', manifestId: '', partCount: 0 } as const;
 
 export function isLostVersion(version: Version | null): boolean {

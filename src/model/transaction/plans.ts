@@ -164,7 +164,7 @@ export function* planDeleteVersion(
   const { prev } = victim;
   const version = prev === null ? null : yield* read((key) => key.readNewestVersion(prev, head.nullSeq));
   if (version === null) return { ...change, current: { kind: 'none' }, body: 'none' };
-  return { ...change, current: { kind: 'promoted', version: toPromoted(version) }, body: locateBody(head, version) };
+  return { ...change, current: { kind: 'promoted', version }, body: locateBody(head, version) };
 }
 
 /** Changes the tags, ACL, retention or legal hold of a version. Changes nothing for a delete marker. */
@@ -320,12 +320,6 @@ function getDefaultRetention(bucket: Bucket, nowMs: number): Retention | null {
   const rule = bucket.objectLock?.default ?? null;
   if (rule === null) return null;
   return { mode: rule.mode, untilMs: nowMs + (rule.unit === 'Years' ? rule.count * YEAR_DAYS : rule.count) * DAY_MS };
-}
-
-/** Release 0.3.0 reads no manifest for an empty object, so it would serve and replicate an empty stand-in. */
-function toPromoted(version: Version): Version {
-  if (version.kind !== 'object' || !isLostVersion(version)) return version;
-  return { ...version, content: { ...version.content, size: Math.max(version.content.size, 1) } };
 }
 
 function locateBody({ current }: Head, version: Version): Change['body'] {

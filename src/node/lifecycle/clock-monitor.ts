@@ -245,7 +245,7 @@ export class ClockMonitor implements ClusterTime {
       witnesses.map(async (witness) => {
         const reading = witness.nodeId === view.self ? { offset: local, agreed: null } : await this.#readPeer(witness);
         if (reading !== null) record(reading);
-        // A peer that is down must not delay writes, even if the others run 0.3.0 or disagree.
+        // A peer that is down must not delay writes, even if the others are silent or disagree.
         if (this.#isAgreed || (pending.delete(witness) && pending.size === 0)) release();
       }),
     );
@@ -285,7 +285,7 @@ export class ClockMonitor implements ClusterTime {
     return offset;
   }
 
-  /** Returns null if the peer does not reply, or runs release 0.3.0. */
+  /** Returns null if the peer does not reply. */
   async #readPeer({ nodeId, advertise }: LayoutMember): Promise<Reading | null> {
     const { clock, caller } = this.#deps;
     const sentAt = clock.monotonicNow();

@@ -112,14 +112,12 @@ export class LocalReporter {
       hasKeyringFailure: configuration.hasKeyringFailure,
       hasSplitBrain: member.membership.fork !== null,
       settingWarnings: configuration.listSettingWarnings().slice(0, MAX_REPORT_LIST_LENGTH),
-      extension: {
-        clockSkewMs: Math.abs(this.#components.clockMonitor.skewMs),
-        isClockAhead: this.#components.clockMonitor.skewMs > 0,
-        lostCount: this.#components.lostItems.count,
-        lostSample: sampleLostItems(this.#components.lostItems),
-        stuckDeliveries: this.#components.countStuckDeliveries?.() ?? 0,
-        bodies: this.#describeBodies(view),
-      },
+      clockSkewMs: Math.abs(this.#components.clockMonitor.skewMs),
+      isClockAhead: this.#components.clockMonitor.skewMs > 0,
+      lostCount: this.#components.lostItems.count,
+      lostSample: sampleLostItems(this.#components.lostItems),
+      stuckDeliveries: this.#components.countStuckDeliveries?.() ?? 0,
+      bodies: this.#describeBodies(view),
     };
   }
 

@@ -22,7 +22,7 @@ export async function narrowIfRecoded(
   await collector.refresh();
   const reports = indexReports(collector.reports);
   const isRecoded = members.every(({ nodeId }) =>
-    reports.get(nodeId)?.extension?.bodies?.byCode.every(({ dataShards }) => dataShards <= code.dataShards),
+    reports.get(nodeId)?.bodies.byCode.every(({ dataShards }) => dataShards <= code.dataShards),
   );
   if (isRecoded) driver.dispatch({ kind: 'update', epoch, update: { ...EMPTY_UPDATE, replicas: getCodeWidth(code) } });
 }

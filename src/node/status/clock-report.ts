@@ -14,7 +14,7 @@ const UNITS = [
 
 export function listClockWarnings({ members }: Layout, reports: ReadonlyMap<NodeId, MemberReport>): string[] {
   return members.flatMap(({ nodeId, name }) => {
-    const { clockSkewMs = 0, isClockAhead = false } = reports.get(nodeId)?.extension ?? {};
+    const { clockSkewMs = 0, isClockAhead = false } = reports.get(nodeId) ?? {};
     if (clockSkewMs < MIN_WARNING_SKEW_MS) return [];
     const [unit, unitMs] = UNITS.find(([, ms]) => clockSkewMs >= 2 * ms) ?? ['seconds', 1_000];
     return (

@@ -76,7 +76,7 @@ function registerVerdictGauges(meter: Meter): (ring: RingView) => void {
     name: 'dht_lost_items',
     help: 'Lower bound of the objects, parts and records without an intact copy. Cluster-wide; aggregate with max.',
   });
-  return ({ health, causes, lostItems = 0 }) => {
+  return ({ health, causes, lostItems }) => {
     lostGauge.set(lostItems);
     for (const status of HEALTH_STATUSES) healthGauge.set(Number(status === health), { status });
     for (const cause of HEALTH_CAUSE_CODES)

@@ -83,7 +83,7 @@ function checkIndexMemory(before: Layout, after: Layout, reports: Reports): stri
   const [sharesBefore, sharesAfter] = [sumShares(before, 'old'), sumShares(after, 'old')];
   const full = before.members.filter(({ nodeId }) => {
     const growth = (sharesAfter.get(nodeId) ?? 0) / (sharesBefore.get(nodeId) ?? Infinity);
-    return growth * (reports.get(nodeId)?.extension?.bodies?.indexRatio ?? 0) >= INDEX_FULL_RATIO;
+    return growth * (reports.get(nodeId)?.bodies.indexRatio ?? 0) >= INDEX_FULL_RATIO;
   });
   if (after.replicas <= before.replicas || full.length === 0) return null;
   return (
@@ -95,7 +95,7 @@ function checkIndexMemory(before: Layout, after: Layout, reports: Reports): stri
 function measureContents(layout: Layout, reports: Reports): Contents {
   const replicas = sum([...sumShares(layout, 'old').values()]);
   const fileBodies = [...reports.values()]
-    .flatMap(({ extension }) => extension?.bodies?.byCode ?? [])
+    .flatMap(({ bodies }) => bodies.byCode)
     .map(({ dataShards, bytes }) => ({ dataShards, bytes: bytes / replicas }));
   const storedBytes = sum([...reports.values()].map((report) => report.storedBytes)) / replicas;
   return {

@@ -230,7 +230,7 @@ function checkLostItems(cluster: Cluster): HealthCause | null {
   return checkReports(
     cluster,
     'data-lost',
-    ({ extension }) => (extension?.lostCount ?? 0) > 0,
+    ({ lostCount }) => lostCount > 0,
     () => ({
       summary: `At least ${count} ${count === 1 ? 'item is' : 'items are'} lost: no replica has an intact copy.`,
       nextStep: 'List them with "dht lost", then adopt a copy or discard them. See docs/operations/lost-data.md.',
@@ -406,7 +406,7 @@ function checkLostRepairs(cluster: Cluster): HealthCause | null {
   return checkReports(
     cluster,
     'shards-unverified',
-    ({ extension }) => extension?.bodies?.hasLostRepairs === true,
+    ({ bodies }) => bodies.hasLostRepairs,
     (nodes) => ({
       summary: `${formatNames(nodes)} restarted or dropped repairs during the rebalance, so shards may be missing.`,
       nextStep: 'Wait for the rebalance to finish. Do not stop another node until then.',
@@ -461,8 +461,8 @@ function adviseOnDownNodes({ layout, reports, isUp, hasSecretMismatch }: Cluster
   return `Restart or reconnect ${formatNames(stopped)}. ${adviceIfLost}`;
 }
 
-function lacksShards({ extension }: MemberReport): boolean {
-  return extension?.bodies !== undefined && (extension.bodies.missingShards > 0 || extension.bodies.rebuildShare > 0);
+function lacksShards({ bodies }: MemberReport): boolean {
+  return bodies.missingShards > 0 || bodies.rebuildShare > 0;
 }
 
 function isFull(report: MemberReport | undefined): boolean {

@@ -10,7 +10,7 @@ export interface LostItemPage {
   readonly items: readonly LostItem[];
   /** The `after` of the next page, or null for the last page. */
   readonly cursor: string | null;
-  /** The members that did not reply, or that run release 0.3.0. */
+  /** The members that did not reply. */
   readonly missingNodes: readonly string[];
 }
 
@@ -55,7 +55,7 @@ export function sampleLostItems(lostItems: LostItems): number[] {
 
 /** Counts each item once. The result is a lower bound if a member knows of more items than its sample holds. */
 export function countLostItems(reports: ReadonlyMap<unknown, MemberReport>): number {
-  const extensions = [...reports.values()].flatMap(({ extension }) => extension ?? []);
-  const sampled = new Set(extensions.flatMap(({ lostSample }) => lostSample));
-  return Math.max(sampled.size, ...extensions.map(({ lostCount }) => lostCount));
+  const members = [...reports.values()];
+  const sampled = new Set(members.flatMap(({ lostSample }) => lostSample));
+  return Math.max(sampled.size, ...members.map(({ lostCount }) => lostCount));
 }

@@ -114,11 +114,8 @@ export class ReportCollector {
           return outcome.kind === 'reply' && outcome.reply.kind === 'reports-reply' ? outcome.reply.body : [];
         }),
     );
-    // Reversed, so that the first collector's report of a member takes precedence on every node. A collector that runs
-    // an older release drops the fields that it does not know, so its reports come last.
-    const reports = replies.reverse().flat();
-    const extended = reports.filter(({ extension }) => extension !== undefined);
-    const merged = indexReports([...reports, ...extended, ...extended.filter(({ extension }) => extension?.bodies)]);
+    // Reversed, so that the first collector's report of a member takes precedence on every node.
+    const merged = indexReports(replies.reverse().flat());
     return merged.size > 0 ? [...merged.values()] : await this.collect(isScrape);
   }
 

@@ -226,7 +226,7 @@ function listOverloadWarnings(layout: Layout, overload: Overload): string[] {
 }
 
 function listDeliveryWarnings(reports: readonly MemberReport[]): string[] {
-  const count = reports.reduce((sum, { extension }) => sum + (extension?.stuckDeliveries ?? 0), 0);
+  const count = reports.reduce((sum, { stuckDeliveries }) => sum + stuckDeliveries, 0);
   if (count === 0) return [];
   return [
     `Changes to ${count} ${count === 1 ? 'key' : 'keys'} are rejected by a replication target or webhook, or are ` +

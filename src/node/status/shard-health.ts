@@ -64,7 +64,7 @@ export function buildCodingView(input: CodingInput): CodingJson | null {
   const { layout, reports, isUp } = input;
   const maxDataShards = findMaxDataShards(layout, reports);
   const { code } = layout;
-  const unsweptBytes = sum(reports.values(), ({ extension }) => extension?.bodies?.pinnedBytes ?? 0);
+  const unsweptBytes = sum(reports.values(), ({ bodies }) => bodies.pinnedBytes);
   if (code === undefined || (Math.max(code.dataShards, maxDataShards) === 1 && unsweptBytes === 0)) return null;
   const ranges = getAllReplicaSets(layout);
   const spareShards = Math.min(...ranges.map((sets) => countToleratedLosses(input, sets, maxDataShards)));
@@ -95,11 +95,11 @@ function countToleratedLosses({ isComplete, isVerified }: CodingInput, sets: Rep
 function estimateMissingShards(input: CodingInput): Pick<CodingJson, 'degradedObjects' | 'rebuild'> {
   const { layout, reports, isUp } = input;
   const coded = estimateBodies(input, ({ dataShards }) => dataShards > 1);
-  const states = [...reports.values()].flatMap(({ extension }) => extension?.bodies ?? []);
+  const states = [...reports.values()].map(({ bodies }) => bodies);
   const rebuildShare = sum(states, (state) => state.rebuildShare);
   // The repair queue does not know which of its keys have coded bodies.
-  const knownCount = sum(reports.values(), ({ overdueKeys, extension }) =>
-    Math.max(extension?.bodies?.missingShards ?? 0, Math.min(overdueKeys, coded.count)),
+  const knownCount = sum(reports.values(), ({ overdueKeys, bodies }) =>
+    Math.max(bodies.missingShards, Math.min(overdueKeys, coded.count)),
   );
   // A slot that a running newcomer is filling is part of `rebuildShare`.
   const isSlotDown = ({ all, slots }: ReplicaSets, nodeId: NodeId): boolean =>
@@ -127,7 +127,7 @@ function estimateBodies(
   const shares = computeRingShares(layout);
   const replicas = sum(
     reports.values(),
-    ({ nodeId, extension }) => (shares.get(nodeId)?.heldShare ?? 0) - (extension?.bodies?.rebuildShare ?? 0),
+    ({ nodeId, bodies }) => (shares.get(nodeId)?.heldShare ?? 0) - bodies.rebuildShare,
   );
   const matches = [...reports.values()].flatMap(listBodies).filter(isMatch);
   const estimate = (select: (bodies: BodyCount) => number): number =>
@@ -139,8 +139,8 @@ function estimateBodies(
   };
 }
 
-function listBodies({ extension }: MemberReport): readonly BodyCount[] {
-  return extension?.bodies?.byCode ?? [];
+function listBodies({ bodies }: MemberReport): readonly BodyCount[] {
+  return bodies.byCode;
 }
 
 function sumShare(layout: Layout, isIncluded: (sets: ReplicaSets) => boolean): number {

@@ -169,10 +169,6 @@ export class FrameStream {
       : (this.#peerHello?.channel ?? this.#options.channel);
   }
 
-  get version(): number {
-    return this.#version;
-  }
-
   /** Whether the negotiated protocol version includes this message kind. */
   supports(kind: PeerMessage['kind']): boolean {
     return getMinProtocolVersion(kind) <= this.#version;

@@ -18,7 +18,7 @@ export const MAX_LOST_PAGE_SIZE = 500;
 const nodeIds = field.list(field.nodeId, MAX_REPORT_LIST_LENGTH, 16);
 
 /** Times are sent as ages, because clocks differ between nodes. */
-const report = field.struct({
+const reportHead = field.struct({
   nodeId: field.nodeId,
   /** False after a restart, until a majority has confirmed the node's log (R16). */
   isServing: field.bool,
@@ -52,27 +52,11 @@ const report = field.struct({
   settingWarnings: field.list(field.text(field.MAX_DETAIL_BYTES), MAX_REPORT_LIST_LENGTH, 2),
 });
 
-/**
- * The fields that were added after release 0.3.0. They follow the reports in a reply, where 0.3.0 ignores them. Append
- * new fields, and keep the total within MAX_EXTENSION_BYTES.
- */
-const extensionFields = field.struct({
-  /** By how much this node's clock differs from its peers'. */
-  clockSkewMs: field.u64,
-  isClockAhead: field.bool,
-  /** Lost items that this node knows of. */
-  lostCount: field.u32,
-  /** Identifies some of them, so that an item is not counted once per replica. */
-  lostSample: field.list(field.u32, MAX_LOST_SAMPLE_SIZE, 4),
-  /** Keys in this node's own ranges that a replication target or webhook rejects, or that are damaged. */
-  stuckDeliveries: field.u32,
-});
-
 /** The accepted file bodies that have one k. `bytes` is their logical size. */
 const bodyCount = field.struct({ dataShards: field.u8, count: field.u64, bytes: field.u64 });
 export type BodyCount = field.ValueOf<typeof bodyCount>;
 
-/** The fields that protocol version 9 appends. Source: docs/internals/erasure-coding.md#status. */
+/** Source: docs/internals/erasure-coding.md#status. */
 const bodyState = field.struct({
   /** Omits each k that has no bodies. */
   byCode: field.list(bodyCount, MAX_REPLICATION_FACTOR, 17),
@@ -90,61 +74,58 @@ const bodyState = field.struct({
 });
 export type BodyState = field.ValueOf<typeof bodyState>;
 
-/** `bodies` is absent if the member, or the collector that relayed the report, lacks protocol version 9. */
-export type ReportExtension = field.ValueOf<typeof extensionFields> & { readonly bodies?: BodyState };
+/**
+ * The rest of a report. In a reply, these follow the first parts of all reports, each with a length prefix, so that a
+ * reader skips the fields that it does not know. Append new fields, and keep the total within MAX_TAIL_BYTES.
+ */
+const reportTail = field.struct({
+  /** By how much this node's clock differs from its peers'. */
+  clockSkewMs: field.u64,
+  isClockAhead: field.bool,
+  /** Lost items that this node knows of. */
+  lostCount: field.u32,
+  /** Identifies some of them, so that an item is not counted once per replica. */
+  lostSample: field.list(field.u32, MAX_LOST_SAMPLE_SIZE, 4),
+  /** Keys in this node's own ranges that a replication target or webhook rejects, or that are damaged. */
+  stuckDeliveries: field.u32,
+  bodies: bodyState,
+});
 
-const extension: field.Codec<ReportExtension> = {
-  write: (writer, value) => {
-    extensionFields.write(writer, value);
-    if (value.bodies !== undefined) bodyState.write(writer, value.bodies);
-  },
-  read: (reader) => {
-    const fields = extensionFields.read(reader);
-    return reader.remaining === 0 ? fields : { ...fields, bodies: bodyState.read(reader) };
-  },
-};
-
-/** `extension` is absent if the member, or the collector that relayed the report, runs release 0.3.0. */
-export type MemberReport = field.ValueOf<typeof report> & { readonly extension?: ReportExtension };
+export type MemberReport = field.ValueOf<typeof reportHead> & field.ValueOf<typeof reportTail>;
 
 const MIN_REPORT_BYTES = 64;
 /** With this much per member, the reports of the largest cluster still fit in one frame. */
-const MAX_EXTENSION_BYTES = 600;
+const MAX_TAIL_BYTES = 600;
 
-/** Writes nothing if no report is extended. Each extension has a length prefix, so that a reader skips newer fields. */
-function writeExtensions(writer: BinaryWriter, reports: readonly MemberReport[]): void {
-  if (reports.every((item) => item.extension === undefined)) return;
-  for (const item of reports) {
-    const fields = new BinaryWriter(64);
-    if (item.extension !== undefined) extension.write(fields, item.extension);
-    writer.bytes(fields.finish());
-  }
+function writeTail(writer: BinaryWriter, value: MemberReport): void {
+  const tail = new BinaryWriter(MIN_REPORT_BYTES);
+  reportTail.write(tail, value);
+  writer.bytes(tail.finish());
 }
 
-function readExtension(reader: BinaryReader, base: MemberReport): MemberReport {
-  const bytes = reader.remaining === 0 ? null : reader.bytes(MAX_EXTENSION_BYTES);
-  return bytes === null || bytes.length === 0 ? base : { ...base, extension: extension.read(new BinaryReader(bytes)) };
+function readTail(reader: BinaryReader, head: field.ValueOf<typeof reportHead>): MemberReport {
+  return { ...head, ...reportTail.read(new BinaryReader(reader.bytes(MAX_TAIL_BYTES))) };
 }
 
-const extendedReport: field.Codec<MemberReport> = {
+const report: field.Codec<MemberReport> = {
   write: (writer, value) => {
-    report.write(writer, value);
-    writeExtensions(writer, [value]);
+    reportHead.write(writer, value);
+    writeTail(writer, value);
   },
-  read: (reader) => readExtension(reader, report.read(reader)),
+  read: (reader) => readTail(reader, reportHead.read(reader)),
 };
 
-const extendedReports: field.BodyCodec<readonly MemberReport[]> = {
+const reports: field.BodyCodec<readonly MemberReport[]> = {
   isBody: true,
-  write: (_, reports) => {
-    const writer = new BinaryWriter(field.COUNT_BYTES + reports.length * MIN_REPORT_BYTES);
-    writer.list(reports, report.write);
-    writeExtensions(writer, reports);
+  write: (_, values) => {
+    const writer = new BinaryWriter(field.COUNT_BYTES + values.length * MIN_REPORT_BYTES);
+    writer.list(values, reportHead.write);
+    for (const value of values) writeTail(writer, value);
     return writer.finish();
   },
   read: (_, body) => {
     const reader = new BinaryReader(body);
-    return reader.list(MAX_MEMBERS, MIN_REPORT_BYTES, report.read).map((base) => readExtension(reader, base));
+    return reader.list(MAX_MEMBERS, MIN_REPORT_BYTES, reportHead.read).map((head) => readTail(reader, head));
   },
 };
 
@@ -171,8 +152,8 @@ export const HEALTH_MESSAGES = defineMessages({
     /** If `startsSync` is set, the receiver starts an anti-entropy pass and waits briefly for it. */
     fields: { startsSync: field.bool },
   },
-  'report-reply': { type: 0xb9, fields: { report: extendedReport } },
+  'report-reply': { type: 0xb9, fields: { report } },
   /** Asks a collector for the reports of all members that it can reach. A scrape accepts older ones. */
   reports: { type: 0xba, channel: 'control', replies: ['reports-reply'], fields: { isScrape: field.bool } },
-  'reports-reply': { type: 0xbb, fields: { body: extendedReports } },
+  'reports-reply': { type: 0xbb, fields: { body: reports } },
 });

@@ -10,7 +10,7 @@ const bodyReport = field.struct({
    * `intact`: stored, with no known damage. `damaged`: the accepted record references the body, but it is corrupt or
    * missing. `lost`: damaged, and the receiver has established the loss. `linked`: a link that holds whatever the
    * receiver has of its source. `linked-to-damaged`: such a link, whose source is `damaged`. `absent`: none of these.
-   * `shard` (version 9): `intact`, and the shard of the accepted record.
+   * `shard`: `intact`, and the shard of the accepted record.
    */
   state: field.oneOf(['absent', 'intact', 'damaged', 'lost', 'linked', 'linked-to-damaged', 'shard']),
   /** The key's accepted ballot, which is durable. */

@@ -92,7 +92,7 @@ export interface ReadReply {
 export const MAX_BALLOT_KEYS = 1024;
 
 const writeOrigin = field.oneOf(['client', 'replica', 'frees-space']);
-/** `coded` occurs only in a coded cluster, whose members all support protocol version 9. */
+/** `coded` occurs only in a coded cluster. */
 const prepareBody = field.oneOf(['none', 'inline', 'coded']);
 const prepareState = field.oneOf(['promised', 'rejected']);
 const acceptState = field.oneOf(['accepted', 'rejected', 'body-missing', 'body-downloading']);

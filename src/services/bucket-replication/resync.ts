@@ -298,7 +298,7 @@ export class Resync {
         if (!isActive) return;
         const configId = hash('sha256', JSON.stringify([bucket.id, bucket.replication]), 'hex');
         const isNew = progress.configId !== configId;
-        // Release 0.3.0 stores neither results nor the findings of a comparison in progress.
+        // A record of release 0.3.0 has neither results nor the findings of a comparison in progress.
         const { last, current, hasFailed = false } = progress;
         if (!isNew && !hasFailed && progress.cursor === null && last !== undefined && ageMs < last.pauseMs) return;
         await lease.hold();

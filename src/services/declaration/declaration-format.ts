@@ -19,7 +19,7 @@ import { MAX_DECLARATION_BYTES } from '../../common/domain/limits.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import { USER_PERMISSIONS, ROLES } from '../../common/domain/permissions.ts';
 import { parseIdentityPolicy } from '../../iam/access/identity-policy.ts';
-import { parsePolicy, toStoredPolicy } from '../../iam/access/policy.ts';
+import { parsePolicy } from '../../iam/access/policy.ts';
 import { RESERVED_USER_NAMES } from '../../iam/access/principal.ts';
 import { MAX_WEB_IDENTITIES } from '../../iam/access/web-identity.ts';
 import { PROVIDER_NAME, SUBJECT, RECORD_NAME, RECORD_NAME_RULE } from '../../common/domain/identity-names.ts';
@@ -336,7 +336,7 @@ function toDeclaredBucket(fields: z.infer<typeof bucketFields>): DeclaredBucket 
     }),
     ...(quota !== undefined && { quota: { bytes: quota.bytes ?? null, objects: quota.objects ?? null } }),
     ...(anonymous !== undefined && { policy: toAnonymousPolicy(name, anonymous) }),
-    ...(fields.policy !== undefined && { policy: toStoredPolicy(fields.policy) }),
+    ...(fields.policy !== undefined && { policy: fields.policy }),
     ...(lifecycle !== undefined && { lifecycle: lifecycle.map(toLifecycleRule) }),
     ...(fields.tags !== undefined && { tags: fields.tags }),
   };

@@ -14,7 +14,7 @@
  *   work-names  = (length 4 | block)*                   likewise, the names of the registers with work
  *   staged      = (bodyId 16 | position 8 | size 8)*    uploaded but uncommitted bodies, oldest first
  *   segments    = (number 4 | position 8 | end 8)*      log segments that start before the checkpoint
- *   end         = preceding block count 4 | key count 8 | records     the other pins, because release 0.3.0 skips them
+ *   end         = preceding block count 4 | key count 8 | records     the other pins
  *
  * A bucket is a hash bucket of the key index; see entry-format.ts for its entries. A large bucket is split into
  * consecutive items. Older versions are still readable. Version 2 has no `work-names`, record flags or split buckets.

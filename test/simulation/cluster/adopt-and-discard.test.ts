@@ -25,7 +25,7 @@ test.each([
     const { ciphers } = createTestEncryption(registers, { clock, random: random.fork('model') });
     const model = createTestObjectStore(new MemoryObjects(), 'node', clock, { registers, ciphers });
     const { buckets, quotas, transactions, uploadData } = model;
-    const state = { lostNames: new Set<string>(), outdatedNodes: [], checkedCopies: createCheckedCopies() };
+    const state = { lostNames: new Set<string>(), checkedCopies: createCheckedCopies() };
     const deps = { registers, ciphers, clock, buckets, quotas, transactions, uploadData, ...state };
     const toBody = (key: string): Buffer => Buffer.from(key.padEnd(size, 'x') + MARKER);
     const read = async (key: string): Promise<Buffer | null> => {

@@ -41,7 +41,7 @@ async function setUp(scenario: CodedScenario, coordinator: SimNode) {
   const { ciphers } = createTestEncryption(registers, { clock, random: random.fork('model') });
   const model = createTestObjectStore(new MemoryObjects(), 'node', clock, { registers, ciphers });
   const { buckets, quotas, transactions, uploadData } = model;
-  const state = { lostNames: new Set<string>(), outdatedNodes: [], checkedCopies: createCheckedCopies() };
+  const state = { lostNames: new Set<string>(), checkedCopies: createCheckedCopies() };
   const deps = { registers, ciphers, clock, buckets, quotas, transactions, uploadData, ...state };
   await buckets.create(BUCKET, { owner: 'anna' }, true);
   await model.objects.put(authorizeOwner(BUCKET, 'x'), buildPut(Buffer.from(BODY)));

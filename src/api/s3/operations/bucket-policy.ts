@@ -1,6 +1,6 @@
 import { MAX_BUCKET_POLICY_BYTES } from '../../../common/domain/limits.ts';
 import { isPublicAcl } from '../../../iam/access/acl.ts';
-import { isPublicPolicy, parsePolicy, toStoredPolicy } from '../../../iam/access/policy.ts';
+import { isPublicPolicy, parsePolicy } from '../../../iam/access/policy.ts';
 import type { Bucket, BucketSettings } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { createDeleteHandler, createGetHandler } from '../bucket-configuration.ts';
@@ -21,7 +21,7 @@ export const putBucketPolicy: ResourceHandler = async (request, _authz, bucket) 
   const applyPolicy = ({ publicAccessBlock }: Bucket): Partial<BucketSettings> => {
     if (publicAccessBlock?.blockPublicPolicy === true && isPublicPolicy(policy))
       throw new S3Error('AccessDenied', 'Public policies are blocked by the BlockPublicPolicy setting.');
-    return { policy: toStoredPolicy(text), policyPrincipalIds };
+    return { policy: text, policyPrincipalIds };
   };
   await request.store.buckets.update(bucket, applyPolicy);
   request.respond(204);

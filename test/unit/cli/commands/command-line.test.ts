@@ -832,7 +832,7 @@ describe.each(['target', 'webhook'])('dht %s remove --dry-run', (command) => {
   test.each([
     { node: 'accepts it', response: { ...jsonResponse(204, null), body: Buffer.alloc(0) }, exitCode: EXIT.OK },
     { node: 'finds it in use', response: toProblem(409, 'DHT_ERR_CONFLICT'), exitCode: EXIT.CONFLICT },
-    { node: 'runs 0.3.0, which rejects it', response: toProblem(400, 'DHT_ERR_REQUEST_INVALID'), exitCode: EXIT.ERROR },
+    { node: 'rejects it', response: toProblem(400, 'DHT_ERR_REQUEST_INVALID'), exitCode: EXIT.ERROR },
   ])('sends only a dry run if the node $node', async ({ response, exitCode }) => {
     adapters.handler = () => response;
     expect(await run([command, 'remove', 'a', '--dry-run'])).toBe(exitCode);

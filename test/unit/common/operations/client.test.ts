@@ -26,7 +26,6 @@ test('builds each request from its declaration', async () => {
   await api.call(PreviewMembershipChange, { add: '' });
   expect(api.requests).toEqual([
     'gateway DELETE /v1/webhooks/a%2Fb%3Fc%23?dryRun=true',
-    // Release 0.3.0 rejects any query parameter here.
     'gateway DELETE /v1/webhooks/a',
     'gateway POST /v1/webhooks/a/test {}',
     'gateway PATCH /v1/users/a {"isDisabled":false}',

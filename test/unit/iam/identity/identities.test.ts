@@ -265,7 +265,7 @@ describe('the root key', () => {
   });
 });
 
-test('stores roles and permissions under the names that release 0.3.0 reads', async () => {
+test('stores roles and permissions under their names of release 0.3.0', async () => {
   const roles = ['viewer', 'operator', 'admin'] as const;
   await createNode().saveUser({ ...ANNA, roles }, 'any');
   expect((await new Documents(store).read(`${USER_PREFIX}anna`))?.value).toMatchObject({

@@ -42,15 +42,13 @@ async function setUp(settings: Partial<BucketSettings> = {}) {
     return { ...found, body: null, open: () => reader };
   };
   const { buckets, ciphers, quotas, transactions, uploadData } = peer;
-  const outdatedNodes: string[] = [];
-  const state = { lostNames: new Set<string>(), outdatedNodes, checkedCopies: createCheckedCopies() };
+  const state = { lostNames: new Set<string>(), checkedCopies: createCheckedCopies() };
   const deps = { registers, clock, buckets, ciphers, quotas, transactions, uploadData, ...state };
   const defaults = { name: NAME, versionId: null, assumesLost: false, isDryRun: false };
   const getRecord = (name = NAME): LiveRecord => assertDefined(registers.entries.get(name), name).record as LiveRecord;
   return {
     fixture,
     getRecord,
-    outdatedNodes,
     lostNames: state.lostNames,
     loseBody: (name = NAME, code: ErrorCode = 'DHT_ERR_DATA_LOST') => failures.set(getRecord(name).body.bodyId, code),
     discard: (request: Partial<LostVersionRequest> = {}) => discardLost(deps, { ...defaults, ...request }),
@@ -206,19 +204,6 @@ describe('discard', () => {
     await expect(discard()).rejects.toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
     expect(await discard({ assumesLost: true })).toMatchObject({ current: { kind: 'absent' } });
     expect(await fixture.read()).toBeNull();
-  });
-
-  test('refuses in a replicated bucket while a member would delete the off-site copy', async () => {
-    const { fixture, loseBody, discard, outdatedNodes } = await setUp();
-    await fixture.put('small');
-    loseBody();
-    outdatedNodes.push('old:4000');
-    await discard({ isDryRun: true });
-    const destination = { target: 'remote', bucket: 'copy' };
-    await fixture.configure({ replication: { role: '', destination, rules: [], configuredMs: 0 } });
-    await expect(discard({ assumesLost: true })).rejects.toThrow('old:4000');
-    outdatedNodes.pop();
-    expect(await discard()).toMatchObject({ discarded: 'version' });
   });
 
   test('announces that an older version becomes current', async () => {

@@ -125,7 +125,7 @@ test('a single node reports a backward jump, and then holds back a jump to its e
   expect(await advance(2_000)).toMatchObject({ confirmed: 0, skew: 5 });
 });
 
-test('writes do not wait for a peer that is down while the other one runs 0.3.0', async () => {
+test('writes do not wait for a peer that is down while the other one does not report its time', async () => {
   const { monitor } = startMonitor([0, null, 0], ['2']);
   await new Promise(setImmediate);
   await expect(Promise.race([monitor.waitForSample(), Promise.resolve('waits')])).resolves.not.toBe('waits');

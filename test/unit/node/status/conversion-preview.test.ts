@@ -22,7 +22,7 @@ function preview(layout: Layout, code: string, large: number, small = 0, indexRa
   const reports = [...sumShares(layout, 'old')].map(([nodeId, share]) => {
     const storedBytes = Math.round(share * GIB * (large / dataShards + small));
     const bodies = { byCode: [{ dataShards, count: 1, bytes: share * large * GIB }], indexRatio };
-    const report = { totalBytes: 100 * GIB, freeBytes: 100 * GIB - storedBytes, storedBytes, extension: { bodies } };
+    const report = { totalBytes: 100 * GIB, freeBytes: 100 * GIB - storedBytes, storedBytes, bodies };
     return [nodeId, report as unknown as MemberReport] as const;
   });
   return previewConversion(layout, parseCode(code) ?? { dataShards: 1, parityShards: 2 }, new Map(reports));

@@ -4,7 +4,7 @@ import { assessHealth, REBALANCE_STUCK_MS, type HealthInput } from '../../../../
 import { indexReports } from '../../../../src/node/status/report-collector.ts';
 import type { MemberReport } from '../../../../src/rpc/protocol/message.ts';
 import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
-import { buildMemberReport, buildReportExtension } from './member-report-fixture.ts';
+import { buildMemberReport } from './member-report-fixture.ts';
 
 /** Deviations from a report without problems, by member. Null means that the member does not report. */
 type Reports = readonly (Partial<MemberReport> | null)[];
@@ -54,7 +54,7 @@ test.each<[string, Reports, Partial<HealthInput>, string]>([
   ['a rebalance in which one member receives data', [IDLE, IDLE], { layout: MOVING }, 'healthy'],
   ['a rebalance without progress', [IDLE, IDLE, IDLE], { layout: MOVING }, 'degraded rebalance-stuck'],
   ['no rebalance', [IDLE, IDLE, IDLE], {}, 'healthy'],
-  ['a lost item', [{ extension: buildReportExtension({ lostCount: 1 }) }], {}, 'degraded data-lost:a:1'],
+  ['a lost item', [{ lostCount: 1 }], {}, 'degraded data-lost:a:1'],
   ['damage in the last fsck', [{}, { fsck: { damagedVersions: 2, finishedAtMs: 5 } }], {}, 'degraded objects-damaged'],
   [
     'damage that a later fsck cleared',

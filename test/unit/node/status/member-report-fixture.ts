@@ -1,5 +1,5 @@
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { BodyState, ReportExtension } from '../../../../src/rpc/protocol/health-messages.ts';
+import type { BodyState } from '../../../../src/rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../../../src/rpc/protocol/message.ts';
 
 /** Builds the report of a member without any problem, except for the overrides. */
@@ -24,17 +24,12 @@ export function buildMemberReport(nodeId: NodeId, overrides: Partial<MemberRepor
     hasKeyringFailure: false,
     hasSplitBrain: false,
     settingWarnings: [],
-    ...overrides,
-  };
-}
-
-export function buildReportExtension(overrides: Partial<ReportExtension> = {}): ReportExtension {
-  return {
     clockSkewMs: 0,
     isClockAhead: false,
     lostCount: 0,
     lostSample: [],
     stuckDeliveries: 0,
+    bodies: buildBodyState(),
     ...overrides,
   };
 }

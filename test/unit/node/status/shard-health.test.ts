@@ -10,10 +10,10 @@ import { sumRebuildShare } from '../../../../src/node/status/shard-health.ts';
 import type { BodyState } from '../../../../src/rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../../../src/rpc/protocol/message.ts';
 import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
-import { buildBodyState, buildMemberReport, buildReportExtension } from './member-report-fixture.ts';
+import { buildBodyState, buildMemberReport } from './member-report-fixture.ts';
 
 /** A member's deviations from a report without problems. Null means that it is down. */
-type Deviation = (Partial<MemberReport> & { readonly bodies?: Partial<BodyState> }) | null;
+type Deviation = (Omit<Partial<MemberReport>, 'bodies'> & { readonly bodies?: Partial<BodyState> }) | null;
 
 const getId = (index: number): NodeId => toHashedNodeId(`n${index}:1`);
 
@@ -55,8 +55,8 @@ function getStatus(layout: Layout, deviations: readonly Deviation[] = [], shared
     layout.members.flatMap((_, i) => {
       if (deviations[i] === null) return [];
       const { bodies, ...fields } = deviations[i] ?? {};
-      const extension = buildReportExtension({ bodies: buildBodyState({ byCode, ...shared, ...bodies }) });
-      return [buildMemberReport(getId(i), { totalBytes: 2 ** 40, freeBytes: 2 ** 39, extension, ...fields })];
+      const state = buildBodyState({ byCode, ...shared, ...bodies });
+      return [buildMemberReport(getId(i), { totalBytes: 2 ** 40, freeBytes: 2 ** 39, bodies: state, ...fields })];
     }),
   );
   return buildRingReport({

@@ -49,6 +49,15 @@ const health = fc.record({
   space: fc.constantFrom(...SPACE_LEVELS),
   isDiskSlow: fc.boolean(),
 });
+const bodyState = fc.record({
+  byCode: list(fc.record({ dataShards: fc.integer({ min: 1, max: 8 }), count: u64, bytes: u64 })),
+  pinnedBytes: u64,
+  missingShards: u64,
+  rebuildShare: fc.double({ min: 0, max: 1, noNaN: true }),
+  rebuildSeconds: fc.option(u64),
+  hasLostRepairs: fc.boolean(),
+  indexRatio: fc.double({ min: 0, max: 1, noNaN: true }),
+});
 const report = fc.record({
   nodeId,
   isServing: fc.boolean(),
@@ -69,26 +78,13 @@ const report = fc.record({
   hasKeyringFailure: fc.boolean(),
   hasSplitBrain: fc.boolean(),
   settingWarnings: list(text),
-});
-const reportExtension = fc.record({
   clockSkewMs: count,
   isClockAhead: fc.boolean(),
   lostCount: count,
   lostSample: list(count),
   stuckDeliveries: count,
+  bodies: bodyState,
 });
-const bodyState = fc.record({
-  byCode: list(fc.record({ dataShards: fc.integer({ min: 1, max: 8 }), count: u64, bytes: u64 })),
-  pinnedBytes: u64,
-  missingShards: u64,
-  rebuildShare: fc.double({ min: 0, max: 1, noNaN: true }),
-  rebuildSeconds: fc.option(u64),
-  hasLostRepairs: fc.boolean(),
-  indexRatio: fc.double({ min: 0, max: 1, noNaN: true }),
-});
-const extendedReport = fc
-  .tuple(report, reportExtension, fc.option(bodyState))
-  .map(([base, fields, bodies]) => ({ ...base, extension: bodies === null ? fields : { ...fields, bodies } }));
 const gossip = list(
   fc.record({
     nodeId,
@@ -645,14 +641,14 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     samples: list(fc.record({ atMs: u64, usedBytes: u64, bodyBytes: u64 })),
   }),
   report: fc.record({ kind: literal('report'), startsSync: fc.boolean() }),
-  'report-reply': fc.record({ kind: literal('report-reply'), report: extendedReport }),
+  'report-reply': fc.record({ kind: literal('report-reply'), report }),
   'lost-items': fc.record({ kind: literal('lost-items'), after: key, limit: u16 }),
   'lost-items-reply': fc.record({
     kind: literal('lost-items-reply'),
     body: list(fc.record({ key, name, part: fc.constantFrom('record' as const, 'body' as const), sinceMs: u64 })),
   }),
   reports: fc.record({ kind: literal('reports'), isScrape: fc.boolean() }),
-  'reports-reply': fc.record({ kind: literal('reports-reply'), body: list(fc.oneof(report, extendedReport)) }),
+  'reports-reply': fc.record({ kind: literal('reports-reply'), body: list(report) }),
   fault: fc.record({
     kind: literal('fault'),
     code: fc.constantFrom(...(Object.keys(ERRORS) as ErrorCode[])),
