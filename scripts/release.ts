@@ -147,9 +147,14 @@ const SUITES: Readonly<Record<string, Suite>> = {
     commands: [['test/e2e/soak/main.ts']],
   },
   upgrade: {
-    description: 'rolling upgrades of three and five nodes from release 0.3.0, under load; needs the full git history',
+    description:
+      'rolling upgrades of replicated and coded clusters from release 0.4.0, under load; needs the full git history',
     checkPrerequisites: requireOldCommit,
-    commands: [['test/e2e/upgrade/main.ts'], ['test/e2e/upgrade/main.ts', '--nodes', '5', '--skip-gc']],
+    commands: [
+      ['test/e2e/upgrade/main.ts'],
+      ['test/e2e/upgrade/main.ts', '--nodes', '5', '--skip-gc'],
+      ['test/e2e/upgrade/main.ts', '--nodes', '4', '--code', '2+2', '--skip-gc'],
+    ],
   },
   offsite: {
     description: 'replicates to MinIO and to a second cluster while killing both sides, then restores; needs minio',
@@ -193,7 +198,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       requireCommand('kubectl', 'version', '--client');
       requireOldCommit();
       if ((process.env['DHT_TEST_OLD_IMAGE'] ?? '') === '')
-        throw new Error('Set DHT_TEST_OLD_IMAGE to an image of release 0.3.0.');
+        throw new Error('Set DHT_TEST_OLD_IMAGE to an image of release 0.4.0.');
     },
     commands: [
       [...JEST, '--selectProjects', 'kube'],

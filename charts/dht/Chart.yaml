@@ -21,9 +21,5 @@ annotations:
   license: Apache-2.0
   artifacthub.io/license: Apache-2.0
   artifacthub.io/changes: |
-    - kind: changed
-      description: The first pod generates a root key. On upgrade, the token "first" becomes that key.
     - kind: removed
-      description: gateway.auth.existingSecret, gateway.auth.usersSecret, canary.tokenSecret and canary.api.
-    - kind: added
-      description: gateway.auth.rootKeySecret, canary.accessKeySecret and cluster.code.
+      description: Upgrades from chart 0.3.0. Upgrade to 0.4.0 first.

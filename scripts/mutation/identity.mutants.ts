@@ -50,7 +50,19 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/platform/kubernetes/cluster-agreement.ts',
     ['test/unit/platform/kubernetes/kubernetes-cluster-info.test.ts'],
-    [['upgrade: a removed root key returns as the token', 'record.tokensMigrated === null', 'true']],
+    [['upgrade: a root key replaces unmigrated tokens', 'tokensMigrated !== null', 'true']],
+  ),
+  ...createMutants(
+    'src/app/program/token-volume.ts',
+    ['test/unit/app/program/token-volume.test.ts'],
+    [
+      [
+        'upgrade: a directory with tokens is opened',
+        'await needsTokenMigration(disk, directory).catch(() => false)',
+        'false',
+      ],
+      ['upgrade: a directory of release 0.4.0 is refused', 'outcome.identity.members === undefined', 'true'],
+    ],
   ),
   ...createMutants(
     'src/iam/identity/keyring.ts',
@@ -85,7 +97,6 @@ export const MUTANTS: readonly Mutant[] = [
         "await this.#legacyToken.isRevoked(rootKey, 'current')",
         'false',
       ],
-      ['upgrade: a rollback revives a rotated token', 'await this.#legacyToken.revoke(previous);', ';'],
       ['rotation: the root key needs no quorum', "freshness === 'current' ?", 'false ?'],
     ],
   ),

@@ -82,38 +82,11 @@ test(
 );
 
 test(
-  'the token "first" becomes the root key, and never returns once it is revoked',
+  'a token that release 0.4.0 has made the root key stays valid until that key is rotated',
   async () => {
-    api.updateSecret({ tokens: TOKEN });
+    api.updateSecret({ tokens: TOKEN, tokensMigrated: 'true', rootKey: TOKEN });
     await restart();
-    await waitUntil(() => Promise.resolve(readSecretEntry('rootKey') === TOKEN), READY_TIMEOUT_MS, 'it is stored');
     expect(await listStatuses(null, TOKEN)).toEqual([401, 200]);
-
-    api.updateSecret({ rootKey: '' });
-    await restart();
-    await waitUntil(async () => (await listStatuses(TOKEN)).includes(401), READY_TIMEOUT_MS, 'the token is revoked');
-
-    // The Secret is restored from a backup of release 0.3.0. The pod exits to load a new key.
-    api.updateSecret({ rootKey: '', tokensMigrated: '' });
-    node.kill('SIGKILL');
-    await node.exited;
-    launch();
-    await node.exited;
-    await restart();
-    expect(await listStatuses(null, TOKEN, readSecretEntry('rootKey'))).toEqual([401, 401, 200]);
-    expect(readSecretEntry('tokens')).toBe(TOKEN);
-  },
-  4 * READY_TIMEOUT_MS,
-);
-
-test(
-  'a token that a root key of the operator has replaced does not return when that key is rotated',
-  async () => {
-    api.updateSecret({ tokens: TOKEN, rootKey: 'root:a-key-of-the-operator' });
-    await restart();
-    expect(await listStatuses(TOKEN)).toEqual([401]);
-    const isRetired = (): Promise<boolean> => Promise.resolve(readSecretEntry('tokensMigrated') !== '');
-    await waitUntil(isRetired, READY_TIMEOUT_MS, 'the token is retired');
 
     api.updateSecret({ rootKey: '' });
     await restart();
@@ -122,14 +95,11 @@ test(
   2 * READY_TIMEOUT_MS,
 );
 
-test.each(['', 'root:a-key-of-the-operator'])(
-  'another token keeps the pod from starting (rootKey "%s")',
-  async (rootKey) => {
-    api.updateSecret({ rootKey, tokens: `${TOKEN}\nweb:another-token-of-the-operator` });
-    launch();
-    await node.exited;
-    const isExplained = (): boolean => readFileSync(node.logFile, 'utf8').includes('tokens that would stop working');
-    await waitUntil(() => Promise.resolve(isExplained()), READY_TIMEOUT_MS, 'the log has instructions');
-    expect(readSecretEntry('rootKey')).toBe(rootKey);
-  },
-);
+test('unmigrated tokens keep the pod from starting', async () => {
+  api.updateSecret({ tokens: TOKEN });
+  launch();
+  await node.exited;
+  const isExplained = (): boolean => readFileSync(node.logFile, 'utf8').includes('Run release 0.4.0 first');
+  await waitUntil(() => Promise.resolve(isExplained()), READY_TIMEOUT_MS, 'the log has instructions');
+  expect(readSecretEntry('rootKey')).toBe('');
+});

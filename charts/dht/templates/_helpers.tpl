@@ -228,9 +228,19 @@ true
 {{- $names | uniq | sortAlpha | toJson -}}
 {{- end -}}
 
+{{/* Fails an upgrade from a chart before 0.4.0. Without an API server to query, `lookup` finds nothing. */}}
+{{- define "dht.rejectOldRelease" -}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "dht.fullname" .) | default dict -}}
+{{- $chart := dig "metadata" "labels" "helm.sh/chart" "" $live -}}
+{{- if regexMatch `-0\.[0-3]\.[0-9]+$` $chart -}}
+{{- fail (printf "\n\nCannot upgrade from chart %s. Nothing has been changed. Upgrade to release 0.4.0 first; see docs/operations/upgrade.md\n" $chart) -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Validates combinations of values and reports all errors together. */}}
 {{- define "dht.validate" -}}
-{{- $errors := concat (include "dht.removedValueErrors" . | fromJsonArray) (include "dht.codeErrors" . | fromJsonArray) -}}
+{{- include "dht.rejectOldRelease" . -}}
+{{- $errors := include "dht.codeErrors" . | fromJsonArray -}}
 {{- if ne .Values.podManagementPolicy "Parallel" -}}
 {{- $errors = append $errors "podManagementPolicy must be Parallel: OrderedReady deadlocks because the first pod is not ready until its peers start" -}}
 {{- end -}}
@@ -268,7 +278,6 @@ true
 {{- if $errors -}}
 {{- fail (printf "\n\nInvalid dht values:\n- %s\n" (join "\n- " $errors)) -}}
 {{- end -}}
-{{- include "dht.rejectGatewayTokens" . -}}
 {{- end -}}
 
 {{/*

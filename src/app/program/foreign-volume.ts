@@ -13,10 +13,11 @@ import { listDataDirectories } from '../config/data-directories.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { parseManifest } from './drives/drive-plan.ts';
 import { DRIVE_TIMEOUT_MS } from './drives/drive.ts';
+import { rejectTokenVolume } from './token-volume.ts';
 
 /**
  * @param isSupervisor - A supervisor finds the node of each drive itself.
- * @throws DhtError DHT_ERR_DATA_DIR_FOREIGN
+ * @throws DhtError DHT_ERR_DATA_DIR_FOREIGN, or DHT_ERR_DATA_DIR_OLDER (token-volume.ts).
  */
 export async function rejectForeignVolumes(settings: NodeSettings, isSupervisor: boolean): Promise<void> {
   const isDirectory = (path: string): Promise<boolean> =>
@@ -28,6 +29,8 @@ export async function rejectForeignVolumes(settings: NodeSettings, isSupervisor:
     if (listNodeDirectories(names).length === 0) rejectServerVolume(directory, names);
     if (names.length === 0) await rejectNestedVolume(isDirectory, directory);
     if (!isSupervisor && names.includes(MANIFEST_FILE)) await rejectFormerDrive(settings, names);
+    if (!isSupervisor && names.length > 0)
+      await rejectTokenVolume(new NodeDisk(), getNodeDirectory(directory, settings));
   };
   await Promise.all(listDataDirectories(settings.dataDir).map(check));
 }

@@ -6,7 +6,6 @@ import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { Installation } from '../../platform/kubernetes/installation.ts';
 import { KubernetesClusterInfo } from '../../platform/kubernetes/kubernetes-cluster-info.ts';
-import { parseLegacyTokens } from '../../platform/kubernetes/legacy-tokens.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -23,13 +22,6 @@ const CLUSTER_ID_POLL_MS = 1_000;
 
 /** The size limit of a Kubernetes Secret. */
 const MAX_ENTRY_BYTES = 1024 * 1024;
-
-export interface InstallationRootKey {
-  /** Has a root key, unless the node runs outside Kubernetes or with --anonymous. */
-  readonly settings: NodeSettings;
-  /** Set if the root key is still a token of release 0.3.0. Call it once the cluster has been read. */
-  readonly migrateToken?: (isRevoked: boolean) => Promise<void>;
-}
 
 /** Returns null unless the Kubernetes settings are set. */
 export async function loadInstallation(
@@ -61,35 +53,19 @@ export async function loadInstallation(
 /**
  * Adds the root key from the Secret to the settings, unless they have one or allow anonymous access.
  *
- * @throws DhtError DHT_ERR_SETTING_INVALID if the key is malformed, or the Secret has tokens that would stop working.
+ * @throws DhtError DHT_ERR_SETTING_INVALID if the key is malformed, or the Secret has unmigrated tokens.
  */
 export async function loadInstallationRootKey(
   settings: NodeSettings,
   installation: Installation | null,
-  { files, log }: { readonly files: SettingFiles; readonly log: Log },
-): Promise<InstallationRootKey> {
+  files: SettingFiles,
+): Promise<NodeSettings> {
   const { anonymous, rootAccessKey, kubernetesSecretDir: directory } = settings;
-  if (installation === null || anonymous) return { settings };
-  const readMounted = async (entry: string): Promise<string | null> => {
-    const bytes = directory === null ? null : await readIfPresent(files, path.join(directory, entry), MAX_ENTRY_BYTES);
-    return bytes?.toString('utf8').trim() || null;
-  };
-  const mounted = await readMounted('rootKey');
-  const tokens = await readMounted('tokens');
-  // Otherwise `proposeRootKey` checks the tokens, and sees the operator's fix sooner than the mounted copy does.
-  if (rootAccessKey !== null || mounted !== null) parseLegacyTokens(tokens, true);
-  if (rootAccessKey !== null) return { settings };
-
-  const { rootKey, isToken } =
-    mounted === null ? await installation.proposeRootKey() : { rootKey: mounted, isToken: false };
-  if (!isToken && tokens !== null) installation.retireToken();
-  const migrateToken = async (isRevoked: boolean): Promise<void> => {
-    if ((await installation.migrateToken(isRevoked ? null : rootKey)) === rootKey) return;
-    log.error('The token "first" cannot be the root key; restarting with the "rootKey" entry of the Secret');
-    exitProcess(EXIT.ERROR);
-  };
-  const source = 'The "rootKey" entry of the Kubernetes Secret';
-  return { settings: withRootKey(settings, rootKey, source), ...(isToken && { migrateToken }) };
+  if (installation === null || anonymous || rootAccessKey !== null) return settings;
+  const mounted =
+    directory === null ? null : await readIfPresent(files, path.join(directory, 'rootKey'), MAX_ENTRY_BYTES);
+  const rootKey = mounted?.toString('utf8').trim() || (await installation.ensureRootKey());
+  return withRootKey(settings, rootKey, 'The "rootKey" entry of the Kubernetes Secret');
 }
 
 /** Returns the node's zone, or null if it should come from the Kubernetes API but cannot be read. */

@@ -40,13 +40,7 @@ import {
   loadRootKey,
 } from './credentials.ts';
 import type { SupervisorLink } from './drives/supervisor-link.ts';
-import {
-  loadInstallation,
-  loadInstallationRootKey,
-  monitorInstallation,
-  resolveZone,
-  type InstallationRootKey,
-} from './installation.ts';
+import { loadInstallation, loadInstallationRootKey, monitorInstallation, resolveZone } from './installation.ts';
 import { createInitialBuckets } from './initial-buckets.ts';
 import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
@@ -100,7 +94,7 @@ export async function serve(
   scope.run('permission-check', () => files.checkPermissions(log));
   const configured = await loadRootKey(parsedSettings, files);
   const installation = await loadInstallation(configured, { scope, random, log, meter });
-  const { settings, migrateToken } = await loadInstallationRootKey(configured, installation, { files, log });
+  const settings = await loadInstallationRootKey(configured, installation, files);
   let renewTls: (identity: TlsIdentity) => void = () => undefined;
   const tls = await watchGatewayTls(settings, { scope, files, log }, (identity) => {
     renewTls(identity);
@@ -185,7 +179,7 @@ export async function serve(
   if (installation !== null) monitorInstallation(installation, node, scope, log);
 
   const dropSecondSecret = (): void => network.dropSecondSecret();
-  const provisioning = { services, hasSecret: secret !== null, whenRestored, dropSecondSecret, migrateToken };
+  const provisioning = { services, hasSecret: secret !== null, whenRestored, dropSecondSecret };
   const onProvisioned = (): void => {
     state.isProvisioned = true;
     supervisor?.reportProvisioned();
@@ -210,7 +204,6 @@ interface Provisioning {
   readonly whenRestored: Promise<void>;
   /** Stops accepting peer connections with the second cluster secret. */
   readonly dropSecondSecret: () => void;
-  readonly migrateToken?: InstallationRootKey['migrateToken'];
   readonly onProvisioned?: () => void;
   readonly options?: ServerOptions;
   /** Exits the process. */
@@ -226,7 +219,6 @@ export function startBackgroundWork(
     hasSecret,
     whenRestored,
     dropSecondSecret,
-    migrateToken,
     onProvisioned,
     refuse,
     options = DEFAULT_SERVER_OPTIONS,
@@ -243,8 +235,6 @@ export function startBackgroundWork(
       dropSecondSecret();
       log.error('Ignoring the second cluster secret, which has been revoked', { detail: 'remove its line' });
     } else if (services.wrappingKeys().length > 1) log.info('The keyring accepts both cluster secrets');
-    // This exits if the Secret has gained another root key, which enabling the token would revoke.
-    await migrateToken?.(await authRequirement.isConfiguredKeyRevoked());
     // The root key is shared with other nodes in encrypted form, and decrypting it requires the cluster secret.
     await authRequirement.enable(hasSecret ? identities : null);
     const bucketDeps = { buckets: store.buckets, files: createServerFiles(), scope, log };

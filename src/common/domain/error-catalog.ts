@@ -264,8 +264,8 @@ export const ERRORS = {
   DHT_ERR_DATA_DIR_OLDER: {
     status: 500,
     retryable: false,
-    title: 'The data directory has unmigrated data of release 0.2 or earlier',
-    remedy: 'Run release 0.3.0 first, which migrates it. See docs/operations/upgrade.md.',
+    title: 'An earlier release must migrate the data directory first',
+    remedy: 'Run the release that the error names. See docs/operations/upgrade.md.',
   },
   DHT_ERR_DATA_DAMAGED: {
     status: 500,

@@ -30,9 +30,9 @@ export interface ClusterRecord {
   readonly statefulSetUid: string | null;
   /** ACCESS_KEY:SECRET_KEY. */
   readonly rootKey: string | null;
-  /** The gateway tokens of release 0.3.0. Never written, so that a rollback finds them unchanged. */
+  /** The gateway tokens of release 0.3.0. Never written. */
   readonly tokens: string | null;
-  /** Set once `tokens` has been considered for `rootKey`. */
+  /** Set by release 0.4.0 once it has replaced `tokens` with `rootKey`. Never written. */
   readonly tokensMigrated: string | null;
 }
 

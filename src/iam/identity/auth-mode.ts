@@ -209,8 +209,8 @@ export class AuthModeTracker {
   }
 
   /**
-   * A node that has joined cannot tell an open cluster from one whose other nodes have yet to store their root key, or
-   * still run 0.3.0 with gateway tokens. A member that has no saved mode dates from 0.3.0, and had no tokens.
+   * A node that has joined cannot tell an open cluster from one whose other nodes have yet to store their root key. A
+   * member that has no saved mode has a directory of release 0.3.0, and had no tokens.
    */
   async #mayChooseOpen(clusterId: string): Promise<boolean> {
     const { node, localReplica } = this.#deps;

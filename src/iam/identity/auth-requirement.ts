@@ -104,16 +104,6 @@ export class AuthRequirement {
   }
 
   /**
-   * Like `isRootKeyRevoked`, but consults the cluster, and also works before `enable`.
-   *
-   * @throws DhtError if no quorum is available.
-   */
-  async isConfiguredKeyRevoked(): Promise<boolean> {
-    const { rootKey } = this.#deps;
-    return rootKey !== null && (await this.isRevoked(rootKey, 'current'));
-  }
-
-  /**
    * Permanently enables authentication and makes this node's root key the current one, unless that key is revoked. Does
    * nothing without a root key. Safe to retry after a failure.
    *
@@ -138,8 +128,6 @@ export class AuthRequirement {
     this.#apply(record);
     await this.#lastSave;
     if (record.current !== fingerprint || this.#isRootKeyRevoked) return;
-    const previous = record.root === LEGACY_TOKEN_NAME ? await sharing?.readSharedRootKey(record.root) : null;
-    if (previous && this.#isListed(previous)) await this.#legacyToken.revoke(previous);
     await sharing?.shareRootKey(record.root ?? null);
     if (record.root !== rootKey.id)
       await documents.update(AUTH_REQUIRED_NAME, ({ value }) =>

@@ -1,8 +1,6 @@
 /**
- * The gateway token "first" of release 0.3.0, which a Kubernetes upgrade turns into the root key. That release revoked
- * tokens with records of its own, so a revocation must be carried over in both directions: on upgrade and on rollback.
- *
- * @see docs/operations/kubernetes.md#upgrading-from-030
+ * Reads what release 0.3.0 stored about its gateway token "first", which release 0.4.0 turned into the root key on
+ * Kubernetes. These records may be the only evidence that such a key is revoked.
  */
 import { hash } from 'node:crypto';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
@@ -57,17 +55,6 @@ export class LegacyToken {
     // Before the node has started, its state files look absent. A successful read of the cluster rules that out.
     if (isStored === false) this.#saved = saved ?? [];
     return (saved ?? this.#saved)?.includes(fingerprint) ?? true;
-  }
-
-  /**
-   * Makes release 0.3.0 reject the token after a rollback.
-   *
-   * @throws DhtError
-   */
-  async revoke(key: Credential): Promise<void> {
-    const name = REVOKED_TOKEN_PREFIX + computeFingerprint(key);
-    // The write revokes access, so a full disk must accept it.
-    await this.#deps.documents.write(name, {}, { kind: 'absent' }, { freesSpace: true });
   }
 
   async #readSaved(): Promise<readonly string[]> {

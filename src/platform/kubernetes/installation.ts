@@ -11,7 +11,7 @@ import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterInfo, DesiredNodes, HostZone, BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { ClusterAgreement, type ProposedRootKey } from './cluster-agreement.ts';
+import { ClusterAgreement } from './cluster-agreement.ts';
 import { parseOrdinal } from './ordinal.ts';
 import { ORPHAN_CHECK_INTERVAL_MS, findOrphanMembers, type OrphanCheckInput } from './orphan-members.ts';
 import { decideShutdown, type LeavePolicy, type ShutdownDecision } from './shutdown-decision.ts';
@@ -56,19 +56,9 @@ export class Installation {
     return this.#agreement.ensureSecret();
   }
 
-  /** See `ClusterAgreement.proposeRootKey`. Waits until the Secret is readable. */
-  proposeRootKey(): Promise<ProposedRootKey> {
-    return this.#agreement.proposeRootKey();
-  }
-
-  /** See `ClusterAgreement.migrateToken`. Waits until the key is stored in the Secret. */
-  migrateToken(token: string | null): Promise<string> {
-    return this.#agreement.migrateToken(token);
-  }
-
-  /** See `ClusterAgreement.retireToken`. Runs in the background, because a restart must not need the API. */
-  retireToken(): void {
-    this.#deps.scope.run('token-retirement', () => this.#agreement.retireToken());
+  /** See `ClusterAgreement.ensureRootKey`. Waits until the Secret is readable. */
+  ensureRootKey(): Promise<string> {
+    return this.#agreement.ensureRootKey();
   }
 
   /**

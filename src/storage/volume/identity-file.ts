@@ -92,7 +92,7 @@ export function raiseFormat(current: DirectoryFormat, layout?: Layout | null): D
 export function describeUnmigrated(directory: string): string {
   return (
     `${directory} has unmigrated data of release 0.2 or earlier, and was left unchanged. Run release 0.3.0 on every ` +
-    'node until it logs "Migration complete", and then this release. See docs/operations/upgrade.md'
+    'node until it logs "Migration complete", and then release 0.4.0. See docs/operations/upgrade.md'
   );
 }
 

@@ -279,12 +279,10 @@ describeIfHelm('rendering', () => {
       'requires gateway.auth.rootKeySecret',
       ['kubernetes.enabled=false', 'cluster.existingSecret=existing'],
     ],
-    ['the removed tokens Secret', 'gateway.auth.rootKeySecret', ['gateway.auth.existingSecret=tokens']],
-    ['the removed users file', 'use declaration.users', ['gateway.auth.usersSecret=users']],
-    ['the removed canary token', 'use canary.accessKeySecret', ['canary.tokenSecret.name=token']],
-    ['the removed canary API', 'always uses S3', ['canary.api=v1']],
-    ['a removed alert name', 'use DhtRebalanceStuck', ['metrics.prometheusRule.disabled={DhtMoveStuck}']],
-    ['an override of one', 'use DhtRedundancyDegraded', ['metrics.prometheusRule.overrides.DhtRingNotSafe.for=7m']],
+    ['the removed tokens Secret', 'existingSecret', ['gateway.auth.existingSecret=tokens']],
+    ['the removed users file', 'usersSecret', ['gateway.auth.usersSecret=users']],
+    ['the removed canary token', 'tokenSecret', ['canary.tokenSecret.name=token']],
+    ['the removed canary API', 'auto', ['canary.api=v1']],
     ['OrderedReady', 'podManagementPolicy must be Parallel', ['podManagementPolicy=OrderedReady']],
     [
       'a grace period shorter than the shutdown',
@@ -318,7 +316,7 @@ describeIfHelm('rendering', () => {
 
   test.each([
     ['their old defaults, which --reuse-values passes on', '', 'auto'],
-    ['null, as the error messages advise', 'null', 'null'],
+    ['null, as release 0.4.0 advised', 'null', 'null'],
   ])('accepts the removed values with %s', (_title, name, api) => {
     const names = ['gateway.auth.existingSecret', 'gateway.auth.usersSecret', 'canary.tokenSecret.name'];
     const values = [...names.map((key) => `${key}=${name}`), `canary.api=${api}`, 'canary.tokenSecret.key=token'];

@@ -1,6 +1,6 @@
 /**
- * Writes every kind of data that release 0.3.0 could store, and describes what clients see of it. The names end in
- * "-030". The description also covers the names without that suffix, under which release 0.2 wrote its fixture.
+ * Writes every kind of data, and describes what clients see of it. The description also covers the fixtures of releases
+ * 0.2 and 0.3.0, which is why the names end in "-030".
  */
 import assert from 'node:assert/strict';
 import { hash, randomBytes } from 'node:crypto';
@@ -26,17 +26,19 @@ const BUCKETS = ['plain', 'versioned', 'locked', 'annas', 'encrypted', 'adopted'
   SUFFIXES.map((suffix) => name + suffix),
 );
 const V1_NAMES_020 = ['loose', 'no-bucket/large', 'plain/from-v1', 'versioned/from-v1'];
-const V1_NAMES = ['loose-030', 'no-bucket-030/large', 'Not_A_Bucket/a', '/a', 'adopted-030/a', 'plain-030/from-v1'];
+/** These have no bucket, so they can no longer be written. */
+const V1_NAMES_030 = ['no-bucket-030/large', 'Not_A_Bucket/a', '/a'];
+const V1_NAMES = ['loose-030', 'adopted-030/a', 'plain-030/from-v1'];
 const POLICY = JSON.stringify({
   Version: '2012-10-17',
   Statement: [{ Effect: 'Allow', Action: 's3:GetObject', Resource: 'arn:aws:s3:::plain-030/bulk/*' }],
 });
-/** In the field names of release 0.3.0. Each user has one access key. */
+/** Each user has one access key. */
 const USERS = {
   'anna-030': { mayCreateBuckets: true },
-  'admin-030': { roles: ['own'] },
-  'viewer-030': { roles: ['see'], grants: [{ resource: 'no-bucket-030/', rights: ['read'] }] },
-  'operator-030': { roles: ['run'], policies: ['readonly'] },
+  'admin-030': { roles: ['admin'] },
+  'viewer-030': { roles: ['viewer'], grants: [{ resource: 'no-bucket-030/', permissions: ['read'] }] },
+  'operator-030': { roles: ['operator'], policies: ['readonly'] },
   'member-030': { groups: ['group-030'] },
 };
 const ENCRYPTIONS = {
@@ -82,39 +84,32 @@ export async function createUser(node: RealNode, name: string, access: object): 
   await sendJson(node, 'POST', `users/${name}/keys`, { accessKey, secretKey });
 }
 
-/**
- * Returns the uploads that it leaves open.
- *
- * @param isSmall - Omits most of the data that does not compress, so that the result can be committed.
- */
-export async function writeDataset(node: RealNode, isSmall = false): Promise<readonly OpenUpload[]> {
+/** Returns the uploads that it leaves open. */
+export async function writeDataset(node: RealNode): Promise<readonly OpenUpload[]> {
   const s3 = connect(node);
   await writeConfiguration(node);
   await writeBuckets(s3);
   await writeVersions(s3);
   await writeLockedObjects(s3);
+  await s3.createBucket({ Bucket: 'adopted-030' });
   for (const name of V1_NAMES) {
-    const body = createBody(name.endsWith('large') ? LARGE_BYTES : 100);
+    const body = createBody(name.startsWith('loose') ? LARGE_BYTES : 100);
     await requestV1(node, `objects/${name}`, { method: 'PUT', body, headers: { 'x-dht-meta-origin': 'v1' } });
   }
-  await s3.createBucket({ Bucket: 'adopted-030' });
   const uploads: OpenUpload[] = [];
   for (const [name, encryption] of Object.entries(ENCRYPTIONS)) {
     for (const Bucket of ['plain-030', 'versioned-030'])
-      for (const size of isSmall && name !== 'none' ? [0, 100] : [0, 100, LARGE_BYTES])
+      for (const size of [0, 100, LARGE_BYTES])
         await s3.putObject({
           Bucket,
           Key: `${name}/${Bucket === 'plain-030' ? size : 'all'}`,
           Body: createBody(size),
           ...encryption,
         });
-    await completeUpload(
-      s3,
-      await beginUpload(s3, { Bucket: 'plain-030', Key: `${name}/multipart`, ...encryption }, isSmall),
-    );
-    uploads.push(await beginUpload(s3, { Bucket: 'versioned-030', Key: `${name}/open`, ...encryption }, isSmall));
+    await completeUpload(s3, await beginUpload(s3, { Bucket: 'plain-030', Key: `${name}/multipart`, ...encryption }));
+    uploads.push(await beginUpload(s3, { Bucket: 'versioned-030', Key: `${name}/open`, ...encryption }));
   }
-  const keys = Array.from({ length: isSmall ? 1 : BULK_KEYS }, (_, i) => `bulk/${i}`);
+  const keys = Array.from({ length: BULK_KEYS }, (_, i) => `bulk/${i}`);
   await pMap(keys, (Key) => s3.putObject({ Bucket: 'plain-030', Key, Body: Key }), { concurrency: 8 });
   return uploads;
 }
@@ -141,7 +136,7 @@ export async function describeDataset(node: RealNode): Promise<Map<string, unkno
       concurrency: 4,
     });
   }
-  for (const name of [...V1_NAMES_020, ...V1_NAMES]) {
+  for (const name of [...V1_NAMES_020, ...V1_NAMES_030, ...V1_NAMES]) {
     const response = await fetchV1(node, `objects/${name}`);
     const headers = ['x-dht-version', 'x-dht-meta-origin', 'content-type'].map((header) =>
       response.headers.get(header),
@@ -172,13 +167,8 @@ async function describeConfiguration(node: RealNode, record: Recorder): Promise<
   const users = Object.keys(USERS).map((name) => `users/${name}`);
   const routes = ['policies/policy-030', 'groups/group-030', 'webhooks', 'targets', 'kms/keys'];
   for (const route of [...users, ...routes]) {
-    // The API has renamed these since release 0.3.0, which also changes the version token of a user.
-    const text = (await (await requestV1(node, route)).text())
-      .replace(/"version":\s*"\w+"/, '"version":""')
-      .replaceAll('"rights"', '"permissions"')
-      .replaceAll('"see"', '"viewer"')
-      .replaceAll('"run"', '"operator"')
-      .replaceAll('"own"', '"admin"');
+    // The version token of a user has changed since release 0.3.0.
+    const text = (await (await requestV1(node, route)).text()).replace(/"version":\s*"\w+"/, '"version":""');
     await record(route, Promise.resolve(JSON.parse(text)));
   }
 }
@@ -337,11 +327,10 @@ function createBody(size: number): Buffer {
   return Buffer.alloc(size, randomBytes(61));
 }
 
-/** Uploads parts 1 and 20, or only part 1 if `isSmall`. Part 1 is uploaded twice. */
+/** Uploads parts 1 and 20. Part 1 is uploaded twice. */
 async function beginUpload(
   s3: S3,
   request: CreateMultipartUploadRequest & { Bucket: string; Key: string },
-  isSmall: boolean,
 ): Promise<OpenUpload> {
   const { UploadId = '' } = await s3.createMultipartUpload({
     ...request,
@@ -353,9 +342,9 @@ async function beginUpload(
     const { ETag, ChecksumCRC32 } = await s3.uploadPart({ ...target, ...getCustomerKey(target.Key), PartNumber, Body });
     return { PartNumber, ETag, ChecksumCRC32 };
   };
-  const data = createBody(isSmall ? 1000 : PART_BYTES + 1000);
+  const data = createBody(PART_BYTES + 1000);
   await putPart(1, Buffer.from('superseded'));
   const parts = [await putPart(1, data.subarray(0, PART_BYTES))];
-  if (!isSmall) parts.push(await putPart(20, data.subarray(PART_BYTES)));
+  parts.push(await putPart(20, data.subarray(PART_BYTES)));
   return { target, parts, data };
 }

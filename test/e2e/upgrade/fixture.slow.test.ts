@@ -21,7 +21,7 @@ function readDataFiles(): Record<string, string> {
 
 test('what release 0.3.0 migrated or wrote reads back the same, and its open uploads complete', async () => {
   const contents = extractFixture(cluster, FIXTURE_030);
-  const node = await startFixtureNode(cluster, null);
+  const node = await startFixtureNode(cluster);
   expect(Object.fromEntries(await describeDataset(node))).toEqual(Object.fromEntries(contents.responses));
   // The export decrypts the secret of every access key, webhook and target.
   await sendJson(node, 'POST', 'config/export', {});
@@ -37,7 +37,7 @@ test('what release 0.3.0 migrated or wrote reads back the same, and its open upl
 test('a data directory of release 0.2 is refused and left unchanged', async () => {
   extractFixture(cluster, FIXTURE_020);
   const before = readDataFiles();
-  await expect(startFixtureNode(cluster, null)).rejects.toThrow('exited');
+  await expect(startFixtureNode(cluster)).rejects.toThrow('exited');
   const readLog = (): string => readFileSync(path.join(cluster.directory, 'node.log'), 'utf8');
   await waitUntil(() => Promise.resolve(readLog().includes('Run release 0.3.0')), 5_000, 'the way out is logged');
   expect(readDataFiles()).toEqual(before);

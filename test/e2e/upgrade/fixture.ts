@@ -1,6 +1,6 @@
 /**
  * Archives of the data directory of a single node. Release 0.2 wrote the first. Release 0.3.0 migrated it and wrote
- * more, which gave the second (write-fixture.ts). Each includes what that release returned for it.
+ * more, which gave the second. Each includes what that release returned for it. They are never regenerated.
  */
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -8,7 +8,7 @@ import path from 'node:path';
 import { RealNode, reservePorts, type RealCluster } from '../../support/real-cluster.ts';
 import { ROOT_KEY, type OpenUpload } from './dataset.ts';
 
-export interface FixtureContents {
+interface FixtureContents {
   readonly responses: readonly (readonly [name: string, response: unknown])[];
   /** `data` is in base64. */
   readonly uploads: readonly (Omit<OpenUpload, 'data'> & { readonly data: string })[];
@@ -16,7 +16,7 @@ export interface FixtureContents {
 
 export const FIXTURE_020 = path.join(import.meta.dirname, 'release-0.2.tar.gz');
 export const FIXTURE_030 = path.join(import.meta.dirname, 'release-0.3.0.tar.gz');
-export const CONTENTS_NAME = 'contents.json';
+const CONTENTS_NAME = 'contents.json';
 /** The port is part of the node's stored name. It is below the range that other tests use. */
 const PEER_PORT = 10_200;
 
@@ -25,12 +25,11 @@ export function extractFixture({ directory }: RealCluster, archive: string): Fix
   return JSON.parse(readFileSync(path.join(directory, CONTENTS_NAME), 'utf8')) as FixtureContents;
 }
 
-/** @param entryPoint - Null for the current sources. */
-export async function startFixtureNode(cluster: RealCluster, entryPoint: string | null): Promise<RealNode> {
+export async function startFixtureNode(cluster: RealCluster): Promise<RealNode> {
   const [httpPort = 0, adminPort = 0] = await reservePorts(2);
   const node = new RealNode(0, [PEER_PORT, httpPort, adminPort], path.join(cluster.directory, 'node.log'), 'localhost');
   cluster.nodes.push(node);
-  cluster.start(node, [], entryPoint, { DHT_ROOT_ACCESS_KEY: ROOT_KEY.id, DHT_ROOT_SECRET_KEY: ROOT_KEY.secret });
+  cluster.start(node, [], null, { DHT_ROOT_ACCESS_KEY: ROOT_KEY.id, DHT_ROOT_SECRET_KEY: ROOT_KEY.secret });
   await cluster.waitUntilReady(node);
   return node;
 }

@@ -1,5 +1,7 @@
-/** `npm run test:release -- upgrade`: a rolling upgrade of real processes from release 0.3.0, under load. */
+/** `npm run test:release -- upgrade`: a rolling upgrade of real processes from release 0.4.0, under load. */
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
 import { globSync, statSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -22,16 +24,20 @@ import {
 import { Load, LOAD_BUCKET } from './load.ts';
 import { buildOldRelease } from './old-build.ts';
 
-const USAGE = `Usage: node test/e2e/upgrade/main.ts [--nodes N] [--skip-gc]
+const USAGE = `Usage: node test/e2e/upgrade/main.ts [--nodes N] [--code K+M] [--skip-gc]
 
 Needs "npm run build". --skip-gc omits the check that deleted parts are freed, which takes about ten minutes.
-OLD_BUILD may name a built checkout of release 0.3.0.`;
+OLD_BUILD may name a built checkout of release 0.4.0.`;
 const TIMEOUT_MS = 180_000;
 const GC_TIMEOUT_MS = 15 * 60_000;
 const ROOT_ENVIRONMENT = { DHT_ROOT_ACCESS_KEY: ROOT_KEY.id, DHT_ROOT_SECRET_KEY: ROOT_KEY.secret };
 
 const { values } = parseToolArguments(USAGE, {
-  options: { nodes: { type: 'string', default: '3' }, 'skip-gc': { type: 'boolean', default: false } },
+  options: {
+    nodes: { type: 'string', default: '3' },
+    code: { type: 'string' },
+    'skip-gc': { type: 'boolean', default: false },
+  },
 });
 const oldProgram = buildOldRelease();
 const cluster = await RealCluster.create({ usesCompiledBuild: true });
@@ -64,6 +70,11 @@ async function startOldCluster(): Promise<void> {
     await cluster.waitUntilReady(node, TIMEOUT_MS);
   }
   await cluster.waitUntilStable();
+  if (values.code === undefined) return;
+  const command = ['topology', 'code', values.code, '--admin-url', `http://${seed.host}:${seed.adminPort}`];
+  const env = { ...process.env, DHT_TOKEN: `${ROOT_KEY.id}:${ROOT_KEY.secret}` };
+  execFileSync(process.execPath, [oldProgram, ...command], { env });
+  await cluster.waitUntilStable();
 }
 
 async function restart(node: RealNode, build: 'old' | 'new', load: Load): Promise<void> {
@@ -75,18 +86,20 @@ async function restart(node: RealNode, build: 'old' | 'new', load: Load): Promis
 
 /** Each release must understand what the other one writes. */
 async function checkMixedWrites(newNode: RealNode, oldNode: RealNode): Promise<void> {
-  const read = async (node: RealNode, name: string): Promise<string> =>
-    (await requestV1(node, `objects/${name}`)).text();
-  await requestV1(oldNode, 'objects/late/a', { method: 'PUT', body: 'late' });
-  assert.equal(await read(newNode, 'late/a'), 'late');
-  assert.equal((await fetchV1(newNode, 'objects/late/b', { method: 'PUT', body: 'x' })).status, 404);
+  for (const [writer, reader] of [
+    [oldNode, newNode],
+    [newNode, oldNode],
+  ] as const) {
+    const [route, body] = [`objects/${LOAD_BUCKET}/late-${writer.index}`, randomBytes(PART_BYTES / 8)];
+    await requestV1(writer, route, { method: 'PUT', body });
+    assert.ok(body.equals(await (await requestV1(reader, route)).bytes()));
+  }
   const grants = [{ resource: `${LOAD_BUCKET}/`, permissions: ['list'] }];
-  await createUser(newNode, 'late', { mayCreateBuckets: true, grants });
+  await createUser(newNode, 'late', { grants });
   for (const node of [newNode, oldNode]) {
     const s3 = connect(node, getUserKey('late'));
     await s3.listObjectsV2({ Bucket: LOAD_BUCKET });
-    await assert.rejects(s3.createBucket({ Bucket: 'late' }), { name: 'BucketAlreadyExists' });
-    assert.equal((await fetchV1(node, 'objects/late/a', {}, getUserKey('late'))).status, 403);
+    assert.equal((await fetchV1(node, 'objects/plain-030/copy', {}, getUserKey('late'))).status, 403);
     assert.equal((await fetch(node.objectUrl('loose-030'))).status, 401);
   }
 }

@@ -1,13 +1,13 @@
-/** Builds release 0.3.0, from which a rolling upgrade must work. OLD_BUILD names a built checkout to use instead. */
+/** Builds release 0.4.0, from which a rolling upgrade must work. OLD_BUILD names a built checkout to use instead. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 
-const OLD_COMMIT = 'd810191f';
+export const OLD_COMMIT = '019b25a0';
 const OLD_BUILD = process.env['OLD_BUILD'];
 const ROOT = path.resolve(import.meta.dirname, '../../..');
-const SOURCES = ['bin', 'src', 'package.json', 'tsconfig.json', 'tsconfig.build.json'];
+const SOURCES = ['bin', 'console', 'scripts', 'src', 'package.json', 'package-lock.json', 'tsconfig.json'];
 
 /** @throws Error if this clone lacks the commit. */
 export function requireOldCommit(): void {
@@ -31,8 +31,7 @@ export function buildOldRelease(): string {
   if (!isBuilt) {
     const input = execFileSync('git', ['archive', OLD_COMMIT, ...SOURCES], { cwd: ROOT, maxBuffer: 2 ** 28 });
     execFileSync('tar', ['-x', '-C', directory], { input });
-    const compile = [path.join(modules, 'typescript/bin/tsc'), '-p', 'tsconfig.build.json', '--noCheck'];
-    execFileSync(process.execPath, compile, { cwd: directory, stdio: 'inherit' });
+    execFileSync(process.execPath, ['scripts/build.ts'], { cwd: directory, stdio: 'inherit' });
     writeFileSync(marker, '');
   }
   return path.join(directory, 'bin/dht.js');

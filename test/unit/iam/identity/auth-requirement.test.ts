@@ -238,11 +238,10 @@ describe('the token "first" of release 0.3.0 as the root key', () => {
   const FINGERPRINT = '0428622aab56b810a0e4f290356211ca';
   const REVOCATION = REVOKED_TOKEN_PREFIX + FINGERPRINT;
 
-  test('keeps its canonical ID on every node, and stays valid for a rollback', async () => {
+  test('keeps its canonical ID on every node', async () => {
     await startNode(FIRST);
-    for (const { identities, documents } of [await startNode(FIRST), createNode(null)]) {
+    for (const { identities } of [await startNode(FIRST), createNode(null)]) {
       expect((await identities.findKey('first'))?.user).toMatchObject({ name: 'root', id: 'first' });
-      expect(await documents.read(REVOCATION)).toBeNull();
     }
   });
 
@@ -272,13 +271,4 @@ describe('the token "first" of release 0.3.0 as the root key', () => {
     loseQuorum();
     expect(await requirement.isRevoked(FIRST, 'last-known')).toBe(isRevoked);
   });
-
-  test.each([NEW_ID, { ...NEW_ID, id: 'first' }])(
-    'is revoked for a rollback too by a rotation to $id',
-    async (next) => {
-      await startNode(FIRST);
-      const { documents, accepts } = await startNode(next);
-      expect([await documents.read(REVOCATION), await accepts(next)]).toEqual([expect.anything(), true]);
-    },
-  );
 });

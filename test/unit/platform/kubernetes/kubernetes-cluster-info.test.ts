@@ -133,64 +133,41 @@ describe('coordination through the Secret', () => {
   });
 
   const TOKEN = 'first:0123456789abcdef0123';
-  const GENERATED = { rootKey: expect.stringMatching(/^root:[0-9a-f]{48}$/), isToken: false };
+  const GENERATED = expect.stringMatching(/^root:[0-9a-f]{48}$/);
 
   test('concurrent nodes of a new installation agree on one root key', async () => {
-    const [a, b] = await Promise.all([createAgreement().proposeRootKey(), createAgreement().proposeRootKey()]);
+    const [a, b] = await Promise.all([createAgreement().ensureRootKey(), createAgreement().ensureRootKey()]);
     expect([a, b]).toEqual([GENERATED, a]);
     await createAgreement().recordMember('bootstrapped', 'u1');
-    expect(await createAgreement().proposeRootKey()).toEqual(a);
+    expect(await createAgreement().ensureRootKey()).toEqual(a);
   });
 
   test('an existing cluster without a root key gets a generated one', async () => {
     api.updateSecret({ secret: 'an operator-provided cluster secret', clusterId: 'old', rootKey: '', tokens: '' });
-    expect(await createAgreement().proposeRootKey()).toEqual(GENERATED);
+    expect(await createAgreement().ensureRootKey()).toEqual(GENERATED);
   });
 
   test.each([TOKEN, 'anonymous'])('keeps a root key set by an operator, although tokens is %s', async (tokens) => {
     api.updateSecret({ rootKey: 'admin:a-key-of-the-operator\n', tokens });
-    expect(await createAgreement().proposeRootKey()).toEqual({
-      rootKey: 'admin:a-key-of-the-operator',
-      isToken: false,
-    });
+    expect(await createAgreement().ensureRootKey()).toBe('admin:a-key-of-the-operator');
   });
 
-  test('the token "first" becomes the root key only once, and stays in the Secret', async () => {
-    api.updateSecret({ tokens: `${TOKEN}\n` });
-    const { tokens } = api.secret.data ?? {};
-    expect(await createAgreement().proposeRootKey()).toEqual({ rootKey: TOKEN, isToken: true });
-    expect(api.secret.data).toEqual({ tokens });
-    expect(await createAgreement().migrateToken(TOKEN)).toBe(TOKEN);
-    expect(await createAgreement().proposeRootKey()).toEqual({ rootKey: TOKEN, isToken: false });
-
-    api.updateSecret({ rootKey: '' });
-    expect(await createAgreement().proposeRootKey()).toEqual(GENERATED);
-    api.updateSecret({ rootKey: '' });
-    expect(await createAgreement().migrateToken(TOKEN)).toEqual(GENERATED.rootKey);
-    expect(api.secret.data?.['tokens']).toBe(tokens);
+  test('generates a root key beside tokens that release 0.4.0 has migrated', async () => {
+    api.updateSecret({ tokens: TOKEN, tokensMigrated: 'true' });
+    expect(await createAgreement().ensureRootKey()).toEqual(GENERATED);
   });
 
-  test('a revoked token is replaced by a generated key, which slower nodes then use too', async () => {
-    api.updateSecret({ tokens: TOKEN });
-    const rootKey = await createAgreement().migrateToken(null);
-    expect([rootKey, await createAgreement().migrateToken(TOKEN)]).toEqual([GENERATED.rootKey, rootKey]);
-  });
-
-  test.each([
-    { title: 'another name', tokens: 'web:0123456789abcdef0123', advice: 'access keys' },
-    { title: 'a longer name', tokens: 'firstborn:0123456789abcdef0123', advice: 'access keys' },
-    { title: 'a second token', tokens: `${TOKEN}\nweb:0123456789abcdef4567`, advice: 'access keys' },
-    { title: 'two tokens named "first"', tokens: `${TOKEN}\nfirst:0123456789abcdef4567`, advice: 'access keys' },
-    { title: 'a token too long for a secret key', tokens: TOKEN + 'a'.repeat(109), advice: 'access keys' },
-    { title: 'disabled authentication', tokens: 'anonymous', advice: 'gateway.auth.anonymous=true' },
-  ])('tokens with $title stop the upgrade and leave the Secret unchanged', async ({ tokens, advice }) => {
-    api.updateSecret({ tokens });
-    const before = api.secret;
-    const message = await createAgreement().proposeRootKey().catch(String);
-    expect(message).toContain(advice);
-    expect(message).not.toContain('0123456789');
-    expect(api.secret).toEqual(before);
-  });
+  test.each([TOKEN, 'anonymous'])(
+    'refuses the unmigrated tokens %s, and leaves the Secret unchanged',
+    async (tokens) => {
+      api.updateSecret({ tokens });
+      const before = api.secret;
+      const message = await createAgreement().ensureRootKey().catch(String);
+      expect(message).toContain('Run release 0.4.0 first');
+      expect(message).not.toContain('0123456789');
+      expect(api.secret).toEqual(before);
+    },
+  );
 
   test('retries until the API recovers', async () => {
     api.fault = 503;
