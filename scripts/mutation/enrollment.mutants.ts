@@ -22,6 +22,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(`${ENROLLMENT}/password-keys.ts`, TESTS, [
     ['online guessing is unlimited', ' && key.attempts++ < MAX_FAILED_HANDSHAKES', ''],
+    ['an address is never throttled', 'this.#failures.getDelayMs(client, FAILURE_RATE) > 0', 'false'],
     ['one client fills the queue', 'queuedForClient >= MAX_QUEUED_PER_CLIENT', 'false'],
   ]),
   ...createMutants(

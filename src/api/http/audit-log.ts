@@ -8,6 +8,7 @@
  */
 import type { IncomingMessage } from 'node:http';
 import type { Action } from '../../iam/access/actions.ts';
+import { ROOT_USER } from '../../iam/access/principal.ts';
 import type { WallMs } from '../../common/domain/instant.ts';
 import { GetMetrics } from '../../common/operations/process.ts';
 import { splitName } from '../../model/buckets/bucket.ts';
@@ -141,6 +142,20 @@ export class AuditLog {
       change,
       decision: 'allow',
       outcome,
+    });
+  }
+
+  /** @param member - The name that the host has given for itself. */
+  recordEnrollment(member: string, remote: string): void {
+    const operation = 'GrantClusterSecret';
+    this.write({
+      user: ROOT_USER,
+      via: 'enrollment',
+      remote,
+      operation,
+      member,
+      decision: 'allow',
+      outcome: 'success',
     });
   }
 

@@ -10,6 +10,7 @@
 import type { IncomingMessage } from 'node:http';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getClientKey } from '../../common/pacing/fair-shares.ts';
+import { TokenBuckets } from '../../common/pacing/token-buckets.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
 import { getContext } from './request-context.ts';
@@ -21,7 +22,6 @@ const LIMITS = {
   // The limit is higher because a proxy that rewrites requests can invalidate correct signatures.
   signature: { burst: 100, intervalMs: 200, maxDelayMs: 2_000 },
 } as const;
-const MAX_BUCKETS = 10_000;
 
 export type Mechanism = keyof typeof LIMITS;
 
@@ -43,12 +43,12 @@ export class SignInThrottle {
   readonly #clock: Clock;
   readonly #failures: Counter;
   readonly #throttled: Counter;
-  /** The monotonic time at which each token bucket will be full again, in LRU order. */
-  readonly #fullAt = new Map<string, number>();
+  readonly #buckets: TokenBuckets;
   readonly #exemptions = new WeakMap<IncomingMessage['socket'], Exemption>();
 
   constructor(clock: Clock, meter: Meter) {
     this.#clock = clock;
+    this.#buckets = new TokenBuckets(clock);
     const labels = { ...declareLabels({ mechanism: Object.keys(LIMITS) }) };
     this.#failures = meter.counter({
       name: 'dht_gateway_sign_in_failures_total',
@@ -83,31 +83,21 @@ export class SignInThrottle {
     const client = getClient(req);
     const bucket = `${client} ${mechanism} ${keyId}`;
     if (!isValid) this.#exemptions.delete(req.socket);
-    const { burst, intervalMs, maxDelayMs } = LIMITS[mechanism];
-    const now = this.#clock.monotonicNow();
-    const fullAt = Math.max(this.#fullAt.get(bucket) ?? now, now);
-    const delayMs = fullAt - now - (burst - 1) * intervalMs;
+    const limit = LIMITS[mechanism];
+    const delayMs = this.#buckets.getDelayMs(bucket, limit);
     if (delayMs > 0) this.#throttled.add(1, { mechanism });
-    if (delayMs > maxDelayMs)
+    if (delayMs > limit.maxDelayMs)
       throw new DhtError('DHT_ERR_TOO_MANY_ATTEMPTS', 'Too many failed sign-ins from this address. Try again shortly.');
     if (!isValid) {
       // Attempts rejected above are not counted, because the public /metrics would reveal which guess was correct.
       this.#failures.add(1, { mechanism });
-      this.#charge(bucket, fullAt + intervalMs);
+      this.#buckets.charge(bucket, limit);
     }
     if (delayMs > 0)
       await new Promise<void>((resolve) => {
         this.#clock.after(delayMs, resolve);
       });
     if (isValid && !isDelegated) this.#exemptions.set(req.socket, { client, mechanism, keyId });
-  }
-
-  #charge(bucket: string, fullAt: number): void {
-    this.#fullAt.delete(bucket);
-    this.#fullAt.set(bucket, fullAt);
-    if (this.#fullAt.size <= MAX_BUCKETS) return;
-    const [oldest = ''] = this.#fullAt.keys();
-    this.#fullAt.delete(oldest);
   }
 }
 

@@ -31,6 +31,7 @@ import type { TransportKeys } from '../../../platform/runtime/cluster-secret.ts'
 import type { TlsIdentity } from '../../../platform/runtime/tls-identity.ts';
 import { getBindInterfaces, LOOPBACK } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
+import { openAudit } from '../audit.ts';
 import { createSettingFiles, loadRootKey, watchGatewayTls } from '../credentials.ts';
 import type { SupervisedServer } from '../drives/supervise.ts';
 import type { Enroll } from '../drives/supervisor.ts';
@@ -88,6 +89,7 @@ export async function prepareEnrollment(
   const deps = {
     log,
     random,
+    audit: openAudit(settings, clock, log, hostList.self.name)?.log ?? null,
     deriveArgon2Key: deriveArgon2Key ?? rejectSetting('drive URLs need Node.js 24.7 or later'),
     createNetwork: (keys: TransportKeys) => new NodeNetwork({ secret: null, keys, handshakesMax: MAX_HANDSHAKES }),
   };

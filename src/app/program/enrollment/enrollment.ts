@@ -5,10 +5,11 @@
  * @see docs/internals/protocol.md#enrollment
  */
 import { hash } from 'node:crypto';
+import type { AuditLog } from '../../../api/http/audit-log.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { generateClusterSecret } from '../../../common/domain/new-cluster-secret.ts';
 import type { TaskScope } from '../../../common/pacing/task-scope.ts';
-import type { ByteNetwork, ByteStream } from '../../../common/ports/byte-network.ts';
+import type { ByteNetwork, ByteStream, RejectedConnection } from '../../../common/ports/byte-network.ts';
 import type { Random } from '../../../common/ports/random.ts';
 import type { HostList, ListedHost } from '../../../compat/minio/server/server-drives.ts';
 import type { Credential } from '../../../iam/identity/identities.ts';
@@ -27,6 +28,7 @@ import {
   type Grant,
   type HostState,
 } from './enrollment-rules.ts';
+import { FailureLog } from './failure-log.ts';
 import { PasswordKeys, SALT_BYTES, type PasswordKeysDeps } from './password-keys.ts';
 
 const DIAL_TIMEOUT_MS = 2_000;
@@ -53,6 +55,8 @@ export interface EnrollmentDeps extends PasswordKeysDeps {
   readonly random: Random;
   readonly createNetwork: (keys: TransportKeys) => ByteNetwork;
   readonly drives: EnrollingDrives;
+  /** Null if auditing is off. */
+  readonly audit: AuditLog | null;
 }
 
 export interface EnrollmentOptions extends HostList {
@@ -68,6 +72,7 @@ export class Enrollment {
   readonly #deps: EnrollmentDeps;
   readonly #options: EnrollmentOptions;
   readonly #keys: PasswordKeys;
+  readonly #failureLog: FailureLog;
   readonly #salt: string;
   readonly #digest: string;
   /** The hosts whose last verdict was that the credentials differ. */
@@ -81,6 +86,7 @@ export class Enrollment {
     this.#deps = deps;
     this.#options = options;
     this.#keys = new PasswordKeys(deps, options.rootKey);
+    this.#failureLog = new FailureLog(deps.scope.clock, deps.log);
     this.#salt = deps.random.hex(SALT_BYTES);
     this.#digest = hash('sha256', options.configuration);
     this.#admission = options.storedSecret === null ? null : { secret: options.storedSecret };
@@ -100,7 +106,12 @@ export class Enrollment {
       outgoing: { identity: this.#salt, psk: await this.#keys.derive(this.#salt) },
       findIncoming: (salt, address) => this.#keys.find(salt, address),
     });
-    const listener = await network.listen(listenHost, self.enrollment.port, (stream) => void this.#serve(stream));
+    const listener = await network.listen(
+      listenHost,
+      self.enrollment.port,
+      (stream) => void this.#serve(stream),
+      (rejection) => this.#recordRejection(rejection),
+    );
     scope.onStop(() => void listener.close());
     if (this.#admission === null)
       log.info('Contacting the other hosts', { host: self.name, hosts: hosts.length, port: listener.port });
@@ -186,6 +197,13 @@ export class Enrollment {
     return `no valid reply from port ${port}${typeof code === 'string' ? ` (${code})` : ''}`;
   }
 
+  /** Every host fails its first handshake, while its key is being derived. Only a wrong key counts. */
+  #recordRejection({ remote, error }: RejectedConnection): void {
+    if (getErrnoCode(error.cause) !== 'ERR_SSL_BINDER_DOES_NOT_VERIFY') return;
+    this.#keys.recordFailure(stripPort(remote));
+    this.#failureLog.record(stripPort(remote), 'differ');
+  }
+
   /** Never rejects. The peer has proven that it has this host's root credentials. */
   async #serve(stream: ByteStream): Promise<void> {
     if (this.#openRequests >= MAX_OPEN_REQUESTS) return stream.destroy();
@@ -209,15 +227,23 @@ export class Enrollment {
   }
 
   async #decideGrant({ name }: EnrollmentRequest, remote: string): Promise<Grant> {
-    const { scope, log, drives } = this.#deps;
+    const { scope, log, drives, audit } = this.#deps;
     if (this.#admission === null) return {};
     const absenceAgeMs = scope.clock.monotonicNow() - this.#absentAtMs;
-    const grant = isForming(drives.hasSeenCluster, absenceAgeMs)
+    const grant: Grant = isForming(drives.hasSeenCluster, absenceAgeMs)
       ? { secret: this.#admission.secret }
       : await drives.requestGrant();
-    if (grant.secret !== undefined) log.info('Sent the cluster secret to a host', { host: name, remote });
+    if (grant.isRevoked === true) this.#failureLog.record(stripPort(remote), 'were revoked');
+    if (grant.secret === undefined) return grant;
+    log.info('Sent the cluster secret to a host', { host: name, remote });
+    audit?.recordEnrollment(name, stripPort(remote));
     return grant;
   }
+}
+
+/** @param remote - "ADDRESS:PORT", without brackets around an IPv6 address. */
+function stripPort(remote: string): string {
+  return remote.slice(0, remote.lastIndexOf(':'));
 }
 
 function encode(message: EnrollmentRequest | EnrollmentReply): Buffer {

@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
 import { afterEach, describe, expect, test } from '@jest/globals';
+import { AuditLog } from '../../../../src/api/http/audit-log.ts';
 import { checkRootKey } from '../../../../src/app/program/drives/supervisor-link.ts';
 import {
   ABSENCE_VALID_MS,
@@ -13,15 +14,21 @@ import {
   type LocalHost,
 } from '../../../../src/app/program/enrollment/enrollment-rules.ts';
 import { Enrollment } from '../../../../src/app/program/enrollment/enrollment.ts';
-import { MAX_FAILED_HANDSHAKES, PasswordKeys } from '../../../../src/app/program/enrollment/password-keys.ts';
+import { FailureLog } from '../../../../src/app/program/enrollment/failure-log.ts';
+import {
+  FAILURE_RATE,
+  MAX_FAILED_HANDSHAKES,
+  PasswordKeys,
+} from '../../../../src/app/program/enrollment/password-keys.ts';
 import { checkKmsKey, checkParity, getParity } from '../../../../src/app/program/refusal.ts';
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import type { DeriveArgon2Key } from '../../../../src/common/ports/argon2.ts';
+import type { Log, LogFields } from '../../../../src/common/ports/log.ts';
 import type { TransportKeys } from '../../../../src/platform/runtime/cluster-secret.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { NodeNetwork } from '../../../../src/platform/runtime/node-network.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
-import { reservePortRange } from '../../../support/real-cluster.ts';
+import { reservePortRange, waitUntil } from '../../../support/real-cluster.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { createTestClock } from '../../storage/test-disk.ts';
 
@@ -29,6 +36,11 @@ const ROOT_KEY = { id: 'admin', secret: 'password' };
 const SECRET = `${hash('sha256', 'cluster secret')}\n`;
 const deriveCheaply: DeriveArgon2Key = ({ password, salt }) =>
   Promise.resolve(hash('sha256', password + salt.toString('hex'), 'buffer'));
+
+function recordWarnings(): { readonly log: Log; readonly warnings: LogFields[] } {
+  const warnings: LogFields[] = [];
+  return { log: { ...silentLog, warn: (message, fields) => void warnings.push({ message, ...fields }) }, warnings };
+}
 
 describe('a round', () => {
   const FIRST: LocalHost = { state: 'blank', digest: 'same', isFirst: true };
@@ -147,11 +159,62 @@ describe('the keys for unauthenticated clients', () => {
     keys.confirm(salt);
     expect(countGuesses(100)).toBe(MAX_FAILED_HANDSHAKES);
   });
+
+  describe('after too many failures from an address', () => {
+    const [ATTACKER, SALT] = ['10.0.0.66', toSalt(1)];
+    const exhaust = async (): Promise<ReturnType<typeof setUp>> => {
+      const { keys, derived, advance } = setUp();
+      keys.find(SALT, ATTACKER);
+      await advance(2);
+      for (let i = 0; i < FAILURE_RATE.burst; i++) keys.recordFailure(ATTACKER);
+      return { keys, derived, advance };
+    };
+
+    test('are withheld from it for a while', async () => {
+      const { keys, advance } = await exhaust();
+      expect(keys.find(SALT, ATTACKER)).toBeNull();
+      await advance(FAILURE_RATE.intervalMs / 1000);
+      expect(keys.find(SALT, ATTACKER)).not.toBeNull();
+    });
+
+    test('are available to another address', async () => {
+      expect((await exhaust()).keys.find(SALT, '10.0.0.1')).not.toBeNull();
+    });
+
+    test('are available to a host at that address that has proven the credentials', async () => {
+      const { keys } = await exhaust();
+      keys.confirm(SALT);
+      expect(keys.find(SALT, ATTACKER)).not.toBeNull();
+    });
+  });
+});
+
+describe('the log of failed enrollments', () => {
+  test('has one line per address and minute, which counts the omitted failures', () => {
+    const [clock, { log, warnings }] = [createTestClock(), recordWarnings()];
+    const failures = new FailureLog(clock, log);
+    for (let i = 0; i < 100; i++) failures.record('10.0.0.66', 'differ');
+    clock.advance(60_000);
+    failures.record('10.0.0.66', 'differ');
+    expect(warnings).toMatchObject([{ remote: '10.0.0.66', omitted: 0 }, { omitted: 99 }]);
+  });
+
+  test('is bounded for any number of addresses', () => {
+    const { log, warnings } = recordWarnings();
+    const failures = new FailureLog(createTestClock(), log);
+    for (let i = 0; i < 250; i++) failures.record(`10.0.0.${i}`, 'differ');
+    expect(warnings).toHaveLength(20);
+  });
 });
 
 describe('over TLS', () => {
   const scopes: TaskScope[] = [];
-  afterEach(() => scopes.splice(0).forEach((scope) => scope.stop()));
+  const { log, warnings } = recordWarnings();
+  const auditLines: string[] = [];
+  afterEach(() => {
+    for (const scope of scopes.splice(0)) scope.stop();
+    warnings.length = auditLines.length = 0;
+  });
 
   /** @param grant - Makes the host a member, whose cluster gives this verdict. */
   function startHost(firstPort: number, index: number, grant?: () => Grant): Promise<string | null> {
@@ -161,7 +224,8 @@ describe('over TLS', () => {
     const isMember = grant !== undefined;
     const requestGrant = (): Promise<Grant> => Promise.resolve(grant?.() ?? {});
     const deps = {
-      ...{ scope, log: silentLog, random: new NodeRandom(), deriveArgon2Key: deriveCheaply },
+      ...{ scope, log, random: new NodeRandom(), deriveArgon2Key: deriveCheaply },
+      audit: new AuditLog({ write: (line) => auditLines.push(line), wallNow: () => scope.clock.wallNow() }),
       createNetwork: (keys: TransportKeys) => new NodeNetwork({ secret: null, keys }),
       drives: { hasSeenCluster: isMember, areNodesEmpty: !isMember, requestGrant },
     };
@@ -182,6 +246,23 @@ describe('over TLS', () => {
     const verdicts: Grant[] = [{}, { isRevoked: true }, { secret: SECRET }];
     await startHost(port, 1, () => verdicts.shift() ?? {});
     expect([await startHost(port, 0), verdicts]).toEqual([SECRET, []]);
+    expect(warnings).toContainEqual(expect.objectContaining({ message: expect.stringContaining('were revoked') }));
+    expect(auditLines.map((line) => JSON.parse(line) as unknown)).toMatchObject([
+      { operation: 'GrantClusterSecret', member: 'host0', remote: '127.0.0.1', user: 'root' },
+    ]);
+  });
+
+  test('the first wrong password is logged, and a missing key is not', async () => {
+    const port = await reservePortRange(2);
+    await startHost(port, 1, () => ({}));
+    const outgoing = { identity: '0'.repeat(32), psk: Buffer.alloc(32) };
+    const network = new NodeNetwork({ secret: null, keys: { outgoing, findIncoming: () => null } });
+    const guess = () => expect(network.dial({ host: '127.0.0.1', port: port + 1 }, 30_000)).rejects.toThrow();
+    await guess();
+    expect(warnings).toEqual([]);
+    await guess();
+    await waitUntil(() => Promise.resolve(warnings.length > 0), 30_000, 'a warning');
+    expect(warnings).toMatchObject([{ message: expect.stringContaining('differ'), remote: '127.0.0.1' }]);
   });
 });
 
