@@ -37,7 +37,7 @@ const CONSOLE_CALLERS = [
 const CALLERS = [...DIRECT_CALLERS, ...CONSOLE_CALLERS];
 type Caller = (typeof CALLERS)[number];
 
-const DIRECT_ADMINS: readonly Caller[] = ['admin', 'operator token'];
+const DIRECT_ADMINS: readonly Caller[] = ['admin'];
 const PERMANENT_ADMINS: readonly Caller[] = [...DIRECT_ADMINS, 'console admin'];
 const ADMINS: readonly Caller[] = [...PERMANENT_ADMINS, 'session', 'OIDC session', 'console single sign-on'];
 const OPERATORS: readonly Caller[] = [...ADMINS, 'operator', 'console operator'];
@@ -46,7 +46,11 @@ const SIGNED_IN: readonly Caller[] = [...OPERATORS, ...VIEWERS, 'user', 'console
 
 /** Who passes the gate, by port and route. A `*` stands for a path parameter. */
 const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: readonly string[] }[] = [
-  { port: 'gateway', allowed: [...SIGNED_IN, 'anonymous', 'wrong secret'], routes: ['GET /v1/openapi.json'] },
+  {
+    port: 'gateway',
+    allowed: [...SIGNED_IN, 'anonymous', 'wrong secret', 'operator token'],
+    routes: ['GET /v1/openapi.json'],
+  },
   {
     port: 'gateway',
     allowed: SIGNED_IN,
@@ -91,31 +95,31 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
   },
   {
     port: 'admin',
-    allowed: VIEWERS,
+    allowed: [...VIEWERS, 'operator token'],
     routes: ['node', 'ring', 'ring/capacity', 'events', 'activity', 'fsck/summary', 'openapi.json'].map(
       (path) => `GET /v1/${path}`,
     ),
   },
   {
     port: 'admin',
-    allowed: OPERATORS,
+    allowed: [...OPERATORS, 'operator token'],
     routes: ['GET /v1/ring/preview', 'POST /v1/ring/remove', 'POST /v1/ring/topology'],
   },
   {
     port: 'admin',
-    allowed: [...DIRECT_ADMINS, 'session', 'OIDC session', 'operator'],
+    allowed: [...DIRECT_ADMINS, 'session', 'OIDC session', 'operator', 'operator token'],
     routes: ['node/join', 'node/leave', 'ring/recover'].map((path) => `POST /v1/${path}`),
   },
   {
     port: 'admin',
-    allowed: ADMINS,
+    allowed: [...ADMINS, 'operator token'],
     routes: ['ring/lookup', 'lost', 'fsck', 'fsck/results', 'activity/replication', 'activity/webhooks'].map(
       (path) => `GET /v1/${path}`,
     ),
   },
   {
     port: 'admin',
-    allowed: DIRECT_ADMINS,
+    allowed: [...DIRECT_ADMINS, 'operator token'],
     routes: ['POST /v1/fsck/results', 'PUT /v1/lost/adopt', 'POST /v1/lost/discard', 'POST /v1/lost/discard-record'],
   },
   // The operator token has no user to whom the session could belong.
@@ -379,11 +383,19 @@ test('a write rejects a body field that it does not declare, such as dryRun', as
     const init = {
       method: operation.method,
       body: '{"dryRun":true}',
-      headers: { authorization: `Bearer ${OPERATOR_TOKEN}` },
+      headers: { authorization: 'Bearer rootkey:root-secret' },
     };
     const { status } = await fetch(`http://127.0.0.1:${fixture.port}${toPath(operation)}`, init);
     expect([operation.route, status]).toEqual([operation.route, 400]);
   }
+});
+
+test.each(['/', '/here', '/here/a'])('S3 rejects the operator token for GET %s', async (path) => {
+  expect(await send('operator token', 'gateway', 'GET', path)).toBe(403);
+});
+
+test('the console does not relay the operator token to the admin port', async () => {
+  expect(await send('operator token', 'console', 'GET', '/admin/v1/ring')).toBe(401);
 });
 
 test('a write rejects a repeated parameter', async () => {

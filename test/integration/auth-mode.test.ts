@@ -68,13 +68,14 @@ describe('with authentication disabled', () => {
     expect([(await fixture.identities.listUsers()).items, fixture.node.removedMembers]).toEqual([[], []]);
   });
 
-  test('a local client and the operator manage identities and nodes', async () => {
+  test('a local client manages identities and nodes, and the operator only nodes', async () => {
     const requests = ['gateway PUT /v1/users/eve', 'admin POST /v1/node/leave'];
     fixture = await HttpFixture.start();
     await expectStatus(requests, /20\d/, { 'x-forwarded-for': '::1' });
     await fixture.stop();
     fixture = await HttpFixture.start({ adminToken: OPERATOR_TOKEN, isExposed: true });
-    await expectStatus(requests, /20\d/, AS_OPERATOR);
+    await expectStatus(['admin POST /v1/node/leave'], /20\d/, AS_OPERATOR);
+    await expectStatus(['gateway PUT /v1/users/eve'], /401/, AS_OPERATOR);
   });
 
   test.each([

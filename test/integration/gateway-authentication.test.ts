@@ -254,14 +254,12 @@ describe('admin port with bearer tokens', () => {
 
   test('shows object keys and digests only to administrators', async () => {
     await start(OPERATOR_TOKEN);
-    const post = (path: string, method: string, body: object): Promise<Response> =>
-      fetch(`http://127.0.0.1:${fixture.port}${path}`, {
-        method,
-        body: JSON.stringify(body),
-        ...bearer(OPERATOR_TOKEN),
-      });
-    await post('/v1/users/olga', 'PUT', { roles: ['viewer', 'operator'] });
-    await post('/v1/users/olga/keys', 'POST', { accessKey: 'olga', secretKey: 'secret-of-olga' });
+    const { identities } = fixture;
+    await identities.saveUser(
+      { name: 'olga', grants: [], mayCreateBuckets: false, roles: ['viewer', 'operator'] },
+      'any',
+    );
+    await identities.createKey('olga', { credential: { id: 'olga', secret: 'secret-of-olga' }, expiresMs: null });
     expect(await getStatus('/v1/ring', bearer('olga:secret-of-olga'))).toBe(200);
     for (const path of [
       '/v1/node?files=true',

@@ -3,8 +3,8 @@
  * access/decision.ts.
  *
  * A request may present an access key (as an AWS signature or in plain form, and with a session token if it is
- * temporary) or the operator token derived from the cluster secret. With authentication disabled, invalid
- * credentials are ignored, and a client without valid ones acts as the user "anonymous" unless its request is
+ * temporary) or, on the admin port, the operator token derived from the cluster secret. With authentication disabled,
+ * invalid credentials are ignored, and a client without valid ones acts as the user "anonymous" unless its request is
  * cross-site (cross-site.ts). The cross-site check also applies to Basic credentials, which browsers attach
  * automatically. While the mode is unknown, only recovery requests are served.
  */
@@ -203,7 +203,7 @@ export class Authenticator {
   }
 
   async #authenticateRecovery(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
-    const isOperator = this.#isOperatorToken(parsePlainCredential(req)?.secret);
+    const isOperator = this.#isOperatorToken(req, parsePlainCredential(req)?.secret);
     if (!isOperator && (await this.#options.authMode.resolve('last-known')) === 'unknown') {
       const user = this.#findDefaultUser(req);
       if (user === null) throw this.#createUnknownModeError();
@@ -292,8 +292,10 @@ export class Authenticator {
     return credential === null ? createIdentity(ANONYMOUS) : rejectInvalidCredential(credential);
   }
 
-  #isOperatorToken(token: string | undefined): boolean {
-    const expected = this.#options.operatorToken();
+  /** On the other ports, which are often public, the token is a wrong credential like any other. */
+  #isOperatorToken(req: IncomingMessage, token: string | undefined): boolean {
+    const { isAdminOperation, isConsole } = getContext(req);
+    const expected = isAdminOperation && !isConsole ? this.#options.operatorToken() : null;
     return token !== undefined && expected !== null && isSameToken(token, expected);
   }
 
@@ -395,7 +397,7 @@ export class Authenticator {
 
   /** Returns the identity of an access key or of the operator token, or null if the secret is wrong. */
   async #authenticateKey(req: IncomingMessage, { id, secret }: PlainCredential): Promise<RequestIdentity | null> {
-    const isOperator = this.#isOperatorToken(secret);
+    const isOperator = this.#isOperatorToken(req, secret);
     const findKey = this.#getKeyFinder(req);
     const key = isOperator || id === '' ? null : await findAndAuditKey(req, id, findKey);
     const isValid = isOperator || (key !== null && isSameToken(secret, key.secret));

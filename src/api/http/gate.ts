@@ -70,6 +70,7 @@ export async function authorize(
     return looksPresigned(req) ? deny(...UNACCEPTED_CREDENTIALS['presigned-url']) : null;
   context.beginAudit();
   context.isRecovery = (rule.requires ?? 'quorum') !== 'quorum';
+  context.isAdminOperation = rule.port === 'admin';
   // A request signed for the key "v1/node/leave" on a virtual host would otherwise be valid on the admin port.
   if (callers.isSignedForBucket(req)) return deny('DHT_ERR_UNAUTHORIZED', 'The request is signed for a bucket.');
   const needsCredentials = !rule.credentials.includes('anonymous');
@@ -97,10 +98,10 @@ export function checkAccess(rule: AccessRule, context: RequestContext): AuthReje
     return yieldsCredentials && keyExpiresMs !== undefined ? deny('DHT_ERR_FORBIDDEN', EXPIRING_KEY_DENIAL) : null;
   if (isSelfService)
     return mayManageOwnKeys(principal, keyExpiresMs) ? null : deny('DHT_ERR_UNAUTHORIZED', SELF_SERVICE_DENIAL);
+  const alternative = rule.port === 'admin' ? ', or the operator token derived from the cluster secret' : '';
   return deny(
     'DHT_ERR_UNAUTHORIZED',
-    `Insufficient permissions. Use the access key of a user with the ${permission} role, or the operator token ` +
-      'derived from the cluster secret.',
+    `Insufficient permissions. Use the access key of a user with the ${permission} role${alternative}.`,
   );
 }
 

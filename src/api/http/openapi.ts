@@ -66,7 +66,8 @@ export function buildOpenApiDocument(port: Port, version: string): OpenApiDocume
   const bearer = {
     type: 'http',
     scheme: 'bearer',
-    description: 'ACCESS_KEY:SECRET_KEY, or the operator token. Required if authentication is enabled.',
+    description:
+      'ACCESS_KEY:SECRET_KEY, or on the admin port the operator token. Required if authentication is enabled.',
   };
   return {
     openapi: '3.1.0',

@@ -142,6 +142,8 @@ export class RequestContext implements EvictableRequest {
   isExposed = false;
   /** Whether it must work without a quorum. A root key is then valid unless known to be revoked. */
   isRecovery = false;
+  /** Whether it is for an operation of the admin port, directly or through the console. */
+  isAdminOperation = false;
   /** The name of the S3 operation, for the metrics. */
   operation: string = UNKNOWN_OPERATION;
   /** Security headers for the response, as alternating names and values. */

@@ -29,6 +29,7 @@ export type CredentialKind =
   /** An access key that STS has issued, or a console session from single sign-on. */
   | 'temporary'
   | 'presigned-url'
+  /** Valid only on the admin port, whatever an operation of another port declares. */
   | 'operator-token'
   /** Any request on the console port, including those that it relays to the other ports. */
   | 'console';
