@@ -76,7 +76,7 @@ test('joining nodes and members report a wrong secret and ignored bootstrap-only
 
   const restarted = spawnNode(port, WRONG_SECRET);
   await expectReport(restarted, 'Cluster secret mismatch', 'error', mismatch);
-  expect(await (await fetchAdmin(restarted, '/readyz')).text()).toContain(mismatch);
+  expect(await (await fetchAdmin(restarted, '/readyz')).text()).toContain('does not match that of [address]');
   await expectReport(seed, 'Cluster secret mismatch', 'error', `does not match that of localhost:${port}`);
   await kill(restarted);
 

@@ -31,7 +31,7 @@ export function implementHealthChecks(checks: HealthChecks): Implementation[] {
     implement(operation, async (_input, context) => {
       const { isOk, reason } = await check();
       context.res.statusCode = isOk ? 200 : 503;
-      return { status: isOk ? 'ok' : 'unavailable', reason } as const;
+      return { status: isOk ? 'ok' : 'unavailable', reason: context.redact(reason) } as const;
     }),
   );
 }

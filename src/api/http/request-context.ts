@@ -19,6 +19,7 @@ import type { GatewayMetrics, Route } from './gateway-metrics.ts';
 import { formatHttpDate } from './http-date.ts';
 import { KeepAlive, type KeepAliveOptions } from './keep-alive.ts';
 import { UNKNOWN_OPERATION, type OperationMetrics } from './operation-metrics.ts';
+import { hideAddresses } from './internal-addresses.ts';
 import { shouldCloseConnection, encodeProblem, buildProblemHeaders, type Problem } from './problem.ts';
 import type { EvictableRequest } from './request-slots.ts';
 import { AccessChecks } from './revocation.ts';
@@ -31,6 +32,7 @@ import {
   ANONYMOUS,
   getPrincipalName,
   hasRole,
+  isUnauthenticated,
   getCanonicalId,
   type Principal,
   type User,
@@ -196,6 +198,23 @@ export class RequestContext implements EvictableRequest {
     this.metrics?.recordRejection('not_ready');
     const reason = hasRole(this.identity.principal, 'viewer') ? startup.waitReason() : null;
     throw new DhtError('DHT_ERR_NOT_READY', `The node is starting${reason === null ? '' : `: ${reason}`}.`);
+  }
+
+  /**
+   * Returns an error message or a health reason as the caller may see it: without network addresses, unless the caller
+   * has credentials of its own. Every API passes its messages through here.
+   *
+   * @param status - With 400 and 403, the message is about the request and may quote it, so it is left as it is.
+   */
+  redact(message: string, status?: number): string {
+    const { principal, isPresigned } = this.identity;
+    // With authentication disabled, the admin port lists all members anyway.
+    const isAnonymous = principal.kind === 'anonymous' || (isUnauthenticated(principal) && !this.isAdminOperation);
+    if (!(isAnonymous || isPresigned) || status === 400 || status === 403) return message;
+    const redacted = hideAddresses(message);
+    if (redacted !== message)
+      this.log.debug('Hid addresses from a client', { requestId: this.requestId, detail: message });
+    return redacted;
   }
 
   /** Starts the audit entry, unless one exists. Returns undefined if auditing is off. */
@@ -391,7 +410,7 @@ export class RequestContext implements EvictableRequest {
   sendProblem(code: ErrorCode, detail: string, extras: ProblemExtras = {}): void {
     const { req, res, requestId } = this;
     const { headers = [], ...fields } = extras;
-    const problem = { code, detail, requestId, ...fields };
+    const problem = { code, detail: this.redact(detail, ERRORS[code].status), requestId, ...fields };
     if (code === 'DHT_ERR_NO_QUORUM' || code === 'DHT_ERR_OUTCOME_UNKNOWN')
       this.metering?.metrics.recordQuorumFailure(this.metering.route, req.method ?? '');
     this.audit?.finish({ requestId, status: ERRORS[code].status, error: code, outcome: fields.outcome });

@@ -185,7 +185,8 @@ export function sendS3Error(context: RequestContext, error: unknown): void {
       error: error instanceof Error ? error.stack : String(error),
     });
   const failure = mappedError ?? new S3Error('InternalError', "Internal error. See the node's log for details.");
-  const { code, message, details, status } = failure;
+  const { code, details, status } = failure;
+  const message = context.redact(failure.message, status);
   context.audit?.finish({ requestId, status, error: code });
   const { path } = parseRequestTarget(req.url ?? '');
   const elements = Object.entries({ Code: code, Message: message, ...details, Resource: path, RequestId: requestId });

@@ -165,7 +165,8 @@ function sendError(context: RequestContext, error: unknown): void {
   const elements: XmlNode[] = [
     ['Type', status >= 500 ? 'Receiver' : 'Sender'],
     ['Code', code],
-    ['Message', message],
+    // STS also reports the failures of a provider with status 400 or 403.
+    ['Message', context.redact(message)],
   ];
   respond(context, status, 'ErrorResponse', [
     ['Error', elements],

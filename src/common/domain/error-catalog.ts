@@ -193,7 +193,7 @@ export const ERRORS = {
     status: 503,
     retryable: true,
     title: 'The OIDC provider is unavailable',
-    remedy: 'Retry, or sign in with an access key. The message names the request to the provider that failed.',
+    remedy: 'Retry, or sign in with an access key. The node log names the request to the provider that failed.',
   },
   DHT_ERR_TOO_MANY_ATTEMPTS: {
     status: 429,

@@ -115,7 +115,8 @@ async function deleteEntry(
     const { status, code } = failure ?? { status: 500, code: 'InternalError' };
     audit?.finishItem({ action, key, versionId }, isAuthorized, { requestId, status, error: code });
     if (failure === null) throw error;
-    return ['Error', [['Key', truncate(key)], version, ['Code', failure.code], ['Message', failure.message]]];
+    const message = request.context.redact(failure.message, failure.status);
+    return ['Error', [['Key', truncate(key)], version, ['Code', failure.code], ['Message', message]]];
   }
 }
 

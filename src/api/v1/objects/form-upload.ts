@@ -147,7 +147,10 @@ const createPartProblem = (
   context: RequestContext,
   name: string | null,
   fields: Pick<Problem, 'code' | 'detail' | 'outcome' | 'currentEtag'>,
-): PartProblem => ({ name, ...toProblemJson({ outcome: 'not-applied', requestId: context.requestId, ...fields }) });
+): PartProblem => {
+  const detail = context.redact(fields.detail, ERRORS[fields.code].status);
+  return { name, ...toProblemJson({ outcome: 'not-applied', requestId: context.requestId, ...fields, detail }) };
+};
 
 /**
  * Skips a non-file field and returns an error result. Returns null for an empty field, such as an unused file input.

@@ -152,7 +152,7 @@ function sendCallError(context: RequestContext, error: unknown): void {
     });
   const { status, code, message } = known ?? new S3Error('InternalError', 'See the node log for details.');
   audit?.finish({ requestId, status, error: code });
-  const text = JSON.stringify({ Code: code, Message: message, RequestId: requestId });
+  const text = JSON.stringify({ Code: code, Message: context.redact(message, status), RequestId: requestId });
   sendText(context, status, 'application/json', text);
   if (hasRequestBody(req)) discardBody(req);
 }

@@ -1,0 +1,70 @@
+/** Each API has its own error format, and none may show the address of a node to an anonymous client. */
+import { afterAll, afterEach, beforeAll, expect, jest, test } from '@jest/globals';
+import { RequestContext } from '../../src/api/http/request-context.ts';
+import { DhtError } from '../../src/common/domain/error-catalog.ts';
+import { Objects } from '../../src/model/objects/objects.ts';
+import { buildPresignedQuery, buildSignedHeaders } from '../support/sign-request.ts';
+import { HttpFixture } from './http-fixture.ts';
+
+const ROOT_KEY = { id: 'rootkey', secret: 'root-secret' };
+const AS_ROOT = { authorization: `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}` };
+const DETAIL = 'no reply from node-2.internal:7400';
+const REDACTED = 'no reply from [address]';
+
+let fixture: HttpFixture;
+
+const getHost = (): string => `127.0.0.1:${fixture.port}`;
+const send = async (target: string, init: RequestInit = {}, port = fixture.port): Promise<string> =>
+  await (await fetch(`http://127.0.0.1:${port}${target}`, init)).text();
+const fail = (): never => {
+  throw new DhtError('DHT_ERR_NO_QUORUM', DETAIL);
+};
+const failAfterAuthentication = (): unknown =>
+  jest.spyOn(RequestContext.prototype, 'requireStarted').mockImplementation(fail);
+
+beforeAll(async () => {
+  fixture = await HttpFixture.start({ rootKey: ROOT_KEY });
+  const statement = { Effect: 'Allow', Principal: '*', Action: 's3:*', Resource: 'arn:aws:s3:::photos/*' };
+  await send('/photos', { method: 'PUT', headers: AS_ROOT });
+  await send('/photos?policy', { method: 'PUT', headers: AS_ROOT, body: JSON.stringify({ Statement: [statement] }) });
+});
+afterAll(() => fixture.stop());
+afterEach(() => void jest.restoreAllMocks());
+
+test.each([
+  ['S3', 'GET', '/photos/a'],
+  ['/v1', 'GET', '/v1/objects/photos/a'],
+  ['STS', 'POST', '/?Version=2011-06-15&Action=AssumeRoleWithWebIdentity&WebIdentityToken=a.b.c'],
+])('%s hides addresses from an anonymous client', async (_api, method, target) => {
+  failAfterAuthentication();
+  expect(await send(target, { method })).toContain(REDACTED);
+});
+
+test('S3 hides addresses from the holder of a presigned URL', async () => {
+  failAfterAuthentication();
+  const query = buildPresignedQuery(ROOT_KEY, { method: 'GET', host: getHost(), path: '/photos/a' });
+  expect(await send(`/photos/a?${query}`)).toContain(REDACTED);
+});
+
+test('DeleteObjects hides addresses in the error of a key', async () => {
+  jest.spyOn(Objects.prototype, 'delete').mockImplementation(fail);
+  const body = '<Delete><Object><Key>a</Key></Object></Delete>';
+  expect(await send('/photos?delete', { method: 'POST', body })).toContain(REDACTED);
+});
+
+test.each(['/v1/users', '/minio/admin/v3/list-users'])('%s hides addresses until a key is verified', async (path) => {
+  jest.spyOn(fixture.identities, 'findKey').mockImplementation(fail);
+  const request = { method: 'GET', host: getHost(), path, body: Buffer.alloc(0) };
+  const headers = buildSignedHeaders({ id: 'unknown', secret: 'guessed' }, request) as Record<string, string>;
+  expect(await send(path, { headers })).toContain(REDACTED);
+});
+
+test.each(['/readyz', '/startupz', '/healthz/cluster'])('%s hides addresses', async (path) => {
+  fixture.node.health = { isOk: false, reason: DETAIL };
+  expect(await send(path, {}, fixture.adminPort)).toContain(REDACTED);
+});
+
+test('a client with an access key sees addresses', async () => {
+  failAfterAuthentication();
+  expect(await send('/photos/a', { headers: AS_ROOT })).toContain(DETAIL);
+});
