@@ -101,6 +101,7 @@ export function createSingleRangeLayout(
     { epoch, phase: oldReplicas === newReplicas ? 'stable' : 'moving' },
   );
 }
+import { silentLog } from './silent-log.ts';
 
 export class FakeViews implements ViewSource {
   view: ClusterView;
@@ -297,6 +298,7 @@ export class ReplicaCluster {
           caller,
           views,
           clock: this.clock,
+          log: silentLog,
           random: new SimRandom(id),
           rules,
           repair,

@@ -35,7 +35,8 @@ import type { AcceptedValue } from '../register/read-decision.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { BodyHolds } from '../bodies/body-holds.ts';
 import { ReadAheadBudget } from '../bodies/body-reader.ts';
-import { Sleeper } from '../../common/pacing/sleeper.ts';
+import { TaskScope } from '../../common/pacing/task-scope.ts';
+import type { Log } from '../../common/ports/log.ts';
 import { AcceptedBallots } from './accepted-ballots.ts';
 import { BodyStager, getBodyLocation, type BodyStagerOptions } from './body-stager.ts';
 import type { ReadRecordByName } from './listed-records.ts';
@@ -59,6 +60,7 @@ export interface CoordinatorDeps {
   readonly caller: PeerCaller;
   readonly views: ViewSource;
   readonly clock: Clock;
+  readonly log: Log;
   /** Dedicated random stream for operation IDs, body IDs and backoff. */
   readonly random: Random;
   readonly rules: Rules;
@@ -102,9 +104,10 @@ export class Coordinator implements Registers {
   #inFlight = 0;
 
   constructor(deps: CoordinatorDeps, options: CoordinatorOptions) {
+    const scope = new TaskScope(deps.clock, deps.log);
     const timers = new OperationTimers(deps.clock);
     const largeBodies = {
-      sleeper: new Sleeper(deps.clock),
+      sleeper: scope,
       readAheadBudget: new ReadAheadBudget(options.readAheadBytesMax),
       isBodyLost: (name: string, bodyId: BodyId) => this.#isBodyLost(name, bodyId),
       findRecoded: (name: string, body: RecordBody) => this.#findRecoded(name, body),
@@ -127,7 +130,7 @@ export class Coordinator implements Registers {
     this.#lister = new Lister(this.#context, readRecord, options.listingsMax);
     this.holds = new BodyHolds(deps.clock);
     this.#stager = new BodyStager(this.#context, options, this.holds);
-    this.#writer = new RegisterWriter(this.#context, options);
+    this.#writer = new RegisterWriter(this.#context, scope, options);
   }
 
   /** Returns the number of operations in flight and of keys whose outcome is still being resolved. */
@@ -137,7 +140,6 @@ export class Coordinator implements Registers {
 
   /** Wakes all waiting operations, which then finish as if their deadline had passed. */
   stop(): void {
-    this.#writer.stop();
     this.#context.timers.stop();
     this.#context.largeBodies.sleeper.stop();
   }

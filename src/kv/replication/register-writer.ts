@@ -15,6 +15,8 @@ import { CLIENT_ALWAYS_WAITING, type WriteReceipt } from '../../common/domain/ob
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { NotApplied, UpdateOutcome, UpdateRequest } from '../../common/domain/register-update.ts';
 import { describeEmptyBody, type RecordBody } from '../../common/domain/stored-object.ts';
+import { RetryQueue, type RetryQueueOptions } from '../../common/pacing/retry-queue.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
 import { findMember, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
 import type { WriteOrigin } from '../../storage/register-store.ts';
@@ -23,13 +25,12 @@ import type { FirstAttemptTime } from '../register/write-operation.ts';
 import { getBodyLocation } from './body-stager.ts';
 import { KeyQueue } from './key-queue.ts';
 import { checkCapacity, createDeadline, type OperationContext } from './operation-context.ts';
-import { OutcomeResolver, type OutcomeResolverOptions } from './outcome-resolver.ts';
 import { QuorumWrite, type FinalRound, type QuorumWriteResult, type WriteTask } from './quorum-write.ts';
 import { WriteScheduler } from './write-scheduler.ts';
 
 export interface RegisterWriterOptions {
   readonly maxQueuedWritesPerKey: number;
-  readonly resolver: OutcomeResolverOptions;
+  readonly resolver: RetryQueueOptions;
 }
 
 type Completed = Extract<QuorumWriteResult, { kind: 'completed' }>;
@@ -40,22 +41,22 @@ export class RegisterWriter {
   readonly #scheduler: WriteScheduler;
   /** Write-backs share this queue with updates, but skip the scheduler, so a read never waits for a whole change. */
   readonly #queue: KeyQueue;
-  readonly #resolver: OutcomeResolver;
+  /**
+   * Writes back the keys with an unknown outcome until some value is chosen. A write that only a minority has accepted
+   * could otherwise become visible days later. A key that does not fit is resolved by its next read or write.
+   */
+  readonly #resolver: RetryQueue<string>;
 
-  constructor(context: OperationContext, options: RegisterWriterOptions) {
+  constructor(context: OperationContext, scope: TaskScope, options: RegisterWriterOptions) {
     this.#context = context;
     this.#scheduler = new WriteScheduler(context, options.maxQueuedWritesPerKey);
     this.#queue = new KeyQueue(options.maxQueuedWritesPerKey);
-    this.#resolver = new OutcomeResolver(context.clock, (name) => this.writeBack(name, ZERO_BALLOT), options.resolver);
+    this.#resolver = new RetryQueue({ scope, attempt: (name) => this.writeBack(name, ZERO_BALLOT) }, options.resolver);
   }
 
   /** The number of keys whose outcome is still being resolved. */
   get unresolvedCount(): number {
-    return this.#resolver.pendingCount;
-  }
-
-  stop(): void {
-    this.#resolver.stop();
+    return this.#resolver.size;
   }
 
   /** See `Registers.update`. */

@@ -14,6 +14,7 @@ import type { Rules } from '../../common/domain/rules.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { declareLabels, type Meter } from '../../common/ports/meter.ts';
+import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
@@ -28,6 +29,7 @@ import { Replica } from './replica.ts';
 
 export interface ReplicationDeps {
   readonly clock: Clock;
+  readonly log: Log;
   readonly random: Random;
   readonly meter: Meter;
   readonly rules: Rules;
@@ -144,6 +146,7 @@ export class Replication {
         caller,
         views,
         clock,
+        log: deps.log,
         random,
         rules,
         repair: {

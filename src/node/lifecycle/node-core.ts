@@ -79,8 +79,8 @@ export function buildCore(
   const { health } = deps;
   const member = new RingMember({ ...deps, prepareJoin: () => repair.recordHandover.offer() }, options, names);
   const lostItems = new LostItems();
-  const sharedDeps = { clock, meter, rules, caller, store, views: member.driver, lostItems };
-  const clockMonitor = new ClockMonitor({ ...sharedDeps, log });
+  const sharedDeps = { clock, log, meter, rules, caller, store, views: member.driver, lostItems };
+  const clockMonitor = new ClockMonitor(sharedDeps);
   const ballotClock = replaceWallTime(clock, () => clockMonitor.getEstimate());
   const transfers = new Transfers(sharedDeps, tuning);
   const replication = new Replication(
@@ -105,7 +105,6 @@ export function buildCore(
     {
       ...sharedDeps,
       clusterTime: clockMonitor,
-      log,
       random,
       transfers,
       coordinator,
