@@ -271,8 +271,8 @@ export class ReplicaCluster {
           downloads,
           lostBodies,
           operations: new StoreOperationMetrics(SIM_METER, this.clock),
-          onMissingBody: (name) => {
-            queuedRepairs.push(name);
+          onMissingBody: (key) => {
+            queuedRepairs.push(key);
           },
         },
         {

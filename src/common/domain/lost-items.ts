@@ -17,12 +17,12 @@ export interface LostItem {
 }
 
 /** At about 300 bytes each. */
-const MAX_LOST_ITEMS = 100_000;
+export const MAX_LOST_ITEMS = 100_000;
 
 export class LostItems {
   readonly #items = new Map<ObjectKey, LostItem>();
   readonly #itemsMax: number;
-  #onChange: (() => void) | null = null;
+  readonly #listeners: ((key: ObjectKey) => void)[] = [];
 
   constructor(itemsMax = MAX_LOST_ITEMS) {
     this.#itemsMax = itemsMax;
@@ -37,9 +37,9 @@ export class LostItems {
     return this.#items.size >= this.#itemsMax;
   }
 
-  /** Sets the function that is called after an item has been added or removed. */
-  setChangeListener(listener: () => void): void {
-    this.#onChange = listener;
+  /** Adds a function that is called after an item has been added or removed. */
+  addChangeListener(listener: (key: ObjectKey) => void): void {
+    this.#listeners.push(listener);
   }
 
   /** Adds or updates an item, keeping its `sinceMs`. Returns true if the item is new. */
@@ -47,13 +47,14 @@ export class LostItems {
     const known = this.#items.get(item.key);
     if (known === undefined && this.isFull) return false;
     this.#items.set(item.key, { ...item, sinceMs: known?.sinceMs ?? item.sinceMs });
-    if (known === undefined) this.#onChange?.();
+    if (known === undefined) for (const listener of this.#listeners) listener(item.key);
     return known === undefined;
   }
 
   /** Removes the key's item, but only if it concerns `part`, when that is given. */
   clear(key: ObjectKey, part?: LostItem['part']): void {
-    if ((part === undefined || this.#items.get(key)?.part === part) && this.#items.delete(key)) this.#onChange?.();
+    if ((part === undefined || this.#items.get(key)?.part === part) && this.#items.delete(key))
+      for (const listener of this.#listeners) listener(key);
   }
 
   get(key: ObjectKey): LostItem | null {

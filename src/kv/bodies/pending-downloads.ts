@@ -27,7 +27,7 @@ export interface PendingDownloadsDeps {
   readonly sleeper: Sleeper;
   /** Re-evaluates the ACCEPT. The reply is discarded. */
   readonly retryAccept: (request: AcceptRequest) => Promise<unknown>;
-  readonly onMissingBody: (name: string) => void;
+  readonly onMissingBody: (key: ObjectKey) => void;
 }
 
 export interface PendingDownloadsOptions {
@@ -107,7 +107,7 @@ export class PendingDownloads {
       const canAccept = await task.completion;
       this.#tasks.delete(bodyId);
       if (canAccept) await this.#deps.retryAccept(task.request);
-      else if (!this.#deps.sleeper.isStopped) this.#deps.onMissingBody(task.request.name);
+      else if (!this.#deps.sleeper.isStopped) this.#deps.onMissingBody(task.awaited.key);
     } catch (error) {
       // A store failure terminates the node, so there is nothing more to do here.
       this.#tasks.delete(bodyId);

@@ -7,18 +7,18 @@
  *
  * After each attempt, the key is verified on disk. If the key is still corrupt, the repair is retried with exponential
  * backoff. The queue is bounded; the next scrub finds any key that did not fit. A lost record is rechecked too, but
- * leaves the queue, so it cannot crowd out keys that can be repaired. Source: protocol#corruption, R5, R6, R8, R16;
+ * is not counted, so it cannot crowd out keys that can be repaired. Source: protocol#corruption, R5, R6, R8, R16;
  * [Amnesia17].
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { LostItems } from '../../common/domain/lost-items.ts';
+import { MAX_LOST_ITEMS, type LostItems } from '../../common/domain/lost-items.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { Clock, Timer } from '../../common/ports/clock.ts';
+import { RetryQueue, type RetryQueueOptions } from '../../common/pacing/retry-queue.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { getNextRetryDelayMs } from './retry-delay.ts';
 
 export interface CorruptionRepairDeps {
-  readonly clock: Clock;
+  readonly scope: TaskScope;
   readonly log: Log;
   /** Resolves to the object name, or null if this node no longer stores the key. */
   readonly findName: (key: ObjectKey) => Promise<string | null>;
@@ -33,83 +33,64 @@ export interface CorruptionRepairDeps {
   readonly onAllIntact: () => void;
 }
 
-export interface CorruptionRepairOptions {
-  readonly pendingMax: number;
-  /** Delay before the first attempt. Doubles up to `delayMaxMs`. */
-  readonly delayMinMs: number;
-  readonly delayMaxMs: number;
-}
+/** Has no `workersMax`, because lost records would compete for the workers. */
+export type CorruptionRepairOptions = Omit<RetryQueueOptions, 'workersMax'>;
 
 export class CorruptionRepair {
   readonly #deps: CorruptionRepairDeps;
   readonly #options: CorruptionRepairOptions;
-  /** Maps each key to its retry timer, or to null while a repair attempt is running. */
-  readonly #pending = new Map<ObjectKey, Timer | null>();
-  /** The keys in `#pending` whose record is lost. The registry bounds their number. */
+  readonly #queue: RetryQueue<ObjectKey>;
+  /** The queued keys whose record is lost. The registry bounds their number, so `pendingMax` excludes them. */
   readonly #lost = new Set<ObjectKey>();
-  #isStopped = false;
 
   constructor(deps: CorruptionRepairDeps, options: CorruptionRepairOptions) {
     this.#deps = deps;
     this.#options = options;
+    const attempt = async (key: ObjectKey): Promise<boolean> => {
+      const isDone = await this.#attempt(key);
+      if (isDone && !deps.scope.isStopped) this.#clearLoss(key);
+      // The write-back may have reported a lost body again. LostBodyRecheck verifies its key from now on.
+      if (deps.lostItems.get(key)?.part === 'body') this.#queue.acknowledge(key);
+      return isDone;
+    };
+    const onAttempt = (isDone: boolean): void => {
+      if (isDone && this.pendingCount === 0) deps.onAllIntact();
+    };
+    const pendingMax = options.pendingMax + MAX_LOST_ITEMS;
+    this.#queue = new RetryQueue({ scope: deps.scope, attempt, onAttempt }, { ...options, pendingMax });
+    deps.scope.onStop(() => this.#lost.clear());
   }
 
   get pendingCount(): number {
-    return this.#pending.size - this.#lost.size;
+    return this.#queue.size - this.#lost.size;
   }
 
-  has(key: ObjectKey): boolean {
-    return this.#pending.has(key);
-  }
-
-  listKeys(): Iterable<ObjectKey> {
-    return this.#pending.keys();
+  /** Includes the lost records. */
+  get queue(): Pick<RetryQueue<ObjectKey>, 'has' | 'keys'> {
+    return this.#queue;
   }
 
   add(key: ObjectKey): void {
-    if (this.#isStopped || this.#pending.has(key) || this.pendingCount >= this.#options.pendingMax) return;
-    this.#schedule(key, this.#options.delayMinMs);
+    if (this.#queue.has(key) || this.pendingCount < this.#options.pendingMax) this.#queue.add(key);
   }
 
   /** Rechecks a lost record soon, because it has been overwritten. */
   onAccepted(key: ObjectKey): void {
-    const timer = this.#lost.has(key) ? this.#pending.get(key) : null;
-    if (timer === null || timer === undefined) return;
-    timer.cancel();
-    this.#schedule(key, this.#options.delayMinMs);
+    if (this.#lost.has(key)) this.#queue.wake(key, this.#options.delayMinMs);
   }
 
-  stop(): void {
-    this.#isStopped = true;
-    for (const timer of this.#pending.values()) timer?.cancel();
-    this.#pending.clear();
-    this.#lost.clear();
-  }
-
-  #schedule(key: ObjectKey, delayMs: number): void {
-    this.#pending.set(
-      key,
-      this.#deps.clock.after(delayMs, () => {
-        this.#pending.set(key, null);
-        void this.#attempt(key).then((isIntact) => {
-          if (this.#isStopped) return;
-          if (isIntact) this.#complete(key);
-          else this.#schedule(key, getNextRetryDelayMs(delayMs, this.#pending.size, this.#options.delayMaxMs));
-        });
-      }),
-    );
-  }
-
-  #complete(key: ObjectKey): void {
-    this.#pending.delete(key);
-    this.#clearLoss(key);
-    if (this.pendingCount === 0) this.#deps.onAllIntact();
+  /** A verification covers all earlier reports of corruption. If it fails, it has reported the key itself. */
+  async #verify(key: ObjectKey): Promise<boolean> {
+    this.#queue.acknowledge(key);
+    const isIntact = await this.#deps.isIntact(key);
+    if (!isIntact) this.#queue.acknowledge(key);
+    return isIntact;
   }
 
   #reportLoss(key: ObjectKey, name: string): void {
-    const { lostItems, clock, log, onAllIntact } = this.#deps;
-    lostItems.report({ key, name, part: 'record', sinceMs: clock.wallNow() });
-    if (this.#isStopped || this.#lost.has(key) || lostItems.get(key) === null) return;
+    const { lostItems, scope, log, onAllIntact } = this.#deps;
+    lostItems.report({ key, name, part: 'record', sinceMs: scope.clock.wallNow() });
+    if (scope.isStopped || this.#lost.has(key) || lostItems.get(key) === null) return;
     this.#lost.add(key);
     log.error('Record lost: no replica has a readable copy', { key });
     if (this.pendingCount === 0) onAllIntact();
@@ -128,12 +109,12 @@ export class CorruptionRepair {
 
   /** Resolves to true if no further attempt is needed. Never rejects: the store reports fatal errors itself. */
   async #attempt(key: ObjectKey): Promise<boolean> {
-    const { findName, isIntact, isRecordLost, restoreRecord, lostItems, writeBack, log } = this.#deps;
+    const { findName, isRecordLost, restoreRecord, lostItems, writeBack, scope, log } = this.#deps;
     try {
       // The read that found the damage has often repaired it already. A lost record is replaced rather than repaired.
-      if (await isIntact(key)) return this.#lost.has(key) || this.#reportRepair(key);
+      if (await this.#verify(key)) return this.#lost.has(key) || this.#reportRepair(key);
       const name = lostItems.get(key)?.name ?? (await findName(key));
-      if (name === null || this.#isStopped) return true;
+      if (name === null || scope.isStopped) return true;
       const isLost = await isRecordLost(name);
       if (isLost === true && !(await restoreRecord(key))) {
         this.#reportLoss(key, name);
@@ -142,7 +123,7 @@ export class CorruptionRepair {
       if (isLost !== 'unknown') this.#clearLoss(key);
       // The write-back has restored the record. A lost body leaves the queue, which it would otherwise fill.
       if ((await writeBack(name)) && lostItems.get(key)?.part === 'body') return true;
-      if (this.#isStopped || !(await isIntact(key))) return false;
+      if (scope.isStopped || !(await this.#verify(key))) return false;
       return this.#reportRepair(key);
     } catch (error) {
       if (error instanceof DhtError) return false;

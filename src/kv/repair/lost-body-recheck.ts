@@ -2,28 +2,28 @@
  * Checks lost bodies again, one at a time, so that the state clears when good bytes return: in a file that an operator
  * has restored, or on any reachable member, such as a previous replica. Source: protocol#lost-bodies.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { LostItem, LostItems } from '../../common/domain/lost-items.ts';
-import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { MAX_LOST_ITEMS, type LostItem, type LostItems } from '../../common/domain/lost-items.ts';
+import { RetryQueue } from '../../common/pacing/retry-queue.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicasOf } from '../../cluster/ring/placement.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
-import type { KeyRepair } from './key-repair.ts';
 
 export interface LostBodyRecheckDeps {
   readonly log: Log;
-  readonly sleeper: Sleeper;
+  readonly scope: TaskScope;
   readonly store: RegisterStore & { verify(key: ObjectKey, pause: () => Promise<void>): Promise<unknown> };
   readonly views: ViewSource;
   readonly lostBodies: LostBodies;
   readonly lostItems: LostItems;
-  readonly keys: Pick<KeyRepair, 'addRecoverable'>;
+  /** Called if a body could not be downloaded, and its loss is no longer proven. */
+  readonly onRecoverable: (key: ObjectKey) => void;
 }
 
-const PASS_INTERVAL_MS = 15_000;
+const RECHECK_DELAY_MS = 15_000;
 /** Limits the checks to ten per second, so that the interval for each body grows with their number. */
 const DELAY_MS_PER_BODY = 100;
 
@@ -34,23 +34,31 @@ export class LostBodyRecheck {
     this.#deps = deps;
   }
 
-  /** Runs until the sleeper is stopped. */
-  async run(): Promise<void> {
-    const { sleeper, lostItems } = this.#deps;
-    while (!sleeper.isStopped) {
-      await sleeper.wait(PASS_INTERVAL_MS);
-      for (const item of lostItems.list().filter(({ part }) => part === 'body')) {
-        await sleeper.wait(DELAY_MS_PER_BODY);
-        if (sleeper.isStopped) return;
-        await this.#check(item).catch((error: unknown) => {
-          if (!(error instanceof DhtError)) throw error;
-        });
-      }
-    }
+  /** Checks each body that is reported lost from now on, until the scope stops. */
+  start(): void {
+    const { scope, lostItems } = this.#deps;
+    const queue = new RetryQueue<ObjectKey>(
+      { scope, attempt: (key) => this.#attempt(key) },
+      // A key stays queued until its next check, also if the loss has ended.
+      { pendingMax: 2 * MAX_LOST_ITEMS, workersMax: 1, delayMinMs: RECHECK_DELAY_MS, delayMaxMs: RECHECK_DELAY_MS },
+    );
+    lostItems.addChangeListener((key) => {
+      if (lostItems.get(key)?.part === 'body') queue.add(key);
+    });
+  }
+
+  /** Resolves to true once the body is no longer lost. */
+  async #attempt(key: ObjectKey): Promise<boolean> {
+    const { scope, lostItems } = this.#deps;
+    const item = lostItems.get(key);
+    if (item?.part !== 'body') return true;
+    await scope.wait(DELAY_MS_PER_BODY);
+    if (!scope.isStopped) await this.#check(item);
+    return lostItems.get(key)?.part !== 'body';
   }
 
   async #check({ key, name }: LostItem): Promise<void> {
-    const { store, views, lostBodies, lostItems, keys, log } = this.#deps;
+    const { store, views, lostBodies, lostItems, onRecoverable, log } = this.#deps;
     const view = views.current();
     if (view === null) return;
     const { layout, self } = view;
@@ -62,6 +70,6 @@ export class LostBodyRecheck {
     if (record?.kind !== 'object') return lostItems.clear(key, 'body');
     const result = await lostBodies.download({ key, name, body: record.body, holders: [], isBackground: true });
     if (result === 'stored' && lostItems.get(key) === null) log.info('A lost body is available again', { key });
-    if (result === 'failed') keys.addRecoverable(key);
+    if (result === 'failed') onRecoverable(key);
   }
 }

@@ -8,7 +8,6 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import type { LostItems } from '../../common/domain/lost-items.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
@@ -22,8 +21,7 @@ export interface RecordHandoverDeps {
   readonly caller: PeerCaller;
   readonly store: RegisterStore;
   readonly views: ViewSource;
-  readonly lostItems: LostItems;
-  readonly corruptions: Pick<CorruptionRepair, 'listKeys' | 'onAccepted'>;
+  readonly corruptions: Pick<CorruptionRepair, 'queue' | 'onAccepted'>;
 }
 
 const CALL_TIMEOUT_MS = 2_000;
@@ -66,9 +64,7 @@ export class RecordHandover {
 
   /** Includes the keys that await repair, because no loss is known just after a restart or with a replica down. */
   listCorruptKeys({ after }: RequestOf<'corrupt-keys'>): ReplyOf<'corrupt-keys'> {
-    const { lostItems, corruptions } = this.#deps;
-    const lostKeys = lostItems.list().flatMap(({ key, part }) => (part === 'record' ? [key] : []));
-    const keys = [...new Set([...lostKeys, ...corruptions.listKeys()])].filter((key) => key > after);
+    const keys = [...this.#deps.corruptions.queue.keys()].filter((key) => key > after);
     return { kind: 'corrupt-keys-reply', keys: keys.sort().slice(0, MAX_CORRUPT_KEYS) };
   }
 

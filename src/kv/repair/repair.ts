@@ -17,6 +17,7 @@ import type { Registers } from '../../common/domain/register-update.ts';
 import type { ObjectKey, Position } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { acceptsRepairs, type SpaceLevel } from '../../common/domain/space-level.ts';
+import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -38,7 +39,7 @@ import { CatchUp } from './catch-up.ts';
 import { CorruptionRepair, type CorruptionRepairOptions } from './corruption-repair.ts';
 import { HintStore, type HintStoreOptions, type HintCause } from './hint-store.ts';
 import { HintSender, type HintSenderOptions } from './hint-sender.ts';
-import { KeyRepair, type KeyRepairOptions } from './key-repair.ts';
+import { KeyRepair, type KeyRepairOptions, type RepairCause } from './key-repair.ts';
 import { LostBodyRecheck } from './lost-body-recheck.ts';
 import type { WriteBackKeyFn } from './minority-record.ts';
 import { ReplicaCleanup, type ReplicaCleanupDeps } from './replica-cleanup.ts';
@@ -106,20 +107,37 @@ export interface RepairOptions {
 
 export type RepairRequest = RequestOf<'missed'> | SourceRequest;
 
+/** Why a key is unrepaired. `write`, `read`: that operation found this replica stale. `body`: it lacks the body. */
+export type UnrepairedCause = RepairCause | 'corrupt' | 'lost-record' | 'lost-body';
+
+/** This node's unrepaired keys. A key can be in several counts, except that no lost record counts as corrupt. */
+export interface UnrepairedKeys {
+  /** Keys that are stale or lack their body. */
+  readonly pendingCount: number;
+  readonly missingBodyCount: number;
+  /** Age of the oldest pending key in milliseconds, or null if there is none. */
+  readonly oldestAgeMs: number | null;
+  /** When a stale key was last turned away because the queue was full, or null if none was. */
+  readonly overflowedAt: MonotonicMs | null;
+  readonly corruptCount: number;
+  readonly lostCount: number;
+}
+
 export class Repair {
   readonly hints: HintStore;
-  readonly keys: KeyRepair;
   readonly catchUp: CatchUp;
   readonly antiEntropy: AntiEntropy;
   readonly cleanup: ReplicaCleanup;
   readonly handover: BodyHandover;
   readonly recordHandover: RecordHandover;
-  readonly corruptions: CorruptionRepair;
+  readonly #scope: TaskScope;
+  readonly #lostItems: LostItems;
+  readonly #keys: KeyRepair;
+  readonly #corruptions: CorruptionRepair;
   readonly #metrics: RepairMetrics;
   readonly #hintSender: HintSender;
   readonly tombstoneGc: TombstoneGc;
   readonly #source: RepairSource;
-  readonly #lostBodyRecheck: LostBodyRecheck;
   #hintLostAt: MonotonicMs | null = null;
 
   constructor(deps: RepairDeps, options: RepairOptions) {
@@ -135,6 +153,10 @@ export class Repair {
     const pageOptions = { pageEntriesMax, recordKeysMax, callTimeoutMs };
     const syncDeps = buildSyncDeps(deps);
     const hasSpaceForRepair = (): boolean => acceptsRepairs(store.spaceView().level);
+    const scope = new TaskScope(clock, log);
+    const { lostItems } = deps;
+    this.#scope = scope;
+    this.#lostItems = lostItems;
     this.#metrics = metrics;
     this.hints = new HintStore((reason, count) => {
       if (reason !== 'left') this.#hintLostAt = clock.monotonicNow();
@@ -144,30 +166,26 @@ export class Repair {
       { clock, caller, views, hintStore: this.hints, onDelivered: metrics.recordHintsDelivered },
       { intervalMs: options.hints.intervalMs, callTimeoutMs },
     );
-    this.keys = new KeyRepair(
+    this.#keys = new KeyRepair(
       {
         ...syncDeps,
-        lostItems: deps.lostItems,
+        scope,
+        lostItems,
         hasSpaceForRepair,
         random: random.fork('key repair'),
         onAttempt: metrics.recordKeyRepair,
       },
       { ...pageOptions, ...options.keyRepair },
     );
-    this.#lostBodyRecheck = new LostBodyRecheck({
-      ...syncDeps,
-      store,
-      log,
-      lostItems: deps.lostItems,
-      keys: this.keys,
-    });
+    const onRecoverable = (key: ObjectKey): void => this.add(key, 'body');
+    new LostBodyRecheck({ ...syncDeps, scope, store, log, lostItems, onRecoverable }).start();
     this.catchUp = new CatchUp(
       { ...syncDeps, log, state: store, onTransfer: metrics.recordTransfer, onCaughtUp, isRestorePending },
       { ...pageOptions, retryMs, rangeConcurrency },
     );
     const onPass = (): void => {
       metrics.recordPass(clock.wallNow());
-      void this.keys.scanBodies();
+      void this.#keys.scanBodies();
     };
     const antiEntropyCallbacks = {
       onRecordsStreamed: metrics.recordObjectsRepaired,
@@ -190,8 +208,8 @@ export class Repair {
       { ...pageOptions, retryMs, maxWriteBacksPerPass: options.maxWriteBacksPerPass },
     );
     this.handover = new BodyHandover({ store, sleeper: transfers.sleeper, partialCopies: transfers.partialCopies });
-    this.corruptions = createCorruptionRepair(deps, options.corruptions, metrics.recordCorruptionRepaired);
-    this.recordHandover = new RecordHandover({ ...deps, corruptions: this.corruptions });
+    this.#corruptions = createCorruptionRepair(deps, scope, options.corruptions, metrics.recordCorruptionRepaired);
+    this.recordHandover = new RecordHandover({ ...deps, corruptions: this.#corruptions });
     this.tombstoneGc = new TombstoneGc(
       { ...syncDeps, isRestoring, clusterTime: deps.clusterTime },
       { ...options.tombstoneGc, callTimeoutMs },
@@ -215,7 +233,6 @@ export class Repair {
 
   start(): void {
     this.tombstoneGc.start();
-    void this.#lostBodyRecheck.run();
   }
 
   /** Resumes after a restart. The node may have missed writes and may hold ranges that it no longer replicates. */
@@ -224,7 +241,7 @@ export class Repair {
     this.antiEntropy.onLayout(layout);
     this.antiEntropy.startAfterOutage();
     this.cleanup.onLayout(layout);
-    void this.keys.scanBodies();
+    void this.#keys.scanBodies();
   }
 
   onLayout(layout: Layout): void {
@@ -233,7 +250,7 @@ export class Repair {
     this.cleanup.onLayout(layout);
     // A recovery may have left too few members for a coded body.
     if (layout.members.length < layout.replicas && layout.code !== undefined && layout.recoveries.length > 0)
-      void this.keys.scanBodies();
+      void this.#keys.scanBodies();
   }
 
   /** Stores a hint for a replica that missed a chosen write. */
@@ -245,25 +262,52 @@ export class Repair {
     this.#metrics.recordReadRepair(isOk);
   };
 
-  /** Queues a repair for a key whose newest record this replica rejected because the object data had not arrived. */
-  readonly onMissingBody = (name: string): void => {
-    this.keys.addMissingBody(name);
-  };
+  /**
+   * Queues a repair after a short delay. Only repair itself concludes that a key is lost. If a queue is full,
+   * anti-entropy or the scrub finds the key again.
+   */
+  add(key: ObjectKey, cause: RepairCause | 'corrupt'): void {
+    if (cause === 'corrupt') this.#corruptions.add(key);
+    else this.#keys.add(key, cause);
+  }
 
-  readonly onCorruption = (key: ObjectKey): void => {
-    this.corruptions.add(key);
-  };
+  /** Returns the most severe reason why the key is unrepaired, or null if none is known. */
+  findCause(key: ObjectKey): UnrepairedCause | null {
+    const lost = this.#lostItems.get(key);
+    if (lost !== null) return `lost-${lost.part}`;
+    return this.#corruptions.queue.has(key) ? 'corrupt' : this.#keys.queue.getCause(key);
+  }
+
+  getUnrepaired(): UnrepairedKeys {
+    const { queue, overflowedAt } = this.#keys;
+    return {
+      pendingCount: queue.size,
+      missingBodyCount: queue.count('body'),
+      oldestAgeMs: queue.oldestAgeMs,
+      overflowedAt,
+      corruptCount: this.#corruptions.pendingCount,
+      lostCount: this.#lostItems.count,
+    };
+  }
+
+  onAccepted(key: ObjectKey): void {
+    this.#corruptions.onAccepted(key);
+  }
+
+  /** Retries the repairs that a full volume or index has delayed. */
+  onSpaceAvailable(): void {
+    this.#keys.retryNow();
+  }
 
   handle(from: NodeId, request: RepairRequest): PeerReply | Promise<PeerReply> {
-    return request.kind === 'missed' ? this.keys.handleHints(request) : this.#source.handle(from, request);
+    return request.kind === 'missed' ? this.#keys.handleHints(request) : this.#source.handle(from, request);
   }
 
   /** Stops scheduling work. Tombstone GC stops separately, when `transfers.sleeper` is stopped. */
   stop(): void {
-    this.corruptions.stop();
+    this.#scope.stop();
     this.catchUp.stop();
     this.antiEntropy.stop();
-    this.keys.stop();
     this.#hintSender.stop();
     this.cleanup.stop();
   }
@@ -296,13 +340,14 @@ function buildSyncDeps({
 }
 
 function createCorruptionRepair(
-  { clock, log, store, caller, views, coordinator, lostItems }: RepairDeps,
+  { log, store, caller, views, coordinator, lostItems }: RepairDeps,
+  scope: TaskScope,
   options: CorruptionRepairOptions,
   onRepaired: () => void,
 ): CorruptionRepair {
   return new CorruptionRepair(
     {
-      clock,
+      scope,
       log,
       findName: (key) => store.findName(key),
       isIntact: async (key) => (await store.verify(key, () => Promise.resolve())).isIntact,

@@ -86,7 +86,7 @@ export interface ReplicaDeps {
   readonly lostBodies: LostBodies;
   readonly operations: StoreOperationMetrics;
   /** Called when a record's body is missing and could not be downloaded now. */
-  readonly onMissingBody: (name: string) => void;
+  readonly onMissingBody: (key: ObjectKey) => void;
 }
 
 export interface ReplicaOptions {
@@ -267,7 +267,7 @@ export class Replica {
     const { all } = findReplicasOf(layout, key);
     const isReplicaDown = all.some((id) => views.current()?.unreachable.has(id) === true && !isRemoved(layout, id));
     if (!isReplicaDown || !equalBallots(summary.version, record.version)) return false;
-    onMissingBody(name);
+    onMissingBody(key);
     return true;
   }
 

@@ -10,6 +10,7 @@ import { UploadSessions, type UploadSessionsOptions } from '../bodies/upload-ses
 import { assertNever } from '../../common/domain/assert.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -39,10 +40,7 @@ export interface ReplicationDeps {
   readonly operations: StoreOperationMetrics;
   readonly transfers: Transfers;
   /** Returns the callbacks that report divergence to the repair subsystem. */
-  readonly getRepairListener: () => RepairListener & {
-    /** Called when a record could not be accepted because its body could not be downloaded. */
-    readonly onMissingBody: (name: string) => void;
-  };
+  readonly getRepairListener: () => RepairListener & { add(key: ObjectKey, cause: 'body'): void };
 }
 
 export interface ReplicationOptions {
@@ -129,9 +127,7 @@ export class Replication {
         downloads: transfers.downloads,
         lostBodies: transfers.lostBodies,
         operations,
-        onMissingBody: (name) => {
-          getRepairListener().onMissingBody(name);
-        },
+        onMissingBody: (key) => getRepairListener().add(key, 'body'),
       },
       {
         inlineBytesMax: bodies.inlineBytesMax,

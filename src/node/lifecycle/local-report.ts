@@ -89,6 +89,7 @@ export class LocalReporter {
     const { store, member, repair, configuration, systemRecords } = this.#components;
     const { totalBytes, freeBytes, level, isStalled } = store.spaceView();
     const view = member.driver.current();
+    const { corruptCount, lostCount } = repair.getUnrepaired();
     const fsck = this.#isServing ? this.#getFsckResults() : null;
     // `syncAgeMs` already shows that a precautionary pass is due, and the tolerance of a code must tell the two apart.
     const isPrecaution = repair.antiEntropy.isPrecaution && view?.layout.code !== undefined;
@@ -101,7 +102,7 @@ export class LocalReporter {
       storedBytes: store.totals().bodyBytes,
       space: isStalled ? 'read-only' : level,
       isIndexFull: store.indexMemory().isFull,
-      corruptCount: repair.corruptions.pendingCount,
+      corruptCount,
       ...this.#describeRepair(),
       isCatchingUp: isSyncing || systemRecords.isRestorePending() || fsck === null,
       fsck: {
@@ -114,7 +115,7 @@ export class LocalReporter {
       settingWarnings: configuration.listSettingWarnings().slice(0, MAX_REPORT_LIST_LENGTH),
       clockSkewMs: Math.abs(this.#components.clockMonitor.skewMs),
       isClockAhead: this.#components.clockMonitor.skewMs > 0,
-      lostCount: this.#components.lostItems.count,
+      lostCount,
       lostSample: sampleLostItems(this.#components.lostItems),
       stuckDeliveries: this.#components.countStuckDeliveries?.() ?? 0,
       bodies: this.#describeBodies(view),
@@ -132,7 +133,7 @@ export class LocalReporter {
       pinnedBytes,
       // The counts overlap, for example while a corrupt shard is being rebuilt.
       missingShards: isCoded
-        ? Math.max(missingShards, repair.keys.missingBodyCount, this.#countAwaitedShards(view))
+        ? Math.max(missingShards, repair.getUnrepaired().missingBodyCount, this.#countAwaitedShards(view))
         : 0,
       rebuildShare: isCoded ? sumRebuildShare(view.layout, view.self, repair.catchUp.findGainedRanges(view.self)) : 0,
       rebuildSeconds: seconds === null ? null : Math.ceil(seconds),
@@ -160,14 +161,15 @@ export class LocalReporter {
     const { repair } = this.#components;
     const since = this.#movingSince;
     const isLoss = (at: MonotonicMs | null): boolean => since === null || (at !== null && at >= since);
-    return this.#isMoving && (isLoss(repair.hintLostAt) || isLoss(repair.keys.overflowedAt));
+    return this.#isMoving && (isLoss(repair.hintLostAt) || isLoss(repair.getUnrepaired().overflowedAt));
   }
 
   /** With a code, an overflow of the repair queue voids earlier passes, so that a collector asks for another. */
   get #syncedAt(): MonotonicMs | null {
     const { member, repair } = this.#components;
     const { syncedAt } = repair.antiEntropy;
-    const overflowedAt = member.driver.current()?.layout.code === undefined ? null : repair.keys.overflowedAt;
+    const overflowedAt =
+      member.driver.current()?.layout.code === undefined ? null : repair.getUnrepaired().overflowedAt;
     return syncedAt !== null && overflowedAt !== null && overflowedAt >= syncedAt ? null : syncedAt;
   }
 
@@ -181,7 +183,8 @@ export class LocalReporter {
     'overdueKeys' | 'overdueHintTargets' | 'syncAgeMs' | 'hintLossAgeMs' | 'rebalanceIdleMs'
   > {
     const { repair } = this.#components;
-    const { keys, hints, catchUp } = repair;
+    const { hints, catchUp } = repair;
+    const keys = repair.getUnrepaired();
     const syncedAt = this.#syncedAt;
     const now = this.#clock.monotonicNow();
     const getAgeMs = (at: MonotonicMs): number => Math.round(elapsedMs(at, now));

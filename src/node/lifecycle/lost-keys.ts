@@ -7,12 +7,12 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Log } from '../../common/ports/log.ts';
-import type { CorruptionRepair } from '../../kv/repair/corruption-repair.ts';
+import type { Repair } from '../../kv/repair/repair.ts';
 
 export interface LostKeysDeps {
   readonly files: Pick<LocalReplica, 'readState' | 'writeState'>;
   readonly lostItems: LostItems;
-  readonly corruptions: Pick<CorruptionRepair, 'add' | 'has'>;
+  readonly repair: Pick<Repair, 'add' | 'findCause'>;
   readonly sleeper: Sleeper;
   readonly log: Log;
 }
@@ -35,7 +35,7 @@ export class LostKeys {
 
   start(): void {
     this.#loading = this.#load();
-    this.#deps.lostItems.setChangeListener(() => {
+    this.#deps.lostItems.addChangeListener(() => {
       this.#isDirty = true;
       this.#saving ??= this.#save();
     });
@@ -50,16 +50,16 @@ export class LostKeys {
   async #load(): Promise<void> {
     const text = await this.#deps.files.readState('lost-keys').catch(() => null);
     this.#restored = (text?.match(/[\da-f]{40}/g) ?? []) as ObjectKey[];
-    for (const key of this.#restored) this.#deps.corruptions.add(key);
+    for (const key of this.#restored) this.#deps.repair.add(key, 'corrupt');
   }
 
   async #save(): Promise<void> {
-    const { files, lostItems, corruptions, sleeper, log } = this.#deps;
+    const { files, lostItems, repair, sleeper, log } = this.#deps;
     await this.#loading;
     while (this.#isDirty && !sleeper.isStopped) {
       this.#isDirty = false;
       // A key stays saved while its verification waits, for example for a replica that is down.
-      this.#restored = this.#restored.filter((key) => corruptions.has(key));
+      this.#restored = this.#restored.filter((key) => repair.findCause(key) !== null);
       const keys = new Set([...lostItems.list(MAX_SAVED_KEYS).map(({ key }) => key), ...this.#restored]);
       try {
         await files.writeState('lost-keys', [...keys].slice(0, MAX_SAVED_KEYS).join(' '));

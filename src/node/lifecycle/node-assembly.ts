@@ -74,7 +74,7 @@ export async function assembleNode(
   const coreRef: { core?: NodeCore; systemRecords?: SystemRecords } = {};
 
   const onCorrupt = (key: ObjectKey): void => {
-    coreRef.core?.repair.onCorruption(key);
+    coreRef.core?.repair.add(key, 'corrupt');
     coreRef.systemRecords?.onCorruption(key);
   };
   // The promise ceiling must follow the same clock as the ballots.
@@ -148,16 +148,10 @@ export async function assembleNode(
   coreRef.systemRecords = systemRecords;
   const files = new NodeReplica({ store, getView: () => null, disk: diskMonitor.disk, directory });
   const { lostItems, transfers } = core;
-  const lostKeys = new LostKeys({
-    ...deps,
-    files,
-    lostItems,
-    corruptions: repair.corruptions,
-    sleeper: transfers.sleeper,
-  });
+  const lostKeys = new LostKeys({ ...deps, files, lostItems, repair, sleeper: transfers.sleeper });
   store.setAcceptListener((key, name) => {
     systemRecords.onAccepted(key, name);
-    core.repair.corruptions.onAccepted(key);
+    repair.onAccepted(key);
   });
   const configuration = createConfigurationCheck(deps, options, names.name, { ...peers, member: core.member });
   const reporter = new LocalReporter(deps.clock, {
@@ -221,7 +215,8 @@ function createSystemRecords(
     deps.store.requestCheckpoint();
   };
   const views = member.driver;
-  return new SystemRecords({ ...deps, views, lostItems, queueRepair: repair.onCorruption, onRepaired }, tuning);
+  const queueRepair = (key: ObjectKey): void => repair.add(key, 'corrupt');
+  return new SystemRecords({ ...deps, views, lostItems, queueRepair, onRepaired }, tuning);
 }
 
 function createRecoder(

@@ -144,7 +144,7 @@ export class NodeMonitor {
   #retryRepairsIfSpaceFreed(): void {
     const { store, repair } = this.#components;
     const isFull = { volume: !acceptsRepairs(store.spaceView().level), index: store.indexMemory().isFull };
-    if ((this.#wasFull.volume && !isFull.volume) || (this.#wasFull.index && !isFull.index)) repair.keys.retryNow();
+    if ((this.#wasFull.volume && !isFull.volume) || (this.#wasFull.index && !isFull.index)) repair.onSpaceAvailable();
     this.#wasFull = isFull;
   }
 

@@ -137,8 +137,9 @@ export class StatusReporter {
       store,
       transfers,
       member: { driver },
-      repair: { hints, keys, antiEntropy },
+      repair,
     } = this.#components;
+    const { hints, antiEntropy } = repair;
     return buildRepairReport({
       layout: driver.current()?.layout ?? null,
       self: store.nodeId,
@@ -151,7 +152,7 @@ export class StatusReporter {
         nodes: () => hints.nodes(),
         countForNode: (nodeId) => hints.countForNode(nodeId),
       },
-      keys,
+      keys: repair.getUnrepaired(),
       peersLeft: antiEntropy.progress()?.peersLeft ?? 0,
       bytesPerSecond: transfers.rate.bytesPerSecond,
     });
@@ -268,7 +269,7 @@ export class StatusReporter {
     return buildStorageView(store.spaceView(), store.indexMemory(), diskMonitor.isSlow, {
       ...scrub.view(),
       // `unhealed` is the API's field name for corrupt objects not yet repaired.
-      unhealed: repair.corruptions.pendingCount,
+      unhealed: repair.getUnrepaired().corruptCount,
     });
   }
 

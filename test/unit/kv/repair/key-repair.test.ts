@@ -1,7 +1,8 @@
 import { describe, expect, jest, test } from '@jest/globals';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import { KeyRepair } from '../../../../src/kv/repair/key-repair.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
 import { flushMicrotasks, type ReplicaCluster } from '../../../support/replica-cluster.ts';
@@ -13,6 +14,7 @@ import {
   putBytes,
   advanceUntil,
 } from '../../../support/large-bodies.ts';
+import { silentLog } from '../../../support/silent-log.ts';
 import { buildSyncDeps, createSyncSource } from './repair-fixture.ts';
 
 const BYTES = generateBytes(330);
@@ -35,14 +37,14 @@ function createKeyRepair(cluster: ReplicaCluster, delayMaxMs = 8_000): KeyRepair
   setPartitioned = (value) => {
     isPartitioned = value;
   };
+  scope = new TaskScope(cluster.clock, silentLog);
   return new KeyRepair(
     {
       ...buildSyncDeps(node, call),
-      clock: cluster.clock,
       writeBack: (name, above) => node.coordinator.writeBack(name, above),
       hasSpaceForRepair: () => hasSpace,
       random: new SimRandom('repair'),
-      sleeper: node.sleeper,
+      scope,
       onAttempt: () => undefined,
     },
     {
@@ -57,6 +59,7 @@ function createKeyRepair(cluster: ReplicaCluster, delayMaxMs = 8_000): KeyRepair
     },
   );
 }
+let scope: TaskScope;
 let hasSpace = true;
 let setPartitioned: (isPartitioned: boolean) => void = () => undefined;
 
@@ -74,8 +77,8 @@ describe('key repair', () => {
   test('restores a missing record and its body', async () => {
     const cluster = await createClusterWithStaleReplica();
     const repair = createKeyRepair(cluster);
-    repair.addMissingBody('n');
-    await advanceUntil(cluster, () => repair.pendingCount === 0);
+    repair.add(KEY, 'body');
+    await advanceUntil(cluster, () => repair.queue.size === 0);
     expect(cluster.node(2).store.getSummary(KEY)?.accepted).toEqual(cluster.node(0).store.getSummary(KEY)?.accepted);
     expect((await cluster.node(2).store.readBody(KEY, getBodyId(cluster.node(0)), 0, 400))?.bytes.equals(BYTES)).toBe(
       true,
@@ -94,11 +97,11 @@ describe('key repair', () => {
     const cluster = await createClusterWithStaleReplica();
     const repair = createKeyRepair(cluster);
     setPartitioned(true);
-    repair.addMissingBody('n');
+    repair.add(KEY, 'body');
     await advanceUntil(cluster, () => cluster.clock.nowMs > 20_000);
-    expect(repair.pendingCount).toBe(1);
+    expect(repair.queue.size).toBe(1);
     setPartitioned(false);
-    await advanceUntil(cluster, () => repair.pendingCount === 0);
+    await advanceUntil(cluster, () => repair.queue.size === 0);
     expect(cluster.node(2).store.getSummary(KEY)?.kind).toBe('object');
   });
 
@@ -106,22 +109,22 @@ describe('key repair', () => {
     const cluster = await createClusterWithStaleReplica();
     const repair = createKeyRepair(cluster, 600_000);
     setPartitioned(true);
-    repair.addMissingBody('n');
+    repair.add(KEY, 'body');
     await advanceUntil(cluster, () => cluster.clock.nowMs > 450_000, 2_000);
     setPartitioned(false);
-    await advanceUntil(cluster, () => repair.pendingCount === 0 || cluster.clock.nowMs > 490_000);
-    expect(repair.pendingCount).toBe(0);
+    await advanceUntil(cluster, () => repair.queue.size === 0 || cluster.clock.nowMs > 490_000);
+    expect(repair.queue.size).toBe(0);
   });
 
   test('waits while the disk is nearly full', async () => {
     const cluster = await createClusterWithStaleReplica();
     const repair = createKeyRepair(cluster);
     hasSpace = false;
-    repair.addMissingBody('n');
+    repair.add(KEY, 'body');
     await advanceUntil(cluster, () => cluster.clock.nowMs > 20_000);
     expect(cluster.node(2).store.getSummary(KEY)).toBe(null);
     hasSpace = true;
-    await advanceUntil(cluster, () => repair.pendingCount === 0);
+    await advanceUntil(cluster, () => repair.queue.size === 0);
     expect(cluster.node(2).store.getSummary(KEY)?.kind).toBe('object');
   });
 
@@ -131,8 +134,8 @@ describe('key repair', () => {
     const accepted = cluster.node(0).store.getSummary(KEY)?.accepted;
     if (accepted === undefined) throw new Error('nothing accepted');
     await cluster.node(2).store.promise(KEY, 'n', { ...accepted, hlc: accepted.hlc + 1 }, null);
-    repair.addMissingBody('n');
-    await advanceUntil(cluster, () => repair.pendingCount === 0);
+    repair.add(KEY, 'body');
+    await advanceUntil(cluster, () => repair.queue.size === 0);
     await advanceUntil(cluster, () => cluster.node(2).store.getSummary(KEY)?.kind === 'object');
     expect(cluster.node(2).store.hasBody(KEY, getBodyId(cluster.node(0)))).toBe(true);
   });
@@ -143,20 +146,20 @@ describe('key repair', () => {
     const { load } = node.store;
     let failures = 0;
     const repair = createKeyRepair(cluster);
-    repair.addMissingBody('n');
-    await advanceUntil(cluster, () => node.store.getSummary(KEY)?.kind === 'object' && repair.pendingCount === 0);
+    repair.add(KEY, 'body');
+    await advanceUntil(cluster, () => node.store.getSummary(KEY)?.kind === 'object' && repair.queue.size === 0);
     node.store.load = () => Promise.reject(new DhtError('DHT_ERR_DATA_DAMAGED', `failure ${++failures}`));
     const originalHasBody = node.store.hasBody;
     node.store.hasBody = () => false;
-    repair.addMissingBody('n');
+    repair.add(KEY, 'body');
     await advanceUntil(cluster, () => failures >= 5);
-    expect(repair.pendingCount).toBe(1);
+    expect(repair.queue.size).toBe(1);
     node.store.load = load;
     node.store.hasBody = originalHasBody;
-    await advanceUntil(cluster, () => repair.pendingCount === 0);
+    await advanceUntil(cluster, () => repair.queue.size === 0);
   });
 
-  test('with a code, repairs a write that is hinted while the repair of its key is finishing', async () => {
+  test('repairs a write that is hinted while the repair of its key is finishing', async () => {
     const cluster = await createClusterWithStaleReplica();
     const { injectFault } = cluster;
     const [source, target] = [cluster.node(0), cluster.node(2)];
@@ -173,11 +176,8 @@ describe('key repair', () => {
     await flushMicrotasks();
     cluster.injectFault = () => undefined;
     hint();
-    const view = assertDefined(target.views.current(), 'a view');
-    const code = { dataShards: 1, parityShards: 2 };
-    target.views.current = () => ({ ...view, layout: { ...view.layout, code } });
     flushed.resolve(undefined);
-    await advanceUntil(cluster, () => repair.pendingCount === 0);
+    await advanceUntil(cluster, () => repair.queue.size === 0);
     expect(getBallot(target)).toEqual(getBallot(source));
   });
 
@@ -185,10 +185,10 @@ describe('key repair', () => {
     const cluster = await createClusterWithStaleReplica();
     const repair = createKeyRepair(cluster);
     expect(repair.overflowedAt).toBe(null);
-    for (const name of ['x', 'y', 'z', 'x']) repair.addMissingBody(name);
+    for (const name of ['x', 'y', 'z', 'x']) repair.add(objectKey(name, 48), 'body');
     expect(repair.overflowedAt).not.toBe(null);
-    expect(repair.pendingCount).toBe(2);
-    repair.stop();
-    expect(repair.pendingCount).toBe(0);
+    expect(repair.queue.size).toBe(2);
+    scope.stop();
+    expect(repair.queue.size).toBe(0);
   });
 });

@@ -406,5 +406,5 @@ test('a replica that cannot fetch a large body rejects the Paxos ACCEPT and queu
   expect(reply).toMatchObject({ kind: 'accept-reply', state: 'body-missing' });
   expect(cluster.node(2).store.getSummary(KEY)?.accepted).toEqual(acceptRequest.ballot);
   await flushMicrotasks();
-  expect(cluster.node(2).queuedRepairs).toEqual(['n']);
+  expect(cluster.node(2).queuedRepairs).toEqual([KEY]);
 });
