@@ -13,14 +13,15 @@
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicasOf, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { compareBallots, equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
 import { isLostRecord } from '../../common/domain/lost-record.ts';
 import { isReservedName } from '../../common/domain/reserved-name.ts';
 import { holdsVersionWithId, PART_PREFIX, VERSION_PREFIX } from '../../common/domain/restore.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { SpaceLevel } from '../../common/domain/space-level.ts';
-import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { RetryQueue } from '../../common/pacing/retry-queue.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import type { RegisterStore, RegisterSummary, ShardPin } from '../../storage/register-store.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
@@ -34,7 +35,7 @@ export interface ShardSweeperDeps {
     Pick<LocalStore, 'loadPinnedRecord'> & { spaceView(): { readonly level: SpaceLevel } };
   readonly coordinator: Pick<Coordinator, 'settle'> & { readonly acceptedBallots: Pick<AcceptedBallots, 'query'> };
   readonly views: ViewSource;
-  readonly sleeper: Sleeper;
+  readonly scope: TaskScope;
   readonly rules: Rules;
   /** Whether a restore from snapshots is unfinished. */
   readonly isRestoring: () => boolean;
@@ -63,11 +64,6 @@ interface Candidate {
   readonly minBallot: Ballot;
 }
 
-interface Retry {
-  readonly since: MonotonicMs;
-  readonly delayMs: number;
-}
-
 /** Keys whose ballots are queried together. */
 const BATCH_KEYS = 256;
 /** Yields to client requests, and limits the sweeper to 25,600 keys per second. */
@@ -77,11 +73,10 @@ const WRITE_BACK_CONCURRENCY = 8;
 export class ShardSweeper {
   readonly #deps: ShardSweeperDeps;
   readonly #options: ShardSweeperOptions;
-  /** The keys that a check has failed to release. */
-  readonly #retries = new Map<ObjectKey, Retry>();
-  /** The keys that wait for a write-back, oldest first. It runs outside the passes, so that it cannot delay them. */
-  readonly #queue = new Map<ObjectKey, Candidate>();
-  readonly #settling = new Set<ObjectKey>();
+  /** The keys that a pass has failed to release. Their write-backs run outside the passes, so as not to delay them. */
+  readonly #queue: RetryQueue<ObjectKey>;
+  /** The shards that were due in the latest pass. */
+  #dueShards = new Map<ObjectKey, ShardPin[]>();
   /** The pins of deleted version rows that a restore may need. */
   readonly #restorableRows = new WeakSet<ShardPin>();
   #isRunning = false;
@@ -89,9 +84,18 @@ export class ShardSweeper {
   constructor(deps: ShardSweeperDeps, options: ShardSweeperOptions) {
     this.#deps = deps;
     this.#options = options;
+    this.#queue = new RetryQueue(
+      { scope: deps.scope, attempt: (key) => this.#retry(key) },
+      {
+        pendingMax: deps.store.pinsMax,
+        workersMax: WRITE_BACK_CONCURRENCY,
+        delayMinMs: 2 * options.intervalMs,
+        delayMaxMs: options.retryMaxMs,
+      },
+    );
   }
 
-  /** Sweeps whenever there are pins, until the sleeper stops. */
+  /** Sweeps whenever there are pins, until the scope stops. */
   start(): void {
     const { store } = this.#deps;
     store.setPinListener(() => void this.#run());
@@ -100,46 +104,64 @@ export class ShardSweeper {
 
   async #run(): Promise<void> {
     if (this.#isRunning) return;
-    const { store, sleeper } = this.#deps;
+    const { store, scope } = this.#deps;
     this.#isRunning = true;
     do {
-      await sleeper.wait(this.#options.intervalMs);
+      await scope.wait(this.#options.intervalMs);
       await this.#sweep();
-    } while (!sleeper.isStopped && store.totals().pinnedShards > 0);
+    } while (!scope.isStopped && store.totals().pinnedShards > 0);
+    this.#dueShards.clear();
     this.#isRunning = false;
   }
 
   /** Returns null while a chosen value may still be rolled back, or this node may have lost promises (R16). */
   #getUsableView(): ClusterView | null {
-    const { views, isRestoring, sleeper } = this.#deps;
+    const { views, isRestoring, scope } = this.#deps;
     const view = views.current();
-    if (view === null || sleeper.isStopped || isRestoring() || views.layoutBarrier() !== null) return null;
+    if (view === null || scope.isStopped || isRestoring() || views.layoutBarrier() !== null) return null;
     // A forced recovery may have left the last shards on a node that is no longer a member.
     return findMember(view.layout, view.self) === undefined ? null : view;
   }
 
   async #sweep(): Promise<void> {
-    const { store, sleeper } = this.#deps;
-    for (const key of this.#retries.keys()) if (store.getPinnedName(key) === null) this.#retries.delete(key);
+    const { scope } = this.#deps;
     const { copies = [], shards = [] } = Object.groupBy(this.#listDuePins(), ({ shard }) =>
       shard ? 'shards' : 'copies',
     );
     await this.#sweepCopies(copies);
-    const due = [...Map.groupBy(shards, ({ key }) => key)];
+    this.#dueShards = Map.groupBy(shards, ({ key }) => key);
+    const due = [...this.#dueShards].filter(([key]) => !this.#queue.has(key));
     for (let start = 0; start < due.length; start += BATCH_KEYS) {
-      if (start > 0) await sleeper.wait(BATCH_DELAY_MS);
+      if (start > 0) await scope.wait(BATCH_DELAY_MS);
       const view = this.#getUsableView();
       if (view === null) return;
       const candidates = due.slice(start, start + BATCH_KEYS).flatMap(([key, pins]) => this.#inspect(view, key, pins));
-      await Promise.all(candidates.map((candidate) => this.#check(candidate)));
+      await Promise.all(candidates.map((candidate) => this.#releaseOrQueue(candidate)));
     }
   }
 
+  async #releaseOrQueue(candidate: Candidate): Promise<void> {
+    const { key, view, sets } = candidate;
+    if ((await this.#check(candidate)) === 'done') return;
+    // The replicas take turns, because the write-back of one serves them all.
+    this.#queue.add(key, undefined, sets.all.indexOf(view.self) * this.#options.intervalMs);
+  }
+
+  /** Resolves to false if the key must back off. Any pin that remains otherwise is left to the next pass. */
+  async #retry(key: ObjectKey): Promise<boolean> {
+    const view = this.#getUsableView();
+    const pins = this.#dueShards.get(key)?.filter((pin) => this.#isCurrent(pin)) ?? [];
+    const [candidate] = view === null || pins.length === 0 ? [] : this.#inspect(view, key, pins);
+    if (candidate === undefined) return true;
+    const result = await this.#check(candidate);
+    return result === 'unsettled' ? await this.#settle(candidate) : result === 'done';
+  }
+
   async #sweepCopies(pins: readonly ShardPin[]): Promise<void> {
-    const { store, sleeper } = this.#deps;
+    const { store, scope } = this.#deps;
     for (const [i, pin] of pins.entries()) {
-      if (i % BATCH_KEYS === BATCH_KEYS - 1) await sleeper.wait(BATCH_DELAY_MS);
-      const isYoung = elapsedMs(pin.pinnedAt, sleeper.clock.monotonicNow()) < this.#getRetentionMs();
+      if (i % BATCH_KEYS === BATCH_KEYS - 1) await scope.wait(BATCH_DELAY_MS);
+      const isYoung = elapsedMs(pin.pinnedAt, scope.clock.monotonicNow()) < this.#getRetentionMs();
       // The pins were listed while they ran short, and no longer do.
       if (isYoung && this.#isRetained(pin)) continue;
       if (isYoung && (await this.#isRestorableRow(pin))) this.#restorableRows.add(pin);
@@ -155,16 +177,13 @@ export class ShardSweeper {
   }
 
   *#listDuePins(): Iterable<ShardPin> {
-    const { store, sleeper } = this.#deps;
-    const now = sleeper.clock.monotonicNow();
+    const { store, scope } = this.#deps;
+    const now = scope.clock.monotonicNow();
     const retentionMs = this.#getRetentionMs();
     for (const pin of store.listPins()) {
       const ageMs = elapsedMs(pin.pinnedAt, now);
       if (ageMs < this.#options.ageMinMs) return;
-      if (ageMs < retentionMs && this.#isRetained(pin)) continue;
-      const retry = this.#retries.get(pin.key);
-      const isWaiting = retry !== undefined && elapsedMs(retry.since, now) < retry.delayMs;
-      if (!isWaiting && !this.#queue.has(pin.key) && !this.#settling.has(pin.key)) yield pin;
+      if (ageMs >= retentionMs || !this.#isRetained(pin)) yield pin;
     }
   }
 
@@ -201,21 +220,19 @@ export class ShardSweeper {
     return [{ key, name, pins, view, sets, summary, minBallot: rules.sweepPromise ? promised : ZERO_BALLOT }];
   }
 
-  async #check(candidate: Candidate): Promise<void> {
-    const { key, view, sets } = candidate;
+  /** Releases the pins if that needs no write-back. */
+  async #check(candidate: Candidate): Promise<'done' | 'damaged' | 'unsettled'> {
+    const { view, sets } = candidate;
     // The shards of a previous replica no longer count, but may complete a lost body. The body sweeper decides (C8).
     if (!sets.all.includes(view.self)) {
       if (view.layout.phase === 'stable') this.#release(candidate, candidate.pins, 'retain');
-      return;
+      return 'done';
     }
-    if (new JointQuorum(sets).isImpossible(view.unreachable)) return;
-    if (await this.#isDamaged(candidate)) return this.#backOff(key);
-    if (await this.#isAcceptedBallotChosen(candidate)) return this.#release(candidate, candidate.pins);
-    // The replicas take turns, because the write-back of one serves them all.
-    const turn = sets.all.indexOf(view.self);
-    if (turn > 0 && !this.#retries.has(key)) return this.#retryAfter(key, turn * this.#options.intervalMs);
-    this.#queue.set(key, candidate);
-    if (this.#settling.size < WRITE_BACK_CONCURRENCY) void this.#drainQueue();
+    if (new JointQuorum(sets).isImpossible(view.unreachable)) return 'done';
+    if (await this.#isDamaged(candidate)) return 'damaged';
+    if (!(await this.#isAcceptedBallotChosen(candidate))) return 'unsettled';
+    this.#release(candidate, candidate.pins);
+    return 'done';
   }
 
   /** The placeholder of a damaged record may not know which body the record references. */
@@ -250,32 +267,23 @@ export class ShardSweeper {
     });
   }
 
-  async #drainQueue(): Promise<void> {
-    for (const [key, candidate] of this.#queue) {
-      this.#queue.delete(key);
-      this.#settling.add(key);
-      await this.#settle(candidate);
-      this.#settling.delete(key);
-    }
-  }
-
-  async #settle(candidate: Candidate): Promise<void> {
+  async #settle(candidate: Candidate): Promise<boolean> {
     const { coordinator, rules } = this.#deps;
-    const { key, name, pins, view, minBallot } = candidate;
-    if (this.#getUsableView()?.layout.epoch !== view.layout.epoch || !pins.some((pin) => this.#isCurrent(pin))) return;
+    const { name, pins, view, minBallot } = candidate;
+    if (this.#getUsableView()?.layout.epoch !== view.layout.epoch) return true;
     const settled = await coordinator.settle(name, minBallot, rules.sweepTombstone);
     const record = settled?.chosen?.record;
     // A retry does not exceed a ballot that is far ahead of this node's clock, unless a quorum has promised it.
     const isTooLow = compareBallots(settled?.chosen?.ballot ?? minBallot, minBallot) < 0;
-    if (settled === null || isTooLow || isLostRecord(record)) return this.#backOff(key);
-    const now = this.#deps.sleeper.clock.monotonicNow();
+    if (settled === null || isTooLow || isLostRecord(record)) return false;
+    const now = this.#deps.scope.clock.monotonicNow();
     const retentionMs = this.#getRetentionMs();
     const isRetained = (pin: ShardPin): boolean =>
       elapsedMs(pin.pinnedAt, now) < retentionMs && this.#isOverwritten(pin, record);
-    this.#release(
-      candidate,
-      pins.filter((pin) => pin.bodyId !== getBodyId(record) && !isRetained(pin)),
-    );
+    const released = pins.filter((pin) => pin.bodyId !== getBodyId(record) && !isRetained(pin));
+    this.#release(candidate, released);
+    // Otherwise this node has yet to accept the chosen record.
+    return released.length === pins.length;
   }
 
   /** A shard that a later round has pinned again needs a higher ballot. */
@@ -284,7 +292,7 @@ export class ShardSweeper {
     return this.#deps.rules.sweepPromise ? current === pin : current !== null;
   }
 
-  #release({ key, view, pins: duePins }: Candidate, pins: readonly ShardPin[], release?: 'retain'): void {
+  #release({ key, view }: Candidate, pins: readonly ShardPin[], release?: 'retain'): void {
     if (this.#getUsableView()?.layout.epoch !== view.layout.epoch) return;
     for (const { bodyId, wasAccepted } of pins.filter((pin) => this.#isCurrent(pin))) {
       // The coordinator of a shard that was never accepted may still propose it again.
@@ -292,17 +300,5 @@ export class ShardSweeper {
       // The store reports a disk failure itself, and any other rejection leaves the pin for the next pass.
       released.catch(() => undefined);
     }
-    // This node has yet to accept the chosen record.
-    if (pins.length < duePins.length) this.#backOff(key);
-    else this.#retries.delete(key);
-  }
-
-  #backOff(key: ObjectKey): void {
-    const { intervalMs, retryMaxMs } = this.#options;
-    this.#retryAfter(key, Math.min(2 * (this.#retries.get(key)?.delayMs ?? intervalMs), retryMaxMs));
-  }
-
-  #retryAfter(key: ObjectKey, delayMs: number): void {
-    this.#retries.set(key, { since: this.#deps.sleeper.clock.monotonicNow(), delayMs });
   }
 }

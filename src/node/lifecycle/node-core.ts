@@ -9,6 +9,7 @@ import { LostItems } from '../../common/domain/lost-items.ts';
 import type { BodySweeper } from '../../kv/bodies/body-sweeper.ts';
 import { Transfers } from '../../kv/bodies/transfers.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import { TaskScope } from '../../common/pacing/task-scope.ts';
 import { replaceWallTime } from '../../common/ports/cluster-time.ts';
 import {
   RingMember,
@@ -116,8 +117,8 @@ export function buildCore(
     },
     tuning,
   );
-  const { sleeper } = transfers;
-  new ShardSweeper({ ...sharedDeps, coordinator, sleeper, isRestoring }, tuning.shardSweeper).start();
+  const scope = new TaskScope(clock, log);
+  new ShardSweeper({ ...sharedDeps, coordinator, scope, isRestoring }, tuning.shardSweeper).start();
   const router = new RequestRouter({
     clockMonitor,
     member,
@@ -135,8 +136,7 @@ export function buildCore(
     dialBack: deps.dialBack,
   });
   const halt = (): void => {
-    sleeper.stop();
-    for (const component of [clockMonitor, repair, member, replication]) component.stop();
+    for (const component of [transfers.sleeper, scope, clockMonitor, repair, member, replication]) component.stop();
   };
   return { member, clockMonitor, transfers, replication, repair, lostItems, router, halt };
 }

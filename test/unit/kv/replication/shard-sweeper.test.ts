@@ -9,7 +9,7 @@ import { describeUnreadableRecord } from '../../../../src/common/domain/lost-rec
 import type { ObjectKey } from '../../../../src/common/domain/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
-import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
+import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import type { Settled } from '../../../../src/kv/replication/coordinator.ts';
 import { ShardSweeper } from '../../../../src/kv/replication/shard-sweeper.ts';
 import type { Version } from '../../../../src/model/records/object-version.ts';
@@ -17,6 +17,7 @@ import { encodeVersionRow } from '../../../../src/model/records/record-codec.ts'
 import { formatRowName } from '../../../../src/model/records/row-names.ts';
 import { NULL_VERSION_ID } from '../../../../src/model/records/seq.ts';
 import type { LocalStore } from '../../../../src/storage/local-store.ts';
+import { silentLog } from '../../../support/silent-log.ts';
 import { assignSlot, buildCodedRecord, putShard, SHARD_OPTIONS, stageShard } from '../../storage/shard-fixture.ts';
 import {
   ballot,
@@ -86,7 +87,7 @@ class Fixture {
           },
         },
         views: { current, layoutBarrier: () => this.barrier, adopt: () => Promise.resolve() },
-        sleeper: new Sleeper({ ...clock, after }),
+        scope: new TaskScope({ ...clock, after }, silentLog),
         rules: ALL_RULES,
         isRestoring: () => this.isRestoring,
       },
