@@ -19,7 +19,7 @@ import { isInTokenRange, type Position, type TokenRange } from '../../common/dom
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { NodeStateStore } from '../../storage/register-store.ts';
-import { findReplicaSets, getAllReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicaSets, getAllReplicaSets, toTarget } from '../../cluster/ring/placement.ts';
 import { RangeSync, type RangeSyncOptions } from './range-sync.ts';
 import { needsShards, ShardCatchUp, type ShardCatchUpDeps, type ShardCatchUpTask } from './shard-catch-up.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
@@ -157,12 +157,11 @@ export class CatchUp {
     const { layout, self } = view;
     const completedRanges =
       layout.epoch === this.#deps.state.layout()?.epoch ? this.#deps.state.caughtUpRanges() : new Set<Position>();
-    const addresses = new Map(layout.members.map((m) => [m.nodeId, m.advertise]));
     const toTargets = (ids: readonly NodeId[]): PeerTarget[] =>
       ids
         .filter((id) => id !== self)
         .sort((a, b) => Number(view.unreachable.has(a)) - Number(view.unreachable.has(b)))
-        .map((nodeId) => ({ nodeId, advertise: addresses.get(nodeId) ?? '' }));
+        .map((nodeId) => toTarget(layout, nodeId));
     this.#pendingRanges = new Map();
     if (!this.#deps.rules.retainedCatchUp) this.#markRetainedCaughtUp(layout, self);
     for (const range of getAllReplicaSets(layout)) {

@@ -320,11 +320,10 @@ export class ReplicaCleanup {
     const purgedCounts = new Map<ObjectKey, number>();
     let replyCount = 0;
     if (acceptedEntries.length > 0) {
-      const addresses = new Map(layout.members.map((m) => [m.nodeId, m.advertise]));
       await Promise.all(
         range.new.map(async (nodeId) => {
           const outcome = await this.#deps.caller.call<'receipts'>(
-            { nodeId, advertise: addresses.get(nodeId) ?? '' },
+            toTarget(layout, nodeId),
             {
               kind: 'receipts',
               epoch: layout.epoch,
