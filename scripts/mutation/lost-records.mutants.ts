@@ -7,6 +7,19 @@ const CLUSTER = ['test/simulation/cluster/lost-records.slow.test.ts'];
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/kv/repair/corruption-repair.ts',
+    ['test/unit/kv/repair/corruption-repair.test.ts'],
+    [
+      ['queue: a lost record takes a slot', 'options.pendingMax + MAX_LOST_ITEMS', 'options.pendingMax'],
+      ['queue: a lost body keeps its slot', "deps.lostItems.get(key)?.part === 'body'", 'false'],
+      [
+        'queue: a report during a verification is dropped',
+        'this.#queue.has(key) || this.pendingCount',
+        'this.pendingCount',
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/kv/repair/corruption-repair.ts',
     ['test/simulation/cluster/lost-records.slow.test.ts'],
     [['the last intact record stays on a previous replica', '&& !(await restoreRecord(key))', '']],
   ),
