@@ -5,6 +5,7 @@ import { createSwarmRun } from '../harness/swarm-run.ts';
 const MAX_SEEDS = 200;
 /** Where to start the search for the rules that few seeds detect. */
 const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = {
+  acceptNeedsBody: 4,
   unlinkAfterAccept: 177,
   repairRespectsPromise: 10,
   purgeRequiresAllReplicas: 34,
