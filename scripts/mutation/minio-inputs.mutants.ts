@@ -1,6 +1,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/s3-minio-inputs.test.ts'];
+const MIGRATION_TESTS = ['test/unit/model/buckets/key-names.test.ts'];
 
 /** Bugs by which accepting MinIO's inputs would widen access or delete too much. */
 export const MUTANTS: readonly Mutant[] = [
@@ -13,16 +14,25 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     ['slash: an Allow covers both names', 'isNotResource ? !isDeny : isDeny', 'true'],
   ]),
-  ...createMutants('src/model/objects/authorizer.ts', TESTS, [
-    ['slash: a stored key loses its slash', '? key : shortKey', '? shortKey : shortKey'],
-    ['slash: a retried delete deletes the other key', '(isDelete && ', '(false && '],
+  ...createMutants('src/model/buckets/key-names.ts', MIGRATION_TESTS, [
+    ['slash: a write does not pin its bucket', "current ?? 'pinned'))", "current ?? 'literal'))"],
+    ['slash: a stale node stores a slash', 'if (!dropsLeadingSlash(setting)) return;', 'if (setting) return;'],
+    ['slash: a pinned bucket drops the slash', "current === 'pinned' ? 'retained'", "current === 'pinned' ? found"],
+  ]),
+  ...createMutants('src/model/buckets/key-scan.ts', MIGRATION_TESTS, [
+    ['slash: the setting is final beside an older node', "isEnabled ? 'dropped' : 'pending'", "'dropped'"],
+    ['slash: the scan misses an upload', '(record).bucketId === id', '(record).bucketId !== id'],
+    ['slash: the scan misses a delete marker', 'includesHidden: true', 'includesHidden: false'],
   ]),
   ...createMutants('src/iam/access/decision.ts', TESTS, [
-    ['slash: dht node misses a Deny of the other name', 'request.settings?.hasDroppedSlash', 'false'],
-    ['slash: an effect misses a Deny of the other name', 'dropsLeadingSlash: true', 'dropsLeadingSlash: false'],
+    ['slash: a Deny misses the other spelling', 'request.settings?.deniesBothSpellings', 'false'],
+    ['slash: an effect misses a Deny of the other name', 'scope.settings?.deniesBothSpellings ?? true', 'false'],
   ]),
   ...createMutants('src/api/s3/s3-request.ts', TESTS, [
-    ['slash: a copy source evades its condition', '!this.store.authorizer.dropsLeadingSlash', 'true'],
+    ['slash: a copy source evades its condition', '|| this.source === null', '|| true'],
+  ]),
+  ...createMutants('src/api/s3/s3-routes.ts', TESTS, [
+    ['slash: an import merges two keys', 'if (isSlashImport && ', 'if (false && '],
   ]),
   ...createMutants('src/api/s3/operation-inputs.ts', TESTS, [
     ['inputs: an empty If-Match makes a write unconditional', "'if-match' && !isWrite", "'if-match'"],

@@ -8,6 +8,7 @@ import type { Random } from '../common/ports/random.ts';
 import { replaceWallTime, type ClusterTime } from '../common/ports/cluster-time.ts';
 import { OPEN_VERSION_GATE, type VersionGate } from '../common/ports/version-gate.ts';
 import { Buckets, type BucketsDeps } from './buckets/buckets.ts';
+import { KeyNames } from './buckets/key-names.ts';
 import { Quotas } from './buckets/quotas.ts';
 import { Documents } from '../documents/documents.ts';
 import type { Ciphers } from './encryption/object-cipher.ts';
@@ -36,8 +37,6 @@ export interface ObjectModelDeps extends JobsEnvironment, Pick<BucketsDeps, 'buc
   readonly versionGate?: VersionGate;
   /** See `BucketsDeps`. Defaults to 0. */
   readonly getRecoveryEpoch?: () => number;
-  /** See `AuthorizerDeps`. Defaults to false. */
-  readonly dropsLeadingSlash?: boolean;
 }
 
 export class ObjectModel {
@@ -48,6 +47,7 @@ export class ObjectModel {
   readonly documents: Documents;
   readonly ciphers: Ciphers;
   readonly buckets: Buckets;
+  readonly keyNames: KeyNames;
   readonly quotas: Quotas;
   readonly transactions: Transactions;
   readonly objects: Objects;
@@ -65,7 +65,7 @@ export class ObjectModel {
     const deps = { versionGate: OPEN_VERSION_GATE, ...nodeDeps, clock };
     this.versionGate = deps.versionGate;
     this.clusterTime = deps.clusterTime;
-    const { isSingleNode = () => true, getRecoveryEpoch = () => 0, dropsLeadingSlash = false } = deps;
+    const { isSingleNode = () => true, getRecoveryEpoch = () => 0 } = deps;
     const documents = new Documents(deps.registers);
     const buckets = new Buckets({
       ...deps,
@@ -74,6 +74,7 @@ export class ObjectModel {
       getRecoveryEpoch,
       flushOutbox: (bucket) => this.jobs.flushOutbox(bucket),
     });
+    const keyNames = new KeyNames({ ...deps, buckets });
     const quotas = new Quotas({ ...deps, isSingleNode, recountUsage: (name) => this.jobs.recountUsage(name) });
     this.changeFeed = new ChangeFeed(deps.clock);
     const transactions = new Transactions({
@@ -83,11 +84,12 @@ export class ObjectModel {
       checkBacklog: (bucket) => this.jobs.checkBacklog(bucket),
     });
     const uploadData = new UploadData(deps);
-    const services = { ...deps, documents, buckets, quotas, transactions, uploadData };
+    const services = { ...deps, documents, buckets, keyNames, quotas, transactions, uploadData };
     this.scope = deps.scope;
     this.documents = documents;
     this.ciphers = deps.ciphers;
     this.buckets = buckets;
+    this.keyNames = keyNames;
     this.quotas = quotas;
     this.transactions = transactions;
     this.uploadData = uploadData;
@@ -95,7 +97,7 @@ export class ObjectModel {
     this.reader = new ObjectReader(services);
     this.listings = new Listings(services);
     this.uploads = new Uploads(services);
-    this.authorizer = new Authorizer({ buckets, reader: this.reader, isSingleNode, dropsLeadingSlash });
+    this.authorizer = new Authorizer({ buckets, keyNames, reader: this.reader });
     this.jobs = new Jobs({ ...services, uploads: this.uploads }, options);
   }
 

@@ -53,6 +53,21 @@ describe('admin API', () => {
     }
   });
 
+  test('the status names only the buckets that stay literal because of their keys', async () => {
+    await fixture.store.buckets.create('kept', { owner: 'root', leadingSlash: 'retained' }, true);
+    await fixture.store.buckets.create('plain', { owner: 'root' }, true);
+    const { warnings } = (await (await fixture.fetchAdmin('/v1/ring')).json()) as { warnings: string[] };
+    expect(warnings).toContainEqual(expect.stringContaining('1 bucket that had a key with a leading slash (kept)'));
+  });
+
+  test('an operation on a name drops the slash if its bucket does', async () => {
+    await fixture.store.buckets.create('files', { owner: 'root', leadingSlash: 'dropped' }, true);
+    await fixture.fetchObject('files/a', { method: 'PUT', body: 'abc' });
+    const refusal = await readProblem(await post('/v1/lost/discard?name=files//a', {}));
+    expect(refusal).toMatchObject({ code: 'DHT_ERR_CONFLICT' });
+    expect(await (await fixture.fetchAdmin('/v1/ring/lookup?name=files//a')).json()).toMatchObject({ name: 'files/a' });
+  });
+
   test('audits a refused discard', async () => {
     await fixture.fetchObject('plain', { method: 'PUT', body: 'abc' });
     await post('/v1/lost/discard?name=plain&dryRun=true', {});

@@ -115,6 +115,7 @@ export class HttpFixture {
   /** Assigned by `start`. */
   singleSignOn!: SingleSignOnServices;
   identities!: Identities;
+  store!: ObjectModel;
   readonly #servers: HttpServer[];
   readonly #undocumentedResponses = new Set<string>();
 
@@ -187,6 +188,7 @@ export class HttpFixture {
       },
       createJobsOptions(),
     );
+    fixture.store = store;
     const identities = new Identities({
       documents,
       keyring,

@@ -256,6 +256,24 @@ describe('dht import', () => {
 
   beforeEach(() => write(source, 'PUT', ''));
 
+  test('reports a key with a leading slash instead of merging it, if the bucket drops slashes', async () => {
+    await target.store.buckets.create(bucket, { owner: 'root', leadingSlash: 'dropped' }, true);
+    await write(source, 'PUT', '//a', 'with');
+    await write(source, 'PUT', '/a', 'without');
+    await write(source, 'PUT', '?lifecycle', LIFECYCLE);
+    const problems = [{ bucket, key: '/a', reason: expect.stringContaining('drops leading slashes') }];
+    expect(await runImport(['--dry-run'])).toMatchObject({ exitCode: 1, problems });
+    expect(await runImport()).toMatchObject({ exitCode: 1, copied: 1, problems });
+    expect((await send(target, 'GET', '/a')).text).toBe('without');
+    expect((await send(target, 'GET', '?lifecycle')).status).toBe(200);
+  });
+
+  test('copies a key with a leading slash into a literal bucket', async () => {
+    await write(source, 'PUT', '//a', 'with');
+    await write(source, 'PUT', '/a', 'without');
+    expect(await runImport()).toMatchObject({ exitCode: 0, copied: 2 });
+  });
+
   test('copies a history, although every first response to a write is lost', async () => {
     await write(source, 'PUT', '/a/../b', 'null');
     await write(source, 'PUT', '?versioning', VERSIONING);

@@ -173,6 +173,7 @@ describe('configuration export and import', () => {
       policy:
         '{"Statement":[{"Effect":"Allow","Principal":{"AWS":"anna"},"Action":"s3:*","Resource":"arn:aws:s3:::full"}]}',
       policyPrincipalIds: [['anna', owner]],
+      leadingSlash: 'dropped',
       hasDroppedSlash: true,
       publicAccessBlock: block,
       cors: [{ id: null, origins: ['*'], methods: ['GET'], headers: [], exposedHeaders: [], maxAgeSeconds: 1 }],
@@ -204,6 +205,13 @@ describe('configuration export and import', () => {
     expect(await fresh.kmsKeys.getMaterial('vault', 1)).toEqual(await old.kmsKeys.getMaterial('vault', 1));
     expect((await fresh.send('GET', '/own/a')).text).toBe('kept');
     expect(await restartKeyring(fresh, NEW_SECRET).derive('decrypt')).toEqual(await fresh.keyring.derive('decrypt'));
+  });
+
+  test('a bucket of release 0.4.0 is exported as literal', async () => {
+    await put(old, '/plain');
+    await old.store.buckets.update('plain', () => ({ leadingSlash: undefined }) as object);
+    await importFile(await exportFile());
+    expect(await fresh.store.buckets.find('plain')).toMatchObject({ leadingSlash: 'literal' });
   });
 
   test('a wrong secret, an edited file and an unknown setting are rejected before anything changes', async () => {

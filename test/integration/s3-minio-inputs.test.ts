@@ -2,9 +2,7 @@
 import { createHmac } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { ACCOUNT_ID } from '../../src/iam/access/account.ts';
-import { ANONYMOUS } from '../../src/iam/access/principal.ts';
 import type { Credential } from '../../src/iam/identity/identities.ts';
-import { Authorizer } from '../../src/model/objects/authorizer.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 import { buildPresignedQuery } from '../support/sign-request.ts';
 
@@ -384,10 +382,15 @@ describe('conditions on the signature', () => {
 });
 
 describe('a leading slash', () => {
-  /** Stores the key with its slash, as `dht node` does. */
-  async function putLiteral(bucket: string, key: string): Promise<void> {
-    const init = { key: `${ROOT_KEY.id}:${ROOT_KEY.secret}`, body: 'literal' };
-    expect((await gateway.sendWithToken('PUT', `/v1/objects${bucket}/${key}`, init)).status).toBe(201);
+  const TOKEN = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+
+  /** Returns the path of a bucket that has the objects "a" and "/a". */
+  async function createLiteralBucket(leadingSlash: 'literal' | 'retained'): Promise<string> {
+    const name = `bucket-${++bucketCount}`;
+    await gateway.store.buckets.create(name, { owner: 'root', leadingSlash }, true);
+    await expectOk('PUT', `/${name}/a`, 'plain');
+    await expectOk('PUT', `/${name}//a`, 'literal');
+    return `/${name}`;
   }
 
   test('is kept by dht node', async () => {
@@ -407,7 +410,7 @@ describe('a leading slash', () => {
     const body = new FormData();
     body.set('key', '/form');
     body.set('file', new Blob(['x']));
-    await gateway.sendWithToken('POST', bucket, { key: `${ROOT_KEY.id}:${ROOT_KEY.secret}`, body });
+    await gateway.sendWithToken('POST', bucket, { key: TOKEN, body });
     const [id] = findAll((await expectOk('POST', `${bucket}//parts?uploads`)).text, 'UploadId');
     const { etag } = (await expectOk('PUT', `${bucket}//parts?partNumber=1&uploadId=${id}`, 'x')).headers;
     const parts = `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part>`;
@@ -420,40 +423,54 @@ describe('a leading slash', () => {
     expect(await listKeys(bucket)).toEqual([]);
   });
 
-  test('is kept for a stored key, whose deletion spares the key without it', async () => {
+  test('is dropped by /v1', async () => {
     const bucket = await createBucket();
-    await putLiteral(bucket, '/a');
-    expect((await expectOk('GET', `${bucket}//a`)).text).toBe('literal');
-    expect(findAll((await expectOk('GET', `${bucket}?prefix=%2F`)).text, 'Key')).toEqual(['/a']);
-    await expectOk('POST', `${bucket}?delete`, toDeleteXml('/a', '/a'));
-    expect(await listKeys(bucket)).toEqual(['a']);
+    await gateway.sendWithToken('PUT', `/v1/objects${bucket}//b`, { key: TOKEN, body: 'x' });
+    await gateway.sendWithToken('DELETE', `/v1/objects${bucket}//a`, { key: TOKEN });
+    expect(await listKeys(bucket)).toEqual(['b']);
+  });
+
+  test('is not dropped from a prefix', async () => {
+    const bucket = await createBucket();
+    expect(findAll((await expectOk('GET', `${bucket}?prefix=%2F`)).text, 'Key')).toEqual([]);
   });
 
   test.each([
-    ['DELETE', '//a', ''],
-    ['DELETE', '//a?versionId=null', ''],
-    ['POST', '?delete', toDeleteXml('/a')],
-  ])('is kept when %s %s is retried, until the key without it is written again', async (method, target, body) => {
-    const bucket = await createBucket();
-    await putLiteral(bucket, '/a');
-    await expectOk(method, bucket + target, body);
-    await expectOk(method, bucket + target, body);
-    expect(await listKeys(bucket)).toEqual(['a']);
-    await expectOk('PUT', `${bucket}//a`);
-    await expectOk(method, bucket + target, body);
-    expect(await listKeys(bucket)).toEqual([]);
+    ['PUT', '//'],
+    ['POST', '///?uploads'],
+    ['DELETE', '//'],
+    ['PUT', '//b?dht-import&versionId=1'],
+    ['POST', '//b?dht-import-uploads'],
+    ['DELETE', '//a?dht-import&versionId=1'],
+    ['GET', '//?dht-import&versionId=1'],
+  ])('is never stored or merged: %s %s is rejected', async (method, target) => {
+    const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
+    expect((await gateway.send(method, bucket + target)).text).toContain('The bucket drops leading slashes');
   });
 
-  test('is kept for a key behind a delete marker, and for an upload that was created with it', async () => {
-    const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
-    await putLiteral(bucket, '/a');
-    const [id] = findAll((await expectOk('POST', `${bucket}//a?uploads`)).text, 'UploadId');
+  test.each(['literal', 'retained'] as const)('is kept by a %s bucket, whatever it stores', async (setting) => {
+    const bucket = await createLiteralBucket(setting);
+    await expectOk('POST', `${bucket}?delete`, toDeleteXml('/a', '/a'));
     await expectOk('DELETE', `${bucket}//a`);
-    expect((await gateway.send('GET', `${bucket}//a`)).code).toBe('NoSuchKey');
-    for (const versionId of findAll((await expectOk('GET', `${bucket}?prefix=%2F&versions`)).text, 'VersionId'))
-      await expectOk('DELETE', `${bucket}//a?versionId=${versionId}`);
-    expect((await expectOk('GET', `${bucket}//a`)).text).toBe('plain');
-    await expectOk('DELETE', `${bucket}//a?uploadId=${id}`);
+    await expectOk('PUT', `${bucket}//b`);
+    expect(await listKeys(bucket)).toEqual(['/b', 'a']);
+  });
+
+  test("of a copy source follows the source's bucket", async () => {
+    const [dropping, literal] = [await createBucket(), await createLiteralBucket('literal')];
+    await expectOk('PUT', `${dropping}/copy`, '', { 'x-amz-copy-source': `${literal}//a` });
+    await expectOk('PUT', `${literal}/copy`, '', { 'x-amz-copy-source': `${dropping}//a` });
+    expect((await expectOk('GET', `${dropping}/copy`)).text).toBe('literal');
+    expect((await expectOk('GET', `${literal}/copy`)).text).toBe('plain');
+  });
+
+  test.each([
+    ['literal', 200],
+    ['retained', 403],
+  ] as const)('in a Deny covers the key without it only after a migration: %s', async (setting, status) => {
+    const bucket = await createLiteralBucket(setting);
+    await putPolicy(bucket, {}, { Effect: 'Deny', Resource: `arn:aws:s3:::${bucket.slice(1)}//a` });
+    expect(await getStatus('GET', `${bucket}/a`)).toBe(status);
   });
 
   test.each([
@@ -464,9 +481,8 @@ describe('a leading slash', () => {
   ])('gets around no restriction (%#)', async (getStatements) => {
     const bucket = await createBucket();
     await expectOk('PUT', `${bucket}//secret/new`);
-    await putLiteral(bucket, '/secret/old');
     await putPolicy(bucket, ...getStatements(`arn:aws:s3:::${bucket.slice(1)}`));
-    for (const key of ['secret/new', '/secret/new', '//secret/new', '/secret/old']) {
+    for (const key of ['secret/new', '/secret/new', '//secret/new']) {
       const copy = await getStatus('PUT', `${bucket}/a`, { 'x-amz-copy-source': `${bucket}/${key}` });
       expect([await getStatus('GET', `${bucket}/${key}`), copy]).toEqual([403, 403]);
       const { text } = await gateway.send('POST', `${bucket}?delete`, { credential: anna, body: toDeleteXml(key) });
@@ -482,26 +498,7 @@ describe('a leading slash', () => {
       await expectOk('PUT', `${bucket}//a//b`);
       await putPolicy(bucket, {}, { Effect: 'Deny', Resource: `arn:aws:s3:::${bucket.slice(1)}/${key}` });
       expect(await getStatus('GET', `${bucket}//a//b`)).toBe(403);
-      await putLiteral(bucket, '/a//b');
-      expect([await getStatus('GET', `${bucket}//a//b`), await getStatus('GET', `${bucket}/a`)]).toEqual([403, 200]);
-    },
-  );
-
-  test.each([false, true])(
-    'once uploaded, makes dht node apply a Deny to both names (stored: %s)',
-    async (isStored) => {
-      const bucket = await createBucket();
-      if (isStored) await putLiteral(bucket, '/secret/a');
-      await putPolicy(bucket, {}, { Effect: 'Deny', Resource: `arn:aws:s3:::${bucket.slice(1)}//secret/*` });
-      const { buckets, reader } = gateway.store;
-      const node = new Authorizer({ buckets, reader, isSingleNode: () => true, dropsLeadingSlash: false });
-      const query = { principal: ANONYMOUS, action: 's3:GetObject', conditionValues: () => [] } as const;
-      const isAllowed = async (): Promise<boolean> =>
-        (await node.authorize(query, await buckets.get(bucket.slice(1)), 'secret/a')) !== null;
-      expect(await getStatus('PUT', `${bucket}//secret/a`)).toBe(403);
-      expect(await isAllowed()).toBe(true);
-      await expectOk('PUT', `${bucket}//secret/a`);
-      expect(await isAllowed()).toBe(false);
+      expect(await getStatus('GET', `${bucket}/a`)).toBe(200);
     },
   );
 
@@ -517,15 +514,18 @@ describe('a leading slash', () => {
     expect([await put('sec'), await put('tmp')]).toEqual(['AccessDenied', null]);
   });
 
-  test('does not extend an Allow to a stored key, or hide a copy source from a condition', async () => {
+  test('does not extend an Allow to a stored key', async () => {
+    const bucket = await createLiteralBucket('retained');
+    await putPolicy(bucket, { Resource: `arn:aws:s3:::${bucket.slice(1)}/a` });
+    expect(await getStatus('GET', `${bucket}//a`)).toBe(403);
+  });
+
+  test.each(['/a', '//a'])('does not hide a copy source from a condition on %s', async (source) => {
     const bucket = await createBucket();
-    await putLiteral(bucket, '/public/a');
-    await putPolicy(bucket, { Resource: `arn:aws:s3:::${bucket.slice(1)}/public/*` });
-    expect(await getStatus('GET', `${bucket}//public/a`)).toBe(403);
     await putPolicy(
       bucket,
       {},
-      { Effect: 'Deny', Condition: { StringEquals: { 's3:x-amz-copy-source': `${bucket}/a` } } },
+      { Effect: 'Deny', Condition: { StringEquals: { 's3:x-amz-copy-source': bucket + source } } },
     );
     expect(await getStatus('PUT', `${bucket}/b`, { 'x-amz-copy-source': `${bucket}//a` })).toBe(403);
   });

@@ -232,7 +232,7 @@ export class MemoryObjects implements Registers {
     this.costs.reads++;
     const entry = this.entries.get(name);
     if (entry === undefined) return { kind: 'absent' };
-    if (entry.record.kind !== 'object') return { kind: 'absent', tombstone: entry.record.version };
+    if (entry.record.kind !== 'object') return { kind: 'absent' };
     const { record, body } = entry;
     if (isLostRecord(record)) return { kind: 'unavailable', ...RECORD_LOST, lostRecord: record };
     return {

@@ -145,7 +145,7 @@ export class S3Gateway {
         meter: new RecordingMeter(),
         localReplica: new MemoryReplica(registers),
         ciphers,
-        dropsLeadingSlash: isMinioServer,
+        bucketDefaults: isMinioServer ? { leadingSlash: 'dropped' } : {},
       },
       createJobsOptions(),
     );

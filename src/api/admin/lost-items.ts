@@ -45,7 +45,7 @@ export function implementLostItems(services: LostItemServices): Implementation[]
       return { ...page, items: await describeLostItems(node().objects, page.items) };
     }),
     implement(AdoptLostObject, async (input, context) => {
-      const request = beginRequest(services, input, context);
+      const request = await beginRequest(services, input, context);
       const size = getContentLength(context.req);
       if (size === null) throw new DhtError('DHT_ERR_LENGTH_REQUIRED', 'Content-Length is required.');
       // The stored checksums authenticate the copy, so the signature's payload hash adds nothing.
@@ -56,7 +56,7 @@ export function implementLostItems(services: LostItemServices): Implementation[]
       return result;
     }),
     implement(DiscardLostObject, async (input, context) => {
-      const request = beginRequest(services, input, context);
+      const request = await beginRequest(services, input, context);
       const deps = { registers: node().objects, buckets, quotas, transactions, uploadData, clock };
       const { items } = await node().fetchLostItems('', Infinity);
       const lostNames = new Set(items.map(({ name }) => name));
@@ -81,16 +81,18 @@ function rejectInMaintenance({ maintenanceReason }: LostItemServices): void {
 }
 
 /** Audits and validates what the request addresses. */
-function beginRequest(
+async function beginRequest(
   services: LostItemServices,
   { name, versionId, assumeLost, dryRun }: ValidInput<typeof DiscardLostObject>,
   { audit }: RequestContext,
-): LostVersionRequest {
+): Promise<LostVersionRequest> {
   audit?.set({ ...(splitName(name) ?? { key: name }), versionId, ...(assumeLost && { change: 'assume-lost' }) });
   // The dispatcher rejects NUL, with which all reserved names start.
   if (name === '') throw new DhtError('DHT_ERR_REQUEST_INVALID', 'name: Expected BUCKET/KEY.');
   rejectInMaintenance(services);
-  return { name, versionId: versionId ?? null, assumesLost: assumeLost, isDryRun: dryRun };
+  const storedName = await services.store.keyNames.normalizeName(name);
+  audit?.set({ ...splitName(storedName) });
+  return { name: storedName, versionId: versionId ?? null, assumesLost: assumeLost, isDryRun: dryRun };
 }
 
 /** Returns the register names in the first page of lost items. */

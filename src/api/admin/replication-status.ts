@@ -2,13 +2,13 @@
 import pMap from 'p-map';
 import type { RingJson } from '../../common/domain/api-types.ts';
 import { ignoreLost } from '../../common/domain/lost-record.ts';
-import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { RESYNC_PREFIX } from '../../documents/reserved-names.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { hasEnabledRule, isReplicated } from '../../services/bucket-replication/replicator.ts';
 import { readVerification } from '../../services/bucket-replication/resync.ts';
+import { createStatusReader, formatBuckets, MAX_LISTED_NAMES } from './bucket-status.ts';
 
 type Copy = NonNullable<RingJson['offsiteCopies']>[number] & { readonly bucket: string; readonly hasFailed: boolean };
 
@@ -17,9 +17,6 @@ interface Snapshot {
   readonly copies: readonly Copy[];
 }
 
-/** The status must also be available without a quorum. */
-const MAX_WAIT_MS = 1_000;
-const MAX_LISTED_NAMES = 10;
 const MAX_LISTED_COPIES = 100;
 const MAX_AGE_MS = 2 * DAY_MS;
 const READ_CONCURRENCY = 16;
@@ -29,16 +26,9 @@ export function createReplicationStatus(
   store: ObjectModel,
   clock: Clock,
 ): (options: { showsNames: boolean; showsKeys?: boolean }) => Promise<Pick<RingJson, 'offsiteCopies' | 'warnings'>> {
-  const sleeper = new Sleeper(clock);
-  let snapshot: Snapshot = { held: [], copies: [] };
-  let pending: Promise<unknown> | null = null;
-  const refresh = async (): Promise<void> => {
-    snapshot = await readSnapshot(store).catch(() => snapshot);
-    pending = null;
-  };
+  const read = createStatusReader(clock, () => readSnapshot(store), { held: [], copies: [] });
   return async ({ showsNames, showsKeys = false }) => {
-    await (pending ??= sleeper.withTimeout(refresh(), MAX_WAIT_MS));
-    const { held, copies } = snapshot;
+    const { held, copies } = await read();
     const offsiteCopies = copies.slice(0, MAX_LISTED_COPIES).map((copy) => ({
       verifiedAt: copy.verifiedAt,
       objects: copy.objects,
@@ -108,11 +98,6 @@ function formatCopyWarnings(copies: readonly Copy[], nowMs: number, showsNames: 
     ),
     ...warn(stale, 'has not been verified for two days'),
   ];
-}
-
-function formatBuckets(names: readonly string[], state: string, showsNames: boolean): string {
-  const listed = names.slice(0, MAX_LISTED_NAMES).join(', ') + (names.length > MAX_LISTED_NAMES ? ', ...' : '');
-  return `${names.length} ${names.length === 1 ? 'bucket' : 'buckets'} ${state}${showsNames ? ` (${listed})` : ''}`;
 }
 
 function formatHoldWarnings(names: readonly string[], showsNames: boolean): string[] {

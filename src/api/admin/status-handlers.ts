@@ -21,6 +21,7 @@ import { implement, type Implementation } from '../http/dispatcher.ts';
 import { checkAccess, checkEffects, describeCaller } from '../http/gate.ts';
 import { parseObjectName } from '../http/object-name.ts';
 import type { RequestContext } from '../http/request-context.ts';
+import { createSlashWarning } from './bucket-status.ts';
 import { coalesce } from './coalesce.ts';
 import { EventStreams } from './event-stream.ts';
 import { createLossWarning, fetchLostNames } from './lost-items.ts';
@@ -38,28 +39,32 @@ export interface StatusServices {
 export function implementStatus({ node, store, clock, listDriveWarnings }: StatusServices): Implementation[] {
   const streams = new EventStreams();
   const nameLostItems = createLossWarning(node, clock);
+  const listSlashWarnings = createSlashWarning(store, clock);
   const readReplication = createReplicationStatus(store, clock);
   return [
     implement(operations.GetNode, (input, context) => (input.files ? listKeys(node(), input, context) : node().view())),
     implement(operations.GetCluster, async (_input, context) => {
       const showsNames = maySeeBucketNames(context);
       const showsKeys = maySeeObjectNames(context) && showsNames;
-      const { offsiteCopies, warnings } = await readReplication({ showsNames, showsKeys });
+      const [{ offsiteCopies, warnings }, slashWarnings] = await Promise.all([
+        readReplication({ showsNames, showsKeys }),
+        listSlashWarnings(showsNames),
+      ]);
       await node().refreshReports();
       const ring = node().ring();
       const lost = ring.lostItems !== 0 && maySeeObjectNames(context) ? await nameLostItems() : [];
       return {
         ...ring,
         offsiteCopies,
-        warnings: [...lost, ...(listDriveWarnings?.() ?? []), ...warnings, ...ring.warnings],
+        warnings: [...lost, ...(listDriveWarnings?.() ?? []), ...warnings, ...ring.warnings, ...slashWarnings],
       };
     }),
     implement(operations.GetCapacity, () => node().capacity()),
     implement(operations.StreamEvents, (_input, context) => streams.serve(node(), context)),
-    implement(operations.ExplainPlacement, ({ name }) => {
+    implement(operations.ExplainPlacement, async ({ name }) => {
       const parsed = parseObjectName(encodeURIComponent(name));
       if (parsed.kind === 'rejected') throw new DhtError(parsed.code, parsed.detail);
-      return node().explainPlacement(parsed.name);
+      return node().explainPlacement(await store.keyNames.normalizeName(parsed.name));
     }),
   ];
 }

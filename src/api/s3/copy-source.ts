@@ -1,3 +1,4 @@
+import { assertDefined } from '../../common/domain/assert.ts';
 import { isBucketName, type Bucket } from '../../model/buckets/bucket.ts';
 import type { FoundObject } from '../../model/objects/object-reader.ts';
 import { S3Error } from '../http/s3-error.ts';
@@ -57,10 +58,10 @@ export async function rejectCopyPayload(request: S3Request): Promise<void> {
  * @throws S3Error NoSuchBucket, NoSuchKey, NoSuchVersion, AccessDenied or PreconditionFailed.
  */
 export async function openCopySource(request: S3Request): Promise<CopySource> {
-  const { bucketName, key: requestedKey, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
+  const { bucketName, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
   const bucket = await request.store.buckets.get(bucketName);
   request.checkExpectedOwner('x-amz-source-expected-bucket-owner', bucket);
-  const key = await request.resolveKey(bucket, requestedKey);
+  const key = assertDefined(request.source, 'a normalized copy source').slice(`${bucketName}/`.length);
   request.context.audit?.set({ sourceKey: key });
   const action = versionId === null ? 's3:GetObject' : 's3:GetObjectVersion';
   const authz = await request.authorize(action, bucket, key, versionId);

@@ -2,7 +2,6 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { decodeHeaderText } from '../../common/domain/header-text.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
-import { dropLeadingSlash } from '../../common/domain/url-path.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import { REQUEST_TAG, REQUEST_TAG_KEYS } from '../../iam/access/condition-keys.ts';
 import { findDeniedEffect, type Authorization } from '../../iam/access/decision.ts';
@@ -35,6 +34,8 @@ import { XML_DECLARATION, XML_TYPE, serializeXml, type XmlNode } from './xml.ts'
 export interface Address {
   readonly bucket: string | null;
   readonly key: string | null;
+  /** See `S3Request`. */
+  readonly source?: string | null;
 }
 
 export type Query = ReadonlyMap<string, string>;
@@ -77,6 +78,8 @@ export class S3Request {
   readonly store: ObjectModel;
   readonly bucket: string;
   readonly key: string;
+  /** The copy source as "bucket/key", once `withNormalizedKeys` has been applied. Null if there is none. */
+  readonly source: string | null;
   readonly query: Query;
   readonly region: string;
   /** The request headers or, for POST Object, the form fields. */
@@ -87,7 +90,7 @@ export class S3Request {
 
   constructor(
     context: RequestContext,
-    { bucket, key }: Address,
+    { bucket, key, source = null }: Address,
     query: Query,
     service: S3Service,
     headers: IncomingHttpHeaders = context.req.headers,
@@ -98,6 +101,7 @@ export class S3Request {
     this.store = service.store;
     this.bucket = bucket ?? '';
     this.key = key ?? '';
+    this.source = source;
     this.query = query;
     this.region = service.region;
   }
@@ -161,34 +165,20 @@ export class S3Request {
     return (input.startsWith('?') ? this.query.get(input.slice(1)) : this.header(input)) ?? '';
   }
 
-  /** Returns the key that a request for `key` acts on. The console always names keys exactly as they are listed. */
-  async resolveKey(bucket: Bucket, key: string, isDelete = false): Promise<string> {
-    return this.context.isConsole ? key : await this.store.authorizer.resolveKey(bucket, key, isDelete);
-  }
-
-  /** Returns this request with the result of `resolveKey` as its key. Call it before the request is authorized. */
-  async withResolvedKey(bucket: Bucket, action: Action): Promise<S3Request> {
+  /** Returns this request with its key and its copy source's key normalized. Call it before authorization. */
+  async withNormalizedKeys(bucket: Bucket): Promise<S3Request> {
     const { context, store, query, service, headers } = this;
-    const key = await this.resolveKey(bucket, this.key, action === 's3:DeleteObject');
-    // A multipart upload may have been created under a key that has no versions yet.
-    if (key === this.key || (await store.uploads.find(this, query.get('uploadId') ?? '')) !== null) return this;
-    context.audit?.set({ key });
-    return new S3Request(context, { bucket: this.bucket, key }, query, service, headers);
-  }
-
-  /**
-   * Call it once an upload is authorized. A key that keeps its slash counts too: any writer may have stored it through
-   * `dht node`, in order to read this upload there despite a Deny of the other name.
-   */
-  async recordLeadingSlash(bucket: Bucket, requestedKey: string): Promise<void> {
-    const { authorizer, buckets } = this.store;
-    if (authorizer.dropsLeadingSlash && !this.context.isConsole && dropLeadingSlash(requestedKey) !== requestedKey)
-      await buckets.recordDroppedSlash(bucket);
+    const key = await store.keyNames.normalize(bucket, this.key);
+    const header = this.header('x-amz-copy-source');
+    const source = header === null ? null : await store.keyNames.normalizeName(splitCopySource(header).path);
+    if (key === this.key && source === null) return this;
+    if (key !== this.key) context.audit?.set({ key });
+    return new S3Request(context, { bucket: this.bucket, key, source }, query, service, headers);
   }
 
   withHeader(name: string, value: string): S3Request {
-    const { context, bucket, key, query, service, headers } = this;
-    return new S3Request(context, { bucket, key }, query, service, { ...headers, [name]: value });
+    const { context, query, service, headers } = this;
+    return new S3Request(context, this, query, service, { ...headers, [name]: value });
   }
 
   /** @throws S3Error AccessDenied unless the client may perform the action. */
@@ -241,9 +231,9 @@ export class S3Request {
   readonly conditionValues: ConditionValues = (name) => {
     this.#s3ConditionValues ??= createS3ConditionValues(this, () => this.store.clusterTime.getEstimate());
     const values = createConditionValues(this.context, this.#s3ConditionValues)(name);
-    if (name !== 's3:x-amz-copy-source' || !this.store.authorizer.dropsLeadingSlash) return values;
+    if (name !== 's3:x-amz-copy-source' || this.source === null) return values;
     // A condition must not miss the source because of its spelling.
-    return values?.flatMap((path) => [...new Set([path.replace(/(?<=^[^/]*\/).*/s, dropLeadingSlash), path])]);
+    return [...new Set([this.source, ...(values ?? [])])];
   };
 
   /**

@@ -7,6 +7,7 @@ import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
+import { createLeadingSlashError } from '../../model/buckets/key-names.ts';
 import { S3Error } from '../http/s3-error.ts';
 import type { AuthRejection } from '../http/authenticator.ts';
 import type { Admission } from '../http/admission.ts';
@@ -114,12 +115,13 @@ export class S3Routes {
     request.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
     // These handlers authorize the request themselves, because the keys or credentials are in the body.
     if (handler.scope === 'body') return await handler.handle(request, bucket);
-    // An import preserves the keys of its source, which may have both "/a" and "a".
-    const isLiteral = !request.key.startsWith('/') || handler.action === 's3:ImportObject';
-    const resolved = isLiteral ? request : await request.withResolvedKey(bucket, handler.action);
-    const authz = await authorizeOperation(resolved, operation.name, handler, bucket);
-    if (!isLiteral && handler.action === 's3:PutObject') await request.recordLeadingSlash(bucket, request.key);
-    await handler.handle(resolved, authz, bucket);
+    const normalized = await request.withNormalizedKeys(bucket);
+    const authz = await authorizeOperation(normalized, operation.name, handler, bucket);
+    // The source of an import may have both "/a" and "a", which must not be merged.
+    const isSlashImport = handler.action === 's3:ImportObject' && request.key.startsWith('/');
+    if (isSlashImport && (normalized.key !== request.key || (await service.store.keyNames.dropsLeadingSlash(bucket))))
+      throw createLeadingSlashError();
+    await handler.handle(normalized, authz, bucket);
   }
 
   #applyCors(context: RequestContext, bucket: Bucket | null): void {

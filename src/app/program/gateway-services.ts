@@ -43,7 +43,7 @@ import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
 import { getNodeAccess } from './node-access.ts';
 import { createOidcProviders } from './oidc-providers.ts';
 
-export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaults' | 'dropsLeadingSlash'> {
+export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaults'> {
   /** Returns null until the node has started. */
   readonly node: () => DhtNode | null;
   /** Whether a restore is in progress, during which clients and jobs must not access the registers. */
@@ -152,7 +152,6 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
       getRecoveryEpoch: () => startedNode()?.recoveryEpoch ?? 0,
       confirmNoDownloads: async (upload) => (await node()?.confirmNoDownloads(upload)) ?? false,
       bucketDefaults: deps.bucketDefaults,
-      dropsLeadingSlash: deps.dropsLeadingSlash ?? false,
       ciphers,
       digestWorkers: new DigestWorkerPool(log, {
         getThreadsMax: () => settings.hashThreads ?? getDefaultThreadCount(countNodesOnHost(startedNode())),

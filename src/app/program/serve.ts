@@ -109,7 +109,6 @@ export async function serve(
     consoleListen: options.consoleListen,
     kmsKey: options.kmsKey,
     bucketDefaults: options.bucketDefaults,
-    dropsLeadingSlash: options.dropsLeadingSlash,
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,
     clusterSecret: () => secret,
@@ -239,6 +238,7 @@ export function startBackgroundWork(
     await authRequirement.enable(hasSecret ? identities : null);
     const bucketDeps = { buckets: store.buckets, files: createServerFiles(), scope, log };
     await createInitialBuckets(bucketDeps, buckets, options.volumes);
+    store.keyNames.startMigration();
     if (declarationFile !== null) services.declarations.watch(declarationFile, createFileReader(scope.clock));
   };
   const provisionWhenReady = async (): Promise<void> => {

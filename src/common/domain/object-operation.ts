@@ -2,7 +2,6 @@
  * Requests and outcomes of the register operations between the gateway and the coordinator. A failed write is either
  * `not-applied` (definitely had no effect) or `unknown` (may have been applied).
  */
-import type { Ballot } from './ballot.ts';
 import type { ErrorCode } from './error-catalog.ts';
 import type { OpId } from './ids.ts';
 import type { LiveRecord } from './stored-object.ts';
@@ -167,11 +166,7 @@ export type GetOutcome =
       /** Every copy of the requested large body that was found has a corrupt chunk, so reading it may fail. */
       readonly isDamaged?: boolean;
     }
-  | {
-      readonly kind: 'absent';
-      /** The version of the deletion, until its tombstone is purged. Only a linearizable read reports it. */
-      readonly tombstone?: Ballot;
-    }
+  | { readonly kind: 'absent' }
   | {
       readonly kind: 'unavailable';
       readonly code: ErrorCode;

@@ -40,8 +40,8 @@ export interface BucketAccess {
   readonly hasAcls: boolean;
   /** Versioning is enabled, so overwrites and deletes keep the previous version. */
   readonly isVersioned: boolean;
-  /** Some keys were written under a name with a leading slash, which a Deny may use. */
-  readonly hasDroppedSlash?: boolean;
+  /** An object may have been written as "/a" and stored as "a", so a Deny of either spelling covers both. */
+  readonly deniesBothSpellings?: boolean;
 }
 
 export interface ObjectAccess {
@@ -69,7 +69,6 @@ export interface AccessRequest {
   readonly bucket: string | null;
   /** Null for a bucket-level action. */
   readonly key: string | null;
-  readonly dropsLeadingSlash?: PolicyRequest['dropsLeadingSlash'];
   /** Null if the bucket does not exist. */
   readonly settings: BucketAccess | null;
   /** Null if the object does not exist; undefined if it has not been read yet. */
@@ -178,7 +177,7 @@ export interface Scope {
   /** Of the keys. */
   readonly prefix: string;
   /** May be omitted for administrators, to whom bucket policies do not apply. */
-  readonly settings?: Pick<BucketAccess, 'policy'>;
+  readonly settings?: Pick<BucketAccess, 'policy' | 'deniesBothSpellings'>;
 }
 
 export const ALL_BUCKETS: Scope = { bucket: null, prefix: '' };
@@ -205,8 +204,8 @@ export function findDeniedEffect(
       action,
       conditionValues,
       sharedBudget,
-      // The scope may have keys that `dht server` stored without their slash, whichever node handles this request.
-      dropsLeadingSlash: true,
+      // Without its settings, a bucket may be one that drops the slash.
+      dropsLeadingSlash: scope.settings?.deniesBothSpellings ?? true,
       ...toResource(action, scope),
     };
     return denials.some((policy) => evaluatePolicy(policy, request) !== 'none');
@@ -262,7 +261,7 @@ function toPolicyRequest(request: AccessRequest, bucket: string): PolicyRequest 
     primaryAction,
     bucket,
     key,
-    dropsLeadingSlash: request.dropsLeadingSlash === true || request.settings?.hasDroppedSlash,
+    dropsLeadingSlash: request.settings?.deniesBothSpellings,
     conditionValues,
     isVersioned,
     isUploadOption,

@@ -380,7 +380,7 @@ export class QuorumRead {
     this.#endRound(round);
     if (value === null || value.record.kind === 'tombstone') {
       this.#context.retries.recordSuccess();
-      this.#onComplete(value === null ? { kind: 'absent' } : { kind: 'absent', tombstone: value.record.version });
+      this.#onComplete({ kind: 'absent' });
       return;
     }
     const { record } = value;

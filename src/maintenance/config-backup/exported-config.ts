@@ -110,6 +110,7 @@ const SETTINGS = {
   versioning: z.enum(['off', 'enabled', 'suspended']),
   policy: string.nullable(),
   policyPrincipalIds: pairs.exactOptional(),
+  leadingSlash: z.enum(['literal', 'dropped', 'retained']).exactOptional(),
   hasDroppedSlash: z.literal(true).exactOptional(),
   publicAccessBlock: object({
     blockPublicAcls: boolean,
@@ -198,7 +199,15 @@ export const exportedConfigSchema = z.strictObject({
 
 export type ExportedConfig = z.infer<typeof exportedConfigSchema>;
 
-export function toPortableSettings(bucket: Bucket): PortableSettings {
+type ExportedSettings = ExportedConfig['buckets'][number]['settings'];
+
+export function toPortableSettings(bucket: Bucket): ExportedSettings {
   const entries = Object.entries(bucket).filter(([setting]) => Object.hasOwn(SETTINGS, setting));
-  return Object.fromEntries(entries) as PortableSettings;
+  return { ...Object.fromEntries(entries), leadingSlash: getFinalLeadingSlash(bucket) } as ExportedSettings;
+}
+
+/** A migration in progress does not carry over to a new bucket. */
+function getFinalLeadingSlash({ leadingSlash }: Bucket): ExportedSettings['leadingSlash'] {
+  if (leadingSlash === undefined || leadingSlash === 'pinned') return 'literal';
+  return leadingSlash === 'pending' ? 'dropped' : leadingSlash;
 }

@@ -213,7 +213,10 @@ function planBucket({ buckets, replication }: ImportDeps, { name, settings }: It
   return {
     check: async () => {
       const existing = await buckets.findUncached(name);
-      if (existing !== null) return compare(toPortableSettings(existing), settings);
+      const ours = existing && toPortableSettings(existing);
+      // A file of release 0.4.0 has no `leadingSlash`, and the migration to it may have set `hasDroppedSlash`.
+      if (ours)
+        return compare(ours, { leadingSlash: ours.leadingSlash, hasDroppedSlash: ours.hasDroppedSlash, ...settings });
       return (await buckets.hasUnadoptedObjects(name)) ? conflict(`objects already exist under ${name}/`) : null;
     },
     create: () =>

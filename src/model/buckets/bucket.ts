@@ -64,6 +64,17 @@ export interface Subscription {
   readonly kind: 'events' | 'latest-state';
 }
 
+/**
+ * What a key's leading slash means. A new bucket is `literal`, as on AWS, or `dropped`, where "/a" is another spelling
+ * of "a", as in MinIO. The others belong to the migration in key-names.ts: `pending` drops the slash, and `pinned` and
+ * `retained` keep it. `literal`, `dropped` and `retained` never change.
+ */
+export type LeadingSlash = 'literal' | 'dropped' | 'pending' | 'pinned' | 'retained';
+
+export function dropsLeadingSlash(setting: LeadingSlash | undefined): boolean {
+  return setting === 'dropped' || setting === 'pending';
+}
+
 export interface BucketSettings {
   /** `closing`: a DeleteBucket is checking that the bucket is empty. */
   readonly state: 'open' | 'closing';
@@ -79,7 +90,9 @@ export interface BucketSettings {
   readonly policy: string | null;
   /** Lists only the principals whose ID differs from their name. */
   readonly policyPrincipalIds?: PrincipalIds;
-  /** Set once `dht server` has accepted an upload to "/a". Every node then applies a Deny of either name to both. */
+  /** Absent if release 0.4.0 or earlier created the bucket. */
+  readonly leadingSlash?: LeadingSlash;
+  /** The form of `BucketAccess.deniesBothSpellings` that release 0.4.0 reads and writes. */
   readonly hasDroppedSlash?: true;
   readonly publicAccessBlock: PublicAccessBlock | null;
   readonly cors: readonly CorsRule[];
@@ -215,7 +228,12 @@ function compactRules(bucket: Bucket, name: 'lifecycle' | 'cors'): void {
   Object.defineProperty(bucket, name, { enumerable: true, get: () => parsedRules.memo(json) });
 }
 
-export function toBucket(record: Exclude<BucketRecord, { state: 'deleted' }>, generation: Seq): Bucket {
+/** @param migratesLeadingSlash - See `Buckets`. */
+export function toBucket(
+  record: Exclude<BucketRecord, { state: 'deleted' }>,
+  generation: Seq,
+  migratesLeadingSlash = false,
+): Bucket {
   // Apply defaults for settings that older documents lack.
   const settings = { ...newBucket(''), ...record };
   const { name, id, owner, acl, ownership, publicAccessBlock } = settings;
@@ -223,6 +241,9 @@ export function toBucket(record: Exclude<BucketRecord, { state: 'deleted' }>, ge
   const source = text === null ? null : { text, bucket: name, principalIds };
   const hasAcls = ownership !== 'BucketOwnerEnforced';
   const isVersioned = settings.versioning === 'enabled';
+  const { leadingSlash = 'pinned', hasDroppedSlash = false } = settings;
+  // Release 0.4.0 may have dropped slashes in any bucket that `dht server` served, even in one that stays literal.
+  const wasServed = leadingSlash === 'pinned' ? migratesLeadingSlash : leadingSlash !== 'literal';
   const access = {
     id,
     owner,
@@ -233,7 +254,7 @@ export function toBucket(record: Exclude<BucketRecord, { state: 'deleted' }>, ge
     publicAccessBlock,
     hasAcls,
     isVersioned,
-    hasDroppedSlash: settings.hasDroppedSlash === true,
+    deniesBothSpellings: wasServed || hasDroppedSlash,
   };
   const bucket = { ...settings, generation, access };
   compactRules(bucket, 'lifecycle');

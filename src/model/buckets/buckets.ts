@@ -37,8 +37,8 @@ import {
   type BucketRecord,
   type BucketSettings,
 } from './bucket.ts';
+import { planDroppingBucket, type KeyScanDeps } from './key-scan.ts';
 import { REPLICATION_SUBSCRIPTION } from './replication-rules.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
 
 interface BucketListOptions {
   readonly prefix?: string;
@@ -48,9 +48,8 @@ interface BucketListOptions {
   readonly conditionValues?: ConditionValues;
 }
 
-export interface BucketsDeps {
+export interface BucketsDeps extends KeyScanDeps {
   readonly documents: Documents;
-  readonly registers: Pick<Registers, 'list'>;
   readonly clock: Clock;
   /** Whether this is the only node in the cluster. */
   readonly isSingleNode: () => boolean;
@@ -74,6 +73,8 @@ const RECENT_DELETION_MS = 24 * 3600_000;
 
 /** Every method throws DhtError if the system records have no quorum. */
 export class Buckets {
+  /** Whether this node gives the buckets of release 0.4.0 the setting to drop a leading slash. */
+  readonly migratesLeadingSlash: boolean;
   readonly #deps: BucketsDeps;
   readonly #cache: DocumentCache<Bucket>;
   /** Confirmations that have not started yet, by bucket name. Each resolves to the ID of the open bucket, or null. */
@@ -82,7 +83,10 @@ export class Buckets {
 
   constructor(deps: BucketsDeps) {
     this.#deps = deps;
-    this.#cache = new DocumentCache(deps.documents, deps.clock, parseBucket);
+    this.migratesLeadingSlash = deps.bucketDefaults?.leadingSlash === 'dropped';
+    this.#cache = new DocumentCache(deps.documents, deps.clock, (document) =>
+      parseBucket(document, this.migratesLeadingSlash),
+    );
   }
 
   /** Returns the cached bucket, which may be a few seconds stale, or null. */
@@ -271,12 +275,6 @@ export class Buckets {
     await this.#waitForCacheExpiry();
   }
 
-  /** Call it before `dht server` stores an upload whose key was given with a leading slash. */
-  async recordDroppedSlash(bucket: Bucket): Promise<void> {
-    if (bucket.hasDroppedSlash !== true)
-      await this.update(bucket, ({ hasDroppedSlash }) => (hasDroppedSlash === true ? null : { hasDroppedSlash: true }));
-  }
-
   /**
    * Makes another user the owner. The previous owner's grants in the bucket's ACL pass to the new one.
    *
@@ -380,11 +378,13 @@ export class Buckets {
     // Other nodes may still cache the deleted bucket, and would answer for this one as if it were empty.
     if (previous !== null && clock.wallNow() - previous.deletedMs < RECENT_DELETION_MS)
       await this.#waitForCacheExpiry();
+    const { leadingSlash = 'literal' } = settings;
+    const naming = leadingSlash === 'dropped' ? await planDroppingBucket(this.#deps, name) : { leadingSlash };
     const createdMs = clock.wallNow();
     // IDs increase even if the clock does not. The time keeps them unique even if the previous record is lost.
     const hlc = Math.max(Math.floor(createdMs) * HLC_STEPS_PER_MS, parseInt(previous?.id ?? '0', 16) + 1);
     const id = toSeq({ epoch: 0, hlc });
-    const record: BucketRecord = { ...settings, name, id, firstId: previous?.firstId ?? id, createdMs };
+    const record: BucketRecord = { ...settings, ...naming, name, id, firstId: previous?.firstId ?? id, createdMs };
     const condition =
       deleted === null ? ({ kind: 'absent' } as const) : ({ kind: 'version', versions: [deleted.version] } as const);
     return await documents.write(BUCKET_PREFIX + name, record, condition, { freesSpace: false });
@@ -451,7 +451,7 @@ function createUndeliveredEventsError(): ModelError {
   return new ModelError('BucketNotEmpty', 'The bucket has changes that have not been delivered to its subscriptions.');
 }
 
-function parseBucket({ value, version }: Document): Bucket | null {
+function parseBucket({ value, version }: Document, migratesLeadingSlash = false): Bucket | null {
   const record = value as BucketRecord;
-  return record.state === 'deleted' ? null : toBucket(record, toSeq(version));
+  return record.state === 'deleted' ? null : toBucket(record, toSeq(version), migratesLeadingSlash);
 }

@@ -25,6 +25,7 @@ export interface BucketSummary extends ListedBucket {
   readonly id: Seq;
   readonly firstId: Seq;
   readonly isDeleted: boolean;
+  readonly retainsSlash: boolean;
   /** The enabled rules. None while replication is held. */
   readonly rules: readonly LifecycleRule[];
 }
@@ -73,7 +74,17 @@ export class BucketDirectory {
     // The target may have a newer version of a held bucket's key, which a replicated expiration would delete.
     const rules =
       isDeleted || isHeld(record, recoveryEpoch) ? [] : record.lifecycle.filter(({ isEnabled }) => isEnabled);
-    const summary = { name, etag, id: record.id, firstId: record.firstId, isDeleted, rules, recoveryEpoch };
+    const retainsSlash = !isDeleted && record.leadingSlash === 'retained';
+    const summary = {
+      name,
+      etag,
+      id: record.id,
+      firstId: record.firstId,
+      isDeleted,
+      retainsSlash,
+      rules,
+      recoveryEpoch,
+    };
     this.#summaries.set(name, summary);
     return summary;
   }

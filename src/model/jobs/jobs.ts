@@ -8,6 +8,7 @@ import {
   type ReplicationBacklog,
   type WebhookBacklog,
 } from '../../common/domain/activity.ts';
+import { ignoreLost } from '../../common/domain/lost-record.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -74,6 +75,7 @@ export class Jobs {
   readonly #sweepers: readonly WorkSweeper[];
   readonly #scanner: Scanner;
   readonly #recounts: UsageRecounts;
+  readonly #directory: BucketDirectory;
 
   constructor(deps: JobsDeps, options: JobsOptions) {
     const metrics = new JobMetrics(
@@ -91,6 +93,7 @@ export class Jobs {
     const lifecycle = new Lifecycle(deps, options.dayMs);
     this.dayMs = options.dayMs;
     this.#deps = deps;
+    this.#directory = directory;
     this.#outbox = outbox;
     this.#backlog = backlog;
     this.#sweepers = sources.map((source) => new WorkSweeper(services, source, options));
@@ -165,6 +168,14 @@ export class Jobs {
   /** Counts the deliveries in this node's own ranges that fail because their item is rejected or damaged. */
   countStuckDeliveries(): number {
     return this.#sweepers.reduce((sum, { stuckCount }) => sum + stuckCount, 0);
+  }
+
+  /** Returns the names of the buckets whose `leadingSlash` is `retained`. @throws DhtError without a quorum. */
+  async listSlashRetainingBuckets(): Promise<string[]> {
+    const names: string[] = [];
+    for await (const listed of this.#directory.list(''))
+      if ((await this.#directory.describe(listed).catch(ignoreLost))?.retainsSlash === true) names.push(listed.name);
+    return names;
   }
 
   /** Tries for a few seconds to deliver the events of a bucket that has no objects. Never rejects. */

@@ -14,20 +14,18 @@ import { EXISTING_TAG, type ConditionValues } from '../../iam/access/condition-k
 import { getNewBucketOwner, hasIdentityPolicies, isAdmin, type Principal } from '../../iam/access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isDataLost } from '../../common/domain/lost-record.ts';
-import { MAX_HLC_SKEW_MS, MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
+import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
-import { dropLeadingSlash } from '../../common/domain/url-path.ts';
 import { BUILT_IN_BUCKET, splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
+import type { KeyNames } from '../buckets/key-names.ts';
 import { snapshotAccess, type ObjectVersion } from '../records/object-version.ts';
 import type { ObjectReader } from './object-reader.ts';
 
 export interface AuthorizerDeps {
   readonly buckets: Buckets;
-  readonly reader: Pick<ObjectReader, 'findForAuthorization' | 'hasVersions' | 'wasDeletedAfter'>;
-  readonly isSingleNode: () => boolean;
-  /** Whether "/a" is another name for the key "a", as in MinIO. A Deny of either name then covers both. */
-  readonly dropsLeadingSlash: boolean;
+  readonly keyNames: Pick<KeyNames, 'normalize'>;
+  readonly reader: Pick<ObjectReader, 'findForAuthorization'>;
 }
 
 export interface AccessQuery extends Pick<AccessRequest, 'effects' | 'isProvisional' | 'mode' | 'sharedBudget'> {
@@ -39,42 +37,21 @@ export interface AccessQuery extends Pick<AccessRequest, 'effects' | 'isProvisio
 }
 
 export class Authorizer {
-  readonly dropsLeadingSlash: boolean;
   readonly #deps: AuthorizerDeps;
 
   constructor(deps: AuthorizerDeps) {
     this.#deps = deps;
-    this.dropsLeadingSlash = deps.dropsLeadingSlash;
-  }
-
-  /**
-   * Returns the key to authorize and to act on, for a key as a client spelled it. A key that is stored with a leading
-   * slash keeps it, so that it stays reachable.
-   *
-   * @param isDelete - The request may be a retry of one that deleted the stored "/a", and must then spare "a".
-   * @throws DhtError if no quorum is available.
-   */
-  async resolveKey(bucket: Bucket, key: string, isDelete: boolean): Promise<string> {
-    const shortKey = this.dropsLeadingSlash ? dropLeadingSlash(key) : key;
-    if (shortKey === key) return key;
-    const { reader, isSingleNode } = this.#deps;
-    const name = formatName(bucket.name, key);
-    const skewMs = isSingleNode() ? 0 : MAX_HLC_SKEW_MS;
-    const isLiteral =
-      (await reader.hasVersions(name, bucket.id)) ||
-      (isDelete && (await reader.wasDeletedAfter(name, formatName(bucket.name, shortKey), bucket.id, skewMs)));
-    return isLiteral ? key : shortKey;
   }
 
   /**
    * Authorizes an action on a bucket or object.
    *
-   * @param key - Null for a bucket-level action.
+   * @param key - The result of `KeyNames.normalize`, or null for a bucket-level action.
    * @returns Null if access is denied.
    * @throws DhtError if the object must be read and no quorum is available.
    */
   async authorize(query: AccessQuery, bucket: Bucket, key: string | null): Promise<Authorization | null> {
-    const decision = decide(toAccessRequest(query, bucket, key, undefined, this.dropsLeadingSlash));
+    const decision = decide(toAccessRequest(query, bucket, key, undefined));
     if (decision.kind !== 'needs-object') return decision.kind === 'granted' ? decision.authorization : null;
     let version: ObjectVersion | null = null;
     try {
@@ -121,7 +98,7 @@ export class Authorizer {
     key: string | null,
     version: ObjectVersion | null,
   ): Authorization | null {
-    const decision = decide(toAccessRequest(query, bucket, key, version, this.dropsLeadingSlash));
+    const decision = decide(toAccessRequest(query, bucket, key, version));
     return decision.kind === 'granted' ? decision.authorization : null;
   }
 
@@ -152,6 +129,7 @@ export class Authorizer {
 
   /**
    * Like `authorize`, for a /v1 name. Its first segment is its bucket. A name without a slash is in the built-in one.
+   * The authorization has the normalized name.
    *
    * @throws ModelError NoSuchBucket, only to a principal that would have access.
    * @throws DhtError DHT_ERR_REQUEST_INVALID for a write to a bucket with a key that is too long for S3.
@@ -166,8 +144,9 @@ export class Authorizer {
     const location = splitName(name);
     const bucket = location === null ? null : await this.#deps.buckets.find(location.bucket);
     if (bucket === null || location === null) return await this.#authorizeBuiltIn(query, name);
-    const authz = await this.authorize(query, bucket, location.key);
-    if (authz !== null && query.action === 's3:PutObject' && Buffer.byteLength(location.key) > MAX_OBJECT_KEY_BYTES)
+    const key = await this.#deps.keyNames.normalize(bucket, location.key);
+    const authz = await this.authorize(query, bucket, key);
+    if (authz !== null && query.action === 's3:PutObject' && Buffer.byteLength(key) > MAX_OBJECT_KEY_BYTES)
       throw new DhtError('DHT_ERR_REQUEST_INVALID', `A key in a bucket has at most ${MAX_OBJECT_KEY_BYTES} bytes.`);
     return authz;
   }
@@ -227,7 +206,6 @@ function toAccessRequest(
   bucket: Bucket | null,
   key: string | null,
   version: ObjectVersion | null | undefined,
-  dropsLeadingSlash = false,
 ): AccessRequest {
   const { versionId = null } = query;
   const areTagsKnown = version !== undefined && version?.hasUnverifiedTags !== true;
@@ -248,7 +226,6 @@ function toAccessRequest(
     isProvisional: areTagsKnown && query.isProvisional === true,
     bucket: bucket?.name ?? null,
     key,
-    dropsLeadingSlash,
     settings: bucket?.access ?? null,
     conditionValues,
     object: version && toObjectAccess(version),

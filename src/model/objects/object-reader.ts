@@ -1,7 +1,6 @@
 /** Reads object versions. Reads never help writers: they overlay the head's pending changes instead. */
-import { HLC_STEPS_PER_MS } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { isDataLost, getLostRecord, RecordLostError } from '../../common/domain/lost-record.ts';
+import { getLostRecord, RecordLostError } from '../../common/domain/lost-record.ts';
 import type { BodyReader, ByteRange, GetRequest } from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
@@ -16,7 +15,7 @@ import { withProtection, type DeleteMarker, type ObjectVersion, type Version } f
 import { createLegacyRecordError, decodeVersionRow } from '../records/record-codec.ts';
 import { BUILT_IN_STAMP, isInBucket, overlayPending, type Head } from '../records/records.ts';
 import { toVersionRow } from '../records/row-names.ts';
-import { NULL_VERSION_ID, parseSeq, parseVersionId, type Seq } from '../records/seq.ts';
+import { NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
 import { createAccessChangedError, createBucketMismatchError, isStillAuthorized } from '../transaction/guards.ts';
 import { KeyRegisters, type FoundRegister } from '../transaction/key-registers.ts';
 import { readBehindLostHead } from '../transaction/lost-head.ts';
@@ -186,32 +185,6 @@ export class ObjectReader {
   async findForAuthorization(name: string, bucketId: Seq, versionId: string | null): Promise<ObjectVersion | null> {
     const stored = await this.#read(name, bucketId, versionId, METADATA_ONLY, false);
     return stored?.version.kind === 'object' ? stored.version : null;
-  }
-
-  /** Whether the key has any version, including a delete marker or a lost one. */
-  async hasVersions(name: string, bucketId: Seq): Promise<boolean> {
-    try {
-      return (await this.#read(name, bucketId, null, METADATA_ONLY)) !== null;
-    } catch (error) {
-      if (isDataLost(error)) return true;
-      throw error;
-    }
-  }
-
-  /**
-   * Whether a key without versions was deleted after another key's current version was written. A deletion is known for
-   * at least a day, until its tombstone is purged.
-   *
-   * @param skewMs - How far the clocks that dated the two may differ. If the order is in doubt, the result is true.
-   */
-  async wasDeletedAfter(name: string, otherName: string, bucketId: Seq, skewMs: number): Promise<boolean> {
-    const outcome = await this.#deps.registers.get({ name, ...METADATA_ONLY });
-    if (outcome.kind === 'unavailable') throw new DhtError(outcome.code, outcome.detail);
-    // The head stays until its events are delivered.
-    const deletion = outcome.kind === 'found' ? outcome.record.version : outcome.tombstone;
-    if (deletion === undefined) return false;
-    const other = await this.#read(otherName, bucketId, null, METADATA_ONLY);
-    return other === null || parseSeq(other.version.seq).hlc <= deletion.hlc + skewMs * HLC_STEPS_PER_MS;
   }
 
   async #read(

@@ -10,6 +10,7 @@ import { getCanonicalId } from '../../iam/access/principal.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { matchesFilter } from '../buckets/notification-rules.ts';
+import type { KeyNames } from '../buckets/key-names.ts';
 import type { Quotas } from '../buckets/quotas.ts';
 import { NO_STORAGE } from '../buckets/usage.ts';
 import type { Ciphers, EncryptionRequest, ObjectCipher } from '../encryption/object-cipher.ts';
@@ -65,6 +66,7 @@ import type { UploadData } from '../uploads/upload-data.ts';
 export interface ObjectsDeps extends BodyPipelineDeps {
   readonly transactions: Transactions;
   readonly buckets: Buckets;
+  readonly keyNames: KeyNames;
   readonly quotas: Quotas;
   readonly ciphers: Ciphers;
   readonly uploadData: Pick<UploadData, 'checkParts'>;
@@ -175,6 +177,9 @@ export class Objects {
   ): Promise<DeleteResult> {
     const { precondition = null, imported = null } = request;
     const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
+    // Without a setting, the delete could also add a marker under versioning that the cache does not show yet.
+    if (bucket.versioning !== 'off' || bucket.leadingSlash === undefined)
+      await this.#deps.keyNames.prepareWrite(bucket, authz.key);
     const guard = createGuard(authz, precondition, 'key');
     const identity = await this.#identify(authz.name, request, ['delete', precondition?.id], null);
     const run = (planGuard: Guard, freesSpace: boolean): Promise<Commit | null> =>
@@ -260,6 +265,7 @@ export class Objects {
     const { metadata, protection, precondition = null, imported = null } = request;
     checkMetadataSize(request);
     const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
+    await this.#deps.keyNames.prepareWrite(bucket, authz.key);
     const guard = createGuard(authz, precondition, 'key');
     const encryption = this.#deps.ciphers.applyDefaults(request.encryption ?? bucket.encryption ?? null);
     const cipher =

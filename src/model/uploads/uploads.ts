@@ -14,6 +14,7 @@ import type { Authorization } from '../../iam/access/decision.ts';
 import { getCanonicalId } from '../../iam/access/principal.ts';
 import { BUILT_IN_BUCKET, type Bucket, type StorageAmount } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
+import type { KeyNames } from '../buckets/key-names.ts';
 import type { Quotas, QuotaUpload } from '../buckets/quotas.ts';
 import {
   isProtectedEtag,
@@ -86,6 +87,7 @@ import { UploadRegisters, type StoredPart } from './upload-registers.ts';
 export interface UploadsDeps extends BodyPipelineDeps {
   readonly transactions: Transactions;
   readonly buckets: Buckets;
+  readonly keyNames: KeyNames;
   readonly quotas: Quotas;
   readonly ciphers: Ciphers;
   readonly uploadData: UploadData;
@@ -149,6 +151,7 @@ export class Uploads {
     // An upload is dated before its first write, so only this read reaches the clocks of a quorum that has returned.
     await clusterTime.waitForSample()?.then(() => new UploadRegisters(registers, { name, id: UNUSED_ID }).readRow());
     const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
+    await this.#deps.keyNames.prepareWrite(bucket, authz.key);
     const encryption = ciphers.applyDefaults(request.encryption ?? bucket.encryption);
     const cipher = encryption === null ? null : await ciphers.create(name, encryption);
     const initiatedMs = Math.floor(clusterTime.getTimestamp());

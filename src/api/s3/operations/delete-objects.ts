@@ -34,6 +34,12 @@ const CONDITION_ELEMENTS: Readonly<Record<string, string>> = {
   'x-amz-if-match-size': 'Size',
 };
 
+interface Entry {
+  readonly object: XmlElement;
+  /** Normalized. The response echoes the key as the client spelled it. */
+  readonly key: string;
+}
+
 export async function deleteObjects(request: S3Request, initialBucket: Bucket): Promise<void> {
   const maxBytes = request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_BODY_BYTES : MAX_BODY_BYTES;
   const body = await request.readBody(maxBytes, { estimateWorkBytes: estimateBatchDeleteBytes });
@@ -46,11 +52,15 @@ export async function deleteObjects(request: S3Request, initialBucket: Bucket): 
   const results: XmlNode[] = [];
   const budget = { steps: request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_POLICY_STEPS : MAX_USER_POLICY_STEPS };
   // Versions of the same key must be deleted sequentially.
-  const byKey = Map.groupBy(objects, (object) => object.requireChild('Key').text);
+  const normalize = async (object: XmlElement): Promise<Entry> => ({
+    object,
+    key: await request.store.keyNames.normalize(bucket, object.requireChild('Key').text),
+  });
+  const byKey = Map.groupBy(await Promise.all(objects.map(normalize)), ({ key }) => key);
   const groups = [...byKey].sort(([a], [b]) => compareNames(a, b)).map(([, versions]) => versions);
-  const deleteVersions = async (versions: readonly XmlElement[]): Promise<void> => {
-    for (const object of versions) {
-      const node = await deleteEntry(request, bucket, object, budget);
+  const deleteVersions = async (versions: readonly Entry[]): Promise<void> => {
+    for (const entry of versions) {
+      const node = await deleteEntry(request, bucket, entry, budget);
       results.push(node);
       // A denied key involves no I/O. Yield, so that 1,000 policy evaluations in a row do not block the event loop.
       if (node?.[0] === 'Error' && (bucket.policy !== null || hasIdentityPolicies(request.principal)))
@@ -66,7 +76,7 @@ export async function deleteObjects(request: S3Request, initialBucket: Bucket): 
 async function deleteEntry(
   request: S3Request,
   initialBucket: Bucket,
-  object: XmlElement,
+  { object, key: storedKey }: Entry,
   sharedBudget: Budget,
 ): Promise<XmlNode> {
   const key = object.requireChild('Key').text;
@@ -84,11 +94,7 @@ async function deleteEntry(
       { principal, action, conditionValues, versionId, sharedBudget },
       bucket,
       // Accept keys above the S3 length limit, which the /v1 API may have written before the bucket was created.
-      await request.resolveKey(
-        bucket,
-        versionId === null ? parseKey(key) : parseKey(key, MAX_OBJECT_NAME_BYTES - `${bucket.name}/`.length),
-        true,
-      ),
+      versionId === null ? parseKey(storedKey) : parseKey(storedKey, MAX_OBJECT_NAME_BYTES - `${bucket.name}/`.length),
     );
     if (authz === null) throw accessDenied();
     isAuthorized = true;
@@ -113,7 +119,7 @@ async function deleteEntry(
   } catch (error) {
     const failure = toEntryError(error);
     const { status, code } = failure ?? { status: 500, code: 'InternalError' };
-    audit?.finishItem({ action, key, versionId }, isAuthorized, { requestId, status, error: code });
+    audit?.finishItem({ action, key: storedKey, versionId }, isAuthorized, { requestId, status, error: code });
     if (failure === null) throw error;
     const message = request.context.redact(failure.message, failure.status);
     return ['Error', [['Key', truncate(key)], version, ['Code', failure.code], ['Message', message]]];

@@ -87,7 +87,7 @@ async function storeFile(
   const policy = fields.has('policy') ? parsePostPolicy(fields.get('policy') ?? '') : null;
   if (policy !== null) checkPostPolicy(policy, new Map([...fields, ['bucket', bucket.name]]), context.wallNow());
   if ((fields.get('bucket') ?? bucket.name) !== bucket.name) throw conflictingFieldError('bucket');
-  const key = await request.resolveKey(bucket, requestedKey);
+  const key = await store.keyNames.normalize(bucket, requestedKey);
   context.audit?.set({ key });
   // Use only the form fields, because the signed policy covers neither the query nor the request headers.
   const formInputs = { headers: fieldsToHeaders(fields), query: new Map<string, string>() };
@@ -95,7 +95,6 @@ async function storeFile(
   const upload = new S3Request(context, { bucket: bucket.name, key }, query, service, headers);
   upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
   const authz = await upload.authorize('s3:PutObject', bucket, key);
-  await request.recordLeadingSlash(bucket, requestedKey);
   const objectHeaders = await parseObjectHeaders(upload, authz, bucket);
   const sizes = policy === null ? { min: 0, max: Infinity } : getLengthRange(policy);
   const { version } = await store.objects.put(authz, {

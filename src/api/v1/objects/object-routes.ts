@@ -123,6 +123,7 @@ export class ObjectRoutes {
       );
     const { store } = this.#deps;
     const authz = await authorize(context, store, { ...describeCaller(context), action }, name.name);
+    if (authz !== null && authz.name !== name.name) context.audit?.set(describeName(authz.name));
     context.audit?.recordDecision(authz !== null, action);
     if (authz === null) return denyAccess(context, action);
     if (method !== 'PUT' && hasRequestBody(context.req)) discardBody(context.req);

@@ -22,6 +22,8 @@ import {
 } from './source-object.ts';
 import { abortUpload, copyData, createUpload, digestDownload, hasSameData, isCheckedOnWrite } from './transfer.ts';
 
+const SLASH_OMISSION = 'the bucket in dht drops leading slashes; copy the object under a key without one';
+
 /**
  * Returns the number of the source's versions that dht has.
  *
@@ -39,6 +41,8 @@ export async function importKey(
   let isBlocked = false;
   await attempt(run, { bucket: bucket.name, key: history.key }, async () => {
     for await (const listed of readOldestFirst(run, history)) {
+      if (presentCount === 0 && (await retry(run, () => isSlashRejected(run, listed))))
+        return run.report.addOmission({ bucket: bucket.name, key: history.key }, SLASH_OMISSION);
       const version = new VersionImport(run, bucket, listed, previousId);
       await attempt(run, toSubject(listed), () => version.run(isBlocked, verifiesData));
       isBlocked ||= !version.isPresent && !version.isSuperseded;
@@ -218,6 +222,18 @@ async function readState({ target, options }: ImportRun, listed: ListedVersion):
   } catch (error) {
     if (!(error instanceof S3Error)) throw new ImportError('destination: this release does not support imports');
     if (options.dryRun === true && error.code === 'NoSuchBucket') return { version: null, current: null };
+    throw error;
+  }
+}
+
+/** Whether the key has a leading slash that its bucket in dht cannot store. */
+async function isSlashRejected(run: ImportRun, listed: ListedVersion): Promise<boolean> {
+  if (!listed.key.startsWith('/')) return false;
+  try {
+    await readState(run, listed);
+    return false;
+  } catch (error) {
+    if (isResponse(error, 400) && error.code === 'InvalidRequest') return true;
     throw error;
   }
 }

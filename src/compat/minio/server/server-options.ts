@@ -42,7 +42,6 @@ export interface ServerOptions {
   readonly extendsSessionExclusions: boolean;
   /** Whether a supervised drive whose node has left stays out after a restart. */
   readonly marksDecommissioned: boolean;
-  readonly dropsLeadingSlash: boolean;
 }
 
 /** The options of `dht node`. */
@@ -63,5 +62,4 @@ export const DEFAULT_SERVER_OPTIONS: ServerOptions = {
   reservesMinioHost: false,
   extendsSessionExclusions: false,
   marksDecommissioned: false,
-  dropsLeadingSlash: false,
 };

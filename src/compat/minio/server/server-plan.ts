@@ -26,6 +26,7 @@ const EXPOSED_HEADERS = ['ETag', 'Content-Range', 'Accept-Ranges', 'x-amz-versio
 /** The options that every `dht server` has. */
 const MINIO_OPTIONS = {
   bucketDefaults: {
+    leadingSlash: 'dropped',
     // MinIO ignores `x-amz-acl: public-read`, which many applications send by default. Their objects must stay private.
     publicAccessBlock: {
       blockPublicAcls: false,
@@ -41,7 +42,6 @@ const MINIO_OPTIONS = {
   reservesMinioHost: true,
   extendsSessionExclusions: true,
   marksDecommissioned: true,
-  dropsLeadingSlash: true,
   portSettings: PORT_SETTINGS,
 } as const satisfies Partial<ServerOptions>;
 

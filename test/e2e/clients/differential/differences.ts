@@ -284,7 +284,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   'Objects and listings': [
     {
       subject: 'A key with a [leading slash](#keys-with-a-leading-slash)',
-      dht: 'Loses it only in `dht server`, and only if it is not stored with it',
+      dht: 'Loses it only in a bucket of `dht server`',
       minio: 'Always loses it',
     },
     {

@@ -236,7 +236,7 @@ describe('conditions and deletes', () => {
       );
     expect(await remove()).toEqual({ kind: 'deleted', wasPresent: true });
     expect(await remove()).toEqual({ kind: 'deleted', wasPresent: false });
-    expect(await get(cluster, cluster.node(2))).toMatchObject({ kind: 'absent', tombstone: expect.any(Object) });
+    expect(await get(cluster, cluster.node(2))).toEqual({ kind: 'absent' });
   });
   test('deleting a key that never existed writes nothing', async () => {
     expect(

@@ -1,0 +1,142 @@
+/**
+ * Gives each object one name: every API passes a client's key through `normalize` before it authorizes the request.
+ *
+ * A bucket of release 0.4.0 has no `leadingSlash` setting, and gets one through compare-and-swaps on its record:
+ *
+ *   absent --dht server--> pending --version enabled, and no key has a slash--> dropped
+ *     |                       |
+ *     | literal write         | a key has a slash
+ *     v                       v
+ *   pinned --dht server--> retained
+ *
+ * A node pins the bucket before it writes a key with a slash, so the write either prevents the drop or fails, however
+ * stale the node's cache is. Release 0.4.0 does not, so while it may be running, each use of a slash scans the bucket.
+ * Source: protocol#key-names.
+ */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ModelError } from '../../common/domain/model-error.ts';
+import { LEADING_SLASH_VERSION } from '../../common/domain/protocol-versions.ts';
+import { dropLeadingSlash } from '../../common/domain/url-path.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import { isBuiltIn } from '../records/records.ts';
+import { dropsLeadingSlash, splitName, type Bucket, type LeadingSlash } from './bucket.ts';
+import type { Buckets } from './buckets.ts';
+import { inspectKeys, toSettings, type BucketRef, type KeyScanDeps } from './key-scan.ts';
+
+export interface KeyNamesDeps extends KeyScanDeps {
+  readonly buckets: Pick<Buckets, 'find' | 'listNames' | 'migratesLeadingSlash' | 'scan' | 'update'>;
+  readonly scope: TaskScope;
+}
+
+const MIGRATION_RETRY_MS = 5_000;
+
+/** Every method throws DhtError if a bucket without a final setting has no quorum. */
+export class KeyNames {
+  readonly #deps: KeyNamesDeps;
+  /** In flight, by bucket name and ID. */
+  readonly #migrations = new Map<string, Promise<LeadingSlash>>();
+
+  constructor(deps: KeyNamesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns the key to authorize and to act on. Concurrent calls for a bucket share any I/O. */
+  async normalize(bucket: Bucket, key: string): Promise<string> {
+    return key.startsWith('/') && (await this.dropsLeadingSlash(bucket)) ? dropLeadingSlash(key) : key;
+  }
+
+  /** Like `normalize`, for "bucket/key". Returns any other name unchanged. */
+  async normalizeName(name: string): Promise<string> {
+    const location = splitName(name);
+    if (location?.key.startsWith('/') !== true) return name;
+    const bucket = await this.#deps.buckets.find(location.bucket);
+    return bucket === null ? name : `${bucket.name}/${await this.normalize(bucket, location.key)}`;
+  }
+
+  /** Does no I/O once the bucket's setting is final. */
+  async dropsLeadingSlash(bucket: Bucket): Promise<boolean> {
+    return dropsLeadingSlash(this.#needsMigration(bucket) ? await this.#migrateOnce(bucket) : bucket.leadingSlash);
+  }
+
+  /**
+   * Call it before a write that can give a key its first version or multipart upload.
+   *
+   * @throws ModelError InvalidRequest if the key has only slashes, and the bucket drops them.
+   * @throws DhtError DHT_ERR_OVERLOADED if the key was normalized under an earlier setting, unlike in a retry.
+   */
+  async prepareWrite(bucket: Bucket, key: string | null): Promise<void> {
+    if (key?.startsWith('/') !== true || isBuiltIn(bucket)) return;
+    const setting = bucket.leadingSlash ?? (await this.#advance(bucket, (current) => current ?? 'pinned'));
+    if (!dropsLeadingSlash(setting)) return;
+    if (dropLeadingSlash(key) === key) throw createLeadingSlashError();
+    throw new DhtError('DHT_ERR_OVERLOADED', 'the bucket began to drop leading slashes during the request');
+  }
+
+  /** Migrates the existing buckets in the background, if this node's new buckets drop the slash. */
+  startMigration(): void {
+    const { buckets, versionGate, scope } = this.#deps;
+    if (!buckets.migratesLeadingSlash) return;
+    const job = scope.createChild();
+    let awaitsVersion = false;
+    const run = async (): Promise<void> => {
+      if (awaitsVersion && !(await versionGate.enable(LEADING_SLASH_VERSION))) return;
+      awaitsVersion = await this.#migrateAll();
+      if (!awaitsVersion) job.stop();
+    };
+    job.every(MIGRATION_RETRY_MS, 'leading-slash-migration', run, { startsNow: true });
+  }
+
+  /** Returns whether any bucket stays pending. */
+  async #migrateAll(): Promise<boolean> {
+    const { buckets, versionGate } = this.#deps;
+    let enabling: Promise<boolean> | undefined;
+    let isPending = false;
+    const visit = async (bucket: Bucket): Promise<void> => {
+      if (!this.#needsMigration(bucket)) return;
+      await (enabling ??= versionGate.enable(LEADING_SLASH_VERSION));
+      try {
+        if ((await this.#migrateOnce(bucket)) === 'pending') isPending = true;
+      } catch (error) {
+        if (!(error instanceof ModelError && error.code === 'NoSuchBucket')) throw error;
+      }
+    };
+    await buckets.scan(await buckets.listNames(), visit, { onLost: () => null });
+    return isPending;
+  }
+
+  #needsMigration({ leadingSlash }: Bucket): boolean {
+    if (leadingSlash === undefined || leadingSlash === 'pinned') return this.#deps.buckets.migratesLeadingSlash;
+    return leadingSlash === 'pending';
+  }
+
+  #migrateOnce(bucket: BucketRef): Promise<LeadingSlash> {
+    const id = `${bucket.name}/${bucket.id}`;
+    const migration = this.#migrations.get(id) ?? this.#migrate(bucket).finally(() => this.#migrations.delete(id));
+    this.#migrations.set(id, migration);
+    return migration;
+  }
+
+  async #migrate(bucket: BucketRef): Promise<LeadingSlash> {
+    const found = await inspectKeys(this.#deps, bucket);
+    // A request does not wait for this, which can take seconds. A later one finishes the migration.
+    if (found === 'pending') void this.#deps.versionGate.enable(LEADING_SLASH_VERSION);
+    return await this.#advance(bucket, (current = 'pending') => {
+      if (current === 'pending') return found;
+      return current === 'pinned' ? 'retained' : current;
+    });
+  }
+
+  /** Changes the stored setting atomically, and returns the result. */
+  async #advance(bucket: BucketRef, next: (current: LeadingSlash | undefined) => LeadingSlash): Promise<LeadingSlash> {
+    let result: LeadingSlash = 'pending';
+    await this.#deps.buckets.update(bucket, ({ leadingSlash }) => {
+      result = next(leadingSlash);
+      return result === leadingSlash ? null : toSettings(result);
+    });
+    return result;
+  }
+}
+
+export function createLeadingSlashError(): ModelError {
+  return new ModelError('InvalidRequest', 'The bucket drops leading slashes, so it cannot store a key with one.');
+}

@@ -1,0 +1,58 @@
+/** Finds the `leadingSlash` setting that a bucket's stored keys allow. See key-names.ts. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { isLostRecord } from '../../common/domain/lost-record.ts';
+import { LEADING_SLASH_VERSION } from '../../common/domain/protocol-versions.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
+import type { VersionGate } from '../../common/ports/version-gate.ts';
+import { decodeHead, decodeRow } from '../records/record-codec.ts';
+import { BUILT_IN_STAMP, isInBucket } from '../records/records.ts';
+import { getTablePrefix } from '../records/row-names.ts';
+import { scanRecords } from '../records/scan.ts';
+import type { Seq } from '../records/seq.ts';
+import type { Bucket, BucketSettings, LeadingSlash } from './bucket.ts';
+
+export interface KeyScanDeps {
+  readonly registers: Pick<Registers, 'list'>;
+  readonly versionGate: Pick<VersionGate, 'enable' | 'isEnabled'>;
+}
+
+export type BucketRef = Pick<Bucket, 'name' | 'id'>;
+
+const SCAN_PAGE_SIZE = 100;
+
+/** Returns the settings of a new bucket that should drop the slash, but may adopt what release 0.3.0 stored. */
+export async function planDroppingBucket(deps: KeyScanDeps, name: string): Promise<Partial<BucketSettings>> {
+  await deps.versionGate.enable(LEADING_SLASH_VERSION);
+  const found = await inspectKeys(deps, { name, id: BUILT_IN_STAMP.id }).catch((error: unknown) => {
+    if (error instanceof DhtError) return 'pending' as const;
+    throw error;
+  });
+  return toSettings(found);
+}
+
+/** Release 0.4.0 may be running beside a pending bucket, and must apply a Deny to both spellings too. */
+export function toSettings(leadingSlash: LeadingSlash): Partial<BucketSettings> {
+  return leadingSlash === 'pending' ? { leadingSlash, hasDroppedSlash: true } : { leadingSlash };
+}
+
+/** Returns `retained`, `dropped` or `pending`. @throws DhtError if any token range has no quorum. */
+export async function inspectKeys({ registers, versionGate }: KeyScanDeps, bucket: BucketRef): Promise<LeadingSlash> {
+  // Read before the scan, which could otherwise miss the last write of an older node.
+  const isEnabled = versionGate.isEnabled(LEADING_SLASH_VERSION);
+  if (await hasSlashKeys(registers, bucket)) return 'retained';
+  return isEnabled ? 'dropped' : 'pending';
+}
+
+/** Whether a key with a leading slash has a version, a delete marker or an open upload. A lost record may be one. */
+async function hasSlashKeys(registers: KeyScanDeps['registers'], { name, id }: BucketRef): Promise<boolean> {
+  // An upload is listed until after its version is committed, so scanning in this order cannot miss both.
+  const uploads = { prefix: `${getTablePrefix('upload-entry')}${name}//`, limit: SCAN_PAGE_SIZE };
+  for await (const { record } of scanRecords(registers, uploads, 'include'))
+    if (isLostRecord(record) || decodeRow<{ readonly bucketId: Seq }>(record).bucketId === id) return true;
+  const heads = { prefix: `${name}//`, limit: SCAN_PAGE_SIZE, includesHidden: true };
+  for await (const { record } of scanRecords(registers, heads, 'include')) {
+    const head = isLostRecord(record) ? null : decodeHead(record);
+    if (head === null || (head.current !== null && isInBucket(head, id))) return true;
+  }
+  return false;
+}
