@@ -9,7 +9,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['the body need not match the signature', "hash('sha256', outcome.bytes, 'hex') !== sha256", 'false'],
       ['an unsigned body passes authorization', "|| payload?.kind !== 'hashed'", ''],
       ['access is not rechecked after decryption', '!(await context.accessChecks.recheck())', 'false'],
-      ['concurrent calls are unbounded', 'this.#inFlight >= limit', 'false'],
+      ['calls take no request slot', 'ticket.admit();', ''],
     ],
   ),
   ...createMutants(

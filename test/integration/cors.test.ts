@@ -1,7 +1,7 @@
 /** The CORS headers of errors and of requests without an origin. s3-requests.test.ts covers the matching of rules. */
 import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { RequestContext } from '../../src/api/http/request-context.ts';
-import { RequestSlots } from '../../src/api/http/request-slots.ts';
+import { PendingSlots } from '../../src/api/http/pending-slots.ts';
 import { DhtError } from '../../src/common/domain/error-catalog.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 import { buildPresignedQuery } from '../support/sign-request.ts';
@@ -78,7 +78,7 @@ const throwing = (code: 'DHT_ERR_NOT_READY' | 'DHT_ERR_NO_QUORUM') => (): never 
 };
 
 describe.each<[string, () => unknown]>([
-  ['is overloaded', () => jest.spyOn(RequestSlots.prototype, 'acquire').mockReturnValue(null)],
+  ['is overloaded', () => jest.spyOn(PendingSlots.prototype, 'acquire').mockReturnValue(false)],
   [
     'is not ready',
     () => jest.spyOn(RequestContext.prototype, 'requireStarted').mockImplementation(throwing('DHT_ERR_NOT_READY')),

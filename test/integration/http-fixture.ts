@@ -17,7 +17,7 @@ import { findOperation } from '../support/operations.ts';
 import { encodeRawProblem } from '../../src/api/http/problem.ts';
 import { RequestIds } from '../../src/api/http/request-ids.ts';
 import { isApiPath, parseRequestTarget } from '../../src/api/http/request-target.ts';
-import { getContext, withRequestContext } from '../../src/api/http/request-context.ts';
+import { getContext, MAX_OPERATIONS, withRequestContext } from '../../src/api/http/request-context.ts';
 import { MemoryBudget } from '../../src/api/http/memory-budget.ts';
 import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
 import { createLazyAdminApi } from '../../src/compat/minio/admin/lazy-admin-api.ts';
@@ -57,6 +57,7 @@ interface HttpFixtureOptions {
   readonly connectionsMax?: number;
   readonly requestsMax?: number;
   readonly uploadsMax?: number;
+  readonly operationsMax?: number;
   readonly uploadWeight?: number;
   readonly adminToken?: string | null;
   readonly objectBytesMax?: number;
@@ -139,6 +140,7 @@ export class HttpFixture {
     connectionsMax = 100,
     requestsMax = 16,
     uploadsMax = 16,
+    operationsMax = MAX_OPERATIONS,
     uploadWeight = 1,
     adminToken = null,
     objectBytesMax = MAX_OBJECT_BYTES,
@@ -240,8 +242,8 @@ export class HttpFixture {
       sessions,
       wallNow: () => clock.wallNow(),
       operatorToken: () => adminToken,
-      onUser: ({ socket }, user) => {
-        for (const server of servers) server.assignToUser(socket, user);
+      onClient: ({ socket }, client) => {
+        for (const server of servers) server.assignTo(socket, client);
       },
     });
     const deps = { node, clock, access: authenticator };
@@ -252,10 +254,13 @@ export class HttpFixture {
     const memoryBudget = new MemoryBudget(clock);
     const startup = { isStarted: () => fixture.isStarted, waitReason: () => 'waiting for node-2' };
     const listen = async (app: RequestListener, identity: TlsIdentity | null): Promise<void> => {
-      const listener = withRequestContext({ clock, log, requestIds, audit, memoryBudget, startup }, (req, res) => {
-        getContext(req).isExposed = isExposed;
-        app(req, res);
-      });
+      const listener = withRequestContext(
+        { clock, log, requestIds, audit, memoryBudget, startup, operationsMax },
+        (req, res) => {
+          getContext(req).isExposed = isExposed;
+          app(req, res);
+        },
+      );
       servers.push(await HttpServer.start(listener, { ...serverOptions, tls: identity }));
     };
     const hostBucket = createHostBucketResolver('s3.test');
@@ -298,7 +303,6 @@ export class HttpFixture {
           configBackup: { export: rejectAsUnavailable, import: rejectAsUnavailable },
           declarations: { getStatus: rejectAsUnavailable, plan: rejectAsUnavailable },
         },
-        getClientId: ({ socket }) => servers[0]?.getClientId(socket) ?? '',
         getUploadWeight: () => uploadWeight,
       },
       { requestsMax, uploadsMax, objectBytesMax, version: '0' },

@@ -68,16 +68,20 @@ test('a bucket configuration reserves memory for a tree of empty elements', asyn
   }
 }, 20_000);
 
-test('stalled forms reserve memory, and a nearly full heap then rejects only anonymous requests', async () => {
+test('stalled forms reserve no memory, and a nearly full heap then rejects only anonymous requests', async () => {
   const { gateway } = await startGateway();
   const url = `http://${gateway.host}/files`;
-  const headers = { 'content-type': 'multipart/form-data; boundary=b', 'content-length': 10_000 };
+  const headers = {
+    'content-type': 'multipart/form-data; boundary=b',
+    'content-length': 10_000,
+    expect: '100-continue',
+  };
   const forms = Array.from({ length: 8 }, () =>
     request(url, { method: 'POST', headers, agent: false }).on('error', () => undefined),
   );
   try {
-    for (const form of forms) form.write('--b');
-    while (gateway.memoryBudget.usedBytes < forms.length * estimateDocumentBytes(10_000)) await sleep(5);
+    await Promise.all(forms.map((form) => once(form, 'continue')));
+    expect(gateway.memoryBudget.usedBytes).toBe(0);
     expect((await fetch(url, { method: 'HEAD' })).status).toBe(403);
     jest.spyOn(gateway.memoryBudget, 'isHeapNearlyFull').mockReturnValue(true);
     expect((await fetch(url, { method: 'HEAD' })).status).toBe(503);

@@ -91,13 +91,13 @@ test('without memory, large reads fail, small requests succeed, and other work w
     gateway.send('PUT', '/files?tagging', { body: `<Tagging><TagSet/></Tagging>${padding}` }),
     gateway.sendWithToken('PUT', '/v1/buckets/files/quota', { key, body: `{"objects":5}${padding}` }),
   ];
-  const sts = gateway.send('POST', '/', { headers: form, body: `Action=Unknown&Padding=${padding}` });
-  while (acquire.mock.calls.length <= waiting.length) await sleep(5);
-  expect(await Promise.race([...waiting, sts, sleep(50, 'waiting')])).toBe('waiting');
+  const sts = await gateway.send('POST', '/', { headers: form, body: `Action=Unknown&Padding=${padding}` });
+  expect(sts.text).toContain('InvalidAction');
+  while (acquire.mock.calls.length < waiting.length) await sleep(5);
+  expect(await Promise.race([...waiting, sleep(50, 'waiting')])).toBe('waiting');
   expect(list).not.toHaveBeenCalled();
   release();
   expect((await Promise.all(waiting)).filter(({ status }) => status >= 300)).toEqual([]);
-  expect((await sts).status).toBe(400);
   await waitForUsedBytes(0);
 });
 

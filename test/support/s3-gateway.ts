@@ -215,7 +215,6 @@ export class S3Gateway {
         meter: new RecordingMeter(),
         hostBucket,
         services: { ...service, identities, kmsKeys, federation, configBackup, declarations },
-        getClientId: () => '',
       },
       { requestsMax: 64, uploadsMax: 16, objectBytesMax: 2 ** 30, version: '0' },
     );
@@ -252,7 +251,7 @@ export class S3Gateway {
   /** Reserves the whole memory budget. Returns a function that releases it. */
   exhaustMemory(): () => void {
     const holder = { isClientWaiting: () => true, isBlockedOnClient: () => false, evict: () => undefined };
-    const reservation = new Reservation(holder, 'test', false);
+    const reservation = new Reservation(holder, { key: 'test', isAnonymous: false });
     this.memoryBudget.resize(reservation, BUDGET_BYTES);
     return () => this.memoryBudget.resize(reservation, 0);
   }

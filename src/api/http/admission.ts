@@ -1,8 +1,8 @@
 /**
- * Admission control for S3 and /v1 object requests, which share the same limits. A request is authenticated, acquires a
- * concurrency slot, and is queued if the event loop is overloaded.
+ * Admission control for S3, STS and /v1 object requests, which share the same limits. A request is authenticated and
+ * gets a ticket (ticket.ts). Its handler calls `admit` or `admitBody` once it has authorized the request.
  *
- * Invariant: a request over the limit is rejected before its body is read.
+ * Invariant: a request over the limit is rejected before more of its body is read than authorization needs.
  */
 import type { IncomingMessage } from 'node:http';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
@@ -15,7 +15,7 @@ import { getContext, type RequestContext } from './request-context.ts';
 import { GatewayMetrics, type Route } from './gateway-metrics.ts';
 import type { OperationMetrics } from './operation-metrics.ts';
 import { RequestSlots } from './request-slots.ts';
-import { ConcurrencyLimiter } from './concurrency-limiter.ts';
+import { SlotPool } from './ticket.ts';
 
 /** With fewer requests in flight, they are not what fills the heap, and rejecting more would not help. */
 const MIN_REQUESTS_TO_SHED = 8;
@@ -24,8 +24,6 @@ export interface AdmissionDeps {
   readonly clock: Clock;
   readonly meter: Meter;
   readonly access: Authenticator;
-  /** Returns the client ID used for fair sharing. */
-  readonly getClientId: (req: IncomingMessage) => string;
   /** Returns how many times each upload counts toward `uploadsMax`. The default is 1. */
   readonly getUploadWeight?: () => number;
 }
@@ -48,7 +46,7 @@ export interface AdmissionHandler {
   readonly defersAuthentication?: boolean;
   /** Returns the audit log fields. Called before authentication, so that rejected requests are logged too. */
   describe?(): AuditFields;
-  reject(context: RequestContext, rejection: AuthRejection | 'overload'): Promise<void> | void;
+  reject(context: RequestContext, rejection: AuthRejection): Promise<void> | void;
   serve(context: RequestContext): Promise<void>;
   onError(context: RequestContext, error: unknown): Promise<void> | void;
 }
@@ -57,19 +55,17 @@ export class Admission {
   readonly #deps: AdmissionDeps;
   readonly #metrics: GatewayMetrics;
   readonly #operations: OperationMetrics;
-  readonly #requestSlots: RequestSlots;
+  readonly #pool: SlotPool;
   readonly #uploadSlots: RequestSlots;
   readonly #uploadsMax: number;
-  readonly #limiter: ConcurrencyLimiter;
 
   constructor(deps: AdmissionDeps, operations: OperationMetrics, options: AdmissionOptions) {
     this.#deps = deps;
     const { clock } = deps;
-    this.#requestSlots = new RequestSlots(clock, options.requestsMax);
+    this.#pool = new SlotPool(clock, options.requestsMax);
     this.#uploadSlots = new RequestSlots(clock, options.uploadsMax);
     this.#uploadsMax = options.uploadsMax;
-    this.#limiter = new ConcurrencyLimiter(clock);
-    this.#metrics = new GatewayMetrics(deps.meter, () => this.#requestSlots.usedCount);
+    this.#metrics = new GatewayMetrics(deps.meter, () => this.#pool.usedCount);
     this.#operations = operations;
   }
 
@@ -87,7 +83,7 @@ export class Admission {
   }
 
   async #admit(context: RequestContext, handler: AdmissionHandler): Promise<void> {
-    const { access, getClientId } = this.#deps;
+    const { access } = this.#deps;
     const { req } = context;
     const identity = handler.defersAuthentication === true ? context.identity : await access.authenticate(req);
     if (identity.kind !== 'accepted') {
@@ -95,43 +91,29 @@ export class Admission {
       return handler.reject(context, identity);
     }
     context.requireStarted();
-    const client = getClientId(req);
-    const releaseSlots = this.#acquireSlots(context, client);
-    if (releaseSlots === null) {
-      context.metrics?.recordRejection('overload');
-      return handler.reject(context, 'overload');
+    const ticket = context.issueTicket(this.#pool, this.#getUploadSlots);
+    if (this.#pool.usedCount >= MIN_REQUESTS_TO_SHED && context.isHeapNearlyFull()) {
+      if (context.client.isAnonymous) throw ticket.reject();
+      // A stalled request may hold memory that it never reserved.
+      this.#pool.requests.evictSlowest(context.client);
     }
-    try {
-      const whenDequeued = this.#limiter.begin(client);
-      if (whenDequeued === null || (await context.waitUntilDequeued(whenDequeued))) await handler.serve(context);
-    } finally {
-      this.#limiter.end();
-      releaseSlots();
-    }
+    const whenDequeued = ticket.enter();
+    if (whenDequeued === null || (await whenDequeued)) await handler.serve(context);
   }
 
-  /** Returns a function that releases the slots, or null if none is available to the client. */
-  #acquireSlots(context: RequestContext, client: string): (() => void) | null {
-    if (this.#requestSlots.usedCount >= MIN_REQUESTS_TO_SHED && context.isHeapNearlyFull()) {
-      if (context.user === null) return null;
-      // A stalled request may hold memory that it never reserved.
-      this.#requestSlots.evictSlowest();
-    }
-    const releaseSlots = this.#requestSlots.acquire(context, client);
-    if (releaseSlots === null || !isLargeUpload(context.req)) return releaseSlots;
+  readonly #getUploadSlots = (): RequestSlots => {
     // If the coordinator's limit were reached first, it would reject uploads without regard to fair shares.
     this.#uploadSlots.setCapacity(Math.floor(this.#uploadsMax / (this.#deps.getUploadWeight?.() ?? 1)));
-    const releaseUpload = this.#uploadSlots.acquire(context, client);
-    if (releaseUpload === null) releaseSlots();
-    return releaseUpload === null
-      ? null
-      : () => {
-          releaseSlots();
-          releaseUpload();
-        };
-  }
+    return this.#uploadSlots;
+  };
 }
 
-function isLargeUpload(req: IncomingMessage): boolean {
-  return hasRequestBody(req) && (getContentLength(req) ?? Infinity) > MAX_INLINE_BODY_BYTES;
+/**
+ * Admits an authorized request whose body is object data.
+ *
+ * @throws DhtError DHT_ERR_OVERLOADED
+ */
+export function admitBody({ req, ticket }: RequestContext): void {
+  if (hasRequestBody(req) && (getContentLength(req) ?? Infinity) > MAX_INLINE_BODY_BYTES) ticket.admitUpload();
+  else ticket.admit();
 }

@@ -62,7 +62,8 @@ export interface AuthenticatorOptions {
   readonly hostBucket?: (req: IncomingMessage) => string;
   /** Limits failed sign-ins. If omitted, there is no limit. */
   readonly throttle?: SignInThrottle;
-  readonly onUser?: (req: IncomingMessage, user: string) => void;
+  /** Called after each attempt, successful or not, with the key of the client that the request is charged to. */
+  readonly onClient?: (req: IncomingMessage, client: string) => void;
 }
 
 export interface AuthRejection {
@@ -179,6 +180,7 @@ export class Authenticator {
     }
     const context = getContext(req);
     if (result.kind === 'accepted') context.identity = result;
+    this.#options.onClient?.(req, context.client.key);
     const { requestId, audit } = context;
     const name = result.kind === 'accepted' ? getPrincipalName(result.principal) : null;
     audit?.set({ user: name });
@@ -191,7 +193,6 @@ export class Authenticator {
         remote: context.remote.address,
       });
     } else if (!isUnauthenticated(result.principal) && name !== null) {
-      this.#options.onUser?.(req, name);
       this.#log.debug('Request authenticated', { requestId, method: req.method, user: name });
     }
     return result;

@@ -1,10 +1,13 @@
 /**
  * An adaptive concurrency limit (AIMD) driven by event-loop lag. When the CPU is saturated, more concurrency adds no
  * throughput. Requests only occupy memory for longer, and eventually replica RPCs time out and are retried. Excess
- * requests are queued with their bodies unread, and dequeued round-robin across clients.
+ * requests are queued with their bodies unread, and dequeued round-robin across clients. The anonymous clients
+ * share one turn.
  */
+import { assertDefined } from '../../common/domain/assert.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import { ANONYMOUS_GROUP, type Client } from './client.ts';
 
 /** Enough to keep the disk and the other nodes busy. */
 const MIN_LIMIT = 128;
@@ -14,10 +17,13 @@ const MAX_LAG_MS = 100;
 const DECREASE_FACTOR = 0.75;
 const INCREASE_STEP = 8;
 
+/** Starts queued requests, by client. The map's order is the round-robin order. */
+type Queues = Map<string, (() => void)[]>;
+
 export class ConcurrencyLimiter {
   readonly #clock: Clock;
-  /** Queued requests by client, in round-robin order. */
-  readonly #queues = new Map<string, (() => void)[]>();
+  readonly #queues: Queues = new Map();
+  readonly #anonymousQueues: Queues = new Map();
   #limit = Infinity;
   #inFlight = 0;
   #isMeasuring = false;
@@ -30,17 +36,21 @@ export class ConcurrencyLimiter {
    * Returns null if the request may start immediately. Otherwise returns a promise that resolves when the request is
    * dequeued. The caller must call `end` in both cases.
    */
-  begin(client: string): Promise<void> | null {
+  begin(client: Client): Promise<void> | null {
     if (!this.#isMeasuring) this.#sampleLag();
     if (this.#inFlight < this.#limit) {
       this.#inFlight++;
       return null;
     }
     return new Promise((resolve) => {
-      const queue = this.#queues.get(client);
-      if (queue === undefined) this.#queues.set(client, [resolve]);
-      else queue.push(resolve);
+      enqueue(client.isAnonymous ? this.#anonymousQueues : this.#queues, client.key, resolve);
+      if (client.isAnonymous) enqueue(this.#queues, ANONYMOUS_GROUP, () => startNext(this.#anonymousQueues));
     });
+  }
+
+  /** Counts a request again that has had its turn, and has called `end` in order to wait for its client. */
+  resume(): void {
+    this.#inFlight++;
   }
 
   end(): void {
@@ -49,12 +59,9 @@ export class ConcurrencyLimiter {
   }
 
   #dispatch(): void {
-    for (const [client, requests] of this.#queues) {
-      if (this.#inFlight >= this.#limit) return;
+    while (this.#queues.size > 0 && this.#inFlight < this.#limit) {
       this.#inFlight++;
-      requests.shift()?.();
-      this.#queues.delete(client);
-      if (requests.length > 0) this.#queues.set(client, requests);
+      startNext(this.#queues);
     }
   }
 
@@ -73,4 +80,17 @@ export class ConcurrencyLimiter {
       this.#limit = Infinity;
     });
   }
+}
+
+function enqueue(queues: Queues, client: string, start: () => void): void {
+  const queue = queues.get(client);
+  if (queue === undefined) queues.set(client, [start]);
+  else queue.push(start);
+}
+
+function startNext(queues: Queues): void {
+  const [client, queue] = assertDefined(queues.entries().next().value, 'a queued request');
+  queues.delete(client);
+  queue.shift()?.();
+  if (queue.length > 0) queues.set(client, queue);
 }

@@ -1,4 +1,7 @@
-/** Serves declared operations: routes a request, passes it through the gate, validates it and calls its handler. */
+/**
+ * Serves declared operations: routes a request, passes it through the gate and admission control, validates it and
+ * calls its handler.
+ */
 import type { Request, Router } from 'express';
 import { z } from 'zod';
 import { assertDefined } from '../../common/domain/assert.ts';
@@ -106,11 +109,17 @@ async function serve({ operation, handle }: Implementation, req: Request, deps: 
   const action = permission.startsWith('s3:') ? (permission as Action) : null;
   if (action === null && permission !== 'public') audit?.recordDecision(true);
   if (requires !== 'process') context.requireStarted();
+  // Probes and metrics must work under any load, and their cost is constant.
+  const ticket = requires !== 'process' || context.isConsole ? context.issueTicket() : null;
+  if ((await ticket?.enter()) === false) return audit?.finish(createDisconnectResult(context.requestId));
   try {
     const bucket =
       action && (await authorizeAction(assertDefined(deps.store, 'store'), context, action, parameters['bucket']));
     if (operation.isSelfService)
       await authorizeKeys(assertDefined(deps.identities, 'identities'), context, readKeyScope(operation, req));
+    // A public operation, such as a sign-in, is never authorized.
+    if (permission === 'public') ticket?.expectBody();
+    else ticket?.admit();
     const input = await readInput(operation, context);
     if (input === null) return audit?.finish(createDisconnectResult(context.requestId));
     if (isDryRun(input) || isDryRun(input.body)) audit?.set({ dryRun: true });

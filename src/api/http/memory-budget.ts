@@ -17,6 +17,7 @@ import { SlotMap } from '../../common/domain/slot-map.ts';
 import { FairShares } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Heap } from '../../common/ports/heap.ts';
+import type { Client } from './client.ts';
 import { HeapPressure } from './heap-pressure.ts';
 
 /** With the request slots, the connections and the node itself, this fits in 1 GiB and a heap of 512 MiB. */
@@ -55,9 +56,9 @@ export class Reservation {
   /** Set while `bytes` is not 0. */
   slot: { readonly id: number; readonly resizedAt: MonotonicMs } | null = null;
 
-  constructor(holder: MemoryHolder, client: string, isAnonymous: boolean) {
+  constructor(holder: MemoryHolder, { key, isAnonymous }: Client) {
     this.holder = holder;
-    this.client = client;
+    this.client = key;
     this.isAnonymous = isAnonymous;
   }
 }
@@ -106,15 +107,16 @@ export class MemoryBudget {
    * @returns Null if that was decided immediately, and otherwise a promise that resolves once it is.
    */
   acquire(reservation: Reservation, estimatedBytes: number): Promise<void> | null {
-    const { client } = reservation;
+    const { client, isAnonymous } = reservation;
     const bytes = Math.min(estimatedBytes, MAX_QUEUED_BYTES);
     const isNext = this.#queues.size === 0 || (bytes <= SMALL_BYTES && this.isHeapNearlyFull());
     if (isNext && this.#canStart(reservation, bytes)) {
       this.resize(reservation, bytes);
       return null;
     }
-    if (!this.#waiterShares.canAcquire(client)) return null;
-    this.#waiterShares.acquire(client);
+    // A client's first request may always wait, or it would be rejected even though its own share is free.
+    if (this.#queues.has(client) && !this.#waiterShares.canAcquire(client, isAnonymous)) return null;
+    this.#waiterShares.acquire(client, isAnonymous);
     return new Promise((resolve) => {
       const queue = this.#queues.get(client) ?? [];
       queue.push({ reservation, bytes, since: this.#clock.monotonicNow(), resolve });
@@ -168,7 +170,7 @@ export class MemoryBudget {
         continue;
       }
       queue.shift();
-      this.#waiterShares.release(client);
+      this.#waiterShares.release(client, reservation.isAnonymous);
       this.resize(reservation, bytes);
       // Start on a timer, so that a queue of CPU-bound requests still yields to the event loop.
       this.#clock.after(0, resolve);
@@ -201,8 +203,8 @@ export class MemoryBudget {
       );
       if (waiting.length > 0) this.#queues.set(client, waiting);
       else this.#queues.delete(client);
-      for (const { resolve } of expired) {
-        this.#waiterShares.release(client);
+      for (const { reservation, resolve } of expired) {
+        this.#waiterShares.release(client, reservation.isAnonymous);
         resolve();
       }
     }

@@ -6,8 +6,7 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs, type WallMs } from '../../common/domain/instant.ts';
 import { MAX_CLOCK_ERROR_MS } from '../../common/domain/limits.ts';
-import { assert } from '../../common/domain/assert.ts';
-import { getClientKey } from '../../common/pacing/fair-shares.ts';
+import { assert, assertDefined } from '../../common/domain/assert.ts';
 import { countTransferredBytes } from '../../common/pacing/socket-progress.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -15,17 +14,19 @@ import type { RequestAudit, AuditLog } from './audit-log.ts';
 import { hasRequestBody, discardBody } from './body-collector.ts';
 import { BROWSER_HEADER_LIST } from './browser-headers.ts';
 import { compactBuffer } from './chunk-queue.ts';
+import { identifyClient, type Client } from './client.ts';
 import type { GatewayMetrics, Route } from './gateway-metrics.ts';
 import { formatHttpDate } from './http-date.ts';
 import { KeepAlive, type KeepAliveOptions } from './keep-alive.ts';
 import { UNKNOWN_OPERATION, type OperationMetrics } from './operation-metrics.ts';
 import { hideAddresses } from './internal-addresses.ts';
 import { shouldCloseConnection, encodeProblem, buildProblemHeaders, type Problem } from './problem.ts';
-import type { EvictableRequest } from './request-slots.ts';
+import type { EvictableRequest, RequestSlots } from './request-slots.ts';
 import { AccessChecks } from './revocation.ts';
 import { getDirectClient, type RemoteClient } from './remote-client.ts';
 import type { RequestIds } from './request-ids.ts';
 import type { Payload, SignatureAttributes } from './signature.ts';
+import { SlotPool, Ticket } from './ticket.ts';
 import { RequestMemory, UNCOUNTED_BYTES } from './request-memory.ts';
 import type { MemoryBudget } from './memory-budget.ts';
 import {
@@ -33,7 +34,6 @@ import {
   getPrincipalName,
   hasRole,
   isUnauthenticated,
-  getCanonicalId,
   type Principal,
   type User,
 } from '../../iam/access/principal.ts';
@@ -46,6 +46,8 @@ export interface RequestContextDeps {
   readonly log: Log;
   readonly requestIds: RequestIds;
   readonly memoryBudget: MemoryBudget;
+  /** The port's request slots for JSON and `mc admin` operations. Defaults to MAX_OPERATIONS. */
+  readonly operationsMax?: number;
   /** Null or omitted if auditing is off. */
   readonly audit?: AuditLog | null;
   /** Omitted in a process that has no node. */
@@ -78,6 +80,14 @@ export interface Metering {
   readonly route: Route;
 }
 
+/** One port's slots for JSON and `mc admin` operations. Other users cannot lock out an operator or administrator. */
+interface OperationSlots {
+  readonly operators: SlotPool;
+  readonly others: SlotPool;
+}
+
+export const MAX_OPERATIONS = 256;
+
 const UNAUTHENTICATED: RequestIdentity = { kind: 'accepted', principal: ANONYMOUS, payload: null, isPresigned: false };
 const NO_HEADERS: readonly string[] = [];
 /** The property of a request that holds its context. A WeakMap would slow down each minor garbage collection. */
@@ -94,8 +104,10 @@ type RequestWithContext = IncomingMessage & { [CONTEXT]?: RequestContext };
 
 /** Returns a listener that gives each request a context before it calls `app`. Every port needs one. */
 export function withRequestContext(deps: RequestContextDeps, app: RequestListener): RequestListener {
+  const createPool = (): SlotPool => new SlotPool(deps.clock, deps.operationsMax ?? MAX_OPERATIONS);
+  const operationSlots = { operators: createPool(), others: createPool() };
   return (req, res) => {
-    (req as RequestWithContext)[CONTEXT] = new RequestContext(deps, req, res);
+    (req as RequestWithContext)[CONTEXT] = new RequestContext(deps, operationSlots, req, res);
     app(req, res);
   };
 }
@@ -113,11 +125,16 @@ export function getAudit(req: IncomingMessage): RequestAudit | undefined {
 
 export class RequestContext implements EvictableRequest {
   readonly #deps: RequestContextDeps;
+  readonly #operationSlots: OperationSlots;
   readonly #receivedAt: MonotonicMs;
   readonly #bytes = { received: 0, sent: 0 };
   /** When the client's half-close was first observed. */
   #halfClosedAt: MonotonicMs | null = null;
   #memory: RequestMemory | null = null;
+  #ticket: Ticket | null = null;
+  #identity = UNAUTHENTICATED;
+  /** Derived from the identity and the address, on demand. */
+  #client: Client | null = null;
   #isHandling = false;
   #keepAlive: KeepAlive | null = null;
   #remote: RemoteClient | null = null;
@@ -129,8 +146,6 @@ export class RequestContext implements EvictableRequest {
   audit: RequestAudit | undefined = undefined;
   /** Set on admission. Null for requests that the gateway's metrics do not count. */
   metering: Metering | null = null;
-  /** Anonymous until authentication has succeeded. */
-  identity = UNAUTHENTICATED;
   /** The user of the console session that authenticates the request, if any. */
   session: {
     readonly user: User;
@@ -155,8 +170,9 @@ export class RequestContext implements EvictableRequest {
   /** When processing started, or null while the request is queued. The body of a queued request is not read. */
   startedAt: MonotonicMs | null;
 
-  constructor(deps: RequestContextDeps, req: IncomingMessage, res: ServerResponse) {
+  constructor(deps: RequestContextDeps, operationSlots: OperationSlots, req: IncomingMessage, res: ServerResponse) {
     this.#deps = deps;
+    this.#operationSlots = operationSlots;
     this.req = req;
     this.res = res;
     this.requestId = deps.requestIds.next();
@@ -173,6 +189,17 @@ export class RequestContext implements EvictableRequest {
   /** Set before routing if a trusted proxy has forwarded the request. */
   set remote(client: RemoteClient) {
     this.#remote = client;
+    this.#client = null;
+  }
+
+  /** Anonymous until authentication has succeeded. */
+  get identity(): RequestIdentity {
+    return this.#identity;
+  }
+
+  set identity(identity: RequestIdentity) {
+    this.#identity = identity;
+    this.#client = null;
   }
 
   /** The authenticated user name, or null for an anonymous request. */
@@ -180,10 +207,23 @@ export class RequestContext implements EvictableRequest {
     return getPrincipalName(this.identity.principal);
   }
 
-  /** The key for fair sharing. It identifies the user, or the address if the request is anonymous. */
-  get queueKey(): string {
-    const user = getCanonicalId(this.identity.principal);
-    return user === null ? `client ${getClientKey(this.remote.address ?? undefined)}` : `user ${user}`;
+  /** Whom the request is charged to. */
+  get client(): Client {
+    return (this.#client ??= identifyClient(this.#identity, this));
+  }
+
+  /** Creates the request's ticket, by default for a JSON or `mc admin` operation. `runHandler` releases it. */
+  issueTicket(pool = this.#selectOperationSlots(), getUploadSlots?: () => RequestSlots): Ticket {
+    assert(this.#isHandling && this.#ticket === null, 'a ticket needs a running handler of its own');
+    return (this.#ticket = new Ticket(pool, this, getUploadSlots));
+  }
+
+  #selectOperationSlots(): SlotPool {
+    return this.#operationSlots[hasRole(this.#identity.principal, 'operator') ? 'operators' : 'others'];
+  }
+
+  get ticket(): Ticket {
+    return assertDefined(this.#ticket, 'ticket');
   }
 
   /**
@@ -277,8 +317,8 @@ export class RequestContext implements EvictableRequest {
   }
 
   /**
-   * Runs the request's handler. Its memory stays reserved until it returns, which can be long after the client has
-   * disconnected. The caller's policies are then dropped, because a slow reader would pin them in memory.
+   * Runs the request's handler. Its slots and memory stay reserved until it returns, which can be long after the client
+   * has disconnected. The caller's policies are then dropped, because a slow reader would pin them in memory.
    */
   async runHandler(handle: () => Promise<void>): Promise<void> {
     this.#isHandling = true;
@@ -286,6 +326,7 @@ export class RequestContext implements EvictableRequest {
       await handle();
     } finally {
       this.#isHandling = false;
+      this.#ticket?.release();
       this.#releaseMemoryIfDone();
       if (this.res.writableEnded) {
         this.accessChecks.clear();

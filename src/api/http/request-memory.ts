@@ -1,6 +1,7 @@
 /** One request's share of the memory budget, and upper bounds on the memory that each kind of work needs. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { SKIP_PAGE_SIZE } from '../../common/domain/limits.ts';
+import type { Client } from './client.ts';
 import { Reservation, type MemoryBudget, type MemoryHolder } from './memory-budget.ts';
 
 /** Smaller amounts are not counted. The connection limit bounds their sum. */
@@ -47,9 +48,7 @@ export function estimateXmlTreeBytes(length: number): number {
 }
 
 interface BudgetedRequest extends MemoryHolder {
-  readonly queueKey: string;
-  readonly user: string | null;
-  readonly identity: { readonly isPresigned: boolean };
+  readonly client: Client;
   readonly accessChecks: { recheckIfDue(): Promise<void> };
   readonly metrics: { recordRejection(reason: 'overload'): void } | undefined;
   waitUntilDequeued(ready: Promise<void>): Promise<boolean>;
@@ -58,15 +57,13 @@ interface BudgetedRequest extends MemoryHolder {
 export class RequestMemory {
   readonly #budget: MemoryBudget;
   readonly #request: BudgetedRequest;
-  readonly #reservation: Reservation;
+  #reservation: Reservation;
 
   /** The memory is charged to the caller that the request has at this point, so authenticate first if possible. */
   constructor(budget: MemoryBudget, request: BudgetedRequest) {
     this.#budget = budget;
     this.#request = request;
-    // Anyone may hold a presigned URL, and must not be able to stall the signer's own requests with it.
-    const client = request.identity.isPresigned ? `${request.queueKey} (presigned)` : request.queueKey;
-    this.#reservation = new Reservation(request, client, request.user === null);
+    this.#reservation = new Reservation(request, request.client);
   }
 
   /**
@@ -95,6 +92,18 @@ export class RequestMemory {
   }
 
   /**
+   * Replaces the reservation by one of `bytes` for the request's current client. It does not wait, so it suits data
+   * that is already in memory.
+   *
+   * @throws DhtError DHT_ERR_OVERLOADED
+   */
+  recharge(bytes: number): void {
+    this.release();
+    this.#reservation = new Reservation(this.#request, this.#request.client);
+    if (bytes > UNCOUNTED_BYTES) this.#resizeOrReject(bytes);
+  }
+
+  /**
    * Replaces the reservation by the size of the complete response, which stays in memory until the client reads it.
    *
    * @param mayReject - False if the response must be sent even if that exceeds the budget, as after a committed write.
@@ -104,11 +113,6 @@ export class RequestMemory {
     const bytes = length > UNCOUNTED_BYTES ? length : 0;
     if (mayReject) this.#resizeOrReject(bytes);
     else this.#budget.resize(this.#reservation, bytes);
-  }
-
-  /** Lowers the reservation to at most `bytes`, once the work turns out to need less than its upper bound. */
-  shrink(bytes: number): void {
-    if (bytes < this.#reservation.bytes) this.#budget.resize(this.#reservation, bytes > UNCOUNTED_BYTES ? bytes : 0);
   }
 
   release(): void {

@@ -1,6 +1,7 @@
 /**
- * Slots for in-flight requests, shared fairly between clients. When none is free, the slowest request below a minimum
- * transfer rate is evicted, which defeats Slowloris attacks. Rates are measured only when a slot is needed.
+ * Slots for authorized requests, shared fairly between clients. When none is free, the slowest request below a minimum
+ * transfer rate is evicted, which defeats Slowloris attacks. Rates are measured only when a slot is needed. An
+ * anonymous client evicts only anonymous requests, or it could exceed the cap that they share.
  *
  * Cost: acquiring and releasing are O(1). All requests are scanned at most once per MEASUREMENT_WINDOW_MS.
  */
@@ -8,6 +9,7 @@ import { FairShares } from '../../common/pacing/fair-shares.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { SlotMap } from '../../common/domain/slot-map.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import type { Client } from './client.ts';
 
 /** Requests below this rate may be evicted. It is far below the speed of any usable link. */
 const SLOW_BYTES_PER_SECOND = 16 * 1024;
@@ -27,7 +29,7 @@ export interface EvictableRequest {
 interface Slot {
   id: number;
   readonly request: EvictableRequest;
-  readonly client: string;
+  readonly client: Client;
   /** The request's progress at the previous scan. */
   lastSample: { readonly at: MonotonicMs; readonly bytes: number; readonly isBlockedOnClient: boolean };
 }
@@ -54,33 +56,29 @@ export class RequestSlots {
   }
 
   /** Returns a function that releases the slot, or null if none is available to the client. */
-  acquire(request: EvictableRequest, client: string): (() => void) | null {
-    if (!this.#shares.canAcquire(client) && !this.evictSlowest()) return null;
+  acquire(request: EvictableRequest, client: Client): (() => void) | null {
+    if (!this.#shares.canAcquire(client.key, client.isAnonymous) && !this.evictSlowest(client)) return null;
     const slot: Slot = { id: 0, request, client, lastSample: sampleProgress(request, this.#clock.monotonicNow()) };
     slot.id = this.#slots.add(slot);
-    this.#shares.acquire(client);
+    this.#shares.acquire(client.key, client.isAnonymous);
     return () => {
       this.#release(slot);
     };
   }
 
   #release(slot: Slot): void {
-    if (this.#slots.delete(slot.id)) this.#shares.release(slot.client);
+    if (this.#slots.delete(slot.id)) this.#shares.release(slot.client.key, slot.client.isAnonymous);
   }
 
-  /** Returns false if no request is slow enough. */
-  evictSlowest(): boolean {
+  /** Returns false if no request that the client may evict is slow enough. */
+  evictSlowest({ isAnonymous }: Client): boolean {
     const now = this.#clock.monotonicNow();
-    if (
-      this.#evictionCandidates.length === 0 &&
-      (this.#scannedAt === null || elapsedMs(this.#scannedAt, now) >= MEASUREMENT_WINDOW_MS)
-    )
+    const findCandidate = (): number =>
+      this.#evictionCandidates.findLastIndex(({ client }) => client.isAnonymous || !isAnonymous);
+    if (findCandidate() < 0 && (this.#scannedAt === null || elapsedMs(this.#scannedAt, now) >= MEASUREMENT_WINDOW_MS))
       this.#scan(now);
-    for (
-      let slowest = this.#evictionCandidates.pop();
-      slowest !== undefined;
-      slowest = this.#evictionCandidates.pop()
-    ) {
+    for (let index = findCandidate(); index >= 0; index = findCandidate()) {
+      const [slowest] = this.#evictionCandidates.splice(index, 1) as [Slot];
       if (this.#slots.get(slowest.id) === undefined || !slowest.request.isBlockedOnClient()) continue;
       this.#release(slowest);
       slowest.request.evict();

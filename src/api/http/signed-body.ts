@@ -2,6 +2,7 @@
 import { hash } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { collectBody, getContentLength, hasRequestBody, type BodyOutcome } from './body-collector.ts';
 import { getContext } from './request-context.ts';
 import { estimateDocumentBytes } from './request-memory.ts';
@@ -10,7 +11,8 @@ import { estimateDocumentBytes } from './request-memory.ts';
 const PENDING_REQUEST_BYTES = 256 * 1024;
 
 /**
- * Like `collectBody`, but first reserves the memory to buffer and parse the body.
+ * Like `collectBody`, but first reserves the memory to buffer and parse the body. A small body of an anonymous client,
+ * such as a sign-in, is bounded by its pending slot instead. Otherwise one that never arrives would delay all others.
  *
  * @throws DhtError DHT_ERR_OVERLOADED
  */
@@ -19,7 +21,7 @@ export async function collectDocument(
   res: ServerResponse,
   maxBytes: number,
 ): Promise<BodyOutcome> {
-  if (hasRequestBody(req)) {
+  if (hasRequestBody(req) && (maxBytes > MAX_INLINE_BODY_BYTES || !getContext(req).client.isAnonymous)) {
     const length = Math.min(getContentLength(req) ?? maxBytes, maxBytes);
     await getContext(req).memory.reserve(estimateDocumentBytes(length) + (req.complete ? 0 : PENDING_REQUEST_BYTES));
   }

@@ -1,6 +1,6 @@
 /**
  * Parses the form fields that precede the file in a POST Object request. Parsing happens before authentication, so the
- * number and size of the fields are limited.
+ * number and size of the fields are limited to what a request slot may hold without a memory reservation.
  *
  * @see S3 API Reference, "Creating an HTML Form"
  */
@@ -8,6 +8,7 @@ import { isUtf8 } from 'node:buffer';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import { S3Error } from '../http/s3-error.ts';
+import { ChunkQueue } from '../http/chunk-queue.ts';
 import { FormReader, type FormPart } from '../http/form-reader.ts';
 
 export interface PostForm {
@@ -17,7 +18,7 @@ export interface PostForm {
 }
 
 /** Total size of all field names and values. AWS allows 20 KB. */
-export const MAX_FIELD_BYTES = 64 * 1024;
+const MAX_FIELD_BYTES = 64 * 1024;
 const MAX_FIELDS = 1000;
 /**
  * Maximum bytes read before the file content. Allows for part headers and for one socket read that extends into the
@@ -65,12 +66,12 @@ export async function readPostForm(
 }
 
 async function readText(part: FormPart, maxBytes: number): Promise<string> {
-  const chunks: Buffer[] = [];
+  const chunks = new ChunkQueue();
   for (let chunk = await part.next(); chunk !== null; chunk = await part.next()) {
     if (part.byteCount > maxBytes) throw tooLargeError();
     chunks.push(chunk);
   }
-  const bytes = Buffer.concat(chunks);
+  const bytes = Buffer.concat(chunks.drain());
   // Reject invalid UTF-8, because replacement characters would map different keys to the same object.
   if (part.headers.field.toLowerCase() === 'key' && !isUtf8(bytes))
     throw new S3Error('InvalidArgument', 'The key must be UTF-8.', { details: { ArgumentName: 'key' } });

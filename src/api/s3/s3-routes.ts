@@ -9,8 +9,7 @@ import type { Action } from '../../iam/access/actions.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import { createLeadingSlashError } from '../../model/buckets/key-names.ts';
 import { S3Error } from '../http/s3-error.ts';
-import type { AuthRejection } from '../http/authenticator.ts';
-import type { Admission } from '../http/admission.ts';
+import { admitBody, type Admission } from '../http/admission.ts';
 import type { AuditFields } from '../http/audit-log.ts';
 import { hasRequestBody, discardBody } from '../http/body-collector.ts';
 import { getContext, type RequestContext } from '../http/request-context.ts';
@@ -62,14 +61,15 @@ export class S3Routes {
       this.#fail(context, error, hostBucket || parsePathBucket(path));
     // The console's responses vary by cookie instead, and no other origin may read them.
     if (!getContext(req).isConsole) getContext(req).corsHeaders = VARY_WITHOUT_ORIGIN;
+    const reject = (context: RequestContext, error: unknown): Promise<void> => {
+      context.operation = describe().operation ?? context.operation;
+      return fail(context, error);
+    };
     this.#deps.admission.begin(req, {
       route: isObjectRequest ? S3_OBJECT_ROUTE : S3_BUCKET_ROUTE,
       describe,
-      reject: (context, rejection) => {
-        context.operation = describe().operation ?? context.operation;
-        return fail(context, toRejectionError(rejection));
-      },
-      onError: fail,
+      reject: (context, { s3Error }) => reject(context, s3Error),
+      onError: reject,
       serve: (context) =>
         this.#serve(context, path, query, hostBucket).catch((error: unknown) => {
           if (toS3Error(error, false)?.code === 'AccessDenied') context.metrics?.recordRejection('unauthorized');
@@ -101,6 +101,7 @@ export class S3Routes {
       if (needsCorsRules(context)) this.#applyCors(context, await service.store.buckets.find(rawRequest.bucket));
       const request = rawRequest.restrictTo(operation, encodedQuery);
       authorizeServiceAction(request, handler.action);
+      context.ticket.admit();
       return await handler.handle(request);
     }
     const { buckets } = service.store;
@@ -113,10 +114,12 @@ export class S3Routes {
     if (bucket === null) throw createNoSuchBucketError(rawRequest.bucket);
     const request = rawRequest.restrictTo(operation, encodedQuery);
     request.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
-    // These handlers authorize the request themselves, because the keys or credentials are in the body.
+    // These handlers authorize and admit the request themselves, because the keys or credentials are in the body.
     if (handler.scope === 'body') return await handler.handle(request, bucket);
     const normalized = await request.withNormalizedKeys(bucket);
     const authz = await authorizeOperation(normalized, operation.name, handler, bucket);
+    if (context.req.method === 'PUT') admitBody(context);
+    else context.ticket.admit();
     // The source of an import may have both "/a" and "a", which must not be merged.
     const isSlashImport = handler.action === 's3:ImportObject' && request.key.startsWith('/');
     if (isSlashImport && (normalized.key !== request.key || (await service.store.keyNames.dropsLeadingSlash(bucket))))
@@ -165,10 +168,6 @@ function authorizeServiceAction(
   const authz = store.authorizer.authorizeService({ principal, action, conditionValues }, bucket || null);
   context.audit?.recordDecision(authz !== null, action);
   if (authz === null) throw accessDenied();
-}
-
-function toRejectionError(rejection: AuthRejection | 'overload'): S3Error {
-  return rejection === 'overload' ? new S3Error('SlowDown', 'Please reduce your request rate.') : rejection.s3Error;
 }
 
 /** Responds with an S3 error document and the CORS headers of the context. */

@@ -54,7 +54,7 @@ export class StsRoutes {
       route: S3_BUCKET_ROUTE,
       // The signature covers the hash of the body, which no header declares.
       defersAuthentication: true,
-      reject: (context) => sendError(context, new StsError('Throttling', 'Rate exceeded.')),
+      reject: (context, { s3Error }) => sendError(context, s3Error),
       onError: sendError,
       serve: (context) => this.#serve(context),
     });
@@ -65,6 +65,7 @@ export class StsRoutes {
     const { req, res, requestId } = context;
     // AssumeRoleWithWebIdentity never calls the authenticator.
     await this.#deps.access.requireKnownMode('current');
+    context.ticket.expectBody();
     const body = await collectDocument(req, res, MAX_BODY_BYTES);
     if (body.kind === 'aborted') return;
     if (body.kind === 'too-large') throw validationError(`The body is too large (limit ${MAX_BODY_BYTES} bytes).`);
@@ -82,11 +83,13 @@ export class StsRoutes {
     ]);
   }
 
-  async #authenticate({ req, metrics }: RequestContext, action: StsAction, body: Buffer): Promise<Caller> {
+  async #authenticate({ req, metrics, ticket }: RequestContext, action: StsAction, body: Buffer): Promise<Caller> {
     const identity = await this.#deps.access.authenticateSts(req, hash('sha256', body, 'hex'));
     const isUnacceptedUrl = identity.kind === 'accepted' && identity.isPresigned && action.acceptsPresignedUrl !== true;
-    if (identity.kind === 'accepted' && identity.principal.kind === 'user' && !isUnacceptedUrl)
+    if (identity.kind === 'accepted' && identity.principal.kind === 'user' && !isUnacceptedUrl) {
+      ticket.admit();
       return { user: identity.principal, key: identity.key ?? null };
+    }
     metrics?.recordRejection('unauthorized');
     if (identity.kind === 'rejected') throw identity.s3Error;
     if (isUnacceptedUrl) throw new StsError('AccessDenied', 'This action does not accept a presigned URL.');

@@ -315,8 +315,8 @@ export const settingsSchema = z.object({
   httpRequestsMax: setting(integer(1, 100_000), 1024, {
     help:
       'Maximum concurrent object requests, capped at 75% of the connection limit. Excess requests get 503 with ' +
-      'Retry-After. One user or IP address may use at most 75% of the limit. Allow 256 KiB of memory per request, ' +
-      'because a stalled download holds one chunk.',
+      'Retry-After. One user, or all anonymous clients together, may use at most 75% of the limit. Allow 256 KiB of ' +
+      'memory per request, because a stalled download holds one chunk.',
   }),
   hashThreads: setting(integer(0, 64), null, {
     help:

@@ -21,7 +21,12 @@ import { MetricsRoute } from '../../compat/minio/metrics-route.ts';
 import { MinioRoutes, reserveMinioHost } from '../../compat/minio/minio-routes.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import type { OperationMetrics } from '../../api/http/operation-metrics.ts';
-import { withRequestContext, getContext, type RequestContextDeps } from '../../api/http/request-context.ts';
+import {
+  withRequestContext,
+  getContext,
+  MAX_OPERATIONS,
+  type RequestContextDeps,
+} from '../../api/http/request-context.ts';
 import { MemoryBudget } from '../../api/http/memory-budget.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { AdminServices } from '../../compat/minio/admin/admin-call.ts';
@@ -234,8 +239,8 @@ function createAuthenticator({
     hostBucket,
     throttle,
     operatorToken: () => state.operatorToken,
-    onUser: ({ socket }, user) => {
-      for (const server of servers) server.assignToUser(socket, user);
+    onClient: ({ socket }, client) => {
+      for (const server of servers) server.assignTo(socket, client);
     },
   });
 }
@@ -306,7 +311,7 @@ function createApps(
 }
 
 function createGateway(context: AppContext, access: Authenticator): App {
-  const { settings, options, services, clock, meter, hostBucket, throttle, servers } = context;
+  const { settings, options, services, clock, meter, hostBucket, throttle } = context;
   const gatewayServices = {
     ...services,
     throttle,
@@ -324,8 +329,6 @@ function createGateway(context: AppContext, access: Authenticator): App {
       services: gatewayServices,
       requestHistory: services.requestHistory,
       createCompatRoutes: (metrics) => createMinioRoutes(context, access, metrics),
-      // The console forwards requests to this app, so the socket may belong to the gateway or the console server.
-      getClientId: ({ socket }) => servers.reduce((client, server) => client || server.getClientId(socket), ''),
       getUploadWeight: () => context.state.node?.uploadWeight ?? 1,
     },
     {
@@ -398,7 +401,7 @@ async function startClientServer(
     const client = getForwardedClient(req, listTrustedProxies(req));
     if (client !== null) {
       getContext(req).remote = client;
-      for (const server of context.servers) server.assignToAddress(req.socket, client.address);
+      for (const server of context.servers) server.assignTo(req.socket, getContext(req).client.key);
     }
     app(req, res);
   };
@@ -408,7 +411,8 @@ async function startClientServer(
 }
 
 function startServer(context: AppContext, app: App, listener: Listener): Promise<HttpServer> {
-  return HttpServer.start(withRequestContext(context, app), {
+  const operationsMax = capConcurrentRequests(listener.connectionsMax, MAX_OPERATIONS);
+  return HttpServer.start(withRequestContext({ ...context, operationsMax }, app), {
     ...listener,
     progress: HTTP_STALL_THRESHOLDS,
     formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, context.requestIds.next()),

@@ -3,6 +3,9 @@
  * is below SHARE_FACTOR times the number of free slots. A single client can thus use 3/4 of the slots, and two clients
  * 3/7 each. Some slots always remain for a new client, without any reservation. Source: [DynamicThresholds] "The DT
  * scheme".
+ *
+ * An anonymous client is also charged for the slots of all anonymous clients. One can thus use 3/5 of the slots, and
+ * any number of them 3/4, like a single client.
  */
 const SHARE_FACTOR = 3;
 
@@ -10,6 +13,7 @@ export class FairShares {
   #capacity: number;
   readonly #slotsByClient = new Map<string, number>();
   #usedSlots = 0;
+  #anonymousSlots = 0;
 
   constructor(capacity: number) {
     this.#capacity = capacity;
@@ -19,13 +23,18 @@ export class FairShares {
     return this.#usedSlots;
   }
 
+  get anonymousUsed(): number {
+    return this.#anonymousSlots;
+  }
+
   /** Slots that are in use beyond a lower capacity stay valid. */
   setCapacity(capacity: number): void {
     this.#capacity = capacity;
   }
 
-  canAcquire(client: string): boolean {
-    return (this.#slotsByClient.get(client) ?? 0) < SHARE_FACTOR * (this.#capacity - this.#usedSlots);
+  canAcquire(client: string, isAnonymous = false): boolean {
+    const chargedSlots = (this.#slotsByClient.get(client) ?? 0) + (isAnonymous ? this.#anonymousSlots : 0);
+    return chargedSlots < SHARE_FACTOR * (this.#capacity - this.#usedSlots);
   }
 
   /** Whether the client may evict another client. True if no slot is free and `client` has less than an equal share. */
@@ -36,16 +45,18 @@ export class FairShares {
   }
 
   /** Acquires a slot without checking the client's share. */
-  acquire(client: string): void {
+  acquire(client: string, isAnonymous = false): void {
     this.#slotsByClient.set(client, (this.#slotsByClient.get(client) ?? 0) + 1);
     this.#usedSlots++;
+    if (isAnonymous) this.#anonymousSlots++;
   }
 
-  release(client: string): void {
+  release(client: string, isAnonymous = false): void {
     const remaining = (this.#slotsByClient.get(client) ?? 0) - 1;
     if (remaining > 0) this.#slotsByClient.set(client, remaining);
     else this.#slotsByClient.delete(client);
     this.#usedSlots--;
+    if (isAnonymous) this.#anonymousSlots--;
   }
 }
 

@@ -3,8 +3,8 @@
  * connection that has been idle longest is closed to admit the new one. The same client's connections are closed first.
  * A connection is idle before its first request and between requests.
  *
- * A client is identified by its IP address until the connection authenticates. There are never more than `maxSlots`
- * connections.
+ * A connection belongs to its peer's IP address, and then to the client of its latest request. There are never more
+ * than `maxSlots` connections.
  */
 import type { Socket } from 'node:net';
 import { getClientKey, FairShares } from '../../common/pacing/fair-shares.ts';

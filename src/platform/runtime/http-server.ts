@@ -11,7 +11,6 @@ import type * as http from 'node:http';
 import * as https from 'node:https';
 import type { Socket } from 'node:net';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { getClientKey } from '../../common/pacing/fair-shares.ts';
 import { bindServer } from './bind-server.ts';
 import { ConnectionSlots, getConnectionKey, type ConnectionSlot } from './connection-slots.ts';
 import { DiscardedBodies, HttpConnection, PipelinedRequests, type HttpExchange } from './http-connection.ts';
@@ -158,19 +157,9 @@ export class HttpServer {
     return new HttpServer(server, port, connections, options.progress, state);
   }
 
-  /** Returns the ID used for the connection's quota: the client's IP address, or the user once authenticated. */
-  getClientId(socket: Socket): string {
-    return this.#connections.get(socket)?.slot.client ?? '';
-  }
-
-  /** Counts an authenticated connection toward the connection quota of its user instead of its IP address. */
-  assignToUser(socket: Socket, user: string): void {
-    this.#connections.get(socket)?.slot.assignTo(`user ${user}`);
-  }
-
-  /** Counts a trusted proxy's connection toward the connection quota of the forwarded client address. */
-  assignToAddress(socket: Socket, address: string | null): void {
-    this.#connections.get(socket)?.slot.assignTo(getClientKey(address ?? undefined));
+  /** Counts a connection toward the quota of the client of its current request, instead of its peer's IP address. */
+  assignTo(socket: Socket, client: string): void {
+    this.#connections.get(socket)?.slot.assignTo(client);
   }
 
   /**

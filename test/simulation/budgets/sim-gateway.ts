@@ -41,7 +41,7 @@ export class SimGateway {
       wallNow: () => clock.wallNow(),
     });
     const app = createGatewayApp(
-      { clock, access, services, meter: SIM_METER, hostBucket: () => '', getClientId: () => '' },
+      { clock, access, services, meter: SIM_METER, hostBucket: () => '' },
       { requestsMax: 64, uploadsMax: 16, objectBytesMax: 2 ** 30, version: '0' },
     );
     const requestIds = new RequestIds(new SimRandom('request IDs'));

@@ -27,6 +27,7 @@ class LaggingClock {
   }
 }
 
+/** A client whose name starts with a digit is anonymous. */
 function startRequests(
   limiter: ConcurrencyLimiter,
   client: string,
@@ -34,7 +35,7 @@ function startRequests(
   startedClients: string[] = [],
 ): string[] {
   for (let i = 0; i < count; i++) {
-    const ready = limiter.begin(client);
+    const ready = limiter.begin({ key: client, isAnonymous: /^\d/.test(client) });
     if (ready === null) startedClients.push(client);
     else void ready.then(() => startedClients.push(client));
   }
@@ -63,6 +64,18 @@ test('under lag, queues requests until fewer than 128 are in flight, then dequeu
   for (let i = 0; i < 5; i++) limiter.end();
   await Promise.resolve();
   expect(startedClients).toEqual(['a', 'b', 'a', 'b', 'a']);
+});
+
+test('the anonymous clients share one turn, and take it round-robin', async () => {
+  const laggingClock = new LaggingClock();
+  const limiter = new ConcurrencyLimiter(laggingClock.clock);
+  startRequests(limiter, 'a', 128);
+  laggingClock.runTimers(300);
+  const startedClients: string[] = [];
+  for (const client of ['1', '2', '3', 'b']) startRequests(limiter, client, 4, startedClients);
+  for (let i = 0; i < 7; i++) limiter.end();
+  await Promise.resolve();
+  expect(startedClients).toEqual(['1', 'b', '2', 'b', '3', 'b', '1']);
 });
 
 test('raises the limit gradually after event-loop lag ends, and stops measuring lag when idle', async () => {

@@ -1,4 +1,6 @@
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
+import { identifyClient, type Client } from '../../../src/api/http/client.ts';
+import { ANONYMOUS, createAdminUser } from '../../../src/iam/access/principal.ts';
 import { BUDGET_BYTES, MAX_WAIT_MS, MemoryBudget, MIN_HOLD_MS } from '../../../src/api/http/memory-budget.ts';
 import { RequestMemory } from '../../../src/api/http/request-memory.ts';
 import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
@@ -31,9 +33,7 @@ afterEach(() => void jest.useRealTimers());
 
 /** A client whose name starts with a digit is anonymous. */
 class FakeRequest {
-  readonly queueKey: string;
-  readonly user: string | null;
-  readonly identity: { readonly isPresigned: boolean };
+  readonly client: Client;
   readonly memory: RequestMemory;
   readonly accessChecks = { recheckIfDue: () => Promise.resolve() };
   readonly metrics = undefined;
@@ -42,9 +42,9 @@ class FakeRequest {
   isStalled = false;
 
   constructor(client: string, mebibytes: number, isPresigned = false) {
-    this.queueKey = client;
-    this.identity = { isPresigned };
-    this.user = /^\d/.test(client) ? null : client;
+    const isAnonymous = /^\d/.test(client);
+    const principal = isAnonymous ? ANONYMOUS : createAdminUser(client);
+    this.client = identifyClient({ principal, isPresigned }, { remote: { address: client, scheme: 'http' } });
     this.memory = new RequestMemory(budget, this);
     this.memory.reserve(mebibytes * MIB).then(
       () => (this.state = 'running'),
@@ -90,6 +90,11 @@ test('anonymous clients leave half of the budget to users, however many addresse
   for (let address = 0; address < 200; address++) await send(String(address), 1, 5);
   expect(budget.usedBytes).toBeLessThanOrEqual(BUDGET_BYTES / 2);
   expect(count(await send('anna', 64), 'running')).toBe(1);
+});
+
+test('waiting anonymous requests leave room in the queue for a user', async () => {
+  for (let address = 0; address < 12; address++) await send(String(address), 16, 200);
+  expect(count(await send('anna', 64, 20), 'rejected')).toBe(0);
 });
 
 test('a request that holds memory grows or fails at once, and never waits', async () => {

@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { expect, test } from '@jest/globals';
 import { MemoryBudget } from '../../../src/api/http/memory-budget.ts';
-import { RequestContext } from '../../../src/api/http/request-context.ts';
+import { getContext, withRequestContext } from '../../../src/api/http/request-context.ts';
 import { RequestIds } from '../../../src/api/http/request-ids.ts';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
 import { EventQueue } from '../../simulation/harness/event-queue.ts';
@@ -16,7 +16,8 @@ test.each([0, 60_000, -60_000])("the Date header is set only to correct the host
   const deps = { clock, localClock, requestIds, log: silentLog, memoryBudget: new MemoryBudget(clock) };
   let sent: string[] = [];
   const res = { writeHead: (_: number, headers: string[]) => void (sent = headers) };
-  new RequestContext(deps, {} as IncomingMessage, res as unknown as ServerResponse).writeHead(200, []);
+  const listener = withRequestContext(deps, (req) => getContext(req).writeHead(200, []));
+  listener({} as IncomingMessage, res as unknown as ServerResponse);
   const dates = sent.filter((_, i) => sent[i - 1] === 'date');
   expect(dates).toEqual(skewMs === 0 ? [] : [new Date(clock.wallNow()).toUTCString()]);
 });

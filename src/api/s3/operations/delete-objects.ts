@@ -42,6 +42,7 @@ interface Entry {
 
 export async function deleteObjects(request: S3Request, initialBucket: Bucket): Promise<void> {
   const maxBytes = request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_BODY_BYTES : MAX_BODY_BYTES;
+  request.context.ticket.expectBody();
   const body = await request.readBody(maxBytes, { estimateWorkBytes: estimateBatchDeleteBytes });
   const root = await parseXmlInSlices(body, 'Delete', request.context.clock);
   // The policy or ACL may have changed while the body arrived.
@@ -98,6 +99,7 @@ async function deleteEntry(
     );
     if (authz === null) throw accessDenied();
     isAuthorized = true;
+    request.context.ticket.admit();
     const precondition = parseDeletePrecondition((header) => object.childText(CONDITION_ELEMENTS[header] ?? ''));
     const deletion = await deleteObjectOrVersion(request, authz, bucket, { versionId, precondition });
     const createdVersionId = deletion.isMarker && versionId === null ? deletion.versionId : null;
@@ -117,6 +119,8 @@ async function deleteEntry(
       : [];
     return ['Deleted', [['Key', key], version, ...marker]];
   } catch (error) {
+    // No key has been deleted, and clients retry only a request that fails as a whole.
+    if (isAuthorized && request.context.ticket.isRejected) throw error;
     const failure = toEntryError(error);
     const { status, code } = failure ?? { status: 500, code: 'InternalError' };
     audit?.finishItem({ action, key: storedKey, versionId }, isAuthorized, { requestId, status, error: code });

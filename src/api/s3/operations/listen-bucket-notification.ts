@@ -2,6 +2,7 @@
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../../common/domain/instant.ts';
 import type { EventFilter } from '../../../model/buckets/notification-rules.ts';
+import { ANONYMOUS_GROUP } from '../../http/client.ts';
 import type { RequestContext } from '../../http/request-context.ts';
 import { parseRequestTarget } from '../../http/request-target.ts';
 import { S3Error } from '../../http/s3-error.ts';
@@ -20,7 +21,8 @@ export const listenBucketNotification: ResourceHandler = async (request, _authz,
   // Events reveal what a listing does.
   await request.authorize('s3:ListBucket', bucket, null, null, { mode: 'unless-denied' });
   const pingMs = 1000 * request.parseIntegerParameter('ping', DEFAULT_PING_SECONDS, 1, MAX_PING_SECONDS);
-  const polls = request.service.notifications.listeners.listen(bucket, parseFilter(request), context.queueKey);
+  const client = context.client.isAnonymous ? ANONYMOUS_GROUP : context.client.key;
+  const polls = request.service.notifications.listeners.listen(bucket, parseFilter(request), client);
   let sentAt = null;
   try {
     for await (const records of polls) {

@@ -10,7 +10,7 @@ import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { abortOnKeyRevocation } from '../../http/authenticator.ts';
 import { redactKeyId } from '../../http/audit-log.ts';
-import { getContentLength } from '../../http/body-collector.ts';
+import { admitBody } from '../../http/admission.ts';
 import { createSessionFinder, findAndAuditSession, SESSION_TOKEN_HEADER } from '../../http/credentials.ts';
 import { toHeaders } from '../../http/header-values.ts';
 import { parseFormSignature } from '../../http/signature.ts';
@@ -23,7 +23,7 @@ import { parseEncryptionRequest } from '../encryption-headers.ts';
 import { buildNewVersionHeaders, parseObjectHeaders } from '../object-headers.ts';
 import { buildObjectUrl } from '../object-url.ts';
 import { selectInputs, type InputSet } from '../operation-inputs.ts';
-import { conflictingFieldError, MAX_FIELD_BYTES, readPostForm, type PostForm } from '../post-form.ts';
+import { conflictingFieldError, readPostForm, type PostForm } from '../post-form.ts';
 import { checkPostPolicy, getLengthRange, parsePostPolicy } from '../post-policy.ts';
 import { invalidArgument, parseKey, S3Request } from '../s3-request.ts';
 import { checkTags, encodeTagQuery, parseTagging, TAGS_HEADER } from '../tag-document.ts';
@@ -42,7 +42,7 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
     throw new S3Error('InvalidRequest', 'POST Object does not support aws-chunked bodies.');
   const signedHash = identity.payload?.kind === 'hashed' ? identity.payload.sha256 : null;
   const sha256 = signedHash === null ? null : createHash('sha256');
-  await context.memory.reserve(estimateDocumentBytes(Math.min(getContentLength(req) ?? Infinity, MAX_FIELD_BYTES)));
+  context.ticket.expectBody();
   const body = new RequestBody(req, context.res, {
     maxBytes: 2 * MAX_PUT_BYTES,
     onBytes: (bytes) => {
@@ -57,10 +57,7 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
   };
   try {
     const form = await readPostForm(req.headers, body, MAX_PUT_BYTES);
-    const fieldLength = [...form.fields].reduce((sum, [name, value]) => sum + name.length + value.length, 0);
-    // The fields are usually far smaller than the bound, but expanding the file name can also make them larger.
-    context.memory.shrink(estimateDocumentBytes(fieldLength));
-    await context.memory.reserve(estimateDocumentBytes(fieldLength));
+    context.memory.recharge(estimateFieldBytes(form.fields));
     // Reload the bucket, because its policy or ACL may have changed while the form fields were being received.
     await storeFile(request, await request.reloadBucket(bucket), inputs, form, matchesSignedHash);
   } catch (error) {
@@ -83,6 +80,7 @@ async function storeFile(
   context.audit?.set({ key: fields.get('key') });
   context.identity = await authenticate(request, fields);
   context.audit?.set({ user: context.user });
+  context.memory.recharge(estimateFieldBytes(fields));
   const requestedKey = parseKey(fields.get('key') ?? '');
   const policy = fields.has('policy') ? parsePostPolicy(fields.get('policy') ?? '') : null;
   if (policy !== null) checkPostPolicy(policy, new Map([...fields, ['bucket', bucket.name]]), context.wallNow());
@@ -95,6 +93,7 @@ async function storeFile(
   const upload = new S3Request(context, { bucket: bucket.name, key }, query, service, headers);
   upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
   const authz = await upload.authorize('s3:PutObject', bucket, key);
+  admitBody(context);
   const objectHeaders = await parseObjectHeaders(upload, authz, bucket);
   const sizes = policy === null ? { min: 0, max: Infinity } : getLengthRange(policy);
   const { version } = await store.objects.put(authz, {
@@ -107,6 +106,10 @@ async function storeFile(
   const { etag, checksum } = version.content;
   const responseHeaders = [...buildNewVersionHeaders(upload, bucket, version), ...buildChecksumHeaders(checksum)];
   respond(request, fields, key, `"${etag}"`, responseHeaders);
+}
+
+function estimateFieldBytes(fields: Fields): number {
+  return estimateDocumentBytes([...fields].reduce((sum, [name, value]) => sum + name.length + value.length, 0));
 }
 
 function fieldsToHeaders(fields: Fields): IncomingHttpHeaders {

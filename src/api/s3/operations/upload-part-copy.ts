@@ -1,3 +1,4 @@
+import { MAX_INLINE_BODY_BYTES } from '../../../common/domain/limits.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { buildSourceVersionHeader, openCopySource, rejectCopyPayload } from '../copy-source.ts';
@@ -13,6 +14,7 @@ export async function uploadPartCopy(request: S3Request, authz: Authorization): 
   await rejectCopyPayload(request);
   const source = await openCopySource(request);
   const range = parseCopyRange(request.header('x-amz-copy-source-range'), source.object.version.content.size);
+  if (range.length > MAX_INLINE_BODY_BYTES) request.context.ticket.admitUpload();
   const options = { customerKey: parseCustomerKey(request), isClientWaiting: request.context.isClientWaiting };
   const headers = [...buildSourceVersionHeader(source), ...buildEncryptionHeaders(request, upload.encryption)];
   request.keepAlive(headers);

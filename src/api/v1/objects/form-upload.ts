@@ -12,6 +12,7 @@ import { MAX_CONTENT_TYPE_BYTES, MAX_OBJECT_NAME_BYTES } from '../../../common/d
 import type { WriteReceipt } from '../../../common/domain/object-operation.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
+import { admitBody } from '../../http/admission.ts';
 import { describeName } from '../../http/audit-log.ts';
 import { hasRequestBody } from '../../http/body-collector.ts';
 import type { RequestContext } from '../../http/request-context.ts';
@@ -84,6 +85,8 @@ export async function uploadForm(
   const form = FormReader.create(req.headers, body, maxFileBytes);
   if (form === null)
     return context.reject('DHT_ERR_REQUEST_INVALID', 'Content-Type must be multipart/form-data with a boundary.');
+  // The request is admitted with its first authorized file.
+  context.ticket.expectBody();
   const results: PartResult[] = [];
   const names = new Set<string>();
   let responseBytes = 0;
@@ -100,6 +103,7 @@ export async function uploadForm(
       if (fileName !== null && result !== null) auditFile(context, prefix + fileName, progress, result);
       if (fileName !== null) names.add(fileName);
       if (result !== null) results.push(result);
+      if (context.ticket.isRejected) throw context.ticket.reject();
       // Discard the rest of a rejected file.
       await part.skip();
       responseBytes += Buffer.byteLength(JSON.stringify(result));
@@ -200,6 +204,7 @@ async function storeFile(
     if (authz === null)
       return toPartProblem({ code: 'DHT_ERR_FORBIDDEN', detail: 'Access denied: requires write permission.' });
     progress.isAuthorized = true;
+    admitBody(context);
     const result = await storeObject(context, store, authz, file, { contentType, meta: [], digests: [] });
     progress.createdVersionId = getCreatedVersionId(result);
     return result.receipt;

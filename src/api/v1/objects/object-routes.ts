@@ -18,7 +18,7 @@ import type { AccessQuery } from '../../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import { isStillAuthorized, PreconditionFailedError } from '../../../model/transaction/guards.ts';
 import { rejectMissingCredentials, type AuthRejection } from '../../http/authenticator.ts';
-import type { Admission, AdmissionHandler } from '../../http/admission.ts';
+import { admitBody, type Admission, type AdmissionHandler } from '../../http/admission.ts';
 import { describeName, type AuditFields } from '../../http/audit-log.ts';
 import { hasRequestBody, discardBody } from '../../http/body-collector.ts';
 import type { RequestContext } from '../../http/request-context.ts';
@@ -126,6 +126,8 @@ export class ObjectRoutes {
     if (authz !== null && authz.name !== name.name) context.audit?.set(describeName(authz.name));
     context.audit?.recordDecision(authz !== null, action);
     if (authz === null) return denyAccess(context, action);
+    if (method === 'PUT') admitBody(context);
+    else context.ticket.admit();
     if (method !== 'PUT' && hasRequestBody(context.req)) discardBody(context.req);
     if (method === 'PUT' || method === 'DELETE') return await this.#write(context, store, authz);
     return await readObject(context, store, authz, query, method === 'HEAD' ? 'HEAD' : 'GET');
@@ -176,6 +178,7 @@ export class ObjectRoutes {
     context.audit?.set(describeName(request.prefix));
     context.audit?.recordDecision(authz !== null, 's3:ListBucket');
     if (authz === null) return denyAccess(context, 's3:ListBucket');
+    context.ticket.admit();
     const isAllowed = async (): Promise<boolean> =>
       (await store.authorizer.authorizeListing(caller, request.prefix)) !== null;
     context.accessChecks.register('s3:ListBucket', isAllowed);
@@ -207,9 +210,8 @@ function denyAccess(context: RequestContext, action: Action): void {
   else context.reject('DHT_ERR_FORBIDDEN', `Access denied: requires ${getRequiredPermission(action)} permission.`);
 }
 
-function sendRejection(context: RequestContext, rejection: AuthRejection | 'overload'): void {
-  if (rejection !== 'overload') return context.reject(rejection.code, rejection.detail);
-  context.reject('DHT_ERR_OVERLOADED', 'Too many concurrent requests from this client.');
+function sendRejection(context: RequestContext, { code, detail }: AuthRejection): void {
+  context.reject(code, detail);
 }
 
 function rejectCredentials(context: RequestContext, rejection: AuthRejection): void {

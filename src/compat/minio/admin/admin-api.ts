@@ -52,9 +52,6 @@ export const CALLS: ReadonlyMap<string, AdminCall> = new Map(
 const CALL_PATH = /^\/minio\/(?:admin\/v(\d+)\/)?(.*)$/s;
 const API_VERSION = '3';
 const MAX_BODY_BYTES = 64 * 1024;
-export const MAX_CONCURRENT_CALLS = 32;
-/** Calls queue for key derivation, so other users must leave room for administrators. */
-const MAX_SELF_SERVICE_CALLS = 8;
 const MAX_ECHOED_LENGTH = 64;
 
 interface Caller {
@@ -75,7 +72,6 @@ export function createAdminApi(deps: AdminApiDeps): RequestListener {
 class CallDispatcher {
   readonly #deps: AdminApiDeps;
   readonly #cipher: BodyCipher;
-  #inFlight = 0;
 
   constructor(deps: AdminApiDeps) {
     this.#deps = deps;
@@ -92,11 +88,7 @@ class CallDispatcher {
       if (call === undefined) throw notImplementedError(name);
       // Newer clients try version 4 first, and repeat the call with version 3 on this error.
       if (version !== API_VERSION) throw new AdminError('XMinioAdminVersionMismatch', 'Use admin API version 3.');
-      const limit = getSelfServiceUser(context) === null ? MAX_CONCURRENT_CALLS : MAX_SELF_SERVICE_CALLS;
-      if (this.#inFlight >= limit)
-        throw new AdminError('SlowDown', `Too many concurrent admin calls (limit ${limit}).`);
-      this.#inFlight++;
-      await this.#run(call, caller, context).finally(() => this.#inFlight--);
+      await this.#run(call, caller, context);
     } catch (error) {
       sendCallError(context, error);
     }
@@ -114,14 +106,18 @@ class CallDispatcher {
   }
 
   async #run(call: AdminCall, caller: Caller, context: RequestContext): Promise<void> {
-    const { req, res, requestId, audit } = context;
+    const { req, res, requestId, audit, client } = context;
     context.requireStarted();
+    const ticket = context.issueTicket();
+    if ((await ticket.enter()) === false) return audit?.finish(createDisconnectResult(requestId));
+    ticket.admit();
     const { services } = this.#deps;
     const query = validate(call.query, parseQuery(req));
     await context.memory.reserve(call.memoryBytes ?? 0);
     const bytes = await readBody(res, caller.sha256);
     if (bytes === null) return audit?.finish(createDisconnectResult(requestId));
-    const body = call.isRequestEncrypted === true ? await this.#cipher.decrypt(caller.secret, bytes) : bytes;
+    const body =
+      call.isRequestEncrypted === true ? await this.#cipher.decrypt(caller.secret, bytes, client.key) : bytes;
     // Decryption may have been queued for seconds.
     if (!(await context.accessChecks.recheck())) throw new AdminError('AccessDenied', 'Access was revoked.');
     checkEffects(call.access, context, query as object);
@@ -138,7 +134,7 @@ class CallDispatcher {
     const json = Buffer.from(result === undefined ? '' : JSON.stringify(result));
     context.holdResponse(200, json.length);
     if (call.isResponseEncrypted !== true) return sendText(context, call.status ?? 200, 'application/json', json);
-    sendText(context, 200, 'application/octet-stream', await this.#cipher.encrypt(caller.secret, json));
+    sendText(context, 200, 'application/octet-stream', await this.#cipher.encrypt(caller.secret, json, client.key));
   }
 }
 

@@ -5,7 +5,6 @@ import { DhtError } from '../../../common/domain/error-catalog.ts';
 const STATUS = {
   AccessDenied: 403,
   NotImplemented: 501,
-  SlowDown: 503,
   XMinioAdminGroupNotEmpty: 400,
   XMinioAdminInvalidArgument: 400,
   XMinioAdminNoSuchGroup: 404,

@@ -38,26 +38,26 @@ export class BodyCipher {
   /** One derivation at a time: each takes 64 MiB and a thread of the pool that also serves disk I/O. */
   readonly #derivations: FairSemaphore;
 
-  /** The caller must bound the number of concurrent calls. */
+  /** The caller must bound the number of concurrent calls. They take turns by their `client` argument. */
   constructor(deps: BodyCipherDeps) {
     this.#deps = deps;
     this.#derivations = new FairSemaphore(deps.clock, 1);
   }
 
   /** @throws AdminError NotImplemented without Argon2. */
-  async encrypt(password: string, plaintext: Buffer): Promise<Buffer> {
+  async encrypt(password: string, plaintext: Buffer, client = ''): Promise<Buffer> {
     const header = Buffer.from(this.#deps.random.hex(HEADER_BYTES), 'hex');
     header[SALT_BYTES] = ARGON2_AES_GCM;
-    const stream = new AeadStream(header, await this.#deriveKey(password, header));
+    const stream = new AeadStream(header, await this.#deriveKey(password, header, client));
     const fragments = split(plaintext, FRAGMENT_BYTES);
     return Buffer.concat([header, ...fragments.map((data, i) => stream.seal(data, i + 1, i + 1 === fragments.length))]);
   }
 
   /** @throws AdminError if the body is malformed, truncated or encrypted with another password. */
-  async decrypt(password: string, body: Buffer): Promise<Buffer> {
+  async decrypt(password: string, body: Buffer, client = ''): Promise<Buffer> {
     if (body.length < HEADER_BYTES + TAG_BYTES || body.readUInt8(SALT_BYTES) > PBKDF2_AES_GCM) throw decryptionError();
     const header = body.subarray(0, HEADER_BYTES);
-    const stream = new AeadStream(header, await this.#deriveKey(password, header));
+    const stream = new AeadStream(header, await this.#deriveKey(password, header, client));
     const fragments = split(body.subarray(HEADER_BYTES), FRAGMENT_BYTES + TAG_BYTES);
     try {
       return Buffer.concat(fragments.map((data, i) => stream.open(data, i + 1, i + 1 === fragments.length)));
@@ -66,7 +66,7 @@ export class BodyCipher {
     }
   }
 
-  async #deriveKey(password: string, header: Buffer): Promise<Buffer> {
+  async #deriveKey(password: string, header: Buffer, client: string): Promise<Buffer> {
     const { deriveArgon2Key } = this.#deps;
     const salt = header.subarray(0, SALT_BYTES);
     // Responses always need Argon2, so fail before a request can change anything.
@@ -74,7 +74,7 @@ export class BodyCipher {
       throw new AdminError('NotImplemented', 'This call needs Argon2. Run dht on Node.js 24.7 or later.');
     if (header[SALT_BYTES] === PBKDF2_AES_GCM)
       return pbkdf2Sync(password, salt, PBKDF2_ITERATIONS, KEY_BYTES, 'sha256');
-    return await this.#derivations.run('', 1, () => deriveArgon2Key({ password, salt, ...ARGON2_COST }));
+    return await this.#derivations.run(client, 1, () => deriveArgon2Key({ password, salt, ...ARGON2_COST }));
   }
 }
 

@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { createRootStandIn, NO_PERMISSIONS, ROOT_STAND_IN } from '../../../../../src/compat/minio/admin/accounts.ts';
-import { CALLS, MAX_CONCURRENT_CALLS } from '../../../../../src/compat/minio/admin/admin-api.ts';
+import { CALLS } from '../../../../../src/compat/minio/admin/admin-api.ts';
 import { SERVICE_CALLS } from '../../../../../src/compat/minio/admin/service-calls.ts';
 import { SYSTEM_PREFIX } from '../../../../../src/common/domain/partition.ts';
 import { KEY_PREFIX } from '../../../../../src/documents/reserved-names.ts';
@@ -15,6 +15,7 @@ import {
   cipher,
   createPolicy,
   createStatement,
+  OPERATIONS_MAX,
   startAdminApi,
   TEMPORARY_KEY,
   type AdminFixture,
@@ -138,11 +139,32 @@ describe('authorization', () => {
   test('keys are derived one at a time, and excess calls are rejected', async () => {
     const { promise, resolve } = Promise.withResolvers<void>();
     api.hooks.onDerive = jest.fn(() => promise);
-    const calls = Array.from({ length: MAX_CONCURRENT_CALLS + 1 }, () => api.call('GET list-users'));
+    const share = 0.75 * OPERATIONS_MAX;
+    const calls = Array.from({ length: share + 1 }, () => api.call('GET list-users'));
     expect((await Promise.race(calls)).code).toBe('SlowDown');
     expect(api.hooks.onDerive).toHaveBeenCalledTimes(1);
     resolve();
-    expect((await Promise.all(calls)).filter(({ status }) => status === 200)).toHaveLength(MAX_CONCURRENT_CALLS);
+    expect((await Promise.all(calls)).filter(({ status }) => status === 200)).toHaveLength(share);
+  }, 30_000);
+
+  test("a user's calls leave slots and turns at key derivation to another user", async () => {
+    const anna = await api.gateway.addUser('anna');
+    const ben = await api.gateway.addUser('ben');
+    const { promise, resolve } = Promise.withResolvers<void>();
+    api.hooks.onDerive = () => promise;
+    const finished: string[] = [];
+    const list = async (credential: Credential): Promise<unknown> => {
+      const { status, code } = await api.call('GET list-service-accounts', { credential });
+      if (status === 200) finished.push(credential.id);
+      return code;
+    };
+    const calls = Array.from({ length: 0.75 * OPERATIONS_MAX + 1 }, () => list(anna));
+    expect(await Promise.race(calls)).toBe('SlowDown');
+    const bensCalls = Array.from({ length: 0.25 * OPERATIONS_MAX }, () => list(ben));
+    expect(await Promise.race(bensCalls)).toBe('SlowDown');
+    resolve();
+    await Promise.all([...calls, ...bensCalls]);
+    expect(finished.slice(0, 6)).toContain(ben.id);
   }, 30_000);
 });
 

@@ -21,6 +21,7 @@ import { buildSignedHeaders } from '../../../../support/sign-request.ts';
 import { silentLog as log } from '../../../../support/silent-log.ts';
 
 /** An administrator's temporary credentials without a session policy. */
+export const OPERATIONS_MAX = 32;
 export const TEMPORARY_KEY: Credential = { id: 'temporary', secret: 'temporary-secret' };
 
 export interface CallInit {
@@ -73,7 +74,7 @@ export async function startAdminApi() {
   const audit = new AuditLog({ write, wallNow: () => clock.wallNow() });
   const app = createLazyAdminApi(deps, { record: () => undefined });
   const server = await HttpServer.start(
-    withRequestContext({ ...deps, audit, memoryBudget: new MemoryBudget(clock) }, app),
+    withRequestContext({ ...deps, audit, memoryBudget: new MemoryBudget(clock), operationsMax: OPERATIONS_MAX }, app),
     {
       ...HTTP_SERVER_OPTIONS,
       formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
