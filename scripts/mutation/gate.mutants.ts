@@ -4,6 +4,14 @@ import { createMutants, type Mutant } from './mutant.ts';
 const TESTS = ['test/integration/access-matrix.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/api/http/authenticator.ts', TESTS, [
+    ['the gateway accepts the operator token', 'isAdminOperation && !isConsole', '!isConsole'],
+  ]),
+  ...createMutants(
+    'src/api/http/request-context.ts',
+    ['test/integration/internal-addresses.test.ts'],
+    [['an error shows addresses to a presigned URL', '(isAnonymous || isPresigned)', 'isAnonymous']],
+  ),
   ...createMutants('src/api/http/gate.ts', TESTS, [
     ['roles are not checked', 'hasRole(context.identity.principal, permission)', 'true'],
     ['a presigned URL is accepted', "if (isPresigned) kinds.push('presigned-url');", ''],

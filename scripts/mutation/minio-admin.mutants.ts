@@ -3,6 +3,14 @@ import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
+    'src/compat/minio/admin/bucket-resources.ts',
+    ['test/unit/compat/minio/admin/bucket-resources.test.ts'],
+    [
+      ['an Allow of objects changes the bucket', 'implied.length === actions.length', 'true'],
+      ['an exception for objects changes the bucket', ', ...add(stillDenied, resources)', ''],
+    ],
+  ),
+  ...createMutants(
     'src/compat/minio/admin/admin-api.ts',
     ['test/unit/compat/minio/admin/admin-api.test.ts'],
     [

@@ -110,7 +110,9 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject: "An Allow of `BUCKET/*` in a user's, key's or session's policy",
-      dht: '[Does not cover](mc-admin.md#differences-from-minio) deleting the bucket, or changing its access or protection',
+      dht:
+        '[Does not cover](mc-admin.md#differences-from-minio) deleting the bucket, or changing its access or ' +
+        'protection',
       minio: 'Covers every action on the bucket',
     },
     {

@@ -62,7 +62,8 @@ describe("the actions that change a bucket's access or protection, or delete it"
   const PROTECTED = (
     'DeleteBucket DeleteBucketPolicy PutBucketAcl PutBucketCORS PutBucketNotification ' +
     'PutBucketObjectLockConfiguration PutBucketOwnershipControls PutBucketPolicy PutBucketPublicAccessBlock ' +
-    'PutBucketQuota PutBucketVersioning PutEncryptionConfiguration PutLifecycleConfiguration PutReplicationConfiguration'
+    'PutBucketQuota PutBucketVersioning PutEncryptionConfiguration PutLifecycleConfiguration ' +
+    'PutReplicationConfiguration'
   )
     .split(' ')
     .map((name) => `s3:${name}` as Action);
