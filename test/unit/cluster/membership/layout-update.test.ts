@@ -1,4 +1,5 @@
 import { expect, test } from '@jest/globals';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { EMPTY_UPDATE, type LayoutUpdate } from '../../../../src/cluster/layout/layout-update.ts';
@@ -80,22 +81,21 @@ test('five members with five replicas and three voters gain two voters without a
   expect(getLayout().epoch).toBe(legacy.epoch + 1);
 });
 
-test('the first code is adopted only after every member has proved that it supports coding', () => {
+test('the minimum version is raised only after every member has reported that it supports it', () => {
   const { cluster, names, getLayout } = startCluster(4);
-  const code = { dataShards: 2, parityShards: 1 };
+  const minVersion = PROTOCOL_VERSIONS.max;
   const requestRepeatedly = (): void => {
     const { epoch } = getLayout();
     for (let i = 0; i < 10; i++) {
-      cluster.dispatch(FIRST, { kind: 'update', epoch, update: { ...EMPTY_UPDATE, code } });
+      cluster.dispatch(FIRST, { kind: 'update', epoch, update: { ...EMPTY_UPDATE, minVersion } });
       cluster.run(cluster.nowMs + 200);
     }
   };
-  // Like an older node, one that is down cannot reply to the check.
   const silent = assertDefined(names.at(-1), 'a name');
   cluster.crash(silent);
   requestRepeatedly();
-  expect(getLayout().code).toBeUndefined();
+  expect(getLayout().minVersion).toBeUndefined();
   cluster.start(silent, null);
   requestRepeatedly();
-  expect(names.map((name) => cluster.node(name).disk.layout?.code)).toEqual([code, code, code, code]);
+  expect(names.map((name) => cluster.node(name).disk.layout?.minVersion)).toEqual(names.map(() => minVersion));
 });
