@@ -60,6 +60,7 @@ describe('the command line', () => {
     expect(settings).toMatchObject({ host: 'localhost', port: 7400, dataDir: '/data/.dht', buckets: [] });
     expect(settings).toMatchObject({ httpListen: '::', httpPort: 9000, consolePort: 9001, adminListen: null });
     expect(options).toMatchObject({ consoleListen: '::', hasPublicMetrics: false, defaultCors: [{ origins: ['*'] }] });
+    expect(options.bucketDefaults.leadingSlash).toBe('dropped');
     expect(warnings).toEqual([]);
   });
 
