@@ -28,7 +28,7 @@ export interface AuditLogDeps {
 /** The principal, operation and resource of an entry. Null and undefined values are omitted. */
 export type AuditFields = {
   readonly [Name in (typeof TEXT_FIELDS)[number] | 'user']?: string | null | undefined;
-} & { readonly deleteMarker?: boolean | undefined; readonly dryRun?: true };
+} & { readonly deleteMarker?: boolean | undefined; readonly dryRun?: true; readonly omittedItems?: number };
 
 export interface AuditResult {
   readonly requestId: string;
@@ -97,6 +97,8 @@ const READ_METHODS: readonly string[] = ['GET', 'HEAD', 'OPTIONS'];
 const NON_DENIAL_ERRORS: readonly string[] = ['QuotaExceeded', 'InvalidObjectState'];
 /** Longer strings are truncated. The limit exceeds the length of any valid bucket name plus object key. */
 const MAX_TEXT_LENGTH = 1100;
+/** Per batch. One further entry counts the rest, so that a caller without permissions cannot flood the log. */
+export const MAX_REJECTED_ITEMS = 3;
 const MAX_PARAMETERS = 20;
 /** The length limit keeps signatures out of the log, since a malformed query can turn one into a parameter name. */
 const PARAMETER_NAME = /^[\w-]{1,39}$/;
@@ -165,13 +167,10 @@ export class AuditLog {
       { time, node: this.#deps.node, sequence: ++this.#sequence, ...entry },
       (name, value: unknown) => {
         if (value === null && TEXT_FIELDS.some((field) => field === name)) return undefined;
-        return typeof value === 'string' && value.length > MAX_TEXT_LENGTH
-          ? `${value.slice(0, MAX_TEXT_LENGTH).toWellFormed()}…`
-          : value;
+        return typeof value === 'string' ? truncate(value, entry.decision === 'allow') : value;
       },
     );
-    const escape = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
-    this.#deps.write(`${line.replace(UNSAFE_CHARACTERS, escape)}\n`);
+    this.#deps.write(`${escapeUnsafe(line)}\n`);
   }
 }
 
@@ -187,6 +186,9 @@ export class RequestAudit {
   #hasInvalidSession = false;
   #isRevoked = false;
   #hasLoggedItems = false;
+  #rejectedCount = 0;
+  /** Stands for the rejected items that have no entry. It is a denial if any of them is. */
+  #omittedResult: AuditResult | null = null;
   #isFinished = false;
 
   constructor(log: AuditLog, { req, remote, isConsole }: AuditedRequest) {
@@ -228,16 +230,28 @@ export class RequestAudit {
     this.set(describeVersion(this.#fields, headers));
   }
 
-  /** Writes the entry for one object of a batch. `isAuthorized` is the authorization decision for that object. */
+  /**
+   * Writes the entry for one object of a batch. Beyond MAX_REJECTED_ITEMS, an object that was denied, or that failed
+   * before it was authorized, is only counted.
+   *
+   * @param isAuthorized - The authorization decision for that object.
+   */
   finishItem(fields: AuditFields, isAuthorized: boolean, result: AuditResult): void {
     this.#hasLoggedItems = true;
-    this.#write({ ...this.#fields, ...fields }, isAuthorized, result);
+    const isRejected = !isAuthorized || isDenial(result);
+    if (!isRejected || ++this.#rejectedCount <= MAX_REJECTED_ITEMS)
+      this.#write({ ...this.#fields, ...fields }, isAuthorized, result);
+    else if (this.#omittedResult === null || !isDenial(this.#omittedResult)) this.#omittedResult = result;
   }
 
   /** Writes the request's entry, unless `finishItem` has already logged each object. Later calls are ignored. */
   finish(result: AuditResult): void {
     if (this.#isFinished) return;
     this.#isFinished = true;
+    if (this.#omittedResult !== null) {
+      const omittedItems = this.#rejectedCount - MAX_REJECTED_ITEMS;
+      this.#write({ ...this.#fields, omittedItems }, false, this.#omittedResult);
+    }
     if (this.#hasLoggedItems && result.status !== null && result.status !== 500) return;
     const action = (isDenial(result) ? this.#deniedAction : undefined) ?? this.#fields.action;
     this.#write({ ...this.#fields, action }, this.#isAuthorized || this.#hasLoggedItems, result);
@@ -277,6 +291,19 @@ export class RequestAudit {
       bytes: Number(headers['x-amz-decoded-content-length'] ?? headers['content-length'] ?? 0),
     });
   }
+}
+
+/** In an entry that any client can cause, the limit applies to the escaped text, which can be six times as long. */
+function truncate(text: string, isAllowed: boolean): string {
+  let kept = text.slice(0, MAX_TEXT_LENGTH);
+  if (!isAllowed)
+    while (Buffer.byteLength(escapeUnsafe(JSON.stringify(kept))) - '""'.length > MAX_TEXT_LENGTH)
+      kept = kept.slice(0, Math.floor(0.8 * kept.length));
+  return kept.length === text.length ? text : `${kept.toWellFormed()}…`;
+}
+
+function escapeUnsafe(json: string): string {
+  return json.replace(UNSAFE_CHARACTERS, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }
 
 /** Returns the audit fields for the version ID in an S3 response, which is either newly created or already existed. */
