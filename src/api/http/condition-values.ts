@@ -11,6 +11,9 @@ import { UNSIGNED } from './signature.ts';
  */
 export function createConditionValues(context: RequestContext, fallback: ConditionValues): ConditionValues {
   const { headers } = context.req;
+  // Decoded once: a policy can have a thousand variables, and a batch a thousand keys.
+  let referer: readonly string[] | undefined;
+  let userAgent: readonly string[] | undefined;
   return (key) => {
     switch (key) {
       case 'aws:CurrentTime':
@@ -22,9 +25,9 @@ export function createConditionValues(context: RequestContext, fallback: Conditi
       case 'aws:SecureTransport':
         return [String(context.remote.scheme === 'https')];
       case 'aws:Referer':
-        return toValueList(headers.referer).map(decodeHeaderText);
+        return (referer ??= toValueList(headers.referer).map(decodeHeaderText));
       case 'aws:UserAgent':
-        return toValueList(headers['user-agent']).map(decodeHeaderText);
+        return (userAgent ??= toValueList(headers['user-agent']).map(decodeHeaderText));
       case 's3:authType':
         return toValueList(getAuthType(context));
       case 's3:signatureAge':

@@ -9,6 +9,7 @@
 import { KNOWN_ACTIONS, MINIO_ACTIONS, toEnforcedAction } from './actions.ts';
 import {
   ARN_PREFIX,
+  createActionExpander,
   DENY_ALL,
   fail,
   findVariableError,
@@ -20,11 +21,12 @@ import {
   parseStatements,
   requireObject,
   STATEMENT_ELEMENTS,
+  type ActionExpander,
   type JsonObject,
   type Policy,
   type Statement,
 } from './policy-parser.ts';
-import { matchesWildcard, parsePattern, type Pattern } from './wildcard.ts';
+import { parsePattern, type Pattern } from './wildcard.ts';
 
 export const MAX_IDENTITY_POLICY_BYTES = 20 * 1024;
 
@@ -48,7 +50,8 @@ export function parseIdentityPolicy(text: string): Policy | string {
   try {
     const { statements, hasVariables } = parseStatements(text, false);
     if (statements.length === 0) fail('The policy has no Statement.');
-    return statements.map((statement) => parseStatement(statement, hasVariables));
+    const expandAction = createActionExpander(S3_ACTIONS);
+    return statements.map((statement) => parseStatement(statement, hasVariables, expandAction));
   } catch (error) {
     if (error instanceof InvalidPolicyError) return error.message;
     throw error;
@@ -66,14 +69,14 @@ export function deniesService(policy: Policy, service: OtherService): boolean {
   return policy.some(({ deniedServices }) => deniedServices?.includes(service) === true);
 }
 
-function parseStatement(value: unknown, hasVariables: boolean): Statement {
+function parseStatement(value: unknown, hasVariables: boolean, expandAction: ActionExpander): Statement {
   const elements = requireObject(value, 'A Statement', STATEMENT_ELEMENTS);
   // MinIO ignores a Principal, so its policies often have "*", which restricts nothing.
   if (!ANY_PRINCIPAL.test(JSON.stringify(elements['Principal'] ?? '*')))
     fail('An identity policy has no Principal: it applies to whom it is attached.');
   const isDeny = parseEffect(elements);
   const [names, isNotAction] = parseNegatable(elements, 'Action');
-  const actions = names.flatMap((name) => parseAction(name, isDeny && !isNotAction));
+  const actions = [...new Set(names)].flatMap((name) => parseAction(name, isDeny && !isNotAction, expandAction));
   const isForS3 = isNotAction || actions.length > 0;
   const [resources, isNotResource] = isForS3 ? parseNegatable(elements, 'Resource') : [[], false];
   const conditions = isForS3 ? parseConditions(elements['Condition'], { isStored: false, hasVariables }) : [];
@@ -92,14 +95,14 @@ function parseStatement(value: unknown, hasVariables: boolean): Statement {
 }
 
 /** Returns no pattern for an action of another service. */
-function parseAction(name: string, isDenied: boolean): readonly Pattern[] {
+function parseAction(name: string, isDenied: boolean, expandAction: ActionExpander): readonly Pattern[] {
   const action = name.toLowerCase();
   if (OTHER_SERVICES.some((service) => action.startsWith(`${service}:`)) && /^\w+:[a-z\d*?]+$/.test(action)) return [];
+  const enforced = toEnforcedAction(action, isDenied);
   const pattern = /^(?:s3:[a-z*?]+|\*)$/.test(action)
-    ? parsePattern(toEnforcedAction(action, isDenied), { hasWildcards: true, hasVariables: false })
+    ? parsePattern(enforced, { hasWildcards: true, hasVariables: false })
     : null;
-  if (pattern === null || !S3_ACTIONS.some((known) => matchesWildcard(pattern, known)))
-    fail(`Unknown action "${name}".`);
+  if (pattern === null || expandAction(enforced, pattern).length === 0) fail(`Unknown action "${name}".`);
   return [pattern];
 }
 

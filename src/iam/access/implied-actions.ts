@@ -25,6 +25,12 @@ export function addImpliedActions(statement: JsonObject): JsonObject {
 
 /** Returns a test for whether any of the action names, which may have wildcards, matches an action. */
 export function createActionMatcher(names: readonly string[]): (action: string) => boolean {
-  const patterns = names.map((name) => parsePattern(name.toLowerCase(), { hasWildcards: true, hasVariables: false }));
-  return (action) => patterns.some((pattern) => pattern !== null && matchesWildcard(pattern, action.toLowerCase()));
+  const exactNames = new Set(names.map((name) => name.toLowerCase()));
+  const patterns = [...exactNames]
+    .filter((name) => /[*?]/.test(name))
+    .map((name) => parsePattern(name, { hasWildcards: true, hasVariables: false }) ?? []);
+  return (action) => {
+    const name = action.toLowerCase();
+    return exactNames.has(name) || patterns.some((pattern) => matchesWildcard(pattern, name));
+  };
 }

@@ -40,7 +40,11 @@ interface Context {
   /** True when parsing a stored policy, which an older release may have validated less strictly. */
   readonly isStored: boolean;
   readonly hasVariables: boolean;
+  readonly expandAction: ActionExpander;
 }
+
+/** Returns the known actions that an action pattern matches. `name` identifies the pattern. */
+export type ActionExpander = (name: string, pattern: Pattern) => readonly string[];
 
 export type JsonObject = Readonly<Record<string, unknown>>;
 
@@ -67,6 +71,8 @@ const OWN_ACCOUNT_ARN = `arn:aws:iam::${ACCOUNT_ID}:root`;
 const IS_USER = createLikeCondition('aws:PrincipalType', [[['User']]]);
 const USER_ID = /^[\w.@~-]+$/;
 const WILDCARDS_ONLY = { hasWildcards: true, hasVariables: false };
+/** About 10 ms. Naming every action takes a tenth of it. */
+const MAX_EXPANSION_STEPS = 4_000_000;
 export const MATCH_ALL: Pattern = [[], []];
 
 export const DENY_ALL: Statement = {
@@ -112,7 +118,21 @@ export function parseStoredPolicy(text: string, bucket: string, principalIds: Pr
 
 function parseDocument(text: string, bucket: string, isStored: boolean): Policy {
   const { statements, hasVariables } = parseStatements(text, isStored);
-  return statements.flatMap((statement) => parseStatement(statement, { bucket, isStored, hasVariables }) ?? []);
+  const context = { bucket, isStored, hasVariables, expandAction: createActionExpander(KNOWN_ACTIONS) };
+  return statements.flatMap((statement) => parseStatement(statement, context) ?? []);
+}
+
+/** Returns the expander for one policy. It rejects a policy that has many hundreds of distinct action patterns. */
+export function createActionExpander(actions: readonly string[]): ActionExpander {
+  const budget = { steps: MAX_EXPANSION_STEPS };
+  const expansions = new Map<string, readonly string[]>();
+  return (name, pattern) => {
+    const matches =
+      expansions.get(name) ?? actions.filter((action) => matchesWildcard(pattern, action.toLowerCase(), budget));
+    if (budget.steps < 0) fail('The policy has too many distinct actions with wildcards.');
+    expansions.set(name, matches);
+    return matches;
+  };
 }
 
 /** Validates the top level of a policy document and returns its unparsed statements. */
@@ -186,7 +206,7 @@ function parseStatement(value: unknown, context: Context): Statement | null {
     isNotResource,
     conditions: [...conditions.filter((parsed) => typeof parsed !== 'string'), ...(deniesAllUsers ? [IS_USER] : [])],
   };
-  if (!context.isStored) checkApplicability(statement, actions, context.bucket);
+  if (!context.isStored) checkApplicability(statement, actions, context);
   return statement;
 }
 
@@ -239,7 +259,7 @@ function parseResource(resource: string, { bucket, isStored, hasVariables }: Con
 
 export function parseConditions(
   value: unknown,
-  { isStored, hasVariables }: Omit<Context, 'bucket'>,
+  { isStored, hasVariables }: Pick<Context, 'isStored' | 'hasVariables'>,
 ): readonly (Condition | string)[] {
   return Object.entries(requireObject(value ?? {}, 'Condition')).flatMap(([name, block]) => {
     const entries = Object.entries(requireObject(block, `Condition ${name}`));
@@ -259,7 +279,11 @@ export function findVariableError(patterns: readonly Pattern[]): string | null {
 }
 
 /** Rejects unknown actions, condition keys that apply to none of the actions, and a Deny that can never apply. */
-function checkApplicability(statement: Statement, rawValues: readonly string[], bucket: string): void {
+function checkApplicability(
+  statement: Statement,
+  rawValues: readonly string[],
+  { bucket, expandAction }: Context,
+): void {
   const { isDeny, isNotAction, resources, isNotResource, conditions } = statement;
   const hasResourceFor = {
     bucket: resources.some((pattern) => isBucket(pattern, bucket)) !== isNotResource,
@@ -273,8 +297,7 @@ function checkApplicability(statement: Statement, rawValues: readonly string[], 
   };
   const namedActions = new Set<string>();
   for (const text of new Set(rawValues)) {
-    const pattern = parseActionPattern(text);
-    const actions = KNOWN_ACTIONS.filter((action) => matchesWildcard(pattern, action.toLowerCase()));
+    const actions = [...expandAction(text.toLowerCase(), parseActionPattern(text))];
     if (MINIO_ACTIONS.includes(text)) actions.push(text);
     if (actions.length === 0) fail(`Unknown action "${text}".`);
     if (isDeny && !isNotAction && !actions.some(hasResource))

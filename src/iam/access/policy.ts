@@ -66,9 +66,12 @@ export interface PolicyRequest {
 }
 
 /** CPU budget of one evaluation, about a millisecond. A step is roughly one compared character. */
-const MAX_EVALUATION_STEPS = 400_000;
+export const MAX_EVALUATION_STEPS = 400_000;
 /** The cost of copying one segment or token of a pattern. */
 const STEPS_PER_SUBSTITUTION = 32;
+/** The fixed cost of a statement and of each condition, some of which compare nothing. */
+const STEPS_PER_TEST = 16;
+const STEPS_PER_VARIABLE = 64;
 /** An aws:SourceIp range with a shorter prefix makes a policy public. */
 const MIN_IPV4_PREFIX = 8;
 const MIN_IPV6_PREFIX = 32;
@@ -79,6 +82,7 @@ const MAX_IPV4_ADDRESSES = 2 ** 28;
 export function evaluatePolicy(policy: Policy, request: PolicyRequest): PolicyResult {
   if (policy.length === 0) return 'none';
   const { sharedBudget = { steps: Infinity } } = request;
+  if (sharedBudget.steps < 0) return 'deny';
   const steps = Math.min(MAX_EVALUATION_STEPS, sharedBudget.steps);
   const evaluation = new Evaluation(request, { steps });
   const result = evaluateStatements(policy, request, evaluation);
@@ -121,9 +125,11 @@ class Evaluation implements MatchContext {
   applies(statement: Statement): boolean | undefined {
     const { isDeny, principals, conditions } = statement;
     const [id, name] = [getCanonicalId(this.#request.principal), getPrincipalName(this.#request.principal)];
+    this.budget.steps -= STEPS_PER_TEST + principals.length;
     if (!principals.some((candidate) => candidate === '*' || candidate === id || (isDeny && candidate === name)))
       return false;
     if (!matchesAction(statement, this.#request.action, this.budget)) return false;
+    this.budget.steps -= STEPS_PER_TEST * conditions.length;
     const tests = [
       () => this.#matchesResource(statement),
       ...conditions.map((condition) => () => isConditionMet(condition, this.#getValues(condition.key), this)),
@@ -171,7 +177,7 @@ class Evaluation implements MatchContext {
   }
 
   readonly resolve = ({ key, fallback }: Variable): string | null => {
-    this.budget.steps -= key.length;
+    this.budget.steps -= STEPS_PER_VARIABLE + key.length;
     return this.#getValues(canonicalizeConditionKey(key) ?? key)[0] ?? fallback;
   };
 
@@ -211,8 +217,17 @@ export function getRequestValues(request: PolicyRequest, key: string): readonly 
   return appliesTo(key, primaryAction ?? action) ? conditionValues(key) : [];
 }
 
+/** Every authorization in a bucket with RestrictPublicBuckets asks, and a policy can have a thousand IP ranges. */
+const publicStatuses = new WeakMap<Policy, boolean>();
+
 /** A policy is public unless every Allow is limited to fixed users or to narrow IP ranges. */
 export function isPublicPolicy(policy: Policy): boolean {
+  const isPublic = publicStatuses.get(policy) ?? hasPublicAllow(policy);
+  publicStatuses.set(policy, isPublic);
+  return isPublic;
+}
+
+function hasPublicAllow(policy: Policy): boolean {
   let ipv4Addresses = 0;
   for (const { isDeny, principals, conditions } of policy) {
     if (isDeny || !principals.includes('*')) continue;

@@ -4,11 +4,12 @@ import { RESOURCE_ACTIONS } from './actions.ts';
 import { canonicalizeConditionKey, type ConditionValues } from './condition-keys.ts';
 import { expandGrants } from './grants.ts';
 import { ARN_PREFIX, type Policy, type Statement } from './policy-parser.ts';
-import { evaluatePolicy, getRequestValues, matchesAction, type PolicyRequest } from './policy.ts';
+import { evaluatePolicy, getRequestValues, matchesAction, MAX_EVALUATION_STEPS, type PolicyRequest } from './policy.ts';
 import { getCanonicalId, hasAdminParent, listLimitPolicies, type User } from './principal.ts';
-import { canExtend, matchesWildcard, substituteVariables, type Pattern } from './wildcard.ts';
+import { canExtend, matchesWildcard, substituteVariables, type Pattern, type Budget } from './wildcard.ts';
 
 type BucketFilter = (name: string) => boolean;
+type MentionFilter = (name: string, budget: Budget) => boolean;
 
 const MAX_ARN_LENGTH = ARN_PREFIX.length + MAX_OBJECT_NAME_BYTES;
 
@@ -41,18 +42,23 @@ function createPolicyFilter(policy: Policy, request: PolicyRequest): BucketFilte
     conditionValues: () => undefined,
     isProvisional: true,
   } as const;
-  return (bucket) =>
-    filters.some((mentions) => mentions(bucket)) && evaluatePolicy(denials, { ...listing, bucket }) !== 'deny';
+  return (bucket) => {
+    const budget = { steps: MAX_EVALUATION_STEPS };
+    const isMentioned = filters.some((mentions) => budget.steps >= 0 && mentions(bucket, budget));
+    return isMentioned && budget.steps >= 0 && evaluatePolicy(denials, { ...listing, bucket }) !== 'deny';
+  };
 }
 
-function createMentionFilter(statement: Statement, request: PolicyRequest): BucketFilter {
+function createMentionFilter(statement: Statement, request: PolicyRequest): MentionFilter {
   // An Allow for s3:ListAllMyBuckets alone has been evaluated, with its conditions.
   if (!hasResourceAction(statement)) return () => false;
   const patterns = resolvePatterns(statement.resources, request);
-  const matches = (arn: string): boolean => patterns.some((pattern) => matchesWildcard(pattern, arn));
-  if (statement.isNotResource) return (name) => !matches(ARN_PREFIX + name) && !matches(`${ARN_PREFIX}${name}/`);
-  return (name) =>
-    matches(ARN_PREFIX + name) || patterns.some((pattern) => canExtend(pattern, `${ARN_PREFIX}${name}/`));
+  const matches = (arn: string, budget: Budget): boolean =>
+    patterns.some((pattern) => matchesWildcard(pattern, arn, budget));
+  if (statement.isNotResource)
+    return (name, budget) => !matches(ARN_PREFIX + name, budget) && !matches(`${ARN_PREFIX}${name}/`, budget);
+  return (name, budget) =>
+    matches(ARN_PREFIX + name, budget) || patterns.some((pattern) => canExtend(pattern, `${ARN_PREFIX}${name}/`));
 }
 
 function hasResourceAction(statement: Statement): boolean {
@@ -62,8 +68,11 @@ function hasResourceAction(statement: Statement): boolean {
 /** Returns the folders that the user's policies name in s3:prefix conditions on the bucket. They may be denied. */
 export function listNamedFolders(user: User, bucket: string, conditionValues: ConditionValues): readonly string[] {
   const request = { principal: user, action: 's3:ListBucket', bucket, key: null, conditionValues } as const;
+  const budget = { steps: MAX_EVALUATION_STEPS };
   const isOnBucket = ({ isDeny, resources }: Statement): boolean =>
-    !isDeny && resolvePatterns(resources, request).some((pattern) => matchesWildcard(pattern, ARN_PREFIX + bucket));
+    !isDeny &&
+    budget.steps >= 0 &&
+    resolvePatterns(resources, request).some((pattern) => matchesWildcard(pattern, ARN_PREFIX + bucket, budget));
   const patterns = [user.policy ?? [], expandGrants(user.grants), ...listLimitPolicies(user)]
     .flat()
     .filter(isOnBucket)

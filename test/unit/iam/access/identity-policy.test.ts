@@ -2,6 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import {
   getRequiredPermission,
   getResourceType,
+  KNOWN_ACTIONS,
   RESOURCE_ACTIONS,
   type Action,
 } from '../../../../src/iam/access/actions.ts';
@@ -260,6 +261,24 @@ describe('visibility', () => {
     const user = withPolicy(allow('s3:ListBucket', '*', { Condition }));
     const referer = 'r'.repeat(1000);
     expect(listNamedFolders(user, 'home', () => [referer]).map(({ length }) => length)).toEqual([1001]);
+  });
+});
+
+describe('the cost of parsing', () => {
+  const parse = (actions: readonly string[]): Policy | string =>
+    parseIdentityPolicy(JSON.stringify({ Statement: allow(actions) }));
+
+  test('a repeated action is matched once', () => {
+    expect(parse(Array<string>(1500).fill('s3:*ore*'))).toMatchObject([{ actions: { length: 1 } }]);
+  });
+
+  test('a policy may name every action', () => {
+    expect(parse(KNOWN_ACTIONS)).toHaveLength(1);
+  });
+
+  test('hundreds of distinct wildcards are rejected', () => {
+    const actions = Array.from({ length: 400 }, (_, i) => `s3:${'*'.repeat(1 + (i % 20))}e${'*'.repeat(1 + i / 20)}`);
+    expect(parse(actions)).toBe('The policy has too many distinct actions with wildcards.');
   });
 });
 
