@@ -3,6 +3,7 @@ import pMap from 'p-map';
 import type { z } from 'zod';
 import { DhtError } from '../common/domain/error-catalog.ts';
 import { ignoreLost } from '../common/domain/lost-record.ts';
+import { throwIfDisconnected, type IsClientWaiting } from '../common/domain/object-operation.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from './document-cache.ts';
 import {
@@ -211,16 +212,17 @@ export class Collection<T extends NamedRecord> {
   }
 
   /** Returns the names of the documents that refer to a record. Reads every document that could. */
-  async findReferences(name: string): Promise<readonly string[]> {
-    return (await this.listReferences()).get(name) ?? [];
+  async findReferences(name: string, isClientWaiting?: IsClientWaiting): Promise<readonly string[]> {
+    return (await this.listReferences(isClientWaiting)).get(name) ?? [];
   }
 
   /** Returns the result of `findReferences` for each name that is referred to. */
-  async listReferences(): Promise<ReadonlyMap<string, readonly string[]>> {
+  async listReferences(isClientWaiting?: IsClientWaiting): Promise<ReadonlyMap<string, readonly string[]>> {
     const { documents } = this.#deps;
     const references = new Map<string, string[]>();
     for (const { prefix, label, getNames } of this.#definition.references?.from ?? []) {
       const read = async (referrer: string): Promise<readonly [string, ReadonlySet<string>]> => {
+        throwIfDisconnected(isClientWaiting);
         // If a lost referrer returns, a policy or group that it misses denies everything.
         const document = await documents.read(prefix + referrer).catch(ignoreLost);
         return [label ? `${label} ${referrer}` : referrer, new Set(document && getNames(document.value as object))];

@@ -15,6 +15,7 @@ import {
   type RegisterWrite,
   type UpdateRequest,
 } from '../common/domain/register-update.ts';
+import { throwIfDisconnected, type IsClientWaiting } from '../common/domain/object-operation.ts';
 
 export interface Document {
   readonly value: unknown;
@@ -45,6 +46,8 @@ export interface NamePage {
   readonly skipsLost?: boolean;
   readonly after?: string | null | undefined;
   readonly limit?: number | undefined;
+  /** The listing fails once this returns false. */
+  readonly isClientWaiting?: IsClientWaiting | undefined;
 }
 
 export interface DocumentPage<T> {
@@ -143,11 +146,15 @@ export class Documents {
   }
 
   /** Lists the names that start with `prefix`, in order and with the prefix removed. */
-  async listNames(prefix: string, { after = null, limit = Infinity }: NamePage = {}): Promise<readonly string[]> {
+  async listNames(
+    prefix: string,
+    { after = null, limit = Infinity, isClientWaiting }: NamePage = {},
+  ): Promise<readonly string[]> {
     const from = after === null ? null : { name: prefix + after, isInclusive: false };
     const names: string[] = [];
     let cursor: string | null = null;
     do {
+      throwIfDisconnected(isClientWaiting);
       const pageSize = Math.min(limit - names.length, MAX_LIST_PAGE_SIZE);
       const page = await this.#registers.list({
         prefix,
@@ -169,7 +176,10 @@ export class Documents {
     const lostNames = new Set<string>();
     const items = await this.readAll(
       names.map((name) => prefix + name),
-      parse,
+      (document) => {
+        throwIfDisconnected(page.isClientWaiting);
+        return parse(document);
+      },
       page.skipsLost === true ? (name) => lostNames.add(name) : undefined,
     );
     const lost = names.filter((name) => lostNames.has(prefix + name));

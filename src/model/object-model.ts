@@ -97,7 +97,7 @@ export class ObjectModel {
     this.reader = new ObjectReader(services);
     this.listings = new Listings(services);
     this.uploads = new Uploads(services);
-    this.authorizer = new Authorizer({ buckets, keyNames, reader: this.reader });
+    this.authorizer = new Authorizer({ buckets, clock: deps.clock, keyNames, reader: this.reader });
     this.jobs = new Jobs({ ...services, uploads: this.uploads }, options);
   }
 

@@ -119,6 +119,27 @@ describe('S3', () => {
     ]);
   });
 
+  test('DeleteObjects counts the denied keys after the third in one entry, and still logs each deletion', async () => {
+    const Objects = [...Array.from({ length: 999 }, (_, i) => ({ Key: `denied/${i}` })), { Key: 'own/b' }];
+    await anna.deleteObjects({ Bucket, Delete: { Objects } });
+    expect(takeEntries()).toMatchObject([
+      ...Array.from({ length: 3 }, () => ({ ...DENIED_FIELDS, key: expect.stringMatching(/^denied/) })),
+      { ...ALLOWED_FIELDS, key: 'own/b' },
+      { ...AS_ANNA, ...DENIED_FIELDS, operation: 'DeleteObjects', bucket: Bucket, omittedItems: 996 },
+    ]);
+  });
+
+  test('DeleteObjects also counts the keys that are invalid, which need no permission', async () => {
+    const body = `<Delete>${'<Object><Key>a</Key><VersionId>?</VersionId></Object>'.repeat(1000)}</Delete>`;
+    await send(null, 'POST', '/files?delete', body);
+    expect(takeEntries().map(({ omittedItems }) => omittedItems)).toEqual([undefined, undefined, undefined, 997]);
+  });
+
+  test('escaping does not enlarge the entry of a denied request', async () => {
+    await send(null, 'DELETE', `/files/${'%7F'.repeat(1000)}`);
+    expect(fixture.auditLines.join().length).toBeLessThan(3000);
+  });
+
   test("POST Object records the form's signer only if the signature is valid", async () => {
     const conditions = [{ bucket: Bucket }, { key: 'own/form' }];
     const policy = btoa(JSON.stringify({ expiration: '2099-01-01T00:00:00Z', conditions }));
@@ -237,6 +258,13 @@ test('a /v1 form upload has one entry per file', async () => {
     { ...AS_ANNA, ...ALLOWED_FIELDS, bucket: Bucket, key: 'own/one', createdVersionId: expect.any(String) },
     { ...AS_ANNA, ...DENIED_FIELDS, bucket: Bucket, key: 'two' },
   ]);
+});
+
+test('a /v1 form upload ends after 100 denied files', async () => {
+  const form = new FormData();
+  for (let i = 0; i < 101; i++) form.append('file', new Blob(['x']), i < 100 ? `denied/${i}` : 'own/last');
+  expect((await send(ANNA, 'POST', '/v1/objects?prefix=files/', form)).status).toBe(403);
+  expect(takeEntries().map(({ omittedItems }) => omittedItems)).toEqual([undefined, undefined, undefined, 97]);
 });
 
 test('administrative operations record their target', async () => {

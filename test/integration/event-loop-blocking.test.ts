@@ -1,17 +1,19 @@
 /** Requests that are cheap to send must not monopolize the event loop. */
 import { once } from 'node:events';
 import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import { connect, type AddressInfo } from 'node:net';
 import { afterAll, afterEach, beforeAll, expect, jest, test } from '@jest/globals';
 import sax from 'sax';
 import { createMetricsApp } from '../../src/api/admin/metrics-app.ts';
 import { RequestIds } from '../../src/api/http/request-ids.ts';
-import { withRequestContext } from '../../src/api/http/request-context.ts';
+import { RequestContext, withRequestContext } from '../../src/api/http/request-context.ts';
 import { MemoryBudget } from '../../src/api/http/memory-budget.ts';
+import type { Policy } from '../../src/iam/access/policy.ts';
 import { PromMeter } from '../../src/platform/metrics/prom-meter.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
-import { S3Gateway } from '../support/s3-gateway.ts';
+import { buildCostlyPolicy } from '../support/costly-policies.ts';
+import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 import { silentLog } from '../support/silent-log.ts';
 import { HttpFixture } from './http-fixture.ts';
 import { FakeNode } from './fake-node.ts';
@@ -112,4 +114,69 @@ test.each([
     return (await gateway.send('PUT', `/${bucket}?lifecycle`, { credential, body })).code;
   };
   expect([await put(10), await put(1000)]).toEqual([null, 'AccessDenied']);
+});
+
+const DELETE_BODY = `<Delete>${'<Object><Key>a</Key><VersionId>null</VersionId></Object>'.repeat(50)}</Delete>`;
+
+test('DeleteObjects parses each policy once, although other policies evict them between its keys', async () => {
+  await gateway.addUser('evicted', [], true);
+  const policy = buildCostlyPolicy(0, 'evicted');
+  const credential = await gateway.identities.createKey('evicted', { credential: null, expiresMs: null, policy });
+  await gateway.send('PUT', '/evicted', { credential });
+  await gateway.send('PUT', '/evicted?policy', { credential, body: buildCostlyPolicy(0, 'evicted', 'evicted') });
+  const { authorizer, buckets } = gateway.store;
+  const authorize = authorizer.authorize.bind(authorizer);
+  const parsed = new Set<Policy | null | undefined>();
+  let evictions = 0;
+  jest.spyOn(authorizer, 'authorize').mockImplementation(async (query, bucket, key) => {
+    parsed.add(bucket.access.policy);
+    if (query.principal.kind === 'user') parsed.add(query.principal.sessionPolicies?.[0]?.policy);
+    for (let i = 0; i < 15; i++) void gateway.identities.createLimit(String(evictions++).padEnd(20_000)).policy;
+    await buckets.findUncached('evicted');
+    return await authorize(query, bucket, key);
+  });
+  const headers = { 'x-amz-bypass-governance-retention': 'true' };
+  const response = await gateway.send('POST', '/evicted?delete', { credential, headers, body: DELETE_BODY });
+  expect(response.text.match(/<Deleted>/g)).toHaveLength(50);
+  expect(parsed.size).toBe(2);
+});
+
+test.each([
+  ['POST /files?delete', DELETE_BODY],
+  ['GET /v1/users', ''],
+  ['GET /v1/objects', ''],
+  ['GET /files', ''],
+  ['GET /files?versions', ''],
+  ['GET /files?uploads', ''],
+])('%s stops reading records when its client disconnects', async (route, body) => {
+  const { registers, store } = gateway;
+  const handlers = jest.spyOn(RequestContext.prototype, 'runHandler');
+  const socket = connect(Number(gateway.host.split(':')[1]), '127.0.0.1').on('error', () => undefined);
+  const disconnect = async (): Promise<void> => {
+    const { res } = handlers.mock.contexts[0] as RequestContext;
+    socket.resetAndDestroy();
+    await once(res, 'close');
+  };
+  const deleteVersion = store.objects.deleteVersion.bind(store.objects);
+  let readCount = 0;
+  // The listing never ends, and the client leaves during the third read.
+  const count = async (): Promise<void> => {
+    if (++readCount === 3) await disconnect();
+    if (readCount > 40) throw new Error('The request is still running.');
+  };
+  if (body !== '')
+    jest
+      .spyOn(store.objects, 'deleteVersion')
+      .mockImplementation((...args) => count().then(() => deleteVersion(...args)));
+  else
+    jest.spyOn(registers, 'list').mockImplementation(async () => {
+      await count();
+      return { kind: 'page', objects: [], commonPrefixes: [], cursor: 'more' };
+    });
+  const authorization = `Authorization: Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+  const headers = `Host: x\r\n${authorization}\r\nContent-Length: ${body.length}`;
+  socket.write(`${route} HTTP/1.1\r\n${headers}\r\n\r\n${body}`);
+  while (handlers.mock.results.length === 0) await new Promise(setImmediate);
+  await Promise.allSettled([handlers.mock.results[0]?.value]);
+  expect(readCount).toBe(3);
 });

@@ -7,6 +7,7 @@ import type { IncomingMessage } from 'node:http';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ROLES, type Role } from '../../common/domain/permissions.ts';
 import type { AccessRule, CredentialKind } from '../../common/operations/operation.ts';
+import { runInSlice } from '../../common/pacing/time-slice.ts';
 import { getRequiredPermission, type Action } from '../../iam/access/actions.ts';
 import { ADMIN_ACTIONS, findDeniedEffect, type Scope } from '../../iam/access/decision.ts';
 import {
@@ -154,7 +155,9 @@ export async function authorizeAction(
   const query = { ...describeCaller(context), action };
   const bucket = bucketName === undefined ? null : await buckets.findUncached(bucketName);
   const authz =
-    bucket === null ? authorizer.authorizeService(query, null) : await authorizer.authorize(query, bucket, null);
+    bucket === null
+      ? await runInSlice(context.clock, () => authorizer.authorizeService(query, null))
+      : await authorizer.authorize(query, bucket, null);
   context.audit?.recordDecision(authz !== null, action);
   if (authz === null) {
     if (bucketName === undefined) throw new DhtError('DHT_ERR_FORBIDDEN', `Access denied: a policy denies ${action}.`);

@@ -7,7 +7,9 @@ import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-cata
 import { elapsedMs, type MonotonicMs, type WallMs } from '../../common/domain/instant.ts';
 import { MAX_CLOCK_ERROR_MS } from '../../common/domain/limits.ts';
 import { assert, assertDefined } from '../../common/domain/assert.ts';
+import { throwIfDisconnected } from '../../common/domain/object-operation.ts';
 import { countTransferredBytes } from '../../common/pacing/socket-progress.ts';
+import { yieldIfDue } from '../../common/pacing/time-slice.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { RequestAudit, AuditLog } from './audit-log.ts';
@@ -399,6 +401,16 @@ export class RequestContext implements EvictableRequest {
     this.#halfClosedAt ??= now;
     return elapsedMs(this.#halfClosedAt, now) < HALF_CLOSED_MS;
   };
+
+  /**
+   * Call it before each step of a loop in a handler. Yields to the event loop if the time slice is used up.
+   *
+   * @throws DhtError DHT_ERR_OVERLOADED if the client has disconnected.
+   */
+  async pace(): Promise<void> {
+    await yieldIfDue(this.clock);
+    throwIfDisconnected(this.isClientWaiting);
+  }
 
   /** Waits until the request is dequeued. Resolves to false if the client disconnected meanwhile. */
   async waitUntilDequeued(ready: Promise<void>): Promise<boolean> {

@@ -3,6 +3,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { SKIP_PAGE_SIZE } from '../../common/domain/limits.ts';
 import type { Client } from './client.ts';
 import { Reservation, type MemoryBudget, type MemoryHolder } from './memory-budget.ts';
+import type { Principal } from '../../iam/access/principal.ts';
 
 /** Smaller amounts are not counted. The connection limit bounds their sum. */
 export const UNCOUNTED_BYTES = 16 * 1024;
@@ -16,6 +17,7 @@ export const BUCKET_LISTING_BYTES = 24 * 2 ** 20;
 export const CONFIGURATION_BYTES = 64 * 2 ** 20;
 /** Covers the bytes, their text and the parsed tree, or a response that escapes each byte with up to six. */
 const BYTES_PER_DOCUMENT_BYTE = 8;
+const BYTES_PER_POLICY_CHARACTER = 185;
 
 /** @param entryCount - The most entries that the listing keeps in memory. */
 export function estimateListingBytes(entryCount: number): number {
@@ -45,6 +47,13 @@ export function estimateBatchDeleteBytes(length: number): number {
  */
 export function estimateXmlTreeBytes(length: number): number {
   return 16 * length;
+}
+
+/** What the principal's inline policies and a bucket policy take while a request retains them parsed. */
+export function estimatePolicyBytes(principal: Principal, bucketPolicy: string | null = null): number {
+  const limits = (principal.kind === 'user' && principal.sessionPolicies) || [];
+  const texts = [bucketPolicy, ...limits.map(({ sources }) => sources?.[0])].filter((text) => typeof text === 'string');
+  return BYTES_PER_POLICY_CHARACTER * texts.reduce((sum, { length }) => sum + length, 0);
 }
 
 interface BudgetedRequest extends MemoryHolder {

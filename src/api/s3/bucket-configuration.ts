@@ -1,5 +1,5 @@
 import type { Bucket, BucketSettings } from '../../model/buckets/bucket.ts';
-import { estimateXmlTreeBytes } from '../http/request-memory.ts';
+import { estimateXmlTreeBytes, estimatePolicyBytes } from '../http/request-memory.ts';
 import { S3Error, type S3Code } from '../http/s3-error.ts';
 import type { ResourceHandler, S3Request } from './s3-request.ts';
 import { parseXmlBody } from './upload-body.ts';
@@ -13,8 +13,15 @@ export const MAX_CONFIGURATION_BODY_BYTES = 1024 * 1024;
  */
 const MAX_RULES_AND_TAGS_BYTES = 64 * 1024;
 
-export async function readConfiguration(request: S3Request, name: XmlDocumentName): Promise<XmlElement> {
-  const bytes = await request.readBody(MAX_CONFIGURATION_BODY_BYTES, { estimateWorkBytes: estimateXmlTreeBytes });
+/** @param rulesOf - The bucket, if the handler calls `checkRuleEffects`, whose memory is then reserved too. */
+export async function readConfiguration(
+  request: S3Request,
+  name: XmlDocumentName,
+  rulesOf?: Bucket,
+): Promise<XmlElement> {
+  const policyBytes = rulesOf === undefined ? 0 : estimatePolicyBytes(request.principal, rulesOf.policy);
+  const estimateWorkBytes = (length: number): number => estimateXmlTreeBytes(length) + policyBytes;
+  const bytes = await request.readBody(MAX_CONFIGURATION_BODY_BYTES, { estimateWorkBytes });
   if (bytes.length === 0) throw new S3Error('MissingRequestBodyError', 'Request Body is empty');
   return await parseXmlBody(request, bytes, name);
 }

@@ -3,6 +3,8 @@ import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { expandEventName, type EventFilter } from '../../model/buckets/notification-rules.ts';
 import { invalidArgument } from './s3-request.ts';
 
+/** Every change is compared with each of them. */
+const MAX_EVENTS = 100;
 /** These never occur: there are no storage tiers, and no counterpart to MinIO's scanner or its lifecycle extensions. */
 const IMPOSSIBLE_EVENTS = new Set([
   ...['*', 'Post', 'Completed', 'Delete'].map((name) => `s3:ObjectRestore:${name}`),
@@ -22,6 +24,8 @@ const UNSENT_EVENT =
  */
 export function parseEventFilter(filter: EventFilter): EventFilter {
   const { events } = filter;
+  if (events.length > MAX_EVENTS)
+    throw invalidArgument('Event', String(events.length), `Too many events (limit ${MAX_EVENTS}).`);
   const [prefix, suffix] = [filter.prefix.replace(/\*$/, ''), filter.suffix.replace(/^\*/, '')];
   for (const name of events)
     if (expandEventName(name).length === 0 && !IMPOSSIBLE_EVENTS.has(name) && !UNSENT_EVENT.test(name))

@@ -1,10 +1,10 @@
 import { decodeHeaderText } from '../../common/domain/header-text.ts';
 import { toVersionedAction, type Action } from '../../iam/access/actions.ts';
-import type { Bucket } from '../../model/buckets/bucket.ts';
+import { retainPolicy, type Bucket } from '../../model/buckets/bucket.ts';
 import { getObjectOwner } from '../../model/objects/authorizer.ts';
 import type { PageRequest } from '../../model/objects/listings.ts';
 import type { ObjectMetadata, Version } from '../../model/records/object-version.ts';
-import { estimateListingBytes } from '../http/request-memory.ts';
+import { estimateListingBytes, estimatePolicyBytes } from '../http/request-memory.ts';
 import { S3Error } from '../http/s3-error.ts';
 import { buildOwnerNode } from './acl-document.ts';
 import { formatIsoDate } from './dates.ts';
@@ -23,7 +23,7 @@ export interface ListingRequest extends PageRequest {
   readonly encode: (text: string) => string;
   readonly isEncoded: boolean;
   /** Returns the memory to reserve for that many pages. */
-  readonly getPageBytes: (pageCount: number) => number;
+  readonly getPageBytes: (pageCount: number, bucket: Bucket) => number;
 }
 
 export function parseListing(request: S3Request): ListingRequest {
@@ -37,7 +37,10 @@ export function parseListing(request: S3Request): ListingRequest {
     delimiter: delimiter === '' ? null : delimiter,
     limit,
     includesMetadata,
-    getPageBytes: (pageCount) => factor * estimateListingBytes(pageCount * limit),
+    isClientWaiting: request.context.isClientWaiting,
+    getPageBytes: (pageCount, { policy }) =>
+      factor * estimateListingBytes(pageCount * limit) +
+      (includesMetadata ? estimatePolicyBytes(request.principal, policy) : 0),
     encode: createKeyEncoder(request),
     isEncoded: isUrlEncoded(request),
   };
@@ -102,20 +105,22 @@ export function buildVersionNodes(version: Version): readonly XmlNode[] {
 }
 
 /**
- * Returns a function that builds the elements of MinIO's extension `?metadata=true`, by which `mc find` selects
- * objects. They reveal only what HeadObject and GetObjectTagging would return to the client.
+ * Returns the elements of MinIO's extension `?metadata=true` for each entry, by which `mc find` selects objects. They
+ * reveal only what HeadObject and GetObjectTagging would return to the client.
  *
  * @param hasVersionIds - Whether the listing names versions, which have their own actions.
  */
-export function createMetadataBuilder(
+export async function loadMetadataNodes(
   request: S3Request,
-  bucket: Bucket,
+  initialBucket: Bucket,
+  entries: readonly { readonly key: string; readonly version: Version }[],
   hasVersionIds: boolean,
-): (key: string, version: Version) => readonly XmlNode[] {
-  if (!request.parseFlag('?metadata')) return () => [];
-  const { principal, conditionValues, store } = request;
-  const sharedBudget = { steps: MAX_METADATA_POLICY_STEPS };
-  return (key, version) => {
+): Promise<readonly (readonly XmlNode[])[]> {
+  if (!request.parseFlag('?metadata')) return [];
+  request.startBatch(MAX_METADATA_POLICY_STEPS);
+  const { principal, conditionValues, sharedBudget, store } = request;
+  const bucket = retainPolicy(initialBucket);
+  const build = (key: string, version: Version): readonly XmlNode[] => {
     if (version.kind !== 'object') return [];
     const isAllowed = (action: Action): boolean => {
       const target = hasVersionIds ? { action: toVersionedAction(action), versionId: version.id } : { action };
@@ -130,6 +135,12 @@ export function createMetadataBuilder(
       hasTags ? ['UserTags', encodeTagQuery(protection.tags)] : null,
     ];
   };
+  const nodes: (readonly XmlNode[])[] = [];
+  for (const { key, version } of entries) {
+    await request.context.pace();
+    nodes.push(build(key, version));
+  }
+  return nodes;
 }
 
 /** Each element is named after a header, in MinIO's spelling. Headers that are not valid XML names are omitted. */

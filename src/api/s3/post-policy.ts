@@ -17,6 +17,8 @@ type Condition =
 
 const DATE = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)$/;
 const MAX_CONTENT_TYPES = 16;
+/** Two for each field that a form can have. */
+const MAX_CONDITIONS = 2000;
 /** Fields that need no condition. */
 const EXEMPT_FIELDS: readonly string[] = ['policy', 'x-amz-signature', 'signature', 'awsaccesskeyid', 'file', 'submit'];
 
@@ -25,10 +27,13 @@ const LENGTH = z.union([z.number().min(0), z.literal(Infinity), z.string().regex
 const LENGTH_CONDITION = z.tuple([z.string(), LENGTH, LENGTH]).refine(([, min, max]) => min <= max);
 const MATCH_CONDITION = z.tuple([LOWERCASE.pipe(z.enum(['eq', 'starts-with'])), LOWERCASE.startsWith('$'), z.string()]);
 /** Validates `Object.entries(condition)`, because z.record would silently drop a condition on "__proto__". */
-const EXACT_CONDITIONS = z.array(z.tuple([LOWERCASE, z.string()])).min(1);
+const EXACT_CONDITIONS = z
+  .array(z.tuple([LOWERCASE, z.string()]))
+  .min(1)
+  .max(MAX_CONDITIONS);
 const POLICY = z.object({
   expiration: z.string().regex(DATE).transform(Date.parse).pipe(z.number()),
-  conditions: z.array(z.unknown()).min(1),
+  conditions: z.array(z.unknown()).min(1).max(MAX_CONDITIONS),
 });
 
 /** Parses a base64-encoded policy. @throws S3Error InvalidPolicyDocument. */

@@ -7,13 +7,13 @@ import { REQUEST_TAG, REQUEST_TAG_KEYS } from '../../iam/access/condition-keys.t
 import { findDeniedEffect, type Authorization } from '../../iam/access/decision.ts';
 import type { ConditionValues } from '../../iam/access/policy.ts';
 import { ACCOUNT_ID } from '../../iam/access/account.ts';
-import { getCanonicalId, type Principal, type User } from '../../iam/access/principal.ts';
+import { getCanonicalId, retainLimits, type Principal, type User } from '../../iam/access/principal.ts';
 import type { Budget } from '../../iam/access/wildcard.ts';
 import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
 import type { Sessions } from '../../iam/sts/sessions.ts';
 import type { Notifications } from '../../services/notifications/notifications.ts';
 import type { BucketReplication } from '../../services/bucket-replication/bucket-replication.ts';
-import type { Bucket, CorsRule } from '../../model/buckets/bucket.ts';
+import { retainPolicy, type Bucket, type CorsRule } from '../../model/buckets/bucket.ts';
 import { listRuleEffects, type BucketRules } from '../../model/buckets/rule-effects.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
@@ -85,8 +85,8 @@ export class S3Request {
   /** The request headers or, for POST Object, the form fields. */
   readonly headers: IncomingHttpHeaders;
   readonly service: S3Service;
-  #s3ConditionValues: ConditionValues | undefined;
-  #effectBudget: Budget | undefined;
+  #conditionValues: ConditionValues | undefined;
+  #batch: { readonly principal: Principal; readonly budget: Budget; bucket?: Bucket } | undefined;
 
   constructor(
     context: RequestContext,
@@ -115,7 +115,28 @@ export class S3Request {
   }
 
   get principal(): Principal {
-    return this.identity.principal;
+    return this.#batch?.principal ?? this.identity.principal;
+  }
+
+  /** Undefined before `startBatch`. */
+  get sharedBudget(): Budget | undefined {
+    return this.#batch?.budget;
+  }
+
+  /**
+   * Makes all further authorizations share a budget of policy evaluation steps, and parse each policy once even if the
+   * caches overflow. The caller must have reserved `estimatePolicyBytes`. Later calls are ignored.
+   */
+  startBatch(steps: number): void {
+    this.#batch ??= { principal: retainLimits(this.principal), budget: { steps } };
+  }
+
+  #retainInBatch(bucket: Bucket): Bucket {
+    const batch = this.#batch;
+    if (batch === undefined) return bucket;
+    if (batch.bucket?.generation !== bucket.generation || batch.bucket.name !== bucket.name)
+      batch.bucket = retainPolicy(bucket);
+    return batch.bucket;
   }
 
   /** The client's canonical user ID. */
@@ -189,9 +210,13 @@ export class S3Request {
     versionId: string | null = null,
     options: Partial<AccessQuery> = {},
   ): Promise<Authorization> {
-    const { principal, store, conditionValues } = this;
+    const { principal, store, conditionValues, sharedBudget } = this;
     const accessRequest = { principal, action, conditionValues, versionId, ...options };
-    const authz = await store.authorizer.authorize(accessRequest, bucket, key);
+    const authz = await store.authorizer.authorize(
+      sharedBudget ? { ...accessRequest, sharedBudget } : accessRequest,
+      bucket,
+      key,
+    );
     this.context.audit?.recordDecision(authz !== null, action);
     if (authz === null) throw accessDenied();
     const isAllowed = async (): Promise<boolean> =>
@@ -206,9 +231,10 @@ export class S3Request {
    * @throws S3Error AccessDenied if a Deny covers one of the actions for any of these objects, or if the request's
    *   checks have exhausted their CPU budget.
    */
-  checkEffects(effects: readonly Action[], { name, access }: Bucket, prefix: string): void {
-    const { principal, conditionValues } = this;
-    const sharedBudget = (this.#effectBudget ??= { steps: MAX_EFFECT_STEPS });
+  checkEffects(effects: readonly Action[], bucket: Bucket, prefix: string): void {
+    this.startBatch(MAX_EFFECT_STEPS);
+    const { name, access } = this.#retainInBatch(bucket);
+    const { principal, conditionValues, sharedBudget } = this;
     const caller = { principal, conditionValues, sharedBudget };
     const denied = findDeniedEffect(caller, effects, { bucket: name, prefix, settings: access });
     if (denied === null) return;
@@ -217,20 +243,26 @@ export class S3Request {
   }
 
   /** @throws S3Error AccessDenied if a Deny covers what one of the rules would do. */
-  checkRuleEffects(bucket: Bucket, rules: BucketRules): void {
-    for (const { effects, prefix } of listRuleEffects(rules)) this.checkEffects(effects, bucket, prefix);
+  async checkRuleEffects(bucket: Bucket, rules: BucketRules): Promise<void> {
+    for (const { effects, prefix } of listRuleEffects(rules)) {
+      await this.context.pace();
+      this.checkEffects(effects, bucket, prefix);
+    }
   }
 
   /** Returns the bucket's current settings, or `bucket` itself if it has since been deleted or recreated. */
   async reloadBucket(bucket: Bucket): Promise<Bucket> {
     const current = await this.store.buckets.find(bucket.name);
-    return current?.id === bucket.id ? current : bucket;
+    return this.#retainInBatch(current?.id === bucket.id ? current : bucket);
   }
 
   /** The request's values for policy condition keys. */
   readonly conditionValues: ConditionValues = (name) => {
-    this.#s3ConditionValues ??= createS3ConditionValues(this, () => this.store.clusterTime.getEstimate());
-    const values = createConditionValues(this.context, this.#s3ConditionValues)(name);
+    this.#conditionValues ??= createConditionValues(
+      this.context,
+      createS3ConditionValues(this, () => this.store.clusterTime.getEstimate()),
+    );
+    const values = this.#conditionValues(name);
     if (name !== 's3:x-amz-copy-source' || this.source === null) return values;
     // A condition must not miss the source because of its spelling.
     return [...new Set([this.source, ...(values ?? [])])];

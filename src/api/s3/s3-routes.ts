@@ -5,6 +5,7 @@
 import type { IncomingMessage } from 'node:http';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import { runInSlice } from '../../common/pacing/time-slice.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import { createLeadingSlashError } from '../../model/buckets/key-names.ts';
@@ -100,7 +101,7 @@ export class S3Routes {
       // CreateBucket may name a bucket that exists, whose rules then apply.
       if (needsCorsRules(context)) this.#applyCors(context, await service.store.buckets.find(rawRequest.bucket));
       const request = rawRequest.restrictTo(operation, encodedQuery);
-      authorizeServiceAction(request, handler.action);
+      await runInSlice(context.clock, () => authorizeServiceAction(request, handler.action));
       context.ticket.admit();
       return await handler.handle(request);
     }

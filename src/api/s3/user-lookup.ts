@@ -36,6 +36,7 @@ export async function resolvePrincipals(request: S3Request, policy: Policy, buck
   const currentNames = listNamedPrincipals(bucket.access.policy ?? []);
   const ids: [string, string][] = [];
   for (const name of listNamedPrincipals(policy)) {
+    await request.context.pace();
     const user = await findUser(request, name);
     if (user === null && !existingIds.has(name) && !currentNames.has(name))
       throw new S3Error('MalformedPolicy', `Invalid principal in policy: user "${name}" does not exist.`);

@@ -9,10 +9,11 @@ import type {
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import * as operations from '../../common/operations/buckets.ts';
+import { runInSlice } from '../../common/pacing/time-slice.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import type { ConditionValues } from '../../iam/access/condition-keys.ts';
 import { isPublicBucket } from '../../iam/access/decision.ts';
-import { createAdminUser, hasIdentityPolicies, isAdmin, ROOT_USER } from '../../iam/access/principal.ts';
+import { createAdminUser, hasIdentityPolicies, isAdmin, ROOT_USER, retainLimits } from '../../iam/access/principal.ts';
 import { listNamedFolders } from '../../iam/access/visibility.ts';
 import type { BucketReplication } from '../../services/bucket-replication/bucket-replication.ts';
 import { isBucketName, type Bucket, type Usage } from '../../model/buckets/bucket.ts';
@@ -78,12 +79,14 @@ export function implementBucketOperations({ store, identities, replication }: Bu
       const bucket = await store.buckets.find(name);
       // A missing bucket yields an empty list, because a 404 would reveal which buckets exist.
       if (bucket === null) return { may: [] };
-      return { may: store.authorizer.filterAllowed(describeCaller(context), bucket, prefix, OBJECT_ACTIONS) };
+      return await runInSlice(context.clock, () => ({
+        may: store.authorizer.filterAllowed(describeCaller(context), bucket, prefix, OBJECT_ACTIONS),
+      }));
     }),
     implement(operations.GetBucketUsage, async ({ bucket: name }, context) => {
       const bucket = await store.buckets.find(name);
-      if (bucket === null || !store.authorizer.mayReadUsage(describeCaller(context), bucket))
-        return { used: null, isCounting: false };
+      const mayRead = (): boolean => bucket !== null && store.authorizer.mayReadUsage(describeCaller(context), bucket);
+      if (bucket === null || !(await runInSlice(context.clock, mayRead))) return { used: null, isCounting: false };
       // A count reads one page of keys and one of versions at a time.
       await context.memory.reserve(estimateListingBytes(2 * MAX_LIST_PAGE_SIZE));
       const { usage, isCounting } = await store.jobs.getCurrentUsage(bucket);
@@ -153,9 +156,10 @@ function authorizeSource(context: RequestContext, from: string | null): Replicat
 }
 
 async function listBuckets(store: ObjectModel, context: RequestContext): Promise<BucketListJson> {
-  const { res, memory } = context;
-  const { principal, conditionValues } = describeCaller(context);
+  const { memory, isClientWaiting } = context;
   await memory.reserve(BUCKET_LISTING_BYTES);
+  const { conditionValues } = describeCaller(context);
+  const principal = await runInSlice(context.clock, () => retainLimits(context.identity.principal));
   let allUsage: Promise<UsageLookup> | undefined;
   let resultLength = 0;
   const summarize = async (bucket: Bucket): Promise<BucketSummaryJson> => {
@@ -179,7 +183,7 @@ async function listBuckets(store: ObjectModel, context: RequestContext): Promise
     await memory.reserve(estimateDocumentBytes(resultLength));
     return summary;
   };
-  const buckets = await store.buckets.listFor(principal, summarize, () => !res.closed, { conditionValues });
+  const buckets = await store.buckets.listFor(principal, summarize, isClientWaiting, { conditionValues });
   // Recheck access, because the listing may have taken minutes.
   if (!(await context.accessChecks.recheck()))
     throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');

@@ -46,8 +46,8 @@ export function implementConfigurationOperations(services: ConfigurationServices
 function implementWebhooks(notifications: Notifications): Implementation[] {
   const { webhooks } = notifications;
   return [
-    implement(operations.ListWebhooks, async () => {
-      const buckets = await webhooks.listBuckets();
+    implement(operations.ListWebhooks, async (_input, { isClientWaiting }) => {
+      const buckets = await webhooks.listBuckets(isClientWaiting);
       const { items, ...lost } = await webhooks.list();
       const all = items.map((webhook) => ({ ...toWebhookJson(webhook), buckets: buckets.get(webhook.name) ?? [] }));
       return { webhooks: all, ...lost };
@@ -65,8 +65,8 @@ function implementWebhooks(notifications: Notifications): Implementation[] {
 function implementTargets(replication: BucketReplication): Implementation[] {
   const { targets } = replication;
   return [
-    implement(operations.ListReplicationTargets, async () => {
-      const buckets = await targets.listBuckets();
+    implement(operations.ListReplicationTargets, async (_input, { isClientWaiting }) => {
+      const buckets = await targets.listBuckets(isClientWaiting);
       const { items, ...lost } = await targets.list();
       return { targets: items.map((target) => ({ ...target, buckets: buckets.get(target.name) ?? [] })), ...lost };
     }),
@@ -85,8 +85,8 @@ function implementTargets(replication: BucketReplication): Implementation[] {
 
 function implementKmsKeys(keys: KmsKeys): Implementation[] {
   return [
-    implement(operations.ListKmsKeys, async ({ cursor, limit }) => {
-      const { items, next, ...lost } = await keys.list({ after: cursor, limit, skipsLost: true });
+    implement(operations.ListKmsKeys, async ({ cursor, limit }, { isClientWaiting }) => {
+      const { items, next, ...lost } = await keys.list({ after: cursor, limit, skipsLost: true, isClientWaiting });
       return { keys: items.map(toKmsKeyJson), ...lost, cursor: next };
     }),
     implement(operations.CreateKmsKey, ({ targetKmsKey }) => keys.create(targetKmsKey).then(toKmsKeyJson)),

@@ -34,8 +34,13 @@ export function implementIdentityOperations({ identities, federation }: Identity
 
 function implementUsers(identities: Identities, providers: Providers): Implementation[] {
   return [
-    implement(operations.ListUsers, async ({ cursor, limit }) => {
-      const { items, next, ...lost } = await identities.listUsers({ after: cursor, limit, skipsLost: true });
+    implement(operations.ListUsers, async ({ cursor, limit }, { isClientWaiting }) => {
+      const { items, next, ...lost } = await identities.listUsers({
+        after: cursor,
+        limit,
+        skipsLost: true,
+        isClientWaiting,
+      });
       return { users: items.map(toUserJson), ...lost, cursor: next };
     }),
     implement(operations.GetUser, async ({ targetUser: name }) => {
@@ -72,10 +77,10 @@ function implementUsers(identities: Identities, providers: Providers): Implement
 
 function implementKeys(identities: Identities): Implementation[] {
   return [
-    implement(operations.ListAccessKeys, async ({ user, cursor, limit }) => {
+    implement(operations.ListAccessKeys, async ({ user, cursor, limit }, { isClientWaiting }) => {
       const { items, next, ...lost } =
         user === undefined
-          ? await identities.listKeys({ after: cursor, limit, skipsLost: true })
+          ? await identities.listKeys({ after: cursor, limit, skipsLost: true, isClientWaiting })
           : { ...(await identities.listUserKeys(user)), next: null };
       return { keys: items.map(toKeyJson), ...lost, cursor: next };
     }),
@@ -106,8 +111,13 @@ function implementKeys(identities: Identities): Implementation[] {
 
 function implementPolicies({ policies }: Identities): Implementation[] {
   return [
-    implement(operations.ListPolicies, async ({ cursor = '', limit }) => {
-      const { items, next, ...lost } = await policies.list({ after: cursor || null, limit, skipsLost: true });
+    implement(operations.ListPolicies, async ({ cursor = '', limit }, { isClientWaiting }) => {
+      const { items, next, ...lost } = await policies.list({
+        after: cursor || null,
+        limit,
+        skipsLost: true,
+        isClientWaiting,
+      });
       const builtIn = BUILT_IN_POLICIES.filter(({ name }) => name > cursor && (next === null || name < next));
       const all = [...items, ...builtIn].sort((a, b) => (a.name < b.name ? -1 : 1));
       const page = all.slice(0, limit);
@@ -133,14 +143,14 @@ function implementPolicies({ policies }: Identities): Implementation[] {
 
 function implementGroups({ groups }: Identities): Implementation[] {
   return [
-    implement(operations.ListGroups, async ({ cursor, limit }) => {
-      const { items, next, ...lost } = await groups.list({ after: cursor, limit, skipsLost: true });
+    implement(operations.ListGroups, async ({ cursor, limit }, { isClientWaiting }) => {
+      const { items, next, ...lost } = await groups.list({ after: cursor, limit, skipsLost: true, isClientWaiting });
       return { groups: items.map(toGroupJson), ...lost, cursor: next };
     }),
-    implement(operations.GetGroup, async ({ targetGroup: name }) => {
+    implement(operations.GetGroup, async ({ targetGroup: name }, { isClientWaiting }) => {
       const group = await groups.read(name);
       if (group === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Group ${name} does not exist.`);
-      return { ...toGroupJson(group), members: await groups.listMembers(name) };
+      return { ...toGroupJson(group), members: await groups.listMembers(name, isClientWaiting) };
     }),
     implement(operations.PutGroup, async ({ targetGroup: name, body: { mode, ...fields } }, context) => {
       auditChange(context, fields);

@@ -1,6 +1,7 @@
 /** Builds the gateway's object, bucket and identity services on top of the node's replicated key-value store. */
 import type { VersionGate } from '../../common/ports/version-gate.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import { runInSlice } from '../../common/pacing/time-slice.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { openCollections, type Collections } from '../../documents/collections.ts';
 import { Documents } from '../../documents/documents.ts';
@@ -26,7 +27,7 @@ import { Federation } from '../../iam/oidc/federation.ts';
 import { SsoSessions } from '../../iam/oidc/sso-sessions.ts';
 import { Sessions } from '../../iam/sts/sessions.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
-import type { Clock } from '../../common/ports/clock.ts';
+import { type Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
@@ -35,6 +36,7 @@ import { BucketMetrics } from '../../model/jobs/bucket-metrics.ts';
 import { createJobsOptions } from '../../model/jobs/jobs.ts';
 import { Notifications } from '../../services/notifications/notifications.ts';
 import type { WebhookDefinition } from '../../common/domain/webhook.ts';
+import { isReservedName } from '../../common/domain/reserved-name.ts';
 import { NO_CONFIRMED_TIME, replaceWallTime, type ClusterTime } from '../../common/ports/cluster-time.ts';
 import { ObjectModel, type ObjectModelDeps } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/cluster-secret.ts';
@@ -99,7 +101,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
   };
   const clock = replaceWallTime(deps.clock, () => clusterTime.getEstimate());
   const node = (): DhtNode | null => (isInMaintenance() ? null : startedNode());
-  const registers = createLazyRegisters(node);
+  const registers = createLazyRegisters(node, clock);
   const { rootAccessKey, rootSecretKey } = settings;
   const rootKey =
     rootAccessKey === null || rootSecretKey === null ? null : { id: rootAccessKey, secret: rootSecretKey };
@@ -270,13 +272,19 @@ function countNodesOnHost(node: DhtNode | null): number {
 /**
  * Returns a proxy for the node's key-value store (one register per key). Until the node has started, every operation
  * fails with DHT_ERR_NOT_READY.
+ *
+ * Every loop over stored records passes through `list`, or `get` of a reserved name, so these yield to the event loop.
  */
-function createLazyRegisters(node: () => DhtNode | null): Registers {
+function createLazyRegisters(node: () => DhtNode | null, clock: Clock): Registers {
   const notReady: { readonly code: ErrorCode; readonly detail: string } = {
     code: 'DHT_ERR_NOT_READY',
     detail: 'the node is starting or restoring its data',
   };
   const notApplied = Promise.resolve({ kind: 'not-applied', ...notReady } as const);
+  const get: Registers['get'] = (request) =>
+    node()?.objects.get(request) ?? Promise.resolve({ kind: 'unavailable', ...notReady });
+  const list: Registers['list'] = (request) =>
+    node()?.objects.list(request) ?? Promise.resolve({ kind: 'failed', ...notReady });
   return {
     update: (request) => node()?.objects.update(request) ?? notApplied,
     stage: (name, data) => node()?.objects.stage(name, data) ?? notApplied,
@@ -284,8 +292,8 @@ function createLazyRegisters(node: () => DhtNode | null): Registers {
     discardBody: (body) => node()?.objects.discardBody(body),
     serialize: (name, work) =>
       node()?.objects.serialize(name, work) ?? Promise.reject(new DhtError(notReady.code, notReady.detail)),
-    get: (request) => node()?.objects.get(request) ?? Promise.resolve({ kind: 'unavailable', ...notReady }),
-    list: (request) => node()?.objects.list(request) ?? Promise.resolve({ kind: 'failed', ...notReady }),
+    get: (request) => (isReservedName(request.name) ? runInSlice(clock, () => get(request)) : get(request)),
+    list: (request) => runInSlice(clock, () => list(request)),
   };
 }
 

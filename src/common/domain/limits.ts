@@ -43,6 +43,8 @@ export const MAX_META_BYTES = 2048;
 export const MAX_META_ENTRIES = 200;
 export const MAX_CONTENT_TYPE_BYTES = 256;
 export const MAX_BUCKET_POLICY_BYTES = 20 * 1024;
+/** The OIDC subjects that one user may trust. */
+export const MAX_WEB_IDENTITIES = 100;
 /** Per request of `dht import --iam`, which evaluates each of them for a page of users. */
 export const MAX_COMPARED_BUCKET_POLICIES = 20;
 /** Maximum UTF-8 length of a record's `value`. */

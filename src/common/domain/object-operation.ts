@@ -2,7 +2,7 @@
  * Requests and outcomes of the register operations between the gateway and the coordinator. A failed write is either
  * `not-applied` (definitely had no effect) or `unknown` (may have been applied).
  */
-import type { ErrorCode } from './error-catalog.ts';
+import { DhtError, type ErrorCode } from './error-catalog.ts';
 import type { OpId } from './ids.ts';
 import type { LiveRecord } from './stored-object.ts';
 
@@ -17,6 +17,11 @@ export type Meta = readonly (readonly [string, string])[];
 export type IsClientWaiting = () => boolean;
 
 export const CLIENT_ALWAYS_WAITING: IsClientWaiting = () => true;
+
+/** Ends the work of a request whose response can no longer be delivered. @throws DhtError DHT_ERR_OVERLOADED */
+export function throwIfDisconnected(isClientWaiting: IsClientWaiting = CLIENT_ALWAYS_WAITING): void {
+  if (!isClientWaiting()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
+}
 
 /** Identifies a write across client retries. */
 export interface WriteIdentity {

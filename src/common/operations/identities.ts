@@ -1,13 +1,20 @@
 /** Users, access keys, identity policies and groups. */
 import { z } from 'zod';
 import * as api from '../domain/api-types.ts';
-import { MAX_BUCKET_POLICY_BYTES, MAX_COMPARED_BUCKET_POLICIES, MAX_IAM_EXPORT_BYTES } from '../domain/limits.ts';
+import {
+  MAX_BUCKET_POLICY_BYTES,
+  MAX_COMPARED_BUCKET_POLICIES,
+  MAX_IAM_EXPORT_BYTES,
+  MAX_WEB_IDENTITIES,
+} from '../domain/limits.ts';
 import { PROVIDER_NAME, RECORD_NAME, SUBJECT } from '../domain/identity-names.ts';
 import { ROLES, USER_PERMISSIONS } from '../domain/permissions.ts';
 import { dryRunQuery, MAX_CURSOR_BYTES, pageQuery, responseField, text } from './inputs.ts';
 import { ADMIN_READ, ADMIN_WRITE, defineOperation, PERMANENT_DIRECT } from './operation.ts';
 
 const MAX_GRANTS = 1000;
+/** In one list of policies, groups, roles or permissions, including duplicates. */
+const MAX_NAMES = 100;
 
 const IDENTITY_READ = { ...ADMIN_READ, effects: [] } as const;
 const IDENTITY_WRITE = { ...ADMIN_WRITE, effects: [] } as const;
@@ -22,6 +29,7 @@ const subsetOf = <T extends string>(values: readonly T[], minLength = 0) =>
         .meta({ enum: [...values] }),
     )
     .min(minLength)
+    .max(MAX_NAMES)
     .transform((selected) => values.filter((value) => selected.includes(value)));
 
 const grant = z.strictObject({
@@ -31,7 +39,7 @@ const grant = z.strictObject({
     .describe('BUCKET/, BUCKET/PREFIX, or "" for all buckets.'),
   permissions: subsetOf(USER_PERMISSIONS, 1),
 });
-const recordNames = z.array(z.string().regex(RECORD_NAME, 'Expected the name of a policy or group')).max(100);
+const recordNames = z.array(z.string().regex(RECORD_NAME, 'Expected the name of a policy or group')).max(MAX_NAMES);
 const createMode = z.literal('create').optional().describe('Fail if the name is taken.');
 const PRECONDITION_FIELDS = {
   mode: createMode,
@@ -84,9 +92,11 @@ export const PutUser = defineOperation({
       groups: recordNames.optional().describe('If omitted, the memberships stay.'),
       isDisabled: z.boolean().optional().describe('If omitted, the status stays.'),
       ...PRECONDITION_FIELDS,
-      webIdentities: api.userSchema.shape.webIdentities.describe(
-        'From GET. Fail if the user has other web identities.',
-      ),
+      webIdentities: api.userSchema.shape.webIdentities
+        .unwrap()
+        .max(MAX_WEB_IDENTITIES)
+        .optional()
+        .describe('From GET. Fail if the user has other web identities.'),
       name: responseField,
       id: responseField,
       managedBy: responseField,

@@ -11,7 +11,7 @@ export interface Grant {
   readonly permissions: readonly UserPermission[];
 }
 
-/** `policy` may be a getter that parses on demand, so its value must not be retained. */
+/** `policy` may be a getter that parses on demand, so only `retainLimits` may retain its value. */
 export interface Limit {
   readonly policy: Policy;
   /** What `policy` is made of. Limits with identical sources are equal, so a recheck need not parse them. */
@@ -56,6 +56,15 @@ export function restrictUser(
     ...(limit && { sessionPolicies: [...(user.sessionPolicies ?? []), limit] }),
     ...(expiresMs !== undefined && { expiresMs: Math.min(expiresMs, user.expiresMs ?? Infinity) }),
   };
+}
+
+/**
+ * Returns the principal with its limits parsed, for a request that authorizes many items. Other requests could
+ * otherwise evict them from the cache between any two items. The caller must reserve their memory.
+ */
+export function retainLimits(principal: Principal): Principal {
+  if (principal.kind !== 'user' || principal.sessionPolicies === undefined) return principal;
+  return { ...principal, sessionPolicies: principal.sessionPolicies.map((limit) => ({ ...limit })) };
 }
 
 export function listLimitPolicies({ sessionPolicies = [] }: User): readonly Policy[] {

@@ -6,8 +6,6 @@ export interface WebIdentity {
   readonly subject: string;
 }
 
-export const MAX_WEB_IDENTITIES = 100;
-
 export function isSameWebIdentity(a: WebIdentity, b: WebIdentity): boolean {
   return a.provider === b.provider && a.subject === b.subject;
 }

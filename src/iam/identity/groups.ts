@@ -1,5 +1,6 @@
 /** Groups, which attach policies to many users at once. Membership is stored with each user. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
 import { Collection, type CollectionDeps, type NamedRecord, type SaveMode } from '../../documents/collection.ts';
 import { COLLECTIONS, type RecordOf } from '../../documents/collections.ts';
 import { MAX_ATTACHED_POLICIES, mergePermissions, NO_ACCESS, type Permissions, type Policies } from './policies.ts';
@@ -24,8 +25,8 @@ export class Groups extends Collection<GroupRecord> {
   }
 
   /** Returns the names of the stored users in the group. Reads every user. */
-  listMembers(name: string): Promise<readonly string[]> {
-    return this.findReferences(name);
+  listMembers(name: string, isClientWaiting?: IsClientWaiting): Promise<readonly string[]> {
+    return this.findReferences(name, isClientWaiting);
   }
 
   /**

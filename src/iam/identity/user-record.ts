@@ -2,8 +2,9 @@
 import { hash } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { USER_PERMISSIONS, type UserPermission, ROLES, type Role } from '../../common/domain/permissions.ts';
+import { MAX_WEB_IDENTITIES } from '../../common/domain/limits.ts';
 import type { Grant, User } from '../access/principal.ts';
-import { isSameWebIdentity, MAX_WEB_IDENTITIES, type WebIdentity } from '../access/web-identity.ts';
+import { isSameWebIdentity, type WebIdentity } from '../access/web-identity.ts';
 import type { NamedRecord } from '../../documents/collection.ts';
 import type { Document } from '../../documents/documents.ts';
 import { changeNames, changePolicies, type GroupChange } from './groups.ts';

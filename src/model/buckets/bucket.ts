@@ -262,6 +262,17 @@ export function toBucket(
   return bucket;
 }
 
+/** Like `retainLimits`, for the bucket policy. */
+export function retainPolicy(bucket: Bucket): Bucket {
+  if (bucket.policy === null) return bucket;
+  // Spreading the bucket would also parse its compacted rules.
+  const properties = {
+    ...Object.getOwnPropertyDescriptors(bucket),
+    access: { value: { ...bucket.access }, enumerable: true },
+  };
+  return Object.defineProperties({}, properties) as Bucket;
+}
+
 /**
  * Holds the /v1 names without a slash, under those names. It also serves what releases up to 0.3.0 stored under a
  * prefix that is not a bucket. It has default settings and no owner, and S3 cannot address it.

@@ -12,7 +12,6 @@
  */
 import { HLC_STEPS_PER_MS } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { elapsedMs } from '../../common/domain/instant.ts';
 import { isDataLost, isLostRecord } from '../../common/domain/lost-record.ts';
 import { createNoSuchBucketError, ModelError } from '../../common/domain/model-error.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -39,6 +38,8 @@ import {
 } from './bucket.ts';
 import { planDroppingBucket, type KeyScanDeps } from './key-scan.ts';
 import { REPLICATION_SUBSCRIPTION } from './replication-rules.ts';
+import { throwIfDisconnected } from '../../common/domain/object-operation.ts';
+import { runInSlice } from '../../common/pacing/time-slice.ts';
 
 interface BucketListOptions {
   readonly prefix?: string;
@@ -65,8 +66,6 @@ export interface BucketsDeps extends KeyScanDeps {
 export type BucketTarget = string | Pick<Bucket, 'name' | 'id'>;
 
 const READ_CONCURRENCY = 32;
-/** Milliseconds for which a scan of buckets may block the event loop. */
-const SCAN_SLICE_MS = 10;
 const EMPTINESS_PAGE_SIZE = 100;
 /** After this long, no cache holds a deleted bucket, unless the nodes' clocks differ by almost as much. */
 const RECENT_DELETION_MS = 24 * 3600_000;
@@ -163,19 +162,14 @@ export class Buckets {
     visit: (bucket: Bucket) => Promise<void> | void,
     { isDone = () => false, onLost }: { isDone?: () => boolean; onLost?: (name: string) => Bucket | null } = {},
   ): Promise<void> {
-    const { clock } = this.#deps;
     const find = (name: string): Promise<Bucket | null> =>
       this.find(name).catch((error: unknown) => {
         if (onLost === undefined || !isDataLost(error)) throw error;
         return onLost(name);
       });
-    let yieldedAt = clock.monotonicNow();
     for (let at = 0; at < names.length && !isDone(); at += READ_CONCURRENCY)
       for (const bucket of await Promise.all(names.slice(at, at + READ_CONCURRENCY).map(find))) {
-        if (bucket !== null) await visit(bucket);
-        if (elapsedMs(yieldedAt, clock.monotonicNow()) < SCAN_SLICE_MS) continue;
-        await this.#sleep(0);
-        yieldedAt = clock.monotonicNow();
+        if (bucket !== null) await runInSlice(this.#deps.clock, () => visit(bucket));
       }
   }
 
@@ -194,11 +188,11 @@ export class Buckets {
     { prefix = '', after = '', limit = Infinity, conditionValues = () => undefined }: BucketListOptions = {},
   ): Promise<readonly T[]> {
     if (principal.kind === 'anonymous') return [];
-    const isVisible = createBucketFilter(principal, conditionValues);
+    const isVisible = await runInSlice(this.#deps.clock, () => createBucketFilter(principal, conditionValues));
     const summaries: T[] = [];
     const names = (await this.listNames()).filter((name) => name.startsWith(prefix) && name > after);
     const visit = async (bucket: Bucket): Promise<void> => {
-      if (!isClientWaiting()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
+      throwIfDisconnected(isClientWaiting);
       if (summaries.length < limit && isVisible(bucket)) summaries.push(await summarize(bucket));
     };
     const onLost = (name: string): Bucket => ({ ...BUILT_IN_BUCKET, name });

@@ -7,6 +7,7 @@ import {
   type AccessRequest,
   type ObjectAccess,
   type Authorization,
+  type Decision,
 } from '../../iam/access/decision.ts';
 import { OBJECT_PERMISSIONS } from '../../iam/access/acl.ts';
 import type { Action } from '../../iam/access/actions.ts';
@@ -16,6 +17,9 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isDataLost } from '../../common/domain/lost-record.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
+import { throwIfDisconnected, type IsClientWaiting } from '../../common/domain/object-operation.ts';
+import { runInSlice, yieldIfDue } from '../../common/pacing/time-slice.ts';
+import type { Clock } from '../../common/ports/clock.ts';
 import { BUILT_IN_BUCKET, splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { KeyNames } from '../buckets/key-names.ts';
@@ -24,6 +28,7 @@ import type { ObjectReader } from './object-reader.ts';
 
 export interface AuthorizerDeps {
   readonly buckets: Buckets;
+  readonly clock: Clock;
   readonly keyNames: Pick<KeyNames, 'normalize'>;
   readonly reader: Pick<ObjectReader, 'findForAuthorization'>;
 }
@@ -51,7 +56,10 @@ export class Authorizer {
    * @throws DhtError if the object must be read and no quorum is available.
    */
   async authorize(query: AccessQuery, bucket: Bucket, key: string | null): Promise<Authorization | null> {
-    const decision = decide(toAccessRequest(query, bucket, key, undefined));
+    // Policies can take milliseconds to parse and evaluate, and hundreds of requests can arrive in one turn.
+    const hasPolicies = bucket.policy !== null || hasIdentityPolicies(query.principal);
+    const evaluate = (): Decision => decide(toAccessRequest(query, bucket, key, undefined));
+    const decision = hasPolicies ? await runInSlice(this.#deps.clock, evaluate) : evaluate();
     if (decision.kind !== 'needs-object') return decision.kind === 'granted' ? decision.authorization : null;
     let version: ObjectVersion | null = null;
     try {
@@ -171,7 +179,11 @@ export class Authorizer {
   }
 
   /** Returns the "bucket/" prefixes among `names` that the principal may not list. For listings that span buckets. */
-  async findUnlistable(query: Omit<AccessQuery, 'action'>, names: readonly string[]): Promise<ReadonlySet<string>> {
+  async findUnlistable(
+    query: Omit<AccessQuery, 'action'>,
+    names: readonly string[],
+    isClientWaiting?: IsClientWaiting,
+  ): Promise<ReadonlySet<string>> {
     if (isAdmin(query.principal) && !hasIdentityPolicies(query.principal)) return new Set();
     const hidden = new Set<string>();
     const unseen = new Set(names.map(getBucketPrefix).map((location) => location.slice(0, -1)));
@@ -180,6 +192,7 @@ export class Authorizer {
     await this.#deps.buckets.scan(
       [...unseen],
       async (bucket) => {
+        throwIfDisconnected(isClientWaiting);
         unseen.delete(bucket.name);
         if (hidesBuckets || (await this.authorize(toListingQuery(query, ''), bucket, null)) === null)
           hidden.add(`${bucket.name}/`);
@@ -193,9 +206,11 @@ export class Authorizer {
     );
     // Identity policies also govern the names that have a first segment but are not in a bucket.
     const listing = { ...query, action: 's3:ListBucket' } as const;
-    for (const segment of hasIdentityPolicies(query.principal) ? unseen : [])
+    for (const segment of hasIdentityPolicies(query.principal) ? unseen : []) {
+      await yieldIfDue(this.#deps.clock);
       if (segment !== '' && this.authorizeVersion(listing, BUILT_IN_BUCKET, `${segment}/`, null) === null)
         hidden.add(`${segment}/`);
+    }
     return hidden;
   }
 }

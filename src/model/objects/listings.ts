@@ -16,7 +16,12 @@ import {
 import { ignoreLost } from '../../common/domain/lost-record.ts';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
-import type { ListOutcome, ListRequest } from '../../common/domain/object-operation.ts';
+import {
+  throwIfDisconnected,
+  type ListOutcome,
+  type ListRequest,
+  type IsClientWaiting,
+} from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import { isReservedName } from '../../common/domain/reserved-name.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
@@ -27,7 +32,7 @@ import type { Ciphers } from '../encryption/object-cipher.ts';
 import type { ObjectVersion, Version } from '../records/object-version.ts';
 import { decodeHead } from '../records/record-codec.ts';
 import { EMPTY_HEAD, isBuiltIn, isInBucket, type Head } from '../records/records.ts';
-import { readPage } from '../records/scan.ts';
+import { readPage, stopOnDisconnect } from '../records/scan.ts';
 import { isWellFormedVersionId, NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
 import { KeyRegisters } from '../transaction/key-registers.ts';
 import { checkMissingVersionId } from '../transaction/plans.ts';
@@ -49,6 +54,8 @@ export interface PageRequest {
   readonly limit: number;
   /** Keeps the user metadata of keys and versions, which can take 100 KiB of heap per entry. */
   readonly includesMetadata?: boolean;
+  /** The listing fails once this returns false. It may have to skip any number of invisible keys. */
+  readonly isClientWaiting?: IsClientWaiting;
 }
 
 interface ListedEntry<V extends Version> {
@@ -226,6 +233,7 @@ export class Listings {
     const found: HeadEntry[] = [];
     let { limit, cursor } = request;
     do {
+      throwIfDisconnected(request.isClientWaiting);
       const page = await this.#readHeads({ prefix, delimiter, limit, cursor, from: FIRST_CLIENT_NAME });
       const hidden = (await findUnlistable?.(page.entries.map(({ name }) => name))) ?? new Set();
       const listable = page.entries.filter(({ name }) => !hidden.has(getBucketPrefix(name)));
@@ -259,8 +267,8 @@ export class Listings {
     });
   }
 
-  #selectLister({ includesMetadata }: PageRequest): Pick<Registers, 'list'> {
-    return includesMetadata === true ? this.#deps.registers : this.#lister;
+  #selectLister({ includesMetadata, isClientWaiting }: PageRequest): Pick<Registers, 'list'> {
+    return stopOnDisconnect(includesMetadata === true ? this.#deps.registers : this.#lister, isClientWaiting);
   }
 
   async #getBucket({ bucket: name, bucketId }: Authorization): Promise<Bucket> {
@@ -337,11 +345,11 @@ export class Listings {
 
   /** Like `#scanHeads`, but omits the common prefixes that contain no visible key. */
   async *#scanVisible(query: HeadQuery): AsyncGenerator<readonly HeadEntry[], void> {
-    const { bucket, includesHidden } = query;
+    const { bucket, includesHidden, lister } = query;
     // A head outlives its last version for as long as its events are undelivered.
     const needsProbes = hasPredecessors(bucket) || (includesHidden && bucket.subscriptions.length > 0);
     const isVisible = ({ name, head }: HeadEntry): Promise<boolean> | boolean =>
-      head !== null || this.#hasVisibleKey(bucket, name, includesHidden);
+      head !== null || this.#hasVisibleKey(bucket, name, includesHidden, lister);
     for await (const entries of this.#scanHeads(query)) {
       const visible = needsProbes ? await filterConcurrently(entries, isVisible) : entries;
       if (entries.some(lacksBucketId)) await this.#deps.buckets.checkNotDeleted(bucket);
@@ -380,9 +388,14 @@ export class Listings {
     return { entries: entries.sort((a, b) => compareNames(a.name, b.name)), cursor };
   }
 
-  async #hasVisibleKey(bucket: Bucket, prefix: string, includesHidden: boolean): Promise<boolean> {
-    for await (const page of this.#scanHeads({ bucket, prefix, delimiter: null, from: null, limit: 1, includesHidden }))
-      if (page.length > 0) return true;
+  async #hasVisibleKey(
+    bucket: Bucket,
+    prefix: string,
+    includesHidden: boolean,
+    lister = this.#lister,
+  ): Promise<boolean> {
+    const query = { bucket, prefix, delimiter: null, from: null, limit: 1, includesHidden, lister };
+    for await (const page of this.#scanHeads(query)) if (page.length > 0) return true;
     return false;
   }
 

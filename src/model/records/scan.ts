@@ -1,6 +1,12 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import type { ListedObject, ListOutcome, ListRequest } from '../../common/domain/object-operation.ts';
+import {
+  throwIfDisconnected,
+  type ListedObject,
+  type ListOutcome,
+  type ListRequest,
+  type IsClientWaiting,
+} from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 
@@ -8,6 +14,19 @@ export interface NamedRecord {
   readonly name: string;
   /** Lacks the operation history and chunk checksums, so it cannot be used to read or copy the body. */
   readonly record: LiveRecord;
+}
+
+/** Returns a lister that fails instead of reading another page for a client that has disconnected. */
+export function stopOnDisconnect(
+  registers: Pick<Registers, 'list'>,
+  isClientWaiting: IsClientWaiting | undefined,
+): Pick<Registers, 'list'> {
+  return {
+    list: (request) => {
+      throwIfDisconnected(isClientWaiting);
+      return registers.list(request);
+    },
+  };
 }
 
 /** @throws DhtError if the page cannot be read. */

@@ -6,9 +6,10 @@ import { PARTITION_KEY_END } from '../../common/domain/partition.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import { decodeRow } from '../records/record-codec.ts';
 import { getTablePrefix } from '../records/row-names.ts';
-import { scanRecords } from '../records/scan.ts';
+import { scanRecords, stopOnDisconnect } from '../records/scan.ts';
 import type { UploadEntry } from './upload-records.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
+import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
 
 /** An empty string omits the parameter. */
 export interface UploadQuery {
@@ -19,6 +20,7 @@ export interface UploadQuery {
   readonly idMarker: string;
   /** Maximum uploads and common prefixes combined. */
   readonly limit: number;
+  readonly isClientWaiting?: IsClientWaiting;
 }
 
 export interface ListedUpload extends UploadEntry {
@@ -42,7 +44,7 @@ export async function listUploads(registers: Lister, bucket: BucketRef, query: U
   const uploads: ListedUpload[] = [];
   const commonPrefixes: string[] = [];
   let last: UploadPage['next'] = null;
-  for await (const item of scanItems(registers, bucket, query)) {
+  for await (const item of scanItems(stopOnDisconnect(registers, query.isClientWaiting), bucket, query)) {
     if (uploads.length + commonPrefixes.length === query.limit) return { uploads, commonPrefixes, next: last };
     if (typeof item === 'string') commonPrefixes.push(item);
     else uploads.push(item);

@@ -1,5 +1,6 @@
 /** The S3 endpoints that administrators have registered as destinations of bucket replication. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
 import type { S3ClientDeps } from '../../common/s3-client/s3-client.ts';
 import { S3Error } from '../../common/s3-client/s3-error.ts';
 import type { ReplicationConfig } from '../../model/buckets/replication-rules.ts';
@@ -28,8 +29,8 @@ export class Targets {
   }
 
   /** Returns the names of the buckets whose rules refer to each target. */
-  listBuckets(): Promise<ReadonlyMap<string, readonly string[]>> {
-    return this.#stored.listReferences();
+  listBuckets(isClientWaiting?: IsClientWaiting): Promise<ReadonlyMap<string, readonly string[]>> {
+    return this.#stored.listReferences(isClientWaiting);
   }
 
   /** Bypasses the cache. */

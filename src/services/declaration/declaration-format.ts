@@ -15,13 +15,12 @@ import {
 } from 'yaml';
 import { z } from 'zod';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { MAX_DECLARATION_BYTES } from '../../common/domain/limits.ts';
+import { MAX_DECLARATION_BYTES, MAX_WEB_IDENTITIES } from '../../common/domain/limits.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import { USER_PERMISSIONS, ROLES } from '../../common/domain/permissions.ts';
 import { parseIdentityPolicy } from '../../iam/access/identity-policy.ts';
 import { parsePolicy } from '../../iam/access/policy.ts';
 import { RESERVED_USER_NAMES } from '../../iam/access/principal.ts';
-import { MAX_WEB_IDENTITIES } from '../../iam/access/web-identity.ts';
 import { PROVIDER_NAME, SUBJECT, RECORD_NAME, RECORD_NAME_RULE } from '../../common/domain/identity-names.ts';
 import { isBucketName, type BucketSettings, type ObjectLock } from '../../model/buckets/bucket.ts';
 import type { LifecycleRule } from '../../model/buckets/lifecycle-rules.ts';

@@ -1,6 +1,7 @@
 /** The webhooks that administrators have registered through the API or declared in this node's settings. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { WebhookDefinition } from '../../common/domain/webhook.ts';
+import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
 import { Collection, type CollectionDeps, type DeleteOptions } from '../../documents/collection.ts';
 import { COLLECTIONS } from '../../documents/collections.ts';
 import type { DocumentList } from '../../documents/documents.ts';
@@ -39,8 +40,8 @@ export class Webhooks {
   }
 
   /** Returns the names of the buckets whose rules refer to each webhook. */
-  listBuckets(): Promise<ReadonlyMap<string, readonly string[]>> {
-    return this.#stored.listReferences();
+  listBuckets(isClientWaiting?: IsClientWaiting): Promise<ReadonlyMap<string, readonly string[]>> {
+    return this.#stored.listReferences(isClientWaiting);
   }
 
   /** Bypasses the cache. */

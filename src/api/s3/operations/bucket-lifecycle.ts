@@ -37,12 +37,12 @@ export const putBucketLifecycleConfiguration: ResourceHandler = async (request, 
   const minimumSize = request.header(TRANSITION_SIZE_HEADER) || TRANSITION_SIZES[0];
   if (!TRANSITION_SIZES.some((size) => size === minimumSize))
     throw invalidArgument(TRANSITION_SIZE_HEADER, minimumSize, `The value must be ${TRANSITION_SIZES.join(' or ')}.`);
-  const root = await readConfiguration(request, 'LifecycleConfiguration');
+  const root = await readConfiguration(request, 'LifecycleConfiguration', bucket);
   let count = 0;
   const lifecycle = parseLifecycle(root, () => `${request.context.requestId}-${++count}`);
   const existingRules = new Map(bucket.lifecycle.map((rule) => [rule.id, rule]));
   const changedRules = lifecycle.filter((rule) => !isDeepStrictEqual(existingRules.get(rule.id), rule));
-  request.checkRuleEffects(bucket, { lifecycle: changedRules });
+  await request.checkRuleEffects(bucket, { lifecycle: changedRules });
   await request.store.buckets.update(
     bucket,
     createSizeLimitedChange({ lifecycle, transitionMinimumSize: minimumSize }),

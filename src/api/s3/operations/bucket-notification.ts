@@ -1,6 +1,5 @@
 /** Source: [S3] PutBucketNotificationConfiguration, "Object key name filtering". */
 import { hash } from 'node:crypto';
-import { isDeepStrictEqual } from 'node:util';
 import { formatWebhookArn, parseWebhookArn } from '../../../common/domain/webhook.ts';
 import type { NotificationRule } from '../../../model/buckets/notification-rules.ts';
 import { S3Error } from '../../http/s3-error.ts';
@@ -25,10 +24,10 @@ export const getBucketNotificationConfiguration = createGetHandler(({ notificati
 ]);
 
 export const putBucketNotificationConfiguration: ResourceHandler = async (request, _authz, bucket) => {
-  const root = await readConfiguration(request, 'NotificationConfiguration');
+  const root = await readConfiguration(request, 'NotificationConfiguration', bucket);
   const rules = root.childrenNamed('QueueConfiguration').map(parseRule);
   checkRules(rules);
-  request.checkRuleEffects(bucket, { notifications: rules });
+  await request.checkRuleEffects(bucket, { notifications: rules });
   await request.service.notifications.configure(bucket, rules);
   request.respond(200);
 };
@@ -64,19 +63,13 @@ function checkRules(rules: readonly NotificationRule[]): void {
   if (new Set(rules.map(({ webhook }) => webhook)).size > MAX_WEBHOOKS)
     throw new S3Error('InvalidArgument', `A bucket can send events to at most ${MAX_WEBHOOKS} webhooks.`);
   // As in MinIO, and unlike on AWS, rules may overlap. A webhook still gets each event once.
-  if (rules.some((a, index) => rules.slice(0, index).some((b) => isDuplicate(a, b))))
+  if (new Set(rules.map(toComparable)).size < rules.length)
     throw new S3Error('InvalidArgument', DUPLICATE_RULE_MESSAGE);
 }
 
 /** Ignores the IDs, the order of the events and the region in the ARN. */
-function isDuplicate(a: NotificationRule, b: NotificationRule): boolean {
-  const normalize = ({ webhook, events, prefix, suffix }: NotificationRule) => [
-    webhook,
-    new Set(events),
-    prefix,
-    suffix,
-  ];
-  return isDeepStrictEqual(normalize(a), normalize(b));
+function toComparable({ webhook, events, prefix, suffix }: NotificationRule): string {
+  return JSON.stringify([webhook, events.toSorted(), prefix, suffix]);
 }
 
 function formatRule({ id, arn, events, prefix, suffix }: NotificationRule): XmlNode {

@@ -27,7 +27,7 @@ export const getBucketReplication = createGetHandler(
 );
 
 export const putBucketReplication: ResourceHandler = async (request, _authz, bucket) => {
-  const root = await readConfiguration(request, 'ReplicationConfiguration');
+  const root = await readConfiguration(request, 'ReplicationConfiguration', bucket);
   const elements = root.childrenNamed('Rule');
   const destination = parseDestination(elements);
   const configuredMs = request.store.clusterTime.getEstimate();
@@ -37,7 +37,7 @@ export const putBucketReplication: ResourceHandler = async (request, _authz, buc
   const rules = elements.map((element) => parseRule(element, getSinceMs));
   checkRules(rules);
   const config = { role: root.childText('Role') ?? '', destination, rules, configuredMs };
-  request.checkRuleEffects(bucket, { replication: config });
+  await request.checkRuleEffects(bucket, { replication: config });
   await checkDestinationEffects(request, bucket, destination.bucket);
   if (Buffer.byteLength(JSON.stringify(config)) > MAX_CONFIG_BYTES)
     throw new S3Error('MaxMessageLengthExceeded', `The replication rules are limited to ${MAX_CONFIG_BYTES} bytes.`);

@@ -2,11 +2,9 @@
 import pMap from 'p-map';
 import { MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
 import { compareNames } from '../../../common/domain/name-order.ts';
-import { hasIdentityPolicies } from '../../../iam/access/principal.ts';
-import type { Budget } from '../../../iam/access/wildcard.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
-import { estimateBatchDeleteBytes } from '../../http/request-memory.ts';
+import { estimateBatchDeleteBytes, estimatePolicyBytes } from '../../http/request-memory.ts';
 import { parseDeletePrecondition } from '../conditions.ts';
 import { toS3Error } from '../error-mapping.ts';
 import { checkVersionId } from '../object-version.ts';
@@ -43,15 +41,16 @@ interface Entry {
 export async function deleteObjects(request: S3Request, initialBucket: Bucket): Promise<void> {
   const maxBytes = request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_BODY_BYTES : MAX_BODY_BYTES;
   request.context.ticket.expectBody();
-  const body = await request.readBody(maxBytes, { estimateWorkBytes: estimateBatchDeleteBytes });
+  const policyBytes = estimatePolicyBytes(request.principal, initialBucket.policy);
+  const estimateWorkBytes = (length: number): number => estimateBatchDeleteBytes(length) + policyBytes;
+  const body = await request.readBody(maxBytes, { estimateWorkBytes });
   const root = await parseXmlInSlices(body, 'Delete', request.context.clock);
-  // The policy or ACL may have changed while the body arrived.
   const bucket = await request.reloadBucket(initialBucket);
   const objects = root.childrenNamed('Object');
   if (objects.some((object) => object.childText('Key') === '')) throw malformedXml('Key must not be empty');
   const isQuiet = root.childText('Quiet') === 'true';
   const results: XmlNode[] = [];
-  const budget = { steps: request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_POLICY_STEPS : MAX_USER_POLICY_STEPS };
+  request.startBatch(request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_POLICY_STEPS : MAX_USER_POLICY_STEPS);
   // Versions of the same key must be deleted sequentially.
   const normalize = async (object: XmlElement): Promise<Entry> => ({
     object,
@@ -61,13 +60,8 @@ export async function deleteObjects(request: S3Request, initialBucket: Bucket): 
   const groups = [...byKey].sort(([a], [b]) => compareNames(a, b)).map(([, versions]) => versions);
   const deleteVersions = async (versions: readonly Entry[]): Promise<void> => {
     for (const entry of versions) {
-      const node = await deleteEntry(request, bucket, entry, budget);
-      results.push(node);
-      // A denied key involves no I/O. Yield, so that 1,000 policy evaluations in a row do not block the event loop.
-      if (node?.[0] === 'Error' && (bucket.policy !== null || hasIdentityPolicies(request.principal)))
-        await new Promise<void>((resolve) => {
-          request.context.clock.after(0, resolve);
-        });
+      await request.context.pace();
+      results.push(await deleteEntry(request, bucket, entry));
     }
   };
   await pMap(groups, deleteVersions, { concurrency: DELETE_CONCURRENCY });
@@ -78,7 +72,6 @@ async function deleteEntry(
   request: S3Request,
   initialBucket: Bucket,
   { object, key: storedKey }: Entry,
-  sharedBudget: Budget,
 ): Promise<XmlNode> {
   const key = object.requireChild('Key').text;
   const versionId = object.childText('VersionId');
@@ -89,8 +82,9 @@ async function deleteEntry(
   try {
     checkVersionId(versionId);
     await request.context.accessChecks.recheckIfDue();
+    // The policy or ACL may change while the body arrives, and between any two keys.
     const bucket = await request.reloadBucket(initialBucket);
-    const { store, principal, conditionValues } = request;
+    const { store, principal, conditionValues, sharedBudget } = request;
     const authz = await store.authorizer.authorize(
       { principal, action, conditionValues, versionId, sharedBudget },
       bucket,

@@ -26,6 +26,7 @@ export async function listMultipartUploads(request: S3Request, _authz: Authoriza
     keyMarker,
     idMarker,
     limit,
+    isClientWaiting: request.context.isClientWaiting,
   });
   const owners = uploads.map(({ owner }) => owner);
   const names = await loadDisplayNames(request, owners);

@@ -4,7 +4,7 @@ import { S3Error } from '../../http/s3-error.ts';
 import {
   buildPageNodes,
   buildVersionNodes,
-  createMetadataBuilder,
+  loadMetadataNodes,
   loadOwnerNodes,
   parseListing,
 } from '../listing-request.ts';
@@ -21,10 +21,10 @@ export async function listObjectVersions(request: S3Request, authz: Authorizatio
     throw new S3Error('InvalidArgument', 'A version-id marker cannot be specified without a key marker.');
   const after = keyMarker === '' ? null : { key: keyMarker, versionId: versionMarker === '' ? null : versionMarker };
   // Reserve memory for two pages: one of current versions and one of noncurrent versions.
-  await request.context.memory.reserve(listing.getPageBytes(2));
+  await request.context.memory.reserve(listing.getPageBytes(2, bucket));
   const page = await store.listings.listVersions(authz, { ...listing, after });
   const buildOwner = await loadOwnerNodes(request, bucket, page.versions);
-  const buildMetadata = createMetadataBuilder(request, bucket, true);
+  const metadata = await loadMetadataNodes(request, bucket, page.versions, true);
   const { next } = page;
   const extraNodes: readonly XmlNode[] = [
     ['Prefix', encode(prefix)],
@@ -33,7 +33,7 @@ export async function listObjectVersions(request: S3Request, authz: Authorizatio
     next === null ? null : ['NextKeyMarker', encode(next.key)],
     next === null || next.versionId === null ? null : ['NextVersionIdMarker', next.versionId],
   ];
-  const versions = page.versions.map(({ key, version, isLatest }): XmlNode => [
+  const versions = page.versions.map(({ key, version, isLatest }, i): XmlNode => [
     version.kind === 'object' ? 'Version' : 'DeleteMarker',
     [
       ['Key', encode(key)],
@@ -41,7 +41,7 @@ export async function listObjectVersions(request: S3Request, authz: Authorizatio
       ['IsLatest', isLatest],
       ...buildVersionNodes(version),
       buildOwner(version),
-      ...buildMetadata(key, version),
+      ...(metadata[i] ?? []),
     ],
   ]);
   request.respondXml(['ListVersionsResult', buildPageNodes(bucket, listing, page, extraNodes, versions)]);

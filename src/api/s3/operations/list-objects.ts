@@ -6,7 +6,7 @@ import { S3Error } from '../../http/s3-error.ts';
 import {
   buildVersionNodes,
   buildPageNodes,
-  createMetadataBuilder,
+  loadMetadataNodes,
   loadOwnerNodes,
   parseListing,
   type ListingRequest,
@@ -71,18 +71,13 @@ async function respondWithKeys(
   { after, hasOwner, extraNodes }: KeyListingOptions,
 ): Promise<void> {
   const { encode } = listing;
-  await request.context.memory.reserve(listing.getPageBytes(1));
+  await request.context.memory.reserve(listing.getPageBytes(1, bucket));
   const page = await request.store.listings.listKeys(authz, { ...listing, after });
   const buildOwner = hasOwner ? await loadOwnerNodes(request, bucket, page.objects) : null;
-  const buildMetadata = createMetadataBuilder(request, bucket, false);
-  const contents = page.objects.map(({ key, version }): XmlNode => [
+  const metadata = await loadMetadataNodes(request, bucket, page.objects, false);
+  const contents = page.objects.map(({ key, version }, i): XmlNode => [
     'Contents',
-    [
-      ['Key', encode(key)],
-      ...buildVersionNodes(version),
-      buildOwner?.(version) ?? null,
-      ...buildMetadata(key, version),
-    ],
+    [['Key', encode(key)], ...buildVersionNodes(version), buildOwner?.(version) ?? null, ...(metadata[i] ?? [])],
   ]);
   request.respondXml(['ListBucketResult', buildPageNodes(bucket, listing, page, extraNodes(page), contents)]);
 }

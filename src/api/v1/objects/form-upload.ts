@@ -10,6 +10,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { DhtError, ERRORS } from '../../../common/domain/error-catalog.ts';
 import { MAX_CONTENT_TYPE_BYTES, MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
 import type { WriteReceipt } from '../../../common/domain/object-operation.ts';
+import { yieldIfDue } from '../../../common/pacing/time-slice.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import { admitBody } from '../../http/admission.ts';
@@ -28,6 +29,8 @@ const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;
 /** Each file name is kept in memory twice (in the results and to detect duplicates), at up to 2 bytes per character. */
 const MEMORY_PER_RESPONSE_BYTE = 4;
 const MAX_ECHOED_LENGTH = 100;
+/** A file that is not authorized costs its client about 60 bytes, and the node up to three policy evaluations. */
+export const MAX_UNAUTHORIZED_FILES = 100;
 /** These headers only make sense for a single object. They are rejected, because ignoring them would be unsafe. */
 const SINGLE_OBJECT_HEADERS = [
   'if-match',
@@ -90,8 +93,19 @@ export async function uploadForm(
   const results: PartResult[] = [];
   const names = new Set<string>();
   let responseBytes = 0;
+  let unauthorizedCount = 0;
+  const authorizeFile: AuthorizeWrite = async (name) => {
+    // Counted in advance, because a missing bucket throws.
+    unauthorizedCount++;
+    const authz = await authorizeWrite(name);
+    if (authz !== null) unauthorizedCount--;
+    return authz;
+  };
   try {
     for (let part = await form.next(); part !== null; part = await form.next()) {
+      if (unauthorizedCount >= MAX_UNAUTHORIZED_FILES)
+        throw new DhtError('DHT_ERR_FORBIDDEN', `Too many files were denied (limit ${MAX_UNAUTHORIZED_FILES}).`);
+      await yieldIfDue(context.clock);
       const { fileName } = part.headers;
       const progress: FileProgress = { isAuthorized: false };
       const result =
@@ -99,7 +113,7 @@ export async function uploadForm(
           ? await skipField(context, part)
           : names.has(fileName)
             ? createPartProblem(context, prefix + fileName, DUPLICATE_NAME)
-            : await storeFile(context, store, authorizeWrite, part, prefix + fileName, progress);
+            : await storeFile(context, store, authorizeFile, part, prefix + fileName, progress);
       if (fileName !== null && result !== null) auditFile(context, prefix + fileName, progress, result);
       if (fileName !== null) names.add(fileName);
       if (result !== null) results.push(result);

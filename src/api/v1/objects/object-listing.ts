@@ -1,6 +1,7 @@
 /** GET /v1/objects returns one page of a cluster-wide object listing as JSON. */
 import { MAX_LIST_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
+import { retainLimits } from '../../../iam/access/principal.ts';
 import type { NamesRequest } from '../../../model/objects/listings.ts';
 import type { AccessQuery } from '../../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
@@ -8,7 +9,7 @@ import type { RequestContext } from '../../http/request-context.ts';
 import { formatEtag } from './entity-tag.ts';
 import { parseQueryText } from '../../http/object-name.ts';
 import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
-import { estimateListingBytes } from '../../http/request-memory.ts';
+import { estimateListingBytes, estimatePolicyBytes } from '../../http/request-memory.ts';
 
 /** Large enough for an object key plus overhead, in any encoding. */
 const MAX_CURSOR_BYTES = 4 * MAX_OBJECT_NAME_BYTES;
@@ -22,12 +23,18 @@ export async function listObjects(
   authz: Authorization,
   request: NamesRequest,
 ): Promise<void> {
-  const findUnlistable = (names: readonly string[]) => store.authorizer.findUnlistable(caller, names);
-  await context.memory.reserve(estimateListingBytes(request.limit));
-  const { objects, commonPrefixes, cursor } = await store.listings.listNames(
-    authz,
-    request.prefix.includes('/') ? request : { ...request, findUnlistable },
+  const { memory, isClientWaiting } = context;
+  const spansBuckets = !request.prefix.includes('/');
+  await memory.reserve(
+    estimateListingBytes(request.limit) + (spansBuckets ? estimatePolicyBytes(caller.principal) : 0),
   );
+  const query = spansBuckets ? { ...caller, principal: retainLimits(caller.principal) } : caller;
+  const findUnlistable = (names: readonly string[]) => store.authorizer.findUnlistable(query, names, isClientWaiting);
+  const { objects, commonPrefixes, cursor } = await store.listings.listNames(authz, {
+    ...request,
+    isClientWaiting,
+    ...(spansBuckets && { findUnlistable }),
+  });
   const entries = objects.map(({ name, version, revision }) => ({
     name,
     size: version.content.size,

@@ -127,6 +127,7 @@ class CallDispatcher {
       selfServiceUser: getSelfServiceUser(context),
       authorizeKeys: (scope) => authorizeKeys(services.identities, context, scope),
       conditionValues: describeCaller(context).conditionValues,
+      isClientWaiting: context.isClientWaiting,
       query,
       body,
       audit: (fields) => audit?.set(fields),
@@ -134,6 +135,8 @@ class CallDispatcher {
     const json = Buffer.from(result === undefined ? '' : JSON.stringify(result));
     context.holdResponse(200, json.length);
     if (call.isResponseEncrypted !== true) return sendText(context, call.status ?? 200, 'application/json', json);
+    // A write must be audited with its outcome.
+    if (req.method === 'GET') await context.pace();
     sendText(context, 200, 'application/octet-stream', await this.#cipher.encrypt(caller.secret, json, client.key));
   }
 }

@@ -4,6 +4,7 @@ import type { KeyScope } from '../../../api/http/gate.ts';
 import { parseJsonBody, validate } from '../../../api/http/json-requests.ts';
 import type { AccessRule, StatedEffects } from '../../../common/operations/operation.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
+import type { IsClientWaiting } from '../../../common/domain/object-operation.ts';
 import type { ConditionValues } from '../../../iam/access/condition-keys.ts';
 import type { User } from '../../../iam/access/principal.ts';
 import type { Identities } from '../../../iam/identity/identities.ts';
@@ -30,6 +31,8 @@ export interface CallRequest<Query = unknown> {
   /** A self-service call must pass this before it reads or changes a key. */
   readonly authorizeKeys: (scope: KeyScope) => Promise<void>;
   readonly conditionValues: ConditionValues;
+  /** Every loop over stored records must end once this returns false. */
+  readonly isClientWaiting: IsClientWaiting;
   readonly query: Query;
   /** Verified against the signature, and decrypted. */
   readonly body: Buffer;
@@ -60,8 +63,12 @@ export const IDENTITY_ACCESS = { ...ADMIN_KEY, effects: [] } as const;
 
 export const noQuery = z.strictObject({});
 export const accessKeyQuery = z.strictObject({ accessKey: z.string() });
-/** A query parameter that may be repeated. */
-export const repeatedParameter = z.union([z.string().transform((value) => [value]), z.array(z.string())]);
+/** Of users, groups or policies in one call. */
+export const MAX_NAMES = 1000;
+/** A query parameter that may be repeated. Yields its distinct values. */
+export const repeatedParameter = z
+  .union([z.string().transform((value) => [value]), z.array(z.string()).max(MAX_NAMES)])
+  .transform((values) => [...new Set(values)]);
 export const statusSchema = z.enum(['enabled', 'disabled']);
 
 /**

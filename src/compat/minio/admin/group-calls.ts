@@ -5,6 +5,7 @@ import { requireGroup, requireUser } from './accounts.ts';
 import {
   IDENTITY_ACCESS,
   defineCall,
+  MAX_NAMES,
   noQuery,
   parseBody,
   statusSchema,
@@ -16,7 +17,7 @@ import { AdminError } from './admin-error.ts';
 const groupQuery = z.strictObject({ group: z.string() });
 const membersBody = z.strictObject({
   group: z.string(),
-  members: z.array(z.string()).nullish(),
+  members: z.array(z.string()).max(MAX_NAMES).nullish(),
   groupStatus: z.enum(['', 'enabled', 'disabled']).optional(),
   isRemove: z.boolean(),
 });
@@ -32,9 +33,9 @@ export const GROUP_CALLS = {
     operation: 'GetGroup',
     access: IDENTITY_ACCESS,
     query: groupQuery,
-    run: async ({ services: { identities }, query }) => {
+    run: async ({ services: { identities }, query, isClientWaiting }) => {
       const group = await requireGroup(identities, query.group);
-      const members = await identities.groups.listMembers(group.name);
+      const members = await identities.groups.listMembers(group.name, isClientWaiting);
       return { name: group.name, status: toStatus(group), members, policy: group.policies.join(',') };
     },
   }),

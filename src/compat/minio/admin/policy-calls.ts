@@ -10,6 +10,7 @@ import { requireGroup, requireUser } from './accounts.ts';
 import {
   IDENTITY_ACCESS,
   defineCall,
+  MAX_NAMES,
   noQuery,
   parseBody,
   repeatedParameter,
@@ -21,7 +22,11 @@ import { extendExclusions } from './policy-exclusions.ts';
 
 const nameQuery = z.strictObject({ name: z.string() });
 const associationBody = z
-  .strictObject({ policies: z.array(z.string()).min(1), user: z.string().default(''), group: z.string().default('') })
+  .strictObject({
+    policies: z.array(z.string()).min(1).max(MAX_NAMES),
+    user: z.string().default(''),
+    group: z.string().default(''),
+  })
   .refine(({ user, group }) => (user === '') !== (group === ''), 'Specify either a user or a group');
 const setPolicyQuery = z.strictObject({
   policyName: z.string(),
@@ -60,8 +65,8 @@ export const POLICY_CALLS = {
     operation: 'ListPolicies',
     access: IDENTITY_ACCESS,
     query: noQuery,
-    run: async ({ services }) => {
-      const { items, lost = [] } = await services.identities.policies.list({ skipsLost: true });
+    run: async ({ services, isClientWaiting }) => {
+      const { items, lost = [] } = await services.identities.policies.list({ skipsLost: true, isClientWaiting });
       return Object.fromEntries([
         ...[...BUILT_IN_POLICIES, ...items].map((policy) => [policy.name, parseDocument(policy)] as const),
         ...lost.map((name) => [name, parseDocument({ name, document: PLACEHOLDER_POLICIES.lost })] as const),
@@ -132,11 +137,15 @@ async function setPolicies(request: CallRequest<z.infer<typeof setPolicyQuery>>)
 }
 
 /** As in MinIO, a name that is unknown or has no attachment is omitted. So is a lost record, which grants nothing. */
-async function listAttachments({ services, query }: CallRequest<z.infer<typeof entitiesQuery>>): Promise<object> {
+async function listAttachments({
+  services,
+  query,
+  isClientWaiting,
+}: CallRequest<z.infer<typeof entitiesQuery>>): Promise<object> {
   const { identities, clock } = services;
   const [{ items: users }, { items: groups }] = await Promise.all([
-    identities.listUsers({ skipsLost: true }),
-    identities.groups.list({ skipsLost: true }),
+    identities.listUsers({ skipsLost: true, isClientWaiting }),
+    identities.groups.list({ skipsLost: true, isClientWaiting }),
   ]);
   const mapGroups = (names: readonly string[]): readonly object[] =>
     groups
@@ -196,7 +205,10 @@ async function requirePolicy(identities: Identities, name: string): Promise<Poli
 }
 
 function splitNames(list: string): string[] {
-  return [...new Set(list.split(',').map((name) => name.trim()))].filter((name) => name !== '');
+  const names = list.split(',');
+  if (names.length > MAX_NAMES)
+    throw new AdminError('XMinioAdminInvalidArgument', `Too many policies (limit ${MAX_NAMES}).`);
+  return [...new Set(names.map((name) => name.trim()))].filter((name) => name !== '');
 }
 
 function parseDocument({ document }: PolicyRecord): unknown {

@@ -29,14 +29,14 @@ export const INFO_CALLS = {
 };
 
 /** `mc stat` prints this for a bucket. dht does not count objects and versions separately. */
-async function describeUsage({ services: { store }, caller, conditionValues }: CallRequest) {
+async function describeUsage({ services: { store }, caller, conditionValues, isClientWaiting }: CallRequest) {
   const findUsage = await store.jobs.getAllUsage();
   const summarize = (bucket: Bucket) => {
     const isVisible = store.authorizer.mayReadUsage({ principal: caller, conditionValues }, bucket);
     const { bytes = 0, objects = 0 } = (isVisible ? findUsage(bucket) : null) ?? {};
     return [bucket.name, { size: bytes, objectsCount: objects, versionsCount: objects }] as const;
   };
-  const buckets = await store.buckets.listFor(caller, summarize, () => true);
+  const buckets = await store.buckets.listFor(caller, summarize, isClientWaiting);
   return {
     bucketsCount: buckets.length,
     objectsCount: buckets.reduce((total, [, { objectsCount }]) => total + objectsCount, 0),

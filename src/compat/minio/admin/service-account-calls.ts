@@ -22,6 +22,7 @@ import {
 } from './admin-call.ts';
 import { AdminError } from './admin-error.ts';
 import { extendExclusions } from './policy-exclusions.ts';
+import { throwIfDisconnected } from '../../../common/domain/object-operation.ts';
 
 const KEY_ACCESS = { ...IDENTITY_ACCESS, isSelfService: true } as const;
 
@@ -185,10 +186,11 @@ function describeChange(fields: object): string {
 /** Temporary credentials are never listed, because they are not stored. */
 async function listAccessKeys(request: CallRequest<z.infer<typeof bulkQuery>>): Promise<object> {
   const { listType = 'all', users = [''], all } = request.query;
-  const names = all === 'true' ? await listUserNames(request) : [];
-  if (all !== 'true') for (const name of users) names.push(await findParent(request, name));
+  const names = new Set(all === 'true' ? await listUserNames(request) : []);
+  if (all !== 'true') for (const name of users) names.add(await findParent(request, name));
   const entries: [string, object][] = [];
   for (const name of names) {
+    throwIfDisconnected(request.isClientWaiting);
     const serviceAccounts = listType === 'all' || listType === 'svcacc-only' ? await listAccounts(request, name) : [];
     if (serviceAccounts.length > 0 || listType === 'all' || listType === 'users-only')
       entries.push([name, { serviceAccounts, stsKeys: [] }]);
@@ -196,10 +198,10 @@ async function listAccessKeys(request: CallRequest<z.infer<typeof bulkQuery>>): 
   return Object.fromEntries(entries);
 }
 
-async function listUserNames({ services, authorizeKeys }: CallRequest): Promise<string[]> {
+async function listUserNames({ services, authorizeKeys, isClientWaiting }: CallRequest): Promise<string[]> {
   // `mc admin accesskey ls` asks for all users first, and falls back to the caller only on this exact message.
   await authorizeKeys({}).catch(() => Promise.reject(new AdminError('AccessDenied', 'Access Denied.')));
-  const { items, lost = [] } = await services.identities.listUsers({ skipsLost: true });
+  const { items, lost = [] } = await services.identities.listUsers({ skipsLost: true, isClientWaiting });
   return [...items.map(({ name }) => name), ...lost];
 }
 

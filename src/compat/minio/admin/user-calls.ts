@@ -36,8 +36,8 @@ export const USER_CALLS = {
     access: IDENTITY_ACCESS,
     query: noQuery,
     isResponseEncrypted: true,
-    run: async ({ services }) => {
-      const { items, lost = [] } = await services.identities.listUsers({ skipsLost: true });
+    run: async ({ services, isClientWaiting }) => {
+      const { items, lost = [] } = await services.identities.listUsers({ skipsLost: true, isClientWaiting });
       return Object.fromEntries([
         ...items.map((user) => [user.name, toUserInfo(user)] as const),
         ...lost.map((name) => [name, { status: 'lost' }] as const),
