@@ -52,9 +52,11 @@ export function buildSignedHeaders(
     readonly headers?: Readonly<Record<string, string>>;
     /** Defaults to the current time. */
     readonly date?: Date;
+    /** Defaults to s3. */
+    readonly service?: string;
   },
 ): Readonly<Record<string, string>> {
-  const { timestamp, scope, key } = deriveSigningKey(secret, request.date);
+  const { timestamp, scope, key } = deriveSigningKey(secret, request.date, request.service);
   const headers = {
     host: request.host,
     'x-amz-content-sha256': hash('sha256', request.body ?? '', 'hex'),
@@ -76,13 +78,14 @@ export function buildSignedHeaders(
 function deriveSigningKey(
   secret: string,
   date = new Date(),
+  service = 's3',
 ): {
   readonly timestamp: string;
   readonly scope: string;
   readonly key: Buffer;
 } {
   const timestamp = date.toISOString().replace(/[-:]|\.\d{3}/g, '');
-  const scope = `${timestamp.slice(0, 8)}/${REGION}/s3/aws4_request`;
+  const scope = `${timestamp.slice(0, 8)}/${REGION}/${service}/aws4_request`;
   if (lastSigningKey?.secret !== secret || lastSigningKey.scope !== scope)
     lastSigningKey = { secret, scope, key: scope.split('/').reduce(hmac, Buffer.from(`AWS4${secret}`)) };
   return { timestamp, scope, key: lastSigningKey.key };
