@@ -55,7 +55,7 @@ export const MUTANTS: readonly Mutant[] = [
     'src/api/v1/bucket-handlers.ts',
     ['test/integration/v1-buckets.test.ts'],
     [
-      ['any user counts a bucket', '|| !store.authorizer.mayReadUsage(describeCaller(context), bucket)', ''],
+      ['any user counts a bucket', '&& store.authorizer.mayReadUsage(describeCaller(context), bucket)', ''],
       ['any user sees the features of a bucket', 'isSet(bucket) && isAllowed(action)', 'isSet(bucket)'],
     ],
   ),
