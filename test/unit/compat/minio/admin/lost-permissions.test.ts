@@ -59,8 +59,7 @@ const SECONDARY_CHECKS: Readonly<Record<string, Readonly<Record<string, string>>
     'setting notification rules': 'ListBucket',
     'setting replication rules': 'ListBucket GetObject GetObjectVersion GetObjectTagging',
   },
-  's3-request.ts': { [NO_LOSS]: 'DeleteObject' },
-  's3-routes.ts': { [NO_LOSS]: 'ImportObject PutObject' },
+  's3-routes.ts': { [NO_LOSS]: 'ImportObject' },
 };
 
 const toActions = (names: string): string[] => names.split(' ').map((name) => `s3:${name}`);
