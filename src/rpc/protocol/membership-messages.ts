@@ -177,7 +177,7 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
     replies: ['layout-update-reply'],
     fields: { epoch: field.u64, minVersion: field.u16 },
   },
-  /** Asks for the highest version that the receiver negotiates. Release 0.4.0 sends it before it sets the first code. */
+  /** Asks for the highest version that the receiver negotiates. Release 0.4.0 sends it before the first code. */
   'version-check': { type: 0x95, channel: 'control', replies: ['version-check-reply'], fields: {} },
   'version-check-reply': { type: 0x96, fields: { versionMax } },
   /** Sent by a leaving node to its predecessor. Only a hint that speeds up convergence; the layout is authoritative. */

@@ -1,0 +1,25 @@
+/** Mutants for the gate that guards new stored formats. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const CLUSTER = ['test/simulation/cluster/version-gate.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(
+    'src/cluster/membership/layout-leader.ts',
+    ['test/unit/cluster/membership/single-machine.test.ts'],
+    [
+      ['an older member counts as support', 'report.versionMax < version', 'false'],
+      ['a report never expires', 'elapsedMs(report.at, now) > times.pendingChangeTtlMs', 'false'],
+    ],
+  ),
+  ...createMutants('src/node/lifecycle/node-peers.ts', CLUSTER, [
+    ['an older node can join', 'min > versions.min', 'false'],
+  ]),
+  ...createMutants('src/node/lifecycle/open-store.ts', CLUSTER, [
+    [
+      'a member restarts with an older version',
+      'context.options.versions.max < getMinVersion(store.layout())',
+      'false',
+    ],
+  ]),
+];
