@@ -123,7 +123,11 @@ export const MUTANTS: readonly Mutant[] = [
       'await syncDirectory(directory); await syncDirectory(this.#directory);',
       '',
     ],
-    ['C8 a shard without a footer is not kept', 'recovered?.shard ?? logged', 'undefined'],
+    [
+      'C8 a shard without a footer is not kept',
+      'chunkBytes: this.#chunkBytes, shard: logged',
+      'chunkBytes: this.#chunkBytes',
+    ],
     ['C8 a damaged displaced shard makes another redundant', "(await readWithRetry(check)) === 'intact'", 'true'],
   ]),
   ...createMutants('src/storage/bodies/local-bodies.ts', STORE, [

@@ -554,11 +554,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   readDisplacedShard(...args: Parameters<RegisterStore['readDisplacedShard']>): Promise<BodyBytes | null> {
-    return this.#bodies.displaced.read(...args).catch(throwReadError);
+    return this.#bodies.readDisplaced(...args).catch(throwReadError);
   }
 
   readDamagedDisplacedChunk(...args: Parameters<RegisterStore['readDisplacedShard']>): Promise<DamagedChunk | null> {
-    return this.#bodies.displaced.readDamaged(...args).catch(throwReadError);
+    return this.#bodies.readDamagedDisplaced(...args).catch(throwReadError);
   }
 
   /** Returns the bodies that have displaced shards, if an accepted record references them. */
@@ -728,7 +728,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (this.#bodies.locate(key, newBodyId) === null) {
       const rejection = this.#log.failure ?? this.#checkAdmission(key, true, origin);
       if (rejection !== null) throw rejection;
-      const link = (): Promise<LinkOutcome> => this.#bodies.link(key, sourceKey, sourceBodyId, newBodyId);
+      const link = (): Promise<LinkOutcome> => this.#bodies.links.link(key, sourceKey, sourceBodyId, newBodyId);
       const outcome = await this.#runWithReserve(origin, link).catch((error: unknown) => {
         throw toBodyWriteError(error);
       });
@@ -747,12 +747,14 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     const failure = body.dataShards === undefined ? false : 'busy';
     if ((this.#log.failure ?? this.#checkAdmission(key, true, origin)) !== null) return failure;
     // A retry cannot get past a bad sector.
-    return this.#bodies.linkIdentical(key, body).catch((error: unknown) => (isUnreadable(error) ? false : failure));
+    return this.#bodies.links
+      .linkIdentical(key, body)
+      .catch((error: unknown) => (isUnreadable(error) ? false : failure));
   }
 
   async linkPartialBody(key: ObjectKey, body: BodyIdentity, origin: WriteOrigin = 'replica'): Promise<void> {
     if ((this.#log.failure ?? this.#checkAdmission(key, true, origin)) === null)
-      await this.#bodies.linkPartial(key, body).catch(() => undefined);
+      await this.#bodies.links.linkPartial(key, body).catch(() => undefined);
   }
 
   /** Runs a file operation. If it is out of space but helps to free some, releases the ballast and runs it again. */
@@ -767,7 +769,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   async discardBody(key: ObjectKey, bodyId: BodyId): Promise<void> {
     // The coordinator needs only a quorum of links, so its discard can overtake the link on a slow replica.
-    await this.#bodies.waitForLink(bodyId);
+    await this.#bodies.links.waitForLink(bodyId);
     const pin = this.getPin(bodyId);
     if (pin?.key === key) this.#discardedPins.add(pin);
     if (this.#state.isDiscardable(key, bodyId))

@@ -4,28 +4,20 @@
  * Where a node would fail to start, it corrects what it can in memory and skips the rest (protocol#salvage).
  */
 import { BODY_LIMITS } from '../common/domain/body-limits.ts';
-import { getShardSize, type ShardId } from '../common/domain/erasure-code.ts';
+import { getShardSize } from '../common/domain/erasure-code.ts';
 import { DhtError } from '../common/domain/error-catalog.ts';
 import type { BodyId } from '../common/domain/ids.ts';
 import type { ObjectKey } from '../common/domain/ring-position.ts';
 import type { ObjectRecord, RecordBody } from '../common/domain/stored-object.ts';
 import type { Clock } from '../common/ports/clock.ts';
-import type { Disk, DiskFile } from '../common/ports/disk.ts';
+import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { SkippedRange } from '../common/ports/offline-salvage.ts';
-import {
-  getBodyPath,
-  getRepairDirectory,
-  getWholeSize,
-  listFallbackPaths,
-  readBodyMetadata,
-  recoverBodyChecksums,
-  verifyChunks,
-  type BodyFileMetadata,
-} from './bodies/body-format.ts';
-import { checkBodyFile, readDamagedChunk } from './bodies/damaged-files.ts';
+import { getRepairDirectory, getWholeSize, listLinkIds, type BodyFileMetadata } from './bodies/body-format.ts';
+import { BodyVerifier } from './bodies/body-verifier.ts';
 import { openIfExists } from './bodies/disk-errors.ts';
 import { parseDisplacedFiles, type DisplacedFile } from './bodies/displaced-shards.ts';
+import { listBodyFiles, type StoredFile } from './bodies/stored-files.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log/log-format.ts';
 import type { LogSegments } from './log/log-segments.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
@@ -55,18 +47,28 @@ export type ReadOnlyOutcome =
   | { readonly kind: 'unsupported-version'; readonly version: number }
   | { readonly kind: 'corrupt'; readonly file: string; readonly detail: string };
 
-/** One replica's copy of a body, or its shard. Offsets are those of the file. */
+/** One copy of a body, or one shard. Offsets are those of the file. */
 export interface BodyCopy {
-  readonly shard?: { readonly index: number; readonly chunkBytes: number; readonly path: string };
-  /** Returns the verified bytes from `offset` to the end of their chunk. Rejects if they are corrupt. */
-  read(offset: number): Promise<Buffer>;
-  /** Returns the chunk that starts at `offset` in whatever state it is, and the length that it should have. */
-  readDamaged?(offset: number): Promise<DamagedChunk & { readonly length: number }>;
-  close(): Promise<void>;
+  /** Where it is stored, for messages. */
+  readonly label: string;
+  /** The shard number, or 0 for a full copy. */
+  readonly index: number;
+  readonly chunkBytes: number;
+  /** Returns bytes that match their checksums. Rejects if they are corrupt. */
+  read(offset: number, length: number): Promise<Buffer>;
+  /** Returns one chunk in whatever state it is. */
+  readDamaged?(offset: number, length: number): Promise<DamagedChunk>;
+  close?(): Promise<void>;
 }
 
-/** Opens one replica's copy or shard of a body. Resolves to null if the replica does not store it. */
+/** Resolves to null if there is no such copy. Rejects if it is corrupt, or its file cannot be opened. */
 export type OpenCopy = () => Promise<BodyCopy | null>;
+
+export function toMemoryCopy(label: string, bytes: Buffer): BodyCopy {
+  const read = (offset: number, length: number): Promise<Buffer> =>
+    Promise.resolve(bytes.subarray(offset, offset + length));
+  return { label, index: 0, chunkBytes: bytes.length, read };
+}
 
 /** At least a node's own limit, so that replay drops no staged body that the node kept. */
 const MAX_STAGED_BODIES = 100_000;
@@ -183,30 +185,37 @@ export class ReadOnlyStore {
     return record;
   }
 
-  /** Returns null if this node does not store the body. Rejects if it is corrupt, or its file cannot be opened. */
-  async openBody(key: ObjectKey, body: RecordBody): Promise<BodyCopy | null> {
-    const location = this.state.locateBody(key, body.bodyId, this.#deps.clock.monotonicNow());
-    if (location === null) return body.where === 'file' ? await this.#openBodyFile(body, undefined) : null;
-    if (location.at === BODY_IN_FILE) {
-      const copy = await this.#openBodyFile(body, location.shard);
-      if (copy === null) throw createDamageError(`${getBodyPath(this.directory, body.bodyId)} is missing`);
-      return copy;
+  /** Yields each place where this node may have the body, first the one that its log names. */
+  async *listCopies(key: ObjectKey, body: RecordBody): AsyncGenerator<OpenCopy, void, void> {
+    const { disk, directory } = this;
+    const { bodyId, size, sha256 } = body;
+    const location = this.state.locateBody(key, bodyId, this.#deps.clock.monotonicNow());
+    if (location !== null && location.at !== BODY_IN_FILE) {
+      const label = `the body at log position ${location.at}`;
+      return yield async () => {
+        const bytes = await this.readInlineBodyAt(location.at, size);
+        if (bytes === null) throw createDamageError(`checksum mismatch in ${label}`);
+        return toMemoryCopy(`${label} of ${directory}`, bytes);
+      };
     }
-    const bytes = verifyInlineBody(await this.#readLog(location.at, BODY_PREFIX_BYTES + body.size), body.size);
-    if (bytes === null) throw createDamageError(`checksum mismatch in the body at log position ${location.at}`);
-    return { read: (offset) => Promise.resolve(bytes.subarray(offset)), close: () => Promise.resolve() };
-  }
-
-  /** Returns the shards that this node has of a coded body besides that of `openBody` (C8). */
-  async listDisplacedShards(body: RecordBody): Promise<OpenCopy[]> {
-    this.#displacedFiles ??= this.disk
-      .list(getRepairDirectory(this.directory))
+    if (location === null && body.where !== 'file') return;
+    this.#displacedFiles ??= disk
+      .list(getRepairDirectory(directory))
       .catch(() => [])
-      .then((names) => Map.groupBy(parseDisplacedFiles(this.directory, names), ({ bodyId }) => bodyId));
-    return ((await this.#displacedFiles).get(body.bodyId) ?? []).map(({ path, shard }) => async () => {
-      const file = await openIfExists(this.disk, path, 'read');
-      return file && (await this.#toBodyCopy(file, path, true, body, shard));
+      .then((names) => Map.groupBy(parseDisplacedFiles(directory, names), (file) => file.bodyId));
+    const files = listBodyFiles(disk, directory, {
+      bodyId,
+      shard: location?.shard,
+      displaced: (await this.#displacedFiles).get(bodyId) ?? [],
+      findLinks: async () => ({ linkIds: await listLinkIds(disk, directory, bodyId), sha256 }),
     });
+    for await (const file of files)
+      yield async () => {
+        const copy = await this.#openFile(file, body);
+        if (copy === null && file.place === 'own' && location !== null)
+          throw createDamageError(`${file.path} is missing`);
+        return copy;
+      };
   }
 
   /** Whether a node has opened the directory since this store did, even on another machine. */
@@ -226,51 +235,31 @@ export class ReadOnlyStore {
     return (await catchUnreadable(this.#segments.read(position, length))) ?? Buffer.alloc(0);
   }
 
-  /** Returns null if there is no file. @param indexed - The shard that the index expects in the body's own place. */
-  async #openBodyFile(body: RecordBody, indexed: ShardId | undefined): Promise<BodyCopy | null> {
-    const { bodyId } = body;
-    const bodyPath = getBodyPath(this.directory, bodyId);
-    for (const path of [bodyPath, ...listFallbackPaths(this.directory, bodyId)]) {
-      const file = await openIfExists(this.#deps.disk, path, 'read');
-      if (file !== null) return await this.#toBodyCopy(file, path, path === bodyPath, body, indexed);
-    }
-    return null;
-  }
-
-  async #toBodyCopy(
-    file: DiskFile,
-    path: string,
-    isInPlace: boolean,
-    body: BodyIdentity,
-    indexed: ShardId | undefined,
-  ): Promise<BodyCopy> {
+  /** Returns null if there is no file. */
+  async #openFile({ path, shard: named }: StoredFile, body: BodyIdentity): Promise<BodyCopy | null> {
+    const file = await openIfExists(this.disk, path, 'read');
+    if (file === null) return null;
     const { bodyId, dataShards } = body;
+    const chunkBytes = this.#deps.chunkBytes ?? BODY_LIMITS.chunkBytes;
     const size = getShardSize(body.size, dataShards);
-    const metadata = await readBodyMetadata(file, bodyId).catch(() => null);
-    const isMismatch = !isInPlace && (await checkBodyFile(file, bodyId).catch(() => null)) === 'mismatch';
-    const chunkBytes = metadata?.chunkBytes ?? this.#deps.chunkBytes ?? BODY_LIMITS.chunkBytes;
-    const checksums = metadata ?? (await recoverBodyChecksums(file, bodyId, size, chunkBytes).catch(() => null));
-    const shard = checksums?.shard ?? (metadata === null && isInPlace ? indexed : undefined);
-    const isOtherBody = isMismatch || (metadata !== null && !describesBody(metadata, body));
+    const verifier = new BodyVerifier(file, { bodyId, size, chunkBytes, shard: named });
+    const trailer = await readWithRetry(() => verifier.readTrailer()).catch(() => null);
+    const { metadata, shard } = trailer ?? { metadata: null, shard: named };
+    const isOtherBody = metadata !== null && !describesBody(metadata, body);
     if (isOtherBody || shard?.dataShards !== dataShards) {
       await file.close();
       throw createDamageError(`${isOtherBody ? 'SHA-256 mismatch' : 'unknown shard number'} in ${path}`);
     }
     return {
-      ...(shard && { shard: { index: shard.index, chunkBytes, path } }),
-      read: async (offset) => {
-        const chunk = Math.floor(offset / chunkBytes);
-        const start = chunk * chunkBytes;
-        const length = Math.min(chunkBytes, size - start);
-        const bytes = await file.read(start, length);
-        if (bytes.length !== length || checksums === null || !verifyChunks(bytes, chunk, checksums))
-          throw createDamageError(`checksum mismatch at offset ${start} of ${path}`);
-        return bytes.subarray(offset - start);
+      label: path,
+      index: shard?.index ?? 0,
+      chunkBytes: metadata?.chunkBytes ?? chunkBytes,
+      read: async (offset, length) => {
+        const found = await verifier.read(offset, length);
+        if (found === null) throw createDamageError(`checksum mismatch at offset ${offset} of ${path}`);
+        return found.bytes;
       },
-      readDamaged: async (offset) => {
-        const length = Math.min(chunkBytes, size - offset);
-        return { ...(await readDamagedChunk(file, { bodyId, size, chunkBytes }, offset, length)), length };
-      },
+      readDamaged: (offset, length) => verifier.readDamaged(offset, length),
       close: () => file.close(),
     };
   }

@@ -75,6 +75,8 @@ export interface BodyBytes {
   readonly size: number;
   /** Absent for a full copy, and for a file whose shard number neither its footer nor the index can tell. */
   readonly shard?: ShardId | undefined;
+  /** The bytes are from a set-aside file or another link's, and so do not make this node a replica. */
+  readonly isMisplaced?: true;
 }
 
 /** The bytes that remain of a chunk that cannot be verified. They may be fewer than the chunk's length. */

@@ -146,14 +146,17 @@ async function hashFiles(directory: string): Promise<Record<string, string>> {
   return digests;
 }
 
-/** Flips one bit in the first file of the node that contains the bytes. */
-async function corrupt(node: number, bytes: Buffer): Promise<void> {
+/** Adding the generator polynomial of CRC32 to a message keeps its checksum. */
+const CRC_POLYNOMIAL = [0x41, 0x06, 0x71, 0xdb, 0x01];
+
+/** Flips bits, by default one, in the first file of the node that contains the bytes. */
+async function corrupt(node: number, bytes: Buffer, masks: readonly number[] = [1]): Promise<void> {
   for (const name of Object.keys(await hashFiles(getDirectory(node)))) {
     const file = path.join(getDirectory(node), name);
     const content = await fs.readFile(file);
     const at = content.indexOf(bytes);
     if (at < 0) continue;
-    content.writeUInt8(content.readUInt8(at) ^ 1, at);
+    for (const [i, mask] of masks.entries()) content.writeUInt8(content.readUInt8(at + i) ^ mask, at + i);
     return await fs.writeFile(file, content);
   }
   throw new Error('The node does not store these bytes.');
@@ -312,6 +315,26 @@ test('reads around corruption, and leaves no file for an object that it cannot r
     '_dht/manifest.jsonl': expect.any(String) as string,
     'photos/large': hash('sha256', LARGE),
     'photos/small': hash('sha256', 'an inline body'),
+  });
+});
+
+test('reads around copies that are wrong although their checksums match', async () => {
+  await putObject('large', LARGE, null);
+  await putObject('encrypted', LARGE, { kind: 'sse-s3' });
+  await putObject('small', 'an inline body', null);
+  await fixture.complete(await fixture.startUpload('the only part', 'multipart'));
+  await replicate([0, 1, 2]);
+  await stopNodes();
+  const bodies = [...fixture.registers.entries].filter(([name, { body }]) => !isSystemName(name) && body.length > 8);
+  for (const [, { body }] of bodies) for (const node of [0, 1]) await corrupt(node, Buffer.from(body), CRC_POLYNOMIAL);
+
+  expect((await runExport([0, 1, 2], [], SECRET)).failures).toEqual({});
+
+  expect(await hashFiles(path.join(root, 'out', BUCKET))).toEqual({
+    large: hash('sha256', LARGE),
+    encrypted: hash('sha256', LARGE),
+    small: hash('sha256', 'an inline body'),
+    multipart: hash('sha256', 'the only part'),
   });
 });
 

@@ -7,7 +7,7 @@ import type { SimNode } from '../simulation/harness/sim-node.ts';
 const CRC_POLYNOMIAL = 0x1db710641n;
 
 /** Changes five bytes from `offset` on, so that every checksum of the file still matches. */
-export function forgeShard({ disk }: SimNode, { path }: ShardFile, offset: number): void {
+export function forgeShard({ disk }: SimNode, { path }: Pick<ShardFile, 'path'>, offset: number): void {
   for (let bit = 0; bit <= 32; bit++)
     if ((CRC_POLYNOMIAL >> BigInt(bit)) & 1n) disk.flipBit(path, offset + (bit >> 3), bit & 7);
 }

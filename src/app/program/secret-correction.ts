@@ -10,7 +10,7 @@ import { KEYRING_NAME } from '../../documents/reserved-names.ts';
 import { unwrapWithAny } from '../../iam/identity/keyring.ts';
 import { deriveWrappingKey, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import { SECRET_FILE } from '../../platform/runtime/drive-files.ts';
-import { withFile } from '../../storage/bodies/damaged-files.ts';
+import { withFile } from '../../storage/bodies/disk-errors.ts';
 import { correctBit, type Correction } from '../../storage/log/damaged-batch.ts';
 
 export interface SecretCorrection extends Correction {

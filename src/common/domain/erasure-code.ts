@@ -82,3 +82,8 @@ export function findStripe(size: number, dataShards: number, chunkBytes: number,
     cellBytes: getShardSize(length, dataShards),
   };
 }
+
+/** Undefined stands for a full copy. */
+export function isSameShard(a: ShardId | undefined, b: ShardId | undefined): boolean {
+  return a?.dataShards === b?.dataShards && a?.index === b?.index;
+}

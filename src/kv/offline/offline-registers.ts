@@ -28,7 +28,7 @@ import type { NotApplied, Registers } from '../../common/domain/register-update.
 import type { LiveRecord, ObjectRecord } from '../../common/domain/stored-object.ts';
 import { getSlice } from '../../common/encoding/system-record-encoding.ts';
 import type { Log } from '../../common/ports/log.ts';
-import type { OpenCopy } from '../../storage/read-only-store.ts';
+import { toMemoryCopy, type OpenCopy } from '../../storage/read-only-store.ts';
 import { formatDiskError } from '../../storage/bodies/disk-errors.ts';
 import type { RegisterSummary } from '../../storage/register-store.ts';
 import { FailoverReader } from './failover-reader.ts';
@@ -164,7 +164,6 @@ class MergedStores {
       const found = slice?.records.find((candidate) => candidate.key === key);
       if (found === undefined) continue;
       const { accepted, record, body } = found;
-      const copy = { read: (offset: number) => Promise.resolve(body.subarray(offset)), close: () => Promise.resolve() };
       candidates.push({
         accepted,
         version: record.version,
@@ -172,7 +171,7 @@ class MergedStores {
         size: body.length,
         isHidden: false,
         load: () => Promise.resolve(record),
-        openBody: () => Promise.resolve(copy),
+        openBody: () => Promise.resolve(toMemoryCopy('a copy of the system records', body)),
       });
     }
     return candidates;
@@ -193,13 +192,11 @@ class MergedStores {
   #openBody(name: string, { body }: LiveRecord, range: ByteRange, winners: readonly Candidate[]): BodyReader {
     const key = objectKey(name, this.#nodes.layout.keyBits);
     const sources = [
-      ...this.#nodes.bodyStores.map((store) => () => store.openBody(key, body)),
-      ...winners.flatMap(({ openBody }) => openBody ?? []),
+      ...this.#nodes.bodyStores.map((store) => store.listCopies(key, body)),
+      ...winners.flatMap(({ openBody }) => (openBody === undefined ? [] : [[openBody].values()])),
     ];
     const { missingNodes } = this.#nodes.getReplicas(getNamePosition(name, this.#nodes.layout.keyBits));
-    const listDisplacedShards = async (): Promise<OpenCopy[]> =>
-      (await Promise.all(this.#nodes.bodyStores.map((store) => store.listDisplacedShards(body)))).flat();
-    return new FailoverReader({ onDamage: this.#warn(name), missingNodes, listDisplacedShards }, body, range, sources);
+    return new FailoverReader({ onDamage: this.#warn(name), missingNodes }, body, range, sources);
   }
 
   #warn(name: string): (error: unknown) => undefined {

@@ -19,7 +19,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import type { ShardId } from '../../common/domain/erasure-code.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
+import { type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskSpace } from '../../common/ports/disk.ts';
@@ -39,7 +39,7 @@ import {
   getStagedPath,
   getChecksumsPath,
   getRepairDirectory,
-  parseBodyFileName,
+  listLinkIds,
   type BodyFileMetadata,
 } from './body-format.ts';
 import { BodyDirectories } from './body-directories.ts';
@@ -267,11 +267,8 @@ export class BodyFiles {
 
   /** Returns the committed bodies that have the same link prefix, and so probably the same data. */
   async listSiblings(bodyId: BodyId): Promise<readonly BodyId[]> {
-    const prefix = getLinkPrefix(bodyId);
-    return (await this.#deps.disk.list(getBodyDirectory(this.#options.directory, bodyId)))
-      .filter((name) => name.startsWith(prefix) && name !== bodyId)
-      .flatMap((name) => parseBodyFileName(name) ?? [])
-      .filter((siblingId) => this.isSettled(siblingId));
+    const linkIds = await listLinkIds(this.#deps.disk, this.#options.directory, bodyId);
+    return linkIds.filter((linkId) => this.isSettled(linkId));
   }
 
   /** Returns an ID that hard links share, or null if the file is missing or unreadable. */

@@ -32,7 +32,7 @@ import { getLinkPrefix, isValidId } from '../../common/domain/ids.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { checksum, CHECKSUM_BLOCK_BYTES } from '../../common/encoding/checksum.ts';
-import type { DiskFile } from '../../common/ports/disk.ts';
+import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { correctFrame } from '../log/damaged-batch.ts';
 import { catchUnreadable } from '../unreadable.ts';
 
@@ -114,15 +114,18 @@ export function getSetAsideDirectory(directory: string): string {
   return `${directory}/salvaged/files`;
 }
 
-/** Returns the places, other than `getBodyPath`, that may have a body's last intact chunks. */
-export function listFallbackPaths(directory: string, bodyId: BodyId): readonly string[] {
-  return [getQuarantinePath(directory, bodyId), `${getSetAsideDirectory(directory)}/${bodyId}`];
-}
-
 /** Parses a file name under `staging/` or `bodies/`. Returns null for files that the store did not create. */
 export function parseBodyFileName(name: string): BodyId | null {
   const id = name.endsWith(CHECKSUMS_SUFFIX) ? name.slice(0, -CHECKSUMS_SUFFIX.length) : name;
   return isValidId(id) ? (id as BodyId) : null;
+}
+
+/** Returns the other bodies with the same link prefix, and so probably the same data. */
+export async function listLinkIds(disk: Disk, directory: string, bodyId: BodyId): Promise<BodyId[]> {
+  const prefix = getLinkPrefix(bodyId);
+  return (await disk.list(getBodyDirectory(directory, bodyId)))
+    .filter((name) => name.startsWith(prefix) && name !== bodyId)
+    .flatMap((name) => parseBodyFileName(name) ?? []);
 }
 
 /** Stands in for the lost checksum of a chunk in a partial copy. It never matches, but shows that the chunk might. */
@@ -223,7 +226,7 @@ export async function readBodyMetadata(
  * @returns Null if the file ends before its checksums, or if its footer is intact and names another body or version.
  */
 export async function recoverBodyChecksums(
-  file: DiskFile,
+  file: ReadableFile,
   bodyId: BodyId,
   size: number,
   chunkBytes: number,

@@ -18,18 +18,15 @@ import type { BodyId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { BodyBytes } from '../register-store.ts';
-import { openIfExists } from './disk-errors.ts';
 import {
   getBodyPath,
   getFileBytes,
   readBodyMetadata,
-  recoverBodyChecksums,
-  type BodyChecksums,
   type BodyFileMetadata,
   type ReadableFile,
 } from './body-format.ts';
-import { readVerified } from './body-range.ts';
-import { withFile } from './damaged-files.ts';
+import { BodyVerifier } from './body-verifier.ts';
+import { openIfExists, withFile } from './disk-errors.ts';
 import { catchUnreadable } from '../unreadable.ts';
 
 export interface BodyHandlesDeps {
@@ -65,9 +62,11 @@ interface Handle {
 
 interface OpenFile {
   readonly file: DiskFile;
-  readonly metadata: BodyChecksums;
-  /** The bytes of the whole file, until the read that opened it takes them. */
-  content: Buffer | null;
+  readonly verifier: BodyVerifier;
+  readonly size: number;
+  readonly isTrailerIntact: boolean;
+  /** Reads the whole file from memory, until the read that opened it takes it. */
+  preloaded: BodyVerifier | null;
 }
 
 type OpenResult = OpenFile | 'missing' | 'corrupt';
@@ -103,7 +102,7 @@ export class BodyHandles {
   /**
    * Reads and verifies bytes [offset, offset + length). An empty read only opens the file. Disk errors propagate.
    *
-   * @param expectedSize - The body's size, if known. With it, a file whose trailer is damaged can still be read.
+   * @param expectedSize - The body's size, if known. It locates the checksums of a file whose trailer is damaged.
    */
   async read(bodyId: BodyId, offset: number, length: number, expectedSize?: number): Promise<BodyRead> {
     const handle = this.#acquire(bodyId, expectedSize, offset === 0 && length >= (expectedSize ?? Infinity));
@@ -113,15 +112,11 @@ export class BodyHandles {
         this.#evict(bodyId, handle);
         return { kind: result };
       }
-      const { metadata, content } = result;
-      const file = content === null ? result.file : toMemoryFile(content);
-      result.content = null;
-      const { size, shard } = metadata;
-      const end = Math.min(offset + length, size);
-      if (end < size) this.#trackPartialRead(bodyId);
-      const bytes = end <= offset ? Buffer.alloc(0) : await readVerified(file, metadata, { start: offset, end });
-      if (bytes !== null)
-        return { kind: 'read', bytes, size, shard, isTrailerIntact: metadata.spareTables === undefined };
+      const verifier = result.preloaded ?? result.verifier;
+      result.preloaded = null;
+      if (offset + length < result.size) this.#trackPartialRead(bodyId);
+      const found = await verifier.read(offset, length);
+      if (found !== null) return { kind: 'read', isTrailerIntact: result.isTrailerIntact, ...found };
       this.#evict(bodyId, handle);
       return { kind: 'corrupt' };
     } catch (error) {
@@ -219,15 +214,22 @@ export class BodyHandles {
     const file = await openIfExists(this.#deps.disk, getBodyPath(directory, bodyId), 'read');
     if (file === null) return 'missing';
     try {
+      const expected = { bodyId, chunkBytes, size: expectedSize };
       if (mode !== 'checked' && expectedSize !== undefined) {
         const fileBytes = getFileBytes(expectedSize, chunkBytes);
         const content = mode === 'whole' ? await catchUnreadable(file.read(0, fileBytes)) : null;
-        const metadata = await readBodyMetadata(content === null ? file : toMemoryFile(content), bodyId, fileBytes);
-        if (metadata !== null) return { file, metadata, content };
+        const inMemory = content && toMemoryFile(content);
+        const metadata = await readBodyMetadata(inMemory ?? file, bodyId, fileBytes);
+        if (metadata !== null) {
+          const verifier = new BodyVerifier(file, expected, metadata);
+          const preloaded = inMemory && new BodyVerifier(inMemory, expected, metadata);
+          return { file, verifier, size: metadata.size, isTrailerIntact: true, preloaded };
+        }
       }
-      let metadata: BodyChecksums | null = await readBodyMetadata(file, bodyId);
-      if (expectedSize !== undefined) metadata ??= await recoverBodyChecksums(file, bodyId, expectedSize, chunkBytes);
-      if (metadata !== null) return { file, metadata, content: null };
+      const verifier = new BodyVerifier(file, expected);
+      const { metadata, checksums } = await verifier.readTrailer();
+      if (checksums !== null)
+        return { file, verifier, size: checksums.size, isTrailerIntact: metadata !== null, preloaded: null };
     } catch (error) {
       await file.close();
       throw error;

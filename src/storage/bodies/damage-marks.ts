@@ -39,6 +39,8 @@ export async function loadDamageMarks(
   return marks;
 }
 
+export const CORRUPT: DamageMark = { kind: 'corrupt', offset: 0 };
+
 export class DamageMarks {
   readonly #disk: Disk;
   readonly #directory: string;
@@ -76,6 +78,12 @@ export class DamageMarks {
         await this.#disk.syncDirectory(this.#directory);
       });
     return previous === undefined;
+  }
+
+  /** Replaces the mark of a body that has a new file. */
+  reset(bodyId: BodyId, isPartial: boolean): void {
+    if (!isPartial || this.get(bodyId)?.kind !== 'corrupt') this.delete(bodyId);
+    if (isPartial) this.add(bodyId, CORRUPT);
   }
 
   delete(bodyId: BodyId): void {

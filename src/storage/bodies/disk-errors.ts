@@ -89,3 +89,9 @@ export async function removeIfExists(disk: Disk, path: string): Promise<void> {
     if (getDiskErrorCode(error) !== 'ENOENT') throw error;
   }
 }
+
+/** Runs `use` on the open file. Returns null if the file does not exist. */
+export async function withFile<T>(disk: Disk, path: string, use: (file: DiskFile) => Promise<T>): Promise<T | null> {
+  const file = await openIfExists(disk, path, 'read');
+  return file === null ? null : await use(file).finally(() => file.close());
+}

@@ -9,30 +9,23 @@
 import type { ShardId } from '../../common/domain/erasure-code.ts';
 import { isValidId, type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import type { BodyBytes, DamagedChunk, UnreferencedBody } from '../register-store.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import type { UnreferencedBody } from '../register-store.ts';
 import { catchUnreadable, readWithRetry } from '../unreadable.ts';
-import {
-  getBodyPath,
-  getRepairDirectory,
-  inferBodySize,
-  readBodyMetadata,
-  recoverBodyChecksums,
-} from './body-format.ts';
-import { readVerified } from './body-range.ts';
+import { getBodyPath, getRepairDirectory } from './body-format.ts';
 import type { BodyReference } from './body-references.ts';
-import { checkBodyFile, readDamagedChunk, withFile } from './damaged-files.ts';
-import { isLinkUnsupported, removeIfExists } from './disk-errors.ts';
+import { BodyVerifier } from './body-verifier.ts';
+import { isLinkUnsupported, removeIfExists, withFile } from './disk-errors.ts';
+import type { StoredFile } from './stored-files.ts';
 
 export interface DisplacedShardsDeps {
   readonly disk: Disk;
   readonly syncDirectory: (path: string) => Promise<void>;
 }
 
-export interface DisplacedFile {
+export interface DisplacedFile extends StoredFile {
   readonly bodyId: BodyId;
   readonly shard: ShardId;
-  readonly path: string;
 }
 
 interface Entry {
@@ -48,7 +41,8 @@ export function parseDisplacedFiles(directory: string, names: readonly string[])
   return names.flatMap((name) => {
     const [, id = '', dataShards, index] = /^(\w+)\.shard-(\d+)-(\d+)\+*$/.exec(name) ?? [];
     const shard = { dataShards: Number(dataShards), index: Number(index) };
-    return isValidId(id) ? { bodyId: id as BodyId, shard, path: `${getRepairDirectory(directory)}/${name}` } : [];
+    const path = `${getRepairDirectory(directory)}/${name}`;
+    return isValidId(id) ? { place: 'displaced', bodyId: id as BodyId, shard, path } : [];
   });
 }
 
@@ -90,6 +84,10 @@ export class DisplacedShards {
     return entry === undefined ? [] : [...new Set(entry.files.map(({ shard }) => shard.index))];
   }
 
+  listFiles(bodyId: BodyId): readonly DisplacedFile[] {
+    return this.#entries.get(bodyId)?.files ?? [];
+  }
+
   listPaths(): string[] {
     return [...this.#entries.values()].flatMap(({ files }) => files.map(({ path }) => path));
   }
@@ -118,8 +116,7 @@ export class DisplacedShards {
    */
   async inherit(link: BodyReference, sourceId: BodyId, own: { logged: ShardId | undefined } | null): Promise<void> {
     if (own !== null) await this.#keepFile(link, sourceId, own.logged, () => true);
-    for (const { shard, path } of this.#entries.get(sourceId)?.files ?? [])
-      await this.#enqueue(() => this.#link(link, shard, path));
+    for (const { shard, path } of this.listFiles(sourceId)) await this.#enqueue(() => this.#link(link, shard, path));
   }
 
   async #keepFile(
@@ -129,14 +126,11 @@ export class DisplacedShards {
     isWanted: (shard: ShardId) => boolean,
   ): Promise<void> {
     const source = getBodyPath(this.#directory, bodyId);
-    const footer = await readWithRetry(() =>
-      withFile(this.#deps.disk, source, async (file) => {
-        const metadata = await readBodyMetadata(file, bodyId);
-        if (metadata !== null) return metadata;
-        const size = inferBodySize(await file.size(), this.#chunkBytes);
-        const recovered = await catchUnreadable(recoverBodyChecksums(file, bodyId, size, this.#chunkBytes));
-        return { shard: recovered?.shard ?? logged };
-      }).then((found) => found ?? ('missing' as const)),
+    const expected = { bodyId, chunkBytes: this.#chunkBytes, shard: logged };
+    const footer = await readWithRetry(
+      async () =>
+        (await withFile(this.#deps.disk, source, (file) => new BodyVerifier(file, expected).readTrailer())) ??
+        ('missing' as const),
     );
     if (footer === 'missing') return;
     const shard = footer === null ? logged : footer.shard;
@@ -149,7 +143,7 @@ export class DisplacedShards {
   async #link({ key, bodyId }: UnreferencedBody, shard: ShardId, source: string): Promise<void> {
     const { disk, syncDirectory } = this.#deps;
     const directory = getRepairDirectory(this.#directory);
-    const earlier = this.#entries.get(bodyId)?.files.filter((file) => file.shard.index === shard.index) ?? [];
+    const earlier = this.listFiles(bodyId).filter((file) => file.shard.index === shard.index);
     if (!(await this.#isRedundant(source, earlier))) {
       let path = `${directory}/${bodyId}.shard-${shard.dataShards}-${shard.index}`;
       while (earlier.some((file) => file.path === path)) path += '+';
@@ -160,7 +154,7 @@ export class DisplacedShards {
         if (!isLinkUnsupported(error)) throw error;
         return disk.rename(source, path);
       });
-      this.#add(key, { bodyId, shard, path });
+      this.#add(key, { place: 'displaced', bodyId, shard, path });
     }
     await syncDirectory(directory);
     await syncDirectory(this.#directory);
@@ -171,49 +165,11 @@ export class DisplacedShards {
     const { disk } = this.#deps;
     for (const { bodyId, path } of files) {
       const [id, sourceId] = await Promise.all([path, source].map((name) => disk.getFileId(name).catch(() => name)));
-      const check = (): Promise<unknown> => withFile(disk, path, (file) => checkBodyFile(file, bodyId));
+      const check = (): Promise<unknown> =>
+        withFile(disk, path, (file) => new BodyVerifier(file, { bodyId, chunkBytes: this.#chunkBytes }).check());
       if (id === sourceId || (await readWithRetry(check)) === 'intact') return true;
     }
     return false;
-  }
-
-  /** Returns null if the bytes are missing or corrupt. Disk errors propagate. @param size - The size of a shard. */
-  read(bodyId: BodyId, index: number, size: number, offset: number, length: number): Promise<BodyBytes | null> {
-    return this.#readFirst(bodyId, index, async (file, shard) => {
-      const metadata = await readBodyMetadata(file, bodyId);
-      const checksums = metadata ?? (await recoverBodyChecksums(file, bodyId, size, this.#chunkBytes));
-      if (checksums?.size !== size || (metadata !== null && metadata.shard?.index !== index)) return null;
-      const end = Math.min(offset + length, size);
-      const bytes = end <= offset ? Buffer.alloc(0) : await readVerified(file, checksums, { start: offset, end });
-      return bytes && { bytes, size, shard };
-    });
-  }
-
-  /** Like `read`, for a chunk in whatever state it is. */
-  readDamaged(
-    bodyId: BodyId,
-    index: number,
-    size: number,
-    offset: number,
-    length: number,
-  ): Promise<DamagedChunk | null> {
-    return this.#readFirst(bodyId, index, async (file, shard) => {
-      const chunk = await readDamagedChunk(file, { bodyId, size, chunkBytes: this.#chunkBytes }, offset, length);
-      return { shard, ...chunk };
-    });
-  }
-
-  async #readFirst<T>(
-    bodyId: BodyId,
-    index: number,
-    read: (file: DiskFile, shard: ShardId) => Promise<T | null>,
-  ): Promise<T | null> {
-    for (const { shard, path } of this.#entries.get(bodyId)?.files ?? []) {
-      if (shard.index !== index) continue;
-      const result = await readWithRetry(() => withFile(this.#deps.disk, path, (file) => read(file, shard)));
-      if (result !== null) return result;
-    }
-    return null;
   }
 
   /** Deletes these shards of the body, by default all. Disk errors propagate. */

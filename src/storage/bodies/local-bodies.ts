@@ -10,29 +10,27 @@
  */
 import { createHash, hash } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
-import { assert } from '../../common/domain/assert.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
-import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
-import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids.ts';
+import { getShardSize, isSameShard, type ShardId } from '../../common/domain/erasure-code.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import { UNKNOWN_SHA256, type RecordBody } from '../../common/domain/stored-object.ts';
+import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { LogCache } from '../log/log-cache.ts';
 import { BodyFiles } from './body-files.ts';
-import { getWholeSize, readBodyMetadata, type BodyFileMetadata } from './body-format.ts';
+import { getWholeSize, listLinkIds } from './body-format.ts';
 import type { BodyRead } from './body-handles.ts';
 import type { BodyInventory } from './body-inventory.ts';
 import type { BodyReference } from './body-references.ts';
-import { isOutOfSpace } from './disk-errors.ts';
-import { DamageMarks, type DamageMark } from './damage-marks.ts';
-import { checkBodyFile, DamagedFiles, withFile } from './damaged-files.ts';
+import { BodyLinks } from './body-links.ts';
+import { CORRUPT, DamageMarks, type DamageMark } from './damage-marks.ts';
 import { DisplacedShards } from './displaced-shards.ts';
 import { verifyInlineBody } from '../log/write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
 import type { LogRecord } from '../log/log-record.ts';
+import { parseAcceptedRecord } from '../log/stored-record.ts';
 import type {
   BodyBytes,
   BodyCheck,
@@ -40,10 +38,11 @@ import type {
   BodyIdentity,
   BodyWriter,
   DamagedChunk,
-  LinkOutcome,
+  RegisterStore,
 } from '../register-store.ts';
 import { SharedFiles } from './shared-files.ts';
 import type { BodyLocation } from './staged-bodies.ts';
+import { listBodyFiles, StoredFileReader, type BodyFilesQuery, type StoredFile } from './stored-files.ts';
 import type { StoreState } from '../store-state.ts';
 import { catchUnreadable, isUnreadable, readOrReport, readWithRetry } from '../unreadable.ts';
 
@@ -77,32 +76,25 @@ export interface LocalBodiesOptions {
   readonly keepsDisplaced: boolean;
 }
 
+type DisplacedRange = Parameters<RegisterStore['readDisplacedShard']>;
+
 const EMPTY_BODY: BodyBytes = { bytes: Buffer.alloc(0), size: 0 };
 /** Bytes verified between throttling delays. */
 const VERIFY_CHUNK_BYTES = 1024 * 1024;
-/** Forgetting a verified file only costs another read of it. */
-const MAX_VERIFIED_FILES = 4096;
-/** A link counts as a verified replica, so it must not rely on a check that later damage may have outdated. */
-const VERIFICATION_MAX_AGE_MS = 60_000;
 const MAX_READ_ERRORS = 256;
 /** The next pass of the sweeper or of cleanup restores a forgotten entry. */
 const MAX_SHARED_REMAINS = 16_384;
-const CORRUPT: DamageMark = { kind: 'corrupt', offset: 0 };
 
 export class LocalBodies {
   readonly displaced: DisplacedShards;
+  readonly links: BodyLinks;
   readonly #deps: LocalBodiesDeps;
   readonly #files: BodyFiles;
   readonly #cache: LogCache;
-  readonly #chunkBytes: number;
+  readonly #directory: string;
   readonly #sharedFiles = new SharedFiles();
-  readonly #linksInFlight = new Map<BodyId, Promise<LinkOutcome>>();
   readonly #marks: DamageMarks;
-  readonly #damagedFiles: DamagedFiles;
-  /** By link prefix, a body whose SHA-256 was verified recently, so that its many versions do not each reread it. */
-  readonly #verifiedFiles = new LRUCache<string, { bodyId: BodyId; at: MonotonicMs }>({ max: MAX_VERIFIED_FILES });
-  /** By link prefix, the body that last passed the scrub. It visits the versions of a key one after another. */
-  readonly #scrubbedFiles = new LRUCache<string, BodyId>({ max: MAX_VERIFIED_FILES });
+  readonly #storedFiles: StoredFileReader;
   /** For each link that is damaged on some replica, the local bodies with the same data. */
   readonly #remains = new LRUCache<BodyId, readonly BodyReference[]>({
     maxSize: MAX_SHARED_REMAINS,
@@ -125,11 +117,22 @@ export class LocalBodies {
     };
     this.#files = new BodyFiles({ ...deps, beforeReplace, dropExpired: () => this.#dropExpired() }, options);
     this.#cache = new LogCache(options.cacheBytes);
-    this.#chunkBytes = options.bodies.chunkBytes;
+    this.#directory = options.directory;
+    const { chunkBytes } = options.bodies;
     this.#marks = new DamageMarks(deps.disk, options.directory);
-    this.#damagedFiles = new DamagedFiles(deps.disk, options.directory, this.#chunkBytes);
+    this.#storedFiles = new StoredFileReader(deps.disk, chunkBytes);
     const syncDirectory = (path: string): Promise<void> => this.#files.syncDirectory(path);
-    this.displaced = new DisplacedShards({ disk: deps.disk, syncDirectory }, options.directory, this.#chunkBytes);
+    this.displaced = new DisplacedShards({ disk: deps.disk, syncDirectory }, options.directory, chunkBytes);
+    this.links = new BodyLinks({
+      ...deps,
+      chunkBytes,
+      files: this.#files,
+      marks: this.#marks,
+      sharedFiles: this.#sharedFiles,
+      bodies: this,
+      logFile: (key, bodyId, content) => this.#logFile(key, bodyId, content),
+      verifyFile: (key, body) => this.#verifyFile(key, body, () => Promise.resolve()),
+    });
   }
 
   /** Returns the disk space used by complete body files. A file with several links counts once. */
@@ -171,13 +174,6 @@ export class LocalBodies {
     const commit = this.#deps.logBodyFile({ kind: 'body-file', key, bodyId, size: fileSize, sha256, shard });
     this.#trackIfCorruptShard(key, bodyId);
     return commit;
-  }
-
-  /** Returns what this node's file of the body must hold, or null if it is coded and this node has no slot. */
-  #getExpectedContent(key: ObjectKey, { bodyId, size, sha256, dataShards }: BodyIdentity): BodyContent | null {
-    if (dataShards === undefined) return { size, sha256 };
-    const index = this.#deps.state.findSlot(this.#deps.self, key) ?? this.locate(key, bodyId)?.shard?.index;
-    return index === undefined ? null : { size, sha256, shard: { dataShards, index } };
   }
 
   hasPartial(key: ObjectKey, bodyId: BodyId): boolean {
@@ -226,10 +222,14 @@ export class LocalBodies {
   ): Promise<BodyBytes | null> {
     const location = this.locate(key, bodyId);
     if (location === null && this.#deps.state.hasEmptyBody(key, bodyId)) return EMPTY_BODY;
-    if (this.#marks.get(bodyId)?.kind === 'mismatch') return null;
+    if (this.#marks.get(bodyId)?.kind === 'mismatch') {
+      // Nothing but the other shards could show that another file of this shard is not just as wrong.
+      const isCopy = location?.at === BODY_IN_FILE && location.shard === undefined;
+      return isCopy ? this.#readOtherFiles(key, bodyId, location, offset, length) : null;
+    }
     if (location === null) return this.#readUnlocated(key, bodyId, offset, length, knownSize);
     const { at, size } = location;
-    if (at === BODY_IN_FILE) return this.#readFile(key, bodyId, offset, length);
+    if (at === BODY_IN_FILE) return this.#readFile(key, bodyId, location, offset, length);
     const cached = this.#cache.read(at, offset, offset + length);
     if (cached !== null) return { bytes: cached, size };
     const report = (problem: string): void => {
@@ -286,9 +286,52 @@ export class LocalBodies {
     knownSize?: number,
   ): Promise<BodyBytes | null> {
     const { state } = this.#deps;
-    if (this.#files.isUnlinkedButOpen(bodyId)) return this.#readFile(key, bodyId, offset, length);
-    const size = knownSize ?? (state.isReplaced(key, bodyId) ? null : state.getBodySize(key, bodyId));
-    return await this.#damagedFiles.readMisplaced(bodyId, size, offset, length);
+    if (this.#files.isUnlinkedButOpen(bodyId)) return this.#readFile(key, bodyId, null, offset, length);
+    const size = knownSize ?? (state.isReplaced(key, bodyId) ? undefined : state.getBodySize(key, bodyId));
+    // The log may have been rebuilt, or an operator may have put the file back.
+    return await this.#storedFiles.read(this.#listFiles(key, bodyId), { bodyId, size }, offset, length);
+  }
+
+  /** Reads what the file at `location` has failed to supply. */
+  #readOtherFiles(
+    key: ObjectKey,
+    bodyId: BodyId,
+    { size, shard }: BodyLocation,
+    offset: number,
+    length: number,
+  ): Promise<BodyBytes | null> {
+    const others = this.#listFiles(key, bodyId);
+    // Skips the body's own file. Listing it does no I/O.
+    return others.next().then(() => this.#storedFiles.read(others, { bodyId, size, shard }, offset, length));
+  }
+
+  /** Omits the displaced shards, which are served only under their numbers (C8). */
+  #listFiles(key: ObjectKey, bodyId: BodyId): AsyncGenerator<StoredFile, void, void> {
+    const findLinks = (): ReturnType<BodyFilesQuery['findLinks']> => this.#findLinks(key, bodyId);
+    return listBodyFiles(this.#deps.disk, this.#directory, { bodyId, shard: undefined, displaced: [], findLinks });
+  }
+
+  async #findLinks(key: ObjectKey, bodyId: BodyId): ReturnType<BodyFilesQuery['findLinks']> {
+    const { disk, state, readLog } = this.#deps;
+    if (state.getSummary(key)?.bodyId !== bodyId) return null;
+    const linkIds = (await readWithRetry(() => listLinkIds(disk, this.#directory, bodyId))) ?? [];
+    // A mark names one link, but the others may share its file.
+    if (linkIds.length === 0 || linkIds.some((id) => this.#marks.get(id)?.kind === 'mismatch')) return null;
+    const { recordAt = 0, recordBytes = 0 } = state.index.find(key) ?? {};
+    const stored = recordBytes === 0 ? null : await readWithRetry(() => readLog(recordAt, recordBytes));
+    const record = stored && parseAcceptedRecord(stored, recordBytes)?.record;
+    return record?.kind === 'object' && record.body.bodyId === bodyId ? { linkIds, sha256: record.body.sha256 } : null;
+  }
+
+  /** See `RegisterStore.readDisplacedShard`. */
+  readDisplaced(...[bodyId, index, size, offset, length]: DisplacedRange): Promise<BodyBytes | null> {
+    const files = this.displaced.listFiles(bodyId).filter(({ shard }) => shard.index === index);
+    return readWithRetry(() => this.#storedFiles.read(files, { bodyId, size, shard: files[0]?.shard }, offset, length));
+  }
+
+  readDamagedDisplaced(...[bodyId, index, size, offset, length]: DisplacedRange): Promise<DamagedChunk | null> {
+    const files = this.displaced.listFiles(bodyId).filter(({ shard }) => shard.index === index);
+    return this.#storedFiles.readDamaged(files, { bodyId, size }, offset, length);
   }
 
   /** See `RegisterStore.readDamagedChunk`. */
@@ -296,7 +339,7 @@ export class LocalBodies {
     const location = this.locate(key, bodyId);
     if (location === null || location.at === BODY_IN_FILE) {
       const size = location?.size ?? this.#deps.state.getBodySize(key, bodyId);
-      const chunk = await this.#damagedFiles.readChunk(bodyId, size, offset, length);
+      const chunk = await this.#storedFiles.readDamaged(this.#listFiles(key, bodyId), { bodyId, size }, offset, length);
       const shard = chunk?.shard ?? this.#findUnchangedShard(key, bodyId, location);
       return chunk && shard ? { ...chunk, shard } : chunk;
     }
@@ -321,237 +364,17 @@ export class LocalBodies {
         // The index entries of the other links keep their shard number.
         const mayReplaceLinks = isSameShard(shard, this.locate(key, bodyId)?.shard ?? shard);
         this.#sharedFiles.remove(bodyId);
-        this.#resetMark(bodyId, check === 'partial');
-        if (check === 'sha256' || check === 'shard') this.#setVerified(bodyId);
+        this.#marks.reset(bodyId, check === 'partial');
+        if (check === 'sha256' || check === 'shard') this.links.setVerified(bodyId);
         // After a crash, a partial copy without its mark would count as a replica.
         if (check === 'partial') await this.#marks.flush();
         await this.#logFile(key, bodyId, content);
-        if (corruptFileId !== null && mayReplaceLinks) await this.#replaceLinks(corruptFileId, bodyId, content);
+        if (corruptFileId !== null && mayReplaceLinks) await this.links.replaceLinks(corruptFileId, bodyId, content);
       },
       isReferenced: () => this.locate(key, bodyId) !== null,
       isNeeded: () => !this.#deps.state.isReplaced(key, bodyId),
-      mayBeLogged: () => this.#deps.state.mayLogNameBodyFile(key, bodyId) || this.#mayBeLinkSource(bodyId),
+      mayBeLogged: () => this.#deps.state.mayLogNameBodyFile(key, bodyId) || this.links.mayBeSource(bodyId),
     });
-  }
-
-  /** Replaces the mark of a body that has a new file. */
-  #resetMark(bodyId: BodyId, isPartial: boolean): void {
-    if (!isPartial || this.#marks.get(bodyId)?.kind !== 'corrupt') this.#marks.delete(bodyId);
-    if (isPartial) this.#marks.add(bodyId, CORRUPT);
-  }
-
-  #setVerified(bodyId: BodyId): void {
-    this.#verifiedFiles.set(getLinkPrefix(bodyId), { bodyId, at: this.#deps.clock.monotonicNow() });
-  }
-
-  /** Points the links of a corrupt file at the rebuilt one. The scrub finds any that this misses. Never rejects. */
-  async #replaceLinks(corruptFileId: string, sourceId: BodyId, { size, shard }: BodyContent): Promise<void> {
-    for (const bodyId of await this.#files.listSiblings(sourceId).catch(() => [])) {
-      // A body that was deleted meanwhile must not get its file back, nor a rebuilt one a partial copy.
-      const isUsable = async (): Promise<boolean> => (await this.#files.getFileId(bodyId)) === corruptFileId;
-      if (!(await isUsable())) continue;
-      const request = { key: null, shard, isUsable, onCommit: null, isReferenced: () => true };
-      if (!(await this.#files.relink(sourceId, bodyId, request).catch(() => false))) continue;
-      this.#resetMark(bodyId, this.#marks.get(sourceId) !== undefined);
-      this.#sharedFiles.add(sourceId, bodyId, getShardSize(size, shard?.dataShards));
-    }
-  }
-
-  /**
-   * See `RegisterStore.linkIdenticalBody`. Disk errors propagate.
-   *
-   * @param triesMarked - Also tries the files that are marked as corrupt. They come last, or the versions of one body
-   *   could settle on different files.
-   */
-  async linkIdentical(key: ObjectKey, body: BodyIdentity, triesMarked = true): Promise<boolean | 'busy'> {
-    const { bodyId } = body;
-    const verified = this.#verifiedFiles.get(getLinkPrefix(bodyId));
-    const isRecent = verified && elapsedMs(verified.at, this.#deps.clock.monotonicNow()) < VERIFICATION_MAX_AGE_MS;
-    const verifiedId = isRecent === true ? verified.bodyId : bodyId;
-    const isCorrupt = this.#marks.get(bodyId) !== undefined;
-    if (verifiedId !== bodyId && !isCorrupt && (await this.#linkTo(key, body, verifiedId, true))) return true;
-    const triedFiles = new Set([null, isCorrupt ? await this.#files.getFileId(bodyId) : null]);
-    const { unmarked = [], marked = [] } = Object.groupBy(await this.#files.listSiblings(bodyId), (id) =>
-      this.#marks.get(id) === undefined ? 'unmarked' : 'marked',
-    );
-    for (const sourceId of triesMarked ? [...unmarked, ...marked] : unmarked) {
-      const fileId = await this.#files.getFileId(sourceId);
-      if (triedFiles.has(fileId)) continue;
-      triedFiles.add(fileId);
-      if (this.#files.isInUse(bodyId)) return 'busy';
-      // The body's own mark may be just as stale, and other versions may already share its file.
-      const isOwnFileIntact =
-        isCorrupt && marked.includes(sourceId) && (await this.#verifyFile(key, body, () => Promise.resolve()));
-      if (isOwnFileIntact && this.has(key, bodyId)) return true;
-      if (await this.#linkTo(key, body, sourceId, false)) return true;
-    }
-    return false;
-  }
-
-  /**
-   * Returns false after a failure, such as a deleted source or the link limit of the file system. Rejects if there is
-   * no space to link a shard, which a restore must not mistake for its absence.
-   */
-  async #linkTo(key: ObjectKey, body: BodyIdentity, sourceId: BodyId, isVerified: boolean): Promise<boolean> {
-    const { bodyId } = body;
-    const content = this.#getExpectedContent(key, body);
-    if (content === null) return false;
-    const mark = this.#marks.get(sourceId);
-    // A crash just after a rebuild leaves a stale mark, so check a file that has not failed since the restart.
-    if (mark !== undefined && (isVerified || mark.kind === 'mismatch' || mark.offset > 0)) return false;
-    const isUsable = async (path: string): Promise<boolean> =>
-      this.#files.isSettled(sourceId) &&
-      (await withFile(this.#deps.disk, path, async (file) => {
-        const source = await readBodyMetadata(file, bodyId);
-        if (source === null || !hasContent(source, content)) return false;
-        if (source.shard !== undefined && !(await this.#mayReplaceShard(key, bodyId, source))) return false;
-        return isVerified || (await checkBodyFile(file, bodyId)) === 'intact';
-      })) === true;
-    const onCommit = (): Promise<void> => {
-      this.#marks.delete(bodyId);
-      if (!isVerified) this.#setVerified(bodyId);
-      if (this.#files.isSettled(sourceId))
-        this.#sharedFiles.add(sourceId, bodyId, getShardSize(body.size, body.dataShards));
-      return this.#logFile(key, bodyId, content);
-    };
-    const isReferenced = (): boolean => this.locate(key, bodyId) !== null || !this.#deps.state.isReplaced(key, bodyId);
-    const request = { key, shard: content.shard, isUsable, onCommit, isReferenced };
-    return this.#files.relink(sourceId, bodyId, request).catch((error: unknown) => {
-      if (body.dataShards !== undefined && isOutOfSpace(error)) throw error;
-      return false;
-    });
-  }
-
-  /**
-   * Valid checksums do not make a shard right. One without known damage is therefore replaced only by the same bytes,
-   * and one that is known to be wrong only by others.
-   */
-  async #mayReplaceShard(key: ObjectKey, bodyId: BodyId, source: BodyFileMetadata): Promise<boolean> {
-    const mark = this.#marks.get(bodyId);
-    const isWrong = mark?.kind === 'mismatch';
-    if (!isWrong && !this.has(key, bodyId)) return true;
-    const own = await catchUnreadable(this.#files.readMetadata(bodyId));
-    return own === null || own.table.equals(source.table) !== isWrong;
-  }
-
-  /** See `RegisterStore.linkPartialBody`. Disk errors propagate. */
-  async linkPartial(key: ObjectKey, body: BodyIdentity): Promise<void> {
-    const { bodyId, size, dataShards } = body;
-    const content = this.#getExpectedContent(key, body);
-    if (content === null || this.locate(key, bodyId) !== null) return;
-    const siblings = await this.#files.listSiblings(bodyId);
-    const sourceId = siblings.find((id) => this.#marks.get(id)?.kind === 'corrupt');
-    if (sourceId === undefined) return;
-    await this.#files.relink(sourceId, bodyId, {
-      key,
-      shard: content.shard,
-      isUsable: async (path) => {
-        const metadata = await withFile(this.#deps.disk, path, (file) => readBodyMetadata(file, bodyId));
-        return hasContent(metadata, content) && (await this.#files.getFileId(bodyId)) === null;
-      },
-      onCommit: async () => {
-        this.#resetMark(bodyId, true);
-        if (this.#files.isSettled(sourceId)) this.#sharedFiles.add(sourceId, bodyId, getShardSize(size, dataShards));
-        await this.#marks.flush();
-        await this.#logFile(key, bodyId, content);
-      },
-      isReferenced: () => !this.#deps.state.isReplaced(key, bodyId),
-    });
-  }
-
-  /** A link in flight takes whatever file is at its source's path, even if the source has been deleted meanwhile. */
-  #mayBeLinkSource(bodyId: BodyId): boolean {
-    return this.#linksInFlight.keys().some((linkId) => linkId !== bodyId && linkId.startsWith(getLinkPrefix(bodyId)));
-  }
-
-  /**
-   * Stages a body that is not stored yet as a hard link, or as a copy if linking is impossible. Concurrent calls for
-   * one body share the result. Disk errors propagate.
-   */
-  link(key: ObjectKey, sourceKey: ObjectKey, sourceId: BodyId, bodyId: BodyId): Promise<LinkOutcome> {
-    let linking = this.#linksInFlight.get(bodyId);
-    if (linking === undefined) {
-      linking = this.#link(key, sourceKey, sourceId, bodyId).finally(() => this.#linksInFlight.delete(bodyId));
-      this.#linksInFlight.set(bodyId, linking);
-    }
-    return linking;
-  }
-
-  /** Resolves when no link is being created under this ID. Never rejects. */
-  async waitForLink(bodyId: BodyId): Promise<void> {
-    await this.#linksInFlight.get(bodyId)?.catch(() => undefined);
-  }
-
-  async #link(key: ObjectKey, sourceKey: ObjectKey, sourceId: BodyId, bodyId: BodyId): Promise<LinkOutcome> {
-    assert(getLinkPrefix(bodyId) === getLinkPrefix(sourceId), 'the ID of a link must be derived from its source');
-    const isSourceStored = (): boolean => this.locate(sourceKey, sourceId)?.at === BODY_IN_FILE;
-    const location = this.locate(sourceKey, sourceId);
-    if (location === null) return 'missing';
-    if (location.at !== BODY_IN_FILE)
-      return this.#copyCorruptInline(key, sourceKey, { bodyId: sourceId, size: location.size }, bodyId);
-    const { size, shard } = location;
-    const sourceMark = this.#marks.get(sourceId);
-    const metadata = await readWithRetry(() => this.#files.readMetadata(sourceId));
-    const sha256 = isSameShard(metadata?.shard, shard) ? metadata?.sha256 : undefined;
-    // A download may have finished meanwhile, and its file must not be replaced.
-    if (this.locate(key, bodyId) !== null) return 'stored';
-    const linking = this.#files.link(sourceId, bodyId, { key, shard }, () => {
-      if (isSourceStored()) this.#sharedFiles.add(sourceId, bodyId, size);
-      // A corrupt file is linked too, because its intact chunks must outlive the source.
-      const mark = this.#marks.get(sourceId) ?? sourceMark ?? (sha256 === undefined ? CORRUPT : null);
-      if (mark === null) this.#marks.delete(bodyId);
-      else this.#marks.add(bodyId, mark);
-      // The log needs only the size of the file, so the padding does not matter.
-      return this.#logFile(key, bodyId, {
-        size: size * (shard?.dataShards ?? 1),
-        sha256: sha256 ?? UNKNOWN_SHA256,
-        shard,
-      });
-    });
-    // A file that cannot be opened may not be linkable either.
-    const outcome = sha256 === undefined ? ((await catchUnreadable(linking)) ?? 'missing') : await linking;
-    if (outcome === 'missing' || sha256 === undefined) {
-      // A read records the damage of the source, without which no replica would accept the link.
-      this.#files.invalidateHandle(sourceId);
-      await readWithRetry(() => this.read(sourceKey, sourceId, 0, 1));
-    }
-    if (outcome !== 'unsupported') return outcome;
-    return metadata === null || sha256 === undefined ? 'missing' : this.#copy(key, sourceKey, metadata, bodyId);
-  }
-
-  /** The bytes of a corrupt inline body must outlive its record too. An intact one is copied by the coordinator. */
-  async #copyCorruptInline(
-    key: ObjectKey,
-    sourceKey: ObjectKey,
-    { bodyId: sourceId, size }: Omit<BodyIdentity, 'sha256'>,
-    bodyId: BodyId,
-  ): Promise<LinkOutcome> {
-    const chunk = this.hasPartial(sourceKey, sourceId) ? await this.readDamaged(sourceKey, sourceId, 0, size) : null;
-    if (chunk?.bytes.length !== size || size > this.#chunkBytes) return 'missing';
-    const writer = await this.openWriter(key, bodyId, 'partial');
-    if (writer === 'busy') return writer;
-    try {
-      await writer.append(chunk.bytes, chunk);
-      return (await writer.finish({ size, sha256: UNKNOWN_SHA256 })) === 'stored' ? 'stored' : 'missing';
-    } finally {
-      await writer.abort('drop');
-    }
-  }
-
-  /** Every replica reaches the link limit at the same time, so downloading the body instead is not an option. */
-  async #copy(key: ObjectKey, sourceKey: ObjectKey, source: BodyFileMetadata, bodyId: BodyId): Promise<LinkOutcome> {
-    const writer = await this.openWriter(key, bodyId, 'size');
-    if (writer === 'busy') return writer;
-    try {
-      while (writer.length < source.size) {
-        const chunk = await this.read(sourceKey, source.bodyId, writer.length, this.#chunkBytes);
-        if (chunk === null || !isSameShard(chunk.shard, source.shard)) return 'missing';
-        await writer.append(chunk.bytes);
-      }
-      return (await writer.finish({ ...source, size: getWholeSize(source) })) === 'stored' ? 'stored' : 'missing';
-    } finally {
-      await writer.abort('drop');
-    }
   }
 
   /** Unlinks the files that the last change left unreferenced, once that change is durable. */
@@ -621,13 +444,27 @@ export class LocalBodies {
     await this.#marks.flush();
   }
 
-  async #readFile(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
-    const result = await this.#readAndReport(key, bodyId, offset, length).catch((error: unknown) => {
-      if (isUnreadable(error)) this.#recordReadError(key, bodyId, offset);
-      throw error;
-    });
+  /** @param location - Null for a file that is unlinked but still open. */
+  async #readFile(
+    key: ObjectKey,
+    bodyId: BodyId,
+    location: BodyLocation | null,
+    offset: number,
+    length: number,
+  ): Promise<BodyBytes | null> {
+    let result: BodyRead;
+    try {
+      result = await this.#readAndReport(key, bodyId, offset, length);
+    } catch (error) {
+      if (!isUnreadable(error)) throw error;
+      this.#recordReadError(key, bodyId, offset);
+      const isCorrupt = location !== null && this.#marks.get(bodyId) !== undefined;
+      const other = isCorrupt ? await this.#readOtherFiles(key, bodyId, location, offset, length) : null;
+      if (other === null) throw error;
+      return other;
+    }
     if (this.#readErrors.size > 0) this.#readErrors.delete(`${bodyId} ${offset}`);
-    if (result.kind !== 'read') return null;
+    if (result.kind !== 'read') return location && (await this.#readOtherFiles(key, bodyId, location, offset, length));
     const { bytes, size, shard } = result;
     return shard === undefined ? { bytes, size } : { bytes, size, shard };
   }
@@ -722,20 +559,10 @@ export class LocalBodies {
     }
     // Another version may have been rebuilt while this file counted as corrupt. Shards wait for the scrub.
     if (mark !== undefined && shard === undefined && this.#marks.get(bodyId) === mark)
-      await this.linkIdentical(key, body, false).catch(() => false);
-    if (mark === undefined) await this.#shareRebuiltFile(key, body).catch(() => undefined);
+      await this.links.linkIdentical(key, body, false).catch(() => false);
+    if (mark === undefined) await this.links.shareRebuiltFile(key, body).catch(() => undefined);
     if (this.#marks.get(bodyId) === mark) this.#marks.delete(bodyId);
     return this.#marks.get(bodyId) === undefined;
-  }
-
-  /** Concurrent repairs can leave the versions of one body on two intact files, so the scrub merges them. */
-  async #shareRebuiltFile(key: ObjectKey, body: BodyIdentity): Promise<void> {
-    const sourceId = this.#scrubbedFiles.get(getLinkPrefix(body.bodyId)) ?? body.bodyId;
-    this.#scrubbedFiles.set(getLinkPrefix(body.bodyId), body.bodyId);
-    if (sourceId === body.bodyId) return;
-    const [own, source] = [await this.#files.getFileId(body.bodyId), await this.#files.getFileId(sourceId)];
-    if (own !== null && source !== null && own !== source && this.has(key, body.bodyId))
-      await this.#linkTo(key, body, sourceId, false);
   }
 
   #dropExpired(): readonly BodyId[] {
@@ -754,7 +581,7 @@ export class LocalBodies {
 
   #markCorrupt(key: ObjectKey, bodyId: BodyId, mark: DamageMark, problem: string): void {
     if (this.locate(key, bodyId)?.at !== BODY_IN_FILE) return;
-    this.#verifiedFiles.delete(getLinkPrefix(bodyId));
+    this.links.forgetVerified(bodyId);
     const isNew = this.#addMark(bodyId, mark);
     this.#trackIfCorruptShard(key, bodyId);
     if (isNew) this.#deps.onCorruption(`the file of body ${bodyId} ${problem}`, key);
@@ -799,12 +626,4 @@ export class LocalBodies {
     this.#marks.delete(bodyId);
     this.#deps.onCorruption(`the file of body ${bodyId} is missing`, key);
   }
-}
-
-function isSameShard(a: ShardId | undefined, b: ShardId | undefined): boolean {
-  return a?.dataShards === b?.dataShards && a?.index === b?.index;
-}
-
-function hasContent(metadata: BodyFileMetadata | null, { size, sha256, shard }: BodyContent): boolean {
-  return metadata?.sha256 === sha256 && getWholeSize(metadata) === size && isSameShard(metadata.shard, shard);
 }

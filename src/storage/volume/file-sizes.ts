@@ -1,6 +1,6 @@
 /** Measures files that the log does not account for. */
 import type { Disk } from '../../common/ports/disk.ts';
-import { withFile } from '../bodies/damaged-files.ts';
+import { withFile } from '../bodies/disk-errors.ts';
 
 /** Bounds the time of one measurement, whose result is then a lower bound. */
 const MAX_MEASURED_PATHS = 20_000;

@@ -13,7 +13,7 @@
 import { getU64 } from '../../common/encoding/bytes.ts';
 import { crc32 } from '../../common/encoding/crc32.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import { withFile } from '../bodies/damaged-files.ts';
+import { withFile } from '../bodies/disk-errors.ts';
 import { openIfExists } from '../bodies/disk-errors.ts';
 import type { Identity } from './identity-file.ts';
 

@@ -4,6 +4,7 @@ import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { renewIdentity } from '../../../src/storage/volume/identity-renewal.ts';
 import type { Scenario } from '../../support/scenario.ts';
+import { forgeShard } from '../../support/shard-damage.ts';
 import { exportCopy } from '../harness/offline-copy.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { runOnThreeNodes } from './run-scenario.ts';
@@ -35,6 +36,30 @@ test('prefers a truncated file to a chunk that fails the checksum in a damaged t
     nodes[0].disk.flipBit(path, bytes - 1, 0);
     nodes[2].disk.truncateFile(findFile(nodes[2])[0], BODY_LIMITS.chunkBytes);
     expect(await isExported(scenario, nodes)).toBe(true);
+  }));
+
+test('exports beside copies whose bytes are wrong although their checksums match', () =>
+  runOnThreeNodes(async (scenario, nodes) => {
+    await scenario.put(nodes[0], 'a', DATA);
+    await scenario.sleep(500);
+    for (const node of nodes) node.crash();
+    // A second call restores the bytes.
+    const forge = (forged: readonly SimNode[], offset: number): void => {
+      for (const node of forged) forgeShard(node, { path: findFile(node)[0] }, offset);
+    };
+    for (const node of nodes)
+      for (const forged of [[node], nodes.filter((other) => other !== node)]) {
+        forge(forged, 5);
+        expect(await isExported(scenario, nodes)).toBe(true);
+        forge(forged, 5);
+      }
+
+    forge(nodes.slice(0, 2), 5);
+    forge(nodes.slice(2), BODY_LIMITS.chunkBytes + 5);
+    expect(await isExported(scenario, nodes)).toBe(true);
+
+    forge(nodes.slice(2), 5);
+    expect((await exportCopy(scenario.sim, nodes, '')).reasons.get('a')).toBe('its data does not match its SHA-256');
   }));
 
 test('reads the body files of a node that has a new identity and has not rejoined', () =>

@@ -301,6 +301,8 @@ class DamageRun {
       // The partial file of an earlier rebuild would still have the chunk.
       for (const [path] of node.disk.files()) {
         if (path.includes(`/staging/${getLinkPrefix(object.bodyId)}`)) node.disk.loseFile(path);
+        // So would a file that a salvage has set aside.
+        if (path.includes(`/salvaged/files/${getLinkPrefix(object.bodyId)}`)) node.disk.loseFile(path);
         // So would a displaced shard that has not been swept yet.
         if (path.includes(`/repair/${getLinkPrefix(object.bodyId)}`) && path.includes('.shard-'))
           node.disk.loseFile(path);

@@ -261,12 +261,26 @@ describe('linkIdenticalBody', () => {
     expect(await store.linkIdenticalBody(ROW, BODY)).toBe('busy');
   });
 
+  test('does not read a link with other data in place of a corrupt file', async () => {
+    const disk = createTestDisk('1');
+    const store = await createStore(disk);
+    const writer = await store.openBody(ROW, LINK, 'size');
+    if (writer === 'busy') throw new Error(writer);
+    const other = Buffer.alloc(DATA.length);
+    for (let at = 0; at < other.length; at += CHUNK_BYTES) await writer.append(other.subarray(at, at + CHUNK_BYTES));
+    await writer.finish({ size: other.length, sha256: hash('sha256', other) });
+    disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
+    expect(await store.readBody(HEAD, SOURCE, 2000, 1)).toBeNull();
+  });
+
   test('replaces a corrupt file', async () => {
     const disk = createTestDisk('1');
     const store = await createStore(disk);
     await putFile(store, ROW, LINK);
     disk.flipBit(getBodyPath(DIRECTORY, LINK), 2000, 0);
-    expect([await canRead(store, ROW, LINK), await store.linkIdenticalBody(ROW, BODY)]).toEqual([false, true]);
+    expect(await store.readBody(ROW, LINK, 2000, 1)).toMatchObject({ isMisplaced: true });
+    expect(store.hasBody(ROW, LINK)).toBe(false);
+    expect(await store.linkIdenticalBody(ROW, BODY)).toBe(true);
     expect([await canRead(store, ROW, LINK), store.hasBody(ROW, LINK), isShared(disk)]).toEqual([true, true, true]);
   });
 });
