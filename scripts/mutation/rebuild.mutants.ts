@@ -10,11 +10,20 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/storage/bodies/local-bodies.ts', STORE, [
     ['a file with a wrong SHA-256 is served', "this.#marks.get(bodyId)?.kind === 'mismatch'", 'false'],
-    ['a corrupt file is linked', "isVerified || (await checkBodyFile(file, bodyId)) === 'intact'", 'true'],
-    ['a file with other data is linked', '!hasContent(source, content)', 'false'],
-    ['links keep the corrupt file', 'await this.#replaceLinks(corruptFileId, bodyId, content);', 'void content;'],
+    ['links keep the corrupt file', 'await this.links.replaceLinks(corruptFileId, bodyId, content);', 'void content;'],
     ['a full disk removes the files of a rebuilt log', 'this.#files.keepUnderPressure(inventory.unexplained);', ''],
     ['a restart forgets the corruption', 'this.#marks.restore(bodyId, mark);', 'void [bodyId, mark];'],
+  ]),
+  ...createMutants('src/storage/bodies/body-links.ts', STORE, [
+    [
+      'a corrupt file is linked',
+      "isVerified || (await new BodyVerifier(file, { bodyId, chunkBytes }, source).check()) === 'intact'",
+      'true',
+    ],
+    ['a file with other data is linked', '!hasContent(source, content)', 'false'],
+  ]),
+  ...createMutants('src/storage/bodies/stored-files.ts', STORE, [
+    ['a link with other data is read', 'metadata?.sha256 === links.sha256', 'true'],
   ]),
   ...createMutants('src/storage/bodies/body-files.ts', STORE, [
     ['a link is logged before it is durable', 'await this.syncDirectory(getRepairDirectory(directory));', ''],
@@ -24,7 +33,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/storage/body-files.test.ts'],
     [['a file that was put back is collected', 'this.#orphans.get(bodyId)?.isNeeded?.() === true', 'false']],
   ),
-  ...createMutants('src/kv/bodies/body-reader.ts', SIMULATION, [
+  ...createMutants('src/kv/bodies/copy-source.ts', SIMULATION, [
     ['a fetch needs all of its chunks on one replica', 'if (isMissingSomewhere &&', 'if (false &&'],
   ]),
   ...createMutants('src/kv/bodies/download.ts', SIMULATION, [

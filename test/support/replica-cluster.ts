@@ -377,10 +377,8 @@ async function dispatch(node: ReplicaNode, request: PeerRequest): Promise<PeerRe
       return node.replica.read(request, 2_000);
     case 'ballots':
       return node.replica.readBallots(request, 2_000);
-    case 'body-fetch':
-      return node.replica.readBody(request, 2_000);
-    case 'shard-fetch':
-      return node.replica.readShard(request, 2_000);
+    case 'chunk-fetch':
+      return node.replica.readChunks(request, 2_000);
     case 'body-states':
       return node.lostBodies.handle(request);
     case 'inspect':

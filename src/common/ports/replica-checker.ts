@@ -10,9 +10,11 @@ export interface ReplicaReport {
   readonly hasRecord: boolean;
   /** Hex SHA-256 of the requested bytes of the body. Null if they are missing or fail their stored checksums. */
   readonly sha256: string | null;
+  /** Set if no replica has those bytes, but repair would find each of their chunks on some member. Their SHA-256. */
+  readonly rebuiltSha256?: string;
 }
 
-export interface ShardReport extends Omit<ReplicaReport, 'sha256'> {
+export interface ShardReport extends Pick<ReplicaReport, 'node' | 'isReachable' | 'hasRecord'> {
   /**
    * `missing`: some requested bytes of its slot's shard are missing or fail their checksums. `wrong`: they pass them,
    * but do not belong to the body. `rejected`: they were wrong, and the replica now rebuilds the shard.

@@ -1,25 +1,18 @@
 /**
- * Streams a byte range of an immutable body from its replicas, with read-ahead and per-chunk failover. A body ID always
- * identifies the same bytes, so chunks from different replicas never mix versions.
+ * Streams a byte range of an immutable body from a `ChunkSource`, with read-ahead and retries.
  *
- * Every fetch but the first starts at a chunk boundary. If every replica reports a chunk missing or corrupt, the
- * object was replaced or is lost, and the stream fails. Unresponsive replicas are retried for up to
- * `progressTimeoutMs`.
- *
- * A coded body has a `ChunkSource` in place of replicas, and shares everything else.
+ * If every replica reports a chunk missing or corrupt, the object was replaced or is lost, and the stream fails.
+ * Unresponsive replicas are retried for up to `progressTimeoutMs`.
  *
  * Memory: at most `readAheadWindowBytes` (or two stripes) plus one chunk per stream. A shared budget bounds the total
  * read-ahead, including the fetches being consumed, so many slow readers cannot exhaust memory. A consumer must
  * therefore read to the end or cancel. Source: protocol#reads, R8.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { freeBody } from '../../common/domain/body-memory.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { BODY_LINGER_MS } from '../../common/domain/limits.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
-import { isOverloaded } from './rejection.ts';
-import { getReply, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 
 /** Read-ahead memory budget, in bytes, shared by a group of streams. */
@@ -42,7 +35,6 @@ export class ReadAheadBudget {
 }
 
 export interface RemoteBodyReaderDeps {
-  readonly caller: PeerCaller;
   readonly sleeper: Sleeper;
   readonly readAheadBudget: ReadAheadBudget;
 }
@@ -68,22 +60,25 @@ export interface FetchMiss {
   readonly isMissingEverywhere: boolean;
   /** A source that has not replied may still supply the bytes. */
   readonly shouldWait: boolean;
-  /** A source was too busy to read, and so may well have the bytes. */
+  /** A source has been too busy to read during this stream, and so may well have the bytes. */
   readonly isOverloaded?: boolean;
 }
 
 export interface ChunkSource {
-  /** Returns the lengths of the next chunks in [offset, end) that should be fetched together. At least one. */
-  plan(offset: number, end: number): readonly number[];
+  /**
+   * Returns the lengths of the next chunks in [offset, end) that should be fetched together. At least one.
+   *
+   * @param maxBytes - Limits each length. A multiple of `chunkBytes`.
+   */
+  plan(offset: number, end: number, maxBytes: number): readonly number[];
   /** Makes one attempt to fetch planned chunks, or only the first of them. Never rejects. */
   fetch(offset: number, lengths: readonly number[], isCanceled: () => boolean): Promise<Buffer[] | FetchMiss>;
   /** Keeps the files open. Never rejects. */
   keepAlive?(): Promise<void>;
 }
 
-export type RemoteBodyReaderTask = StreamTask & (CopyTask | { readonly source: ChunkSource });
-
-interface StreamTask {
+export interface RemoteBodyReaderTask {
+  readonly source: ChunkSource;
   readonly size: number;
   readonly range: ByteRange;
   /**
@@ -94,21 +89,6 @@ interface StreamTask {
   readonly isLost?: () => Promise<boolean>;
   /** Called if the stream fails. Opens the rest of the range if another file now has the same data. Never rejects. */
   readonly reopen?: ((rest: ByteRange) => Promise<BodyReader | null>) | undefined;
-}
-
-/** A body of which each replica has a full copy. */
-export interface CopyTask {
-  readonly name: string;
-  readonly bodyId: BodyId;
-  readonly size: number;
-  /** Returns the replicas to fetch from, in preference order. Called for every chunk. */
-  readonly getReplicas: () => readonly PeerTarget[];
-  /** Tried before the replicas. Resolves to null if this node lacks the bytes, and rejects if that is unknown. */
-  readonly readLocal?: (offset: number, length: number) => Promise<Buffer | null>;
-  /** Tried when no replica has supplied the bytes. The caller must verify the whole body. */
-  readonly readUnverified?: (offset: number, length: number, isMissingEverywhere: boolean) => Promise<Buffer | null>;
-  /** Whether to wait for a replica that has not replied. The default is to wait for all of them. */
-  readonly shouldWaitFor?: (replica: PeerTarget) => boolean;
 }
 
 const RETRY_DELAY_MS = 200;
@@ -132,16 +112,11 @@ export class RemoteBodyReader implements BodyReader {
   #reservedBytes = 0;
   /** The budget of the chunk that the consumer has. */
   #deliveredBytes = 0;
-  /** Replicas whose last fetch failed. They are tried last. */
-  readonly #failedReplicas = new Set<NodeId | null>();
   #failure: DhtError | null = null;
-  #hasSeenOverload = false;
   #isStopped = false;
   #isCanceled = false;
   /** Continues the stream after a failure. */
   #successor: BodyReader | null = null;
-  /** The replica that served the latest fetch. */
-  #source: PeerTarget | null = null;
   /** Null until the keep-alive starts. */
   #endKeepAlive: (() => void) | null = null;
   #readAt: MonotonicMs;
@@ -214,17 +189,12 @@ export class RemoteBodyReader implements BodyReader {
 
   /** A replica closes a deleted file once it is idle (R7), and a slow client can leave it idle for longer than that. */
   async #keepAlive(): Promise<void> {
-    const { caller, sleeper } = this.#deps;
-    const task = this.#task;
+    const { sleeper } = this.#deps;
     const { promise: ended, resolve } = Promise.withResolvers<true>();
     this.#endKeepAlive = () => resolve(true);
     while ((await sleeper.withTimeout(ended, KEEP_ALIVE_INTERVAL_MS)) === null && !sleeper.isStopped) {
       if (elapsedMs(this.#readAt, sleeper.clock.monotonicNow()) >= MAX_IDLE_MS) return;
-      if ('source' in task) await task.source.keepAlive?.();
-      else if (this.#source !== null) {
-        const request = { kind: 'body-fetch', bodyId: task.bodyId, name: task.name, offset: 0, length: 0 } as const;
-        await caller.call<'body-fetch'>(this.#source, request, this.#options.callTimeoutMs);
-      }
+      await this.#task.source.keepAlive?.();
     }
   }
 
@@ -252,16 +222,16 @@ export class RemoteBodyReader implements BodyReader {
    */
   #fillWindow({ isReaderWaiting }: { readonly isReaderWaiting: boolean }): void {
     const { chunkBytes, fetchBytes, readAheadWindowBytes } = this.#options;
-    const source = 'source' in this.#task ? this.#task.source : null;
+    const { source } = this.#task;
     while (!this.#isStopped && this.#offset < this.#end) {
-      const planned = source?.plan(this.#offset, this.#end) ?? [this.#nextFetchLength(fetchBytes)];
+      const planned = source.plan(this.#offset, this.#end, fetchBytes);
       const bytes = planned.reduce((sum, length) => sum + length);
       // One stripe is fetched while the previous one is consumed.
       const windowBytes = planned.length > 1 ? Math.max(readAheadWindowBytes, 2 * bytes) : readAheadWindowBytes;
       const isReadAhead = this.#reservedBytes + bytes <= windowBytes && this.#deps.readAheadBudget.tryAcquire(bytes);
       if (isReadAhead) this.#reservedBytes += bytes;
       else if (!isReaderWaiting || this.#window.length > 0) return;
-      const lengths = isReadAhead ? planned : source ? planned.slice(0, 1) : [this.#nextFetchLength(chunkBytes)];
+      const lengths = isReadAhead ? planned : source.plan(this.#offset, this.#end, chunkBytes).slice(0, 1);
       const fetched = this.#fetch(this.#offset, lengths);
       for (const [i, length] of lengths.entries()) {
         const chunk = fetched.then((chunks) => chunks?.[i] ?? null);
@@ -271,25 +241,14 @@ export class RemoteBodyReader implements BodyReader {
     }
   }
 
-  /** Returns the distance to the last chunk boundary within `maxBytes`, or to the end of the range. */
-  #nextFetchLength(maxBytes: number): number {
-    const { chunkBytes } = this.#options;
-    const boundary = Math.floor((this.#offset + maxBytes) / chunkBytes) * chunkBytes;
-    return Math.min(boundary, this.#end) - this.#offset;
-  }
-
   /** Resolves to null if the chunks cannot be supplied. Never rejects. */
   async #fetch(offset: number, lengths: readonly number[]): Promise<readonly Buffer[] | null> {
     const { sleeper } = this.#deps;
-    const task = this.#task;
     const startedAt = sleeper.clock.monotonicNow();
     for (;;) {
-      const result = await ('source' in task
-        ? task.source.fetch(offset, lengths, () => this.#isStopped)
-        : this.#fetchFromReplicas(task, offset, lengths[0] ?? 0));
-      if (result === null || Array.isArray(result)) return result;
+      const result = await this.#task.source.fetch(offset, lengths, () => this.#isStopped);
+      if (Array.isArray(result)) return result;
       if (this.#isStopped) return null;
-      this.#hasSeenOverload ||= result.isOverloaded === true;
       if (result.isMissingEverywhere)
         this.#failure = new DhtError(
           'DHT_ERR_BODY_GONE',
@@ -299,77 +258,14 @@ export class RemoteBodyReader implements BodyReader {
         !result.shouldWait ||
         elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= this.#options.progressTimeoutMs
       )
-        this.#failure = this.#hasSeenOverload
-          ? new DhtError('DHT_ERR_OVERLOADED', 'the disks that hold the object data are too busy')
-          : new DhtError('DHT_ERR_NO_QUORUM', 'no replica that holds the object data responded');
+        this.#failure =
+          result.isOverloaded === true
+            ? new DhtError('DHT_ERR_OVERLOADED', 'the disks that hold the object data are too busy')
+            : new DhtError('DHT_ERR_NO_QUORUM', 'no replica that holds the object data responded');
       else if (sleeper.isStopped) this.#failure = new DhtError('DHT_ERR_NO_QUORUM', 'the node is shutting down');
       if (this.#failure !== null) return null;
       await sleeper.wait(RETRY_DELAY_MS);
       if (this.#isStopped) return null;
     }
-  }
-
-  /** Asks each replica once for a range of its full copy. Resolves to null if the stream has ended. */
-  async #fetchFromReplicas(task: CopyTask, offset: number, length: number): Promise<Buffer[] | FetchMiss | null> {
-    const { callTimeoutMs, chunkBytes } = this.#options;
-    const { name, bodyId, size, readLocal, readUnverified } = task;
-    const local = readLocal === undefined ? null : await readLocal(offset, length).catch(() => undefined);
-    if (local?.length === length) return [local];
-    let isMissingEverywhere = local !== undefined;
-    let isMissingSomewhere = false;
-    let shouldWait = local === undefined;
-    for (const target of this.#rankReplicas(task.getReplicas())) {
-      const outcome = await this.#deps.caller.call<'body-fetch'>(
-        target,
-        { kind: 'body-fetch', bodyId, name, offset, length },
-        callTimeoutMs,
-      );
-      const reply = getReply(outcome, 'body-fetch-reply');
-      if (this.#isStopped) return this.#discard(reply?.body ?? null);
-      if (reply?.hasBody === true && reply.size === size && reply.body?.length === length) {
-        this.#failedReplicas.delete(target.nodeId);
-        this.#source = target;
-        return [reply.body];
-      }
-      this.#hasSeenOverload ||= isOverloaded(outcome);
-      if (reply?.hasBody === false) isMissingSomewhere = true;
-      else {
-        isMissingEverywhere = false;
-        shouldWait ||= task.shouldWaitFor?.(target) ?? true;
-      }
-      this.#failedReplicas.add(target.nodeId);
-    }
-    if (isMissingSomewhere && (offset % chunkBytes) + length > chunkBytes) return this.#fetchChunks(offset, length);
-    const unverified =
-      readUnverified === undefined
-        ? null
-        : await readUnverified(offset, length, isMissingEverywhere).catch(() => undefined);
-    if (unverified?.length === length) return [unverified];
-    return unverified === undefined
-      ? { isMissingEverywhere: false, shouldWait: true }
-      : { isMissingEverywhere, shouldWait };
-  }
-
-  /** Fetches a range one chunk at a time, because its replicas may be corrupt in different chunks. */
-  async #fetchChunks(offset: number, length: number): Promise<Buffer[] | null> {
-    const { chunkBytes } = this.#options;
-    const bytes = Buffer.alloc(length);
-    for (let start = offset; start < offset + length;) {
-      const end = Math.min(start - (start % chunkBytes) + chunkBytes, offset + length);
-      const chunk = (await this.#fetch(start, [end - start]))?.[0];
-      if (chunk === undefined) return null;
-      chunk.copy(bytes, start - offset);
-      this.free(chunk);
-      start = end;
-    }
-    return [bytes];
-  }
-
-  #rankReplicas(replicas: readonly PeerTarget[]): readonly PeerTarget[] {
-    if (this.#failedReplicas.size === 0) return replicas;
-    return [
-      ...replicas.filter((replica) => !this.#failedReplicas.has(replica.nodeId)),
-      ...replicas.filter((replica) => this.#failedReplicas.has(replica.nodeId)),
-    ];
   }
 }

@@ -25,6 +25,7 @@ import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids
 import type { Layout } from '../../common/domain/layout.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { fetchChunks } from '../../rpc/peer/chunk-fetches.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PeerReply, ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import { MAX_CLAIM_BODIES } from '../../rpc/protocol/stage-messages.ts';
@@ -175,15 +176,15 @@ export class BodySweeper {
     if (sleeper.isStopped || isRestoring()) return;
     const { layout, unreachable } = view;
     const { slots } = findReplicasOf(layout, key);
-    const fileBytes = getShardSize(summary.size, summary.dataShards);
-    const probe = { key, bodyId, fileBytes, offset: 0, length: 0, wantsDamaged: false, preferredIndex: null };
+    const shardBytes = getShardSize(summary.size, summary.dataShards);
+    const probe = { key, bodyId, shardBytes, offset: 0, length: 0 };
     const owned = new Set<number>();
     await Promise.all(
       layout.members.map(async (member) => {
         const slot = slots?.get(member.nodeId);
         if (slot === undefined || unreachable.has(member.nodeId) || isRemoved(layout, member.nodeId)) return;
-        const outcome = await caller.call<'shard-fetch'>(member, { kind: 'shard-fetch', ...probe }, PROBE_TIMEOUT_MS);
-        if (outcome.kind !== 'reply' || outcome.reply.kind !== 'shard-fetch-reply') return;
+        const outcome = await fetchChunks(caller, member, probe, PROBE_TIMEOUT_MS);
+        if (outcome.kind !== 'reply' || outcome.reply.kind !== 'chunk-fetch-reply') return;
         if (outcome.reply.state === 'intact' && outcome.reply.shard?.index === slot) owned.add(slot);
       }),
     );

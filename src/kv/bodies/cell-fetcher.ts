@@ -20,11 +20,11 @@ import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicasOf, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { fetchChunks, type ChunkFetchReply } from '../../rpc/peer/chunk-fetches.ts';
 import { fetchNodeCells, findUsableIndex } from '../../rpc/peer/node-cells.ts';
 import { getReply, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { BodyIdentity } from '../../storage/register-store.ts';
 import { isOverloaded } from './rejection.ts';
-import type { ShardFetchReply } from './shard-fetch.ts';
 
 export interface CellFetcherDeps {
   readonly caller: PeerCaller;
@@ -234,7 +234,7 @@ export class CellFetcher {
   }
 
   /** Returns the shard number if the reply has usable bytes. */
-  #validate(reply: ShardFetchReply | null, { offset, length, acceptsUnverified = false }: CellRequest): number | null {
+  #validate(reply: ChunkFetchReply | null, { offset, length, acceptsUnverified = false }: CellRequest): number | null {
     if (reply === null) return null;
     const index = findUsableIndex(reply, this.dataShards, length, acceptsUnverified);
     return index === null || this.#task.isWrong?.({ index, bytes: reply.body }, offset) === true ? null : index;
@@ -245,15 +245,15 @@ export class CellFetcher {
     return { nodeId, advertise: (layout && findMember(layout, nodeId)?.advertise) ?? '' };
   }
 
-  async #call({ nodeId, index, isDisplaced }: Candidate, request: CellRequest): Promise<ShardFetchReply | null> {
+  async #call({ nodeId, index, isDisplaced }: Candidate, request: CellRequest): Promise<ChunkFetchReply | null> {
     const { offset, length, timeoutMs, acceptsUnverified = false } = request;
-    const outcome = await this.#deps.caller.call<'shard-fetch'>(
+    const outcome = await fetchChunks(
+      this.#deps.caller,
       this.#resolve(nodeId),
       {
-        kind: 'shard-fetch',
         key: this.#task.key,
         bodyId: this.body.bodyId,
-        fileBytes: getShardSize(this.body.size, this.dataShards),
+        shardBytes: getShardSize(this.body.size, this.dataShards),
         offset,
         length,
         wantsDamaged: acceptsUnverified && length > 0,
@@ -262,7 +262,7 @@ export class CellFetcher {
       timeoutMs,
     );
     this.hasSeenOverload ||= isOverloaded(outcome);
-    return getReply(outcome, 'shard-fetch-reply');
+    return getReply(outcome, 'chunk-fetch-reply');
   }
 
   #end(round: Round, isComplete: boolean): void {
@@ -274,7 +274,7 @@ export class CellFetcher {
   }
 }
 
-function addCell(round: Round, cell: Cell, { state, recoveredChecksums }: ShardFetchReply): void {
+function addCell(round: Round, cell: Cell, { state, recoveredChecksums }: ChunkFetchReply): void {
   if (state === 'intact' || round.request.length === 0) round.cells.set(cell.index, cell);
   // A cell that fails the checksums of a damaged trailer is rarely intact.
   else if (recoveredChecksums.length > 0) round.unverified.push(cell);

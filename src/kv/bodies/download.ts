@@ -30,6 +30,7 @@ import type { BodyIdentity, BodyWriter, RegisterStore, WriteOrigin } from '../..
 import { readWithRetry } from '../../storage/unreadable.ts';
 import { ReadAheadBudget, RemoteBodyReader, type ChunkSource, type RemoteBodyReaderOptions } from './body-reader.ts';
 import { CellFetcher } from './cell-fetcher.ts';
+import { CopySource } from './copy-source.ts';
 import {
   createShardSource,
   findOwnShard,
@@ -119,6 +120,8 @@ interface Transfer {
 const MAX_CONCURRENT_WRITES = 4;
 /** Forgetting a lost chunk only costs another copy of the chunks before it. */
 const MAX_LOST_OFFSETS = 16_384;
+/** Forgetting a mismatch only costs another download from the wrong copy. */
+const MAX_MISMATCHED_BODIES = 1024;
 const READ_RETRY_DELAY_MS = 100;
 
 export class BodyDownloads {
@@ -128,6 +131,8 @@ export class BodyDownloads {
   readonly #groups = new Map<string, Download[]>();
   /** The first lost chunk of each body. A retry asks for it before it copies anything. */
   readonly #lostOffsets = new LRUCache<BodyId, number>({ max: MAX_LOST_OFFSETS });
+  /** How often the chunks of a copy were not the body. Each retry then prefers another replica, even to this node. */
+  readonly #mismatchCounts = new LRUCache<BodyId, number>({ max: MAX_MISMATCHED_BODIES });
   readonly #slotWaiters: (() => void)[] = [];
   readonly #readAheadBudget: ReadAheadBudget;
   readonly #cellSearch: CellSearch;
@@ -231,6 +236,8 @@ export class BodyDownloads {
       return outcome;
     }
     const result = await writer.finish({ size: body.size, sha256: body.sha256 }).catch(() => 'failed' as const);
+    if (result === 'stored') this.#mismatchCounts.delete(body.bodyId);
+    if (result === 'mismatch') this.#mismatchCounts.set(body.bodyId, (this.#mismatchCounts.get(body.bodyId) ?? 0) + 1);
     if (result !== 'mismatch' || download.isLostOnMismatch === null || offset > 0) return result;
     return download.isLostOnMismatch ? 'lost' : 'unavailable';
   }
@@ -330,7 +337,7 @@ export class BodyDownloads {
   }
 
   #openSource(source: ChunkSource, size: number, range: ByteRange): BodyReader {
-    const deps = { ...this.#deps, readAheadBudget: this.#readAheadBudget };
+    const deps = { sleeper: this.#deps.sleeper, readAheadBudget: this.#readAheadBudget };
     return new RemoteBodyReader(deps, this.#options, { source, size, range, isInFile: true });
   }
 
@@ -359,29 +366,33 @@ export class BodyDownloads {
     return null;
   }
 
-  #openStream({ key, name, body }: BodyDownloadTask, download: Download, range: ByteRange): RemoteBodyReader {
+  #openStream({ key, name, body }: BodyDownloadTask, download: Download, range: ByteRange): BodyReader {
     const { store, caller, sleeper } = this.#deps;
     const { bodyId, size } = body;
-    return new RemoteBodyReader({ caller, sleeper, readAheadBudget: this.#readAheadBudget }, this.#options, {
+    const mismatchCount = this.#mismatchCounts.get(bodyId) ?? 0;
+    const readLocal = async (offset: number, length: number): Promise<Buffer | null> => {
+      const read = (): ReturnType<RegisterStore['readBody']> => store.readBody(key, bodyId, offset, length, size);
+      return (await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS)))?.bytes ?? null;
+    };
+    const source = new CopySource(caller, this.#options, {
+      key,
       name,
       bodyId,
       size,
-      range,
       isInFile: true,
-      getReplicas: () => this.#addOtherMembers(this.#resolveTargets(key, download.holders)),
+      getReplicas: () => rotate(this.#addOtherMembers(this.#resolveTargets(key, download.holders)), mismatchCount),
       shouldWaitFor: ({ nodeId }) => this.#shouldWaitFor(download, nodeId),
-      readLocal: async (offset, length) => {
-        const read = (): ReturnType<RegisterStore['readBody']> => store.readBody(key, bodyId, offset, length, size);
-        return (await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS)))?.bytes ?? null;
-      },
+      readLocal: mismatchCount === 0 ? readLocal : undefined,
       readUnverified: async (offset, length, isMissingEverywhere) => {
-        if (body.sha256 === UNKNOWN_SHA256) return null;
+        const local = mismatchCount === 0 ? null : await readLocal(offset, length);
+        if (local !== null || body.sha256 === UNKNOWN_SHA256) return local;
         const chunk = await store.readDamagedChunk(key, bodyId, offset, length);
         if (chunk?.checksum !== null || chunk.bytes.length !== length) return null;
         download.isLostOnMismatch = isMissingEverywhere && download.isLostOnMismatch !== false;
         return chunk.bytes;
       },
     });
+    return this.#openSource(source, size, range);
   }
 
   /** The last intact copy of a chunk may be on a previous replica, which the layout no longer names. */
@@ -441,6 +452,11 @@ export class BodyDownloads {
     }
     return targets;
   }
+}
+
+function rotate<T>(items: readonly T[], count: number): readonly T[] {
+  const start = count % Math.max(1, items.length);
+  return [...items.slice(start), ...items.slice(0, start)];
 }
 
 function getOrigin({ freesSpace }: BodyDownloadTask): WriteOrigin {

@@ -10,14 +10,14 @@
  *
  * Cost: one read of the local copy, and another if it is replaced. Source: protocol#lost-bodies.
  */
-import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
+import { getShardSize, isSameShard, type ShardId } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { fetchChunks, type ChunkFetchReply, type ChunkFetchRequest } from '../../rpc/peer/chunk-fetches.ts';
 import { getReply, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
-import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import { selectChunk } from '../../storage/bodies/damaged-chunks.ts';
 import type { BodyIdentity, BodyWriter, RegisterStore } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
@@ -60,8 +60,11 @@ interface Merge extends MergeTask {
 /** `empty`: no source has any bytes. `failed`: a source did not reply or the file cannot be written. Retry later. */
 export type MergeResult = 'merged' | 'empty' | 'failed';
 
-type ChunkReply = ReplyOf<'body-chunk'> & { readonly kind: 'body-chunk-reply' };
-type Chunk = Omit<ChunkReply, 'kind'> & { readonly isDecoded?: boolean };
+type ChunkRange = Pick<ChunkFetchRequest, 'key' | 'bodyId' | 'offset' | 'length'>;
+
+interface Chunk extends Pick<ChunkFetchReply, 'state' | 'checksum' | 'recoveredChecksums' | 'isMisplaced' | 'body'> {
+  readonly isDecoded?: boolean;
+}
 
 /** Links share a lane, so that the second finds the file of the first. */
 const LANE_COUNT = 4;
@@ -99,25 +102,21 @@ export class PartialCopies {
   /**
    * Returns a chunk of the local copy in whatever state it is. Rejects if a read fails but the data may be intact.
    *
-   * @param expected - Only a file that is known to hold this shard has intact chunks. One of another shard counts as
-   *   absent. If the number is lost, the chunk counts as unverified, because the node may have had another slot.
+   * Only a file that is known to hold the wanted shard has intact chunks. One of another shard counts as absent. If the
+   * number is lost, the chunk counts as unverified, because the node may have had another slot.
    */
-  async readChunk(
-    { key, bodyId, offset, length }: Omit<RequestOf<'body-chunk'>, 'kind'>,
-    expected?: Pick<Merge, 'fileBytes' | 'shard'>,
-  ): Promise<ChunkReply> {
+  async #readChunk(task: Merge, { key, bodyId, offset, length }: ChunkRange): Promise<Chunk> {
     const { store, sleeper } = this.#deps;
-    const kind = 'body-chunk-reply';
-    const boundedLength = Math.min(length, this.#options.chunkBytes);
     const read = (): ReturnType<RegisterStore['readBody']> =>
-      store.readBody(key, bodyId, offset, boundedLength, expected?.fileBytes);
+      store.readBody(key, bodyId, offset, length, task.fileBytes);
     const intact = await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS));
-    const plain = { kind, checksum: null, recoveredChecksums: [] } as const;
-    const isExpected = (shard?: ShardId): boolean => !expected?.shard || shard?.index === expected.shard.index;
+    const plain = { checksum: null, recoveredChecksums: [], isMisplaced: false } as const;
+    const isExpected = (shard?: ShardId): boolean => task.shard === null || shard?.index === task.shard.index;
     const isReadable = intact?.bytes.length === length;
-    if (isReadable && isExpected(intact.shard)) return { ...plain, state: 'intact', body: intact.bytes };
+    if (isReadable && isExpected(intact.shard))
+      return { ...plain, state: 'intact', body: intact.bytes, isMisplaced: intact.isMisplaced === true };
     // Unlike the read above, this one does not find a deleted file that is still open.
-    const damaged = await store.readDamagedChunk(key, bodyId, offset, boundedLength);
+    const damaged = await store.readDamagedChunk(key, bodyId, offset, length);
     if (damaged === null || (damaged.shard !== undefined && !isExpected(damaged.shard)))
       return { ...plain, state: 'absent', body: Buffer.alloc(0) };
     const { bytes, ...checksums } = damaged;
@@ -155,7 +154,7 @@ export class PartialCopies {
       }
       // An operator may have restored the file meanwhile.
       for (const offset of gaps)
-        if ((await this.readChunk(this.#describeChunk(task, offset), task)).state === 'intact') return 'failed';
+        if ((await this.#readChunk(task, this.#describeChunk(task, offset))).state === 'intact') return 'failed';
       if (store.hasBody(key, body.bodyId)) return 'merged';
       return (await writer.finish({ ...body, shard: task.shard ?? undefined })) === 'stored' ? 'merged' : 'failed';
     } finally {
@@ -171,7 +170,9 @@ export class PartialCopies {
       if (isLogged && isExhausted()) break;
       const { local, best } = await this.#findBestChunk(task, sources, offset);
       const isIntact = best.state === 'intact';
-      if (isLogged && (best.body !== local.body || (isIntact && local.state !== 'intact'))) return true;
+      // The file of another link may be deleted at any time.
+      const isKept = local.state === 'intact' && !local.isMisplaced;
+      if (isLogged && (best.body !== local.body || (isIntact && !isKept))) return true;
       if (!isLogged && (isIntact || best.body.some((byte) => byte !== 0))) return true;
       if (local.state === 'absent' && isExhausted()) break;
     }
@@ -205,8 +206,8 @@ export class PartialCopies {
   ): Promise<{ readonly local: Chunk; readonly best: Chunk }> {
     const { sleeper, throttle } = this.#deps;
     if (sleeper.isStopped) throw new DhtError('DHT_ERR_NOT_READY', 'the node is shutting down');
-    const request = { kind: 'body-chunk', ...this.#describeChunk(task, offset) } as const;
-    const local = await this.readChunk(request, task);
+    const request = this.#describeChunk(task, offset);
+    const local = await this.#readChunk(task, request);
     if (local.state === 'intact') return { local, best: local };
     const chunks: Chunk[] = [local];
     for (const source of sources) {
@@ -226,35 +227,19 @@ export class PartialCopies {
   }
 
   /** Returns null if the source does not reply. A file of another shard counts as absent. */
-  async #fetchChunk(
-    { shard, fileBytes }: Merge,
-    source: PeerTarget,
-    request: RequestOf<'body-chunk'>,
-  ): Promise<Chunk | null> {
-    const { caller } = this.#deps;
-    const { callTimeoutMs } = this.#options;
-    if (shard === null) {
-      const outcome = await caller.call<'body-chunk'>(source, request, callTimeoutMs);
-      return getReply(outcome, 'body-chunk-reply');
-    }
-    const fetch = {
-      ...request,
-      kind: 'shard-fetch',
-      fileBytes,
-      wantsDamaged: true,
-      preferredIndex: shard.index,
-    } as const;
-    const outcome = await caller.call<'shard-fetch'>(source, fetch, callTimeoutMs);
-    const reply = getReply(outcome, 'shard-fetch-reply');
+  async #fetchChunk({ shard, fileBytes }: Merge, source: PeerTarget, request: ChunkRange): Promise<Chunk | null> {
+    const wanted = shard && { shardBytes: fileBytes, preferredIndex: shard.index };
+    const fetch = { ...request, ...wanted, wantsDamaged: true } as const;
+    const outcome = await fetchChunks(this.#deps.caller, source, fetch, this.#options.callTimeoutMs);
+    const reply = getReply(outcome, 'chunk-fetch-reply');
     if (reply === null) return null;
-    const isSameShard = reply.shard?.index === shard.index && reply.shard.dataShards === shard.dataShards;
-    return isSameShard ? reply : { ...reply, state: 'absent' };
+    return isSameShard(reply.shard ?? undefined, shard ?? undefined) ? reply : { ...reply, state: 'absent' };
   }
 
   async #decodeChunk(
     { shard, isBackground }: Merge,
     fetcher: CellFetcher,
-    { offset, length }: RequestOf<'body-chunk'>,
+    { offset, length }: ChunkRange,
   ): Promise<Buffer | null> {
     const index = shard?.index ?? 0;
     const timeoutMs = this.#options.callTimeoutMs;
@@ -267,10 +252,7 @@ export class PartialCopies {
     return bytes;
   }
 
-  #describeChunk(
-    { key, body: { bodyId }, fileBytes }: Merge,
-    offset: number,
-  ): { readonly key: ObjectKey; readonly bodyId: BodyId; readonly offset: number; readonly length: number } {
+  #describeChunk({ key, body: { bodyId }, fileBytes }: Merge, offset: number): ChunkRange {
     return { key, bodyId, offset, length: Math.min(this.#options.chunkBytes, fileBytes - offset) };
   }
 }

@@ -31,6 +31,6 @@ export function buildOutOfSpaceRejection(nodeName: string, { code, detail }: Wri
 }
 
 /** Whether a replica replied that it was too busy to read. */
-export function isOverloaded(outcome: CallOutcome<'body-fetch' | 'shard-fetch'>): boolean {
+export function isOverloaded(outcome: CallOutcome<'chunk-fetch'>): boolean {
   return getReply(outcome, 'fault')?.code === 'DHT_ERR_OVERLOADED';
 }

@@ -3,11 +3,13 @@
  * match the object's metadata record; a replica that returns other bytes is skipped. Source: protocol R6, R8.
  */
 import { hash } from 'node:crypto';
+import { objectKey } from '../../common/domain/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { fetchChunks } from '../../rpc/peer/chunk-fetches.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { findMember } from '../../cluster/ring/placement.ts';
 import { requestHedged } from './hedged-request.ts';
@@ -36,20 +38,17 @@ export function fetchBody(
   callTimeoutMs: number,
 ): Promise<Buffer | null> {
   if (body.size > CHUNK_BYTES) return Promise.resolve(null);
+  const fetch = { key: objectKey(name, layout.keyBits), name, bodyId: body.bodyId, offset: 0, length: body.size };
   return requestHedged(clock, replicaIds, hedgeDelayMs, async (nodeId) => {
     const member = findMember(layout, nodeId);
     if (member === undefined) return null;
-    const outcome = await caller.call<'body-fetch'>(
-      { advertise: member.advertise, nodeId },
-      { kind: 'body-fetch', bodyId: body.bodyId, name, offset: 0, length: body.size },
-      callTimeoutMs,
-    );
-    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply') return null;
-    if (!outcome.reply.hasBody) {
+    const outcome = await fetchChunks(caller, { advertise: member.advertise, nodeId }, fetch, callTimeoutMs);
+    const reply = getReply(outcome, 'chunk-fetch-reply');
+    if (reply === null) return null;
+    if (reply.state === 'absent') {
       onMissing?.(nodeId);
       return null;
     }
-    const bytes = outcome.reply.body ?? Buffer.alloc(0);
-    return matchesBody(body, bytes) ? bytes : null;
+    return matchesBody(body, reply.body) ? reply.body : null;
   });
 }

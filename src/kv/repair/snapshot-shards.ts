@@ -15,11 +15,12 @@ import { describeUnreadableRecord, toCorruptCopy } from '../../common/domain/los
 import { getMergeEpoch, mayFollowFirstSnapshot } from '../../common/domain/restore.ts';
 import { MAX_OP_HISTORY, type LiveRecord, type ObjectRecord } from '../../common/domain/stored-object.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { buildChunkFetch } from '../../rpc/peer/chunk-fetches.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
-import { serveShardFetch, type ShardFetchReply } from '../bodies/shard-fetch.ts';
+import { serveChunkFetch } from '../bodies/chunk-server.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
 import type { SyncSource } from './sync-source.ts';
 
@@ -127,7 +128,13 @@ export class SnapshotSource {
    *
    * @throws DhtError if the shard may exist, but the volume is full or a read fails.
    */
-  async serveShard({ key, bodyId, size, sha256, dataShards }: RequestOf<'restore-shard'>): Promise<ShardFetchReply> {
+  async serveShard({
+    key,
+    bodyId,
+    size,
+    sha256,
+    dataShards,
+  }: RequestOf<'restore-shard'>): Promise<ReplyOf<'restore-shard'>> {
     const { store } = this.#deps;
     if (!store.hasBody(key, bodyId) && !this.#links.has(bodyId)) {
       const link = store.linkIdenticalBody(key, { bodyId, size, sha256, dataShards }, 'frees-space');
@@ -138,8 +145,7 @@ export class SnapshotSource {
     }
     if ((await this.#links.get(bodyId)) === 'busy')
       throw new DhtError('DHT_ERR_NOT_READY', 'cannot link a shard; is the volume full?');
-    const fileBytes = getShardSize(size, dataShards);
-    const probe = { key, bodyId, fileBytes, offset: 0, length: 0, wantsDamaged: false, preferredIndex: null };
-    return await serveShardFetch(this.#deps, probe);
+    const probe = buildChunkFetch({ key, bodyId, shardBytes: getShardSize(size, dataShards), offset: 0, length: 0 });
+    return { ...(await serveChunkFetch(this.#deps, probe)), kind: 'shard-fetch-reply' };
   }
 }

@@ -12,11 +12,15 @@ import { freeBody } from '../../common/domain/body-memory.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import { findMember, findReplicasOfName, isRemoved } from '../../cluster/ring/placement.ts';
-import { RemoteBodyReader, type ChunkSource, type CopyTask } from '../bodies/body-reader.ts';
+import { fetchChunks } from '../../rpc/peer/chunk-fetches.ts';
+import { getReply } from '../../rpc/peer/peer-caller.ts';
+import { RemoteBodyReader, type ChunkSource } from '../bodies/body-reader.ts';
+import { CopySource, type CopyTask } from '../bodies/copy-source.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
 import { CellFetcher } from '../bodies/cell-fetcher.ts';
 import { StripeSource, type StripeSourceOptions } from '../bodies/stripe-source.ts';
@@ -56,18 +60,39 @@ export function createReplicaBodyOpener(
   if (body.dataShards !== undefined)
     return (range) =>
       openStripes(context, name, body, createFetcher(context, name, body, holders), shouldWaitFor)(range);
+  return openCopies(context, name, body, holders);
+}
+
+function getKey({ views }: OperationContext, name: string): ObjectKey {
+  return objectKey(name, assertDefined(views.current(), 'the layout of a record').layout.keyBits);
+}
+
+function openCopies(
+  context: OperationContext,
+  name: string,
+  body: RecordBody,
+  holders: readonly NodeId[],
+  readLocal?: CopyTask['readLocal'],
+): BodyOpener {
+  const { bodyId, size, where } = body;
   const getReplicas = (): readonly PeerTarget[] => rankTargets(context, name, holders);
-  return (range) => openReader(context, name, body, range, { getReplicas });
+  return (range) => {
+    const task = { key: getKey(context, name), name, bodyId, size, isInFile: where === 'file', getReplicas, readLocal };
+    return openReader(context, name, body, range, new CopySource(context.caller, context.options.streams, task));
+  };
 }
 
 function createFetcher(
-  { caller, views, largeBodies }: OperationContext,
+  context: OperationContext,
   name: string,
   body: RecordBody,
   holders: readonly NodeId[],
 ): CellFetcher {
-  const key = objectKey(name, assertDefined(views.current(), 'the layout of a record').layout.keyBits);
-  return new CellFetcher({ caller, views, sleeper: largeBodies.sleeper }, { key, body, holders });
+  const { caller, views, largeBodies } = context;
+  return new CellFetcher(
+    { caller, views, sleeper: largeBodies.sleeper },
+    { key: getKey(context, name), body, holders },
+  );
 }
 
 function openStripes(
@@ -84,7 +109,7 @@ function openStripes(
       isDegraded = true;
     };
     const source = new StripeSource(fetcher, { ...context.options.streams, onDecoded, shouldWaitFor });
-    return openReader(context, name, body, range, { source });
+    return openReader(context, name, body, range, source);
   };
 }
 
@@ -93,9 +118,9 @@ function openReader(
   name: string,
   body: RecordBody,
   range: ByteRange,
-  origin: { readonly source: ChunkSource } | Pick<CopyTask, 'getReplicas' | 'readLocal'>,
+  source: ChunkSource,
 ): BodyReader {
-  const { largeBodies, caller, options, views } = context;
+  const { largeBodies, options, views } = context;
   const { bodyId, size } = body;
   const isInFile = body.where === 'file';
   const reopen = async (rest: ByteRange): Promise<BodyReader | null> => {
@@ -103,17 +128,15 @@ function openReader(
     return recoded && createReplicaBodyOpener(context, name, recoded, [])(rest);
   };
   return new RemoteBodyReader(
-    { caller, sleeper: largeBodies.sleeper, readAheadBudget: largeBodies.readAheadBudget },
+    { sleeper: largeBodies.sleeper, readAheadBudget: largeBodies.readAheadBudget },
     options.streams,
     {
-      name,
-      bodyId,
+      source,
       size,
       range,
       isInFile,
       isLost: () => largeBodies.isBodyLost(name, bodyId),
       reopen: isInFile ? reopen : undefined,
-      ...origin,
     },
   );
 }
@@ -161,42 +184,43 @@ export async function locateBody(
       const result = await fetched;
       if (result !== 'refused') return result === 'silent' ? null : nodeId;
     }
-    const probe = { kind: 'body-fetch', bodyId, name, offset: 0, length: 0 } as const;
-    const outcome = await caller.call<'body-fetch'>(target, probe, callTimeoutMs);
-    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply') return null;
-    if (!outcome.reply.hasBody) onMissing?.(nodeId);
-    else if (outcome.reply.size < size) damaged.push(nodeId);
+    const probe = { key: getKey(context, name), name, bodyId, offset: 0, length: 0 };
+    const reply = getReply(await fetchChunks(caller, target, probe, callTimeoutMs), 'chunk-fetch-reply');
+    if (reply === null) return null;
+    if (reply.state === 'absent') onMissing?.(nodeId);
+    else if (size > 0 && (reply.state === 'damaged' || reply.size < size)) damaged.push(nodeId);
     else return nodeId;
     return null;
   });
   const first = intact ?? damaged[0];
   if (first === undefined) return null;
   const ranked = [first, ...holders.filter((id) => id !== first)];
-  const getReplicas = (): readonly PeerTarget[] => rankTargets(context, name, ranked);
   // A probe may have overtaken the fetch. The reader prefers this node regardless, and would read the body again.
   const isUsed = fetched !== null && (nearest?.nodeId === first || nearest?.nodeId === views.current()?.self);
   if (!isUsed) void fetched?.then(discard);
-  const origin = isUsed ? { getReplicas, readLocal: serveOnce(fetched) } : { getReplicas };
-  return { open: (range) => openReader(context, name, body, range, origin), isDamaged: intact === null };
+  const open = openCopies(context, name, body, ranked, isUsed ? serveOnce(fetched) : undefined);
+  return { open, isDamaged: intact === null };
 }
 
 type WholeFetch = Promise<Buffer | 'refused' | 'silent'>;
 
 /** Returns null if one fetch does not cover the body, or the read-ahead budget is exhausted. Never rejects. */
 function fetchWhole(
-  { caller, options, largeBodies: { readAheadBudget } }: OperationContext,
+  context: OperationContext,
   target: PeerTarget,
   name: string,
   { bodyId, size }: RecordBody,
   timeoutMs: number,
 ): WholeFetch | null {
+  const { caller, options } = context;
+  const { readAheadBudget } = context.largeBodies;
   if (size === 0 || size > options.streams.fetchBytes || !readAheadBudget.tryAcquire(size)) return null;
-  const request = { kind: 'body-fetch', bodyId, name, offset: 0, length: size } as const;
-  return caller.call<'body-fetch'>(target, request, timeoutMs).then((outcome) => {
+  const fetch = { key: getKey(context, name), name, bodyId, offset: 0, length: size };
+  return fetchChunks(caller, target, fetch, timeoutMs).then((outcome) => {
     readAheadBudget.release(size);
     if (outcome.kind !== 'reply') return 'silent';
     const { reply } = outcome;
-    return reply.kind === 'body-fetch-reply' && reply.size === size && reply.body?.length === size
+    return reply.kind === 'chunk-fetch-reply' && reply.size === size && reply.body.length === size
       ? reply.body
       : 'refused';
   });

@@ -22,14 +22,13 @@ import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
+import type { ChunkFetchReply, ChunkFetchRequest } from '../../rpc/peer/chunk-fetches.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type {
   AcceptReply,
   AcceptRequest,
   BallotsReply,
   BallotsRequest,
-  BodyFetchReply,
-  BodyFetchRequest,
   FaultReply,
   HistoryReply,
   HistoryRequest,
@@ -60,13 +59,13 @@ import {
   type RegisterStore,
   type WriteOrigin,
 } from '../../storage/register-store.ts';
-import { isUnreadable, readWithRetry } from '../../storage/unreadable.ts';
+import { isUnreadable } from '../../storage/unreadable.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import type { AwaitedBody, BodyDownloads } from '../bodies/download.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { ReadQueue } from '../bodies/read-queue.ts';
-import { serveShardFetch, type ShardFetchReply } from '../bodies/shard-fetch.ts';
+import { serveChunkFetch } from '../bodies/chunk-server.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
 import type { UploadSessions } from '../bodies/upload-sessions.ts';
 import { HotKeyHistory, type HotKeyHistoryOptions } from './hot-key-history.ts';
@@ -103,7 +102,6 @@ export interface ReplicaOptions {
 /** For an ACCEPT that is re-evaluated in the background, with no caller waiting. */
 const NO_DEADLINE = 0;
 
-const NO_BODY_REPLY: BodyFetchReply = { kind: 'body-fetch-reply', hasBody: false, size: 0, body: null };
 const BUSY_DISK_FAULT = buildFault('DHT_ERR_OVERLOADED', 'too many queued reads of object data');
 const ADMITTED = { kind: 'admitted' } as const;
 
@@ -348,64 +346,16 @@ export class Replica {
   }
 
   /**
-   * Reads part of a body. Needs no epoch check, because a body is immutable and addressed by ID. A transient read error
-   * is a fault, because callers conclude from `hasBody: false` that the data is lost.
+   * Reads part of a body. Only the data waits: an empty read opens the file at once, so that an overwrite cannot remove
+   * it meanwhile. A transient read error is a fault, because callers conclude from `absent` that the data is lost.
    */
-  readBody(request: BodyFetchRequest, remainingMs: number): Promise<BodyFetchReply | FaultReply> {
-    return this.#queueFetch(request, remainingMs, (fetch) => this.#readBody(fetch));
-  }
-
-  /** Like `readBody`, for this node's shard of a coded body. */
-  readShard(request: RequestOf<'shard-fetch'>, remainingMs: number): Promise<ShardFetchReply | FaultReply> {
-    return this.#queueFetch(request, remainingMs, (fetch) => this.#readShard(fetch));
-  }
-
-  /** Only the data waits. An empty read opens the file at once, so that an overwrite cannot remove it meanwhile. */
-  #queueFetch<R extends RequestOf<'body-fetch' | 'shard-fetch'>, T>(
-    request: R,
-    remainingMs: number,
-    read: (request: R) => Promise<T>,
-  ): Promise<T | FaultReply> {
+  readChunks(request: ChunkFetchRequest, remainingMs: number): Promise<ChunkFetchReply | FaultReply> {
     const { bodyId, offset, length } = request;
     const queue = length === 0 ? this.#probes : this.#fetches;
-    if (offset === 0 && length > 0 && queue.isFull) void this.#queueFetch({ ...request, length: 0 }, remainingMs, read);
-    return queue.run(bodyId, remainingMs, () => read(request)).then((reply) => reply ?? BUSY_DISK_FAULT);
-  }
-
-  async #readBody(request: BodyFetchRequest): Promise<BodyFetchReply | FaultReply> {
-    const { store, views, sleeper, lostBodies } = this.#deps;
-    const layout = views.current()?.layout;
-    if (layout === undefined) return NO_BODY_REPLY;
-    // Do not check `hasBody`: a body that was just replaced must remain readable until its readers finish.
-    const key = objectKey(request.name, layout.keyBits);
-    // An empty read is a client's probe, which must fail before the response starts. Repair still gets intact chunks.
-    if (request.length === 0 && lostBodies.isLost(key, request.bodyId)) return NO_BODY_REPLY;
-    if (request.reopensFile === true) store.invalidateBodyHandle(key, request.bodyId);
-    try {
-      const stored = await readWithRetry(
-        () => store.readBody(key, request.bodyId, request.offset, Math.min(request.length, MAX_FRAME_BODY_BYTES)),
-        () => sleeper.wait(READ_RETRY_DELAY_MS),
-      );
-      if (stored?.shard !== undefined) return NO_BODY_REPLY;
-      const isDamaged = request.length === 0 && lostBodies.isDamaged({ key, bodyId: request.bodyId });
-      return {
-        kind: 'body-fetch-reply',
-        hasBody: stored !== null,
-        size: isDamaged ? 0 : (stored?.size ?? 0),
-        body: stored?.bytes ?? null,
-      };
-    } catch {
-      return buildReadFault('read-failed');
-    }
-  }
-
-  async #readShard(request: RequestOf<'shard-fetch'>): Promise<ShardFetchReply | FaultReply> {
-    const { store, lostBodies } = this.#deps;
-    const { key, bodyId, length } = request;
-    if (request.reopensFile === true) store.invalidateBodyHandle(key, bodyId);
-    // An intact shard of another slot still counts, because it may be one of k that have returned.
-    const isHidden = length === 0 && lostBodies.isLost(key, bodyId) && store.hasPartialBody(key, bodyId);
-    return await serveShardFetch(this.#deps, request, isHidden).catch(() => buildReadFault('read-failed'));
+    if (offset === 0 && length > 0 && queue.isFull) void this.readChunks({ ...request, length: 0 }, remainingMs);
+    const read = (): Promise<ChunkFetchReply | FaultReply> =>
+      serveChunkFetch(this.#deps, request).catch(() => buildReadFault('read-failed'));
+    return queue.run(bodyId, remainingMs, read).then((reply) => reply ?? BUSY_DISK_FAULT);
   }
 
   /**

@@ -4,7 +4,6 @@
  */
 import type { Transfers } from '../bodies/transfers.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
-import type { PartialCopies } from '../bodies/partial-copies.ts';
 import type { PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
 import { UploadSessions, type UploadSessionsOptions } from '../bodies/upload-sessions.ts';
 import { assertNever } from '../../common/domain/assert.ts';
@@ -12,6 +11,7 @@ import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
+import { serveVersion10Fetch } from '../../rpc/peer/chunk-fetches.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { declareLabels, type Meter } from '../../common/ports/meter.ts';
@@ -60,10 +60,11 @@ export type ReplicationRequest = RequestOf<
   | 'read'
   | 'ballots'
   | 'history'
+  | 'chunk-fetch'
   | 'body-fetch'
   | 'shard-fetch'
-  | 'body-states'
   | 'body-chunk'
+  | 'body-states'
   | 'stage'
   | 'stage-freeing'
   | 'stage-end'
@@ -84,7 +85,7 @@ export class Replication {
   readonly #uploadSessions: UploadSessions;
   readonly #listSource: ListSource;
   readonly #lostBodies: LostBodies;
-  readonly #partialCopies: PartialCopies;
+  readonly #views: ReplicationDeps['views'];
 
   constructor(deps: ReplicationDeps, options: ReplicationOptions) {
     const { clock, random, meter, rules, caller, store, views, operations, transfers, getRepairListener } = deps;
@@ -110,8 +111,8 @@ export class Replication {
       help: 'Bodies that were encoded again. restage: a write had too few shards. recode: to match the cluster code.',
       ...declareLabels({ reason: ['restage', 'recode'] }),
     });
+    this.#views = views;
     this.#lostBodies = transfers.lostBodies;
-    this.#partialCopies = transfers.partialCopies;
     this.#uploadSessions = new UploadSessions(
       { store, views, sleeper: transfers.sleeper, lostBodies: transfers.lostBodies },
       { ...options.staging, chunkBytes: bodies.chunkBytes, progressTimeoutMs: bodies.progressTimeoutMs },
@@ -183,12 +184,14 @@ export class Replication {
         return this.#replica.readBallots(request, remainingMs);
       case 'history':
         return this.#replica.readHistory(request);
+      case 'chunk-fetch':
+        return this.#replica.readChunks(request, remainingMs);
       case 'body-fetch':
-        return this.#replica.readBody(request, remainingMs);
       case 'shard-fetch':
-        return this.#replica.readShard(request, remainingMs);
       case 'body-chunk':
-        return this.#partialCopies.readChunk(request);
+        return serveVersion10Fetch(request, this.#views.current()?.layout.keyBits, (fetch) =>
+          this.#replica.readChunks(fetch, remainingMs),
+        );
       case 'body-states':
         return this.#lostBodies.handle(request);
       case 'shard-mismatch':

@@ -67,9 +67,12 @@ export function judgeReplicas(label: string, reports: readonly ReplicaReport[], 
   const intact = reports.filter((report) => report.sha256 !== null && report.sha256 === (sha256 ?? report.sha256));
   const unreachable = reports.filter(({ isReachable }) => !isReachable);
   const lacking = reports.filter((report) => report.isReachable && !(report.hasRecord && intact.includes(report)));
-  if (intact.length === 0 && unreachable.length > 0)
+  const isLost =
+    intact.length === 0 &&
+    !reports.some(({ rebuiltSha256: found }) => found !== undefined && found === (sha256 ?? found));
+  if (isLost && unreachable.length > 0)
     return { cause: 'no-quorum', detail: `No reachable replica has ${label}. No reply from ${list(unreachable)}.` };
-  if (intact.length === 0)
+  if (isLost)
     return reports.some((report) => report.sha256 !== null)
       ? { cause: 'data-corrupt', detail: `No replica of ${label} matches its SHA-256.` }
       : { cause: 'data-missing', detail: `No replica has a readable copy of ${label}.` };

@@ -141,10 +141,11 @@ export class RequestRouter implements RequestHandler {
       case 'read':
       case 'ballots':
       case 'history':
+      case 'chunk-fetch':
       case 'body-fetch':
       case 'shard-fetch':
-      case 'body-states':
       case 'body-chunk':
+      case 'body-states':
       case 'stage':
       case 'stage-freeing':
       case 'stage-end':

@@ -1,18 +1,17 @@
 /** The peer client and server of a node that is merging snapshots (snapshot-restore.ts). */
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { objectKey } from '../../common/domain/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { NO_OVERLOAD, type ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { BodyDownloads } from '../../kv/bodies/download.ts';
-import { serveShardFetch } from '../../kv/bodies/shard-fetch.ts';
+import { serveChunkFetch } from '../../kv/bodies/chunk-server.ts';
 import { getDownloadOptions } from '../../kv/bodies/transfers.ts';
 import { SnapshotSource } from '../../kv/repair/snapshot-shards.ts';
 import { SyncSource } from '../../kv/repair/sync-source.ts';
+import { serveVersion10Fetch } from '../../rpc/peer/chunk-fetches.ts';
 import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerClient } from '../../rpc/peer/peer-client.ts';
 import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
@@ -99,12 +98,12 @@ function createHandler(
     if (request.kind === 'records') return await source.serveRecords(request);
     if (request.kind === 'restore-record') return await snapshot.serveRecord(request);
     if (request.kind === 'restore-shard') return await snapshot.serveShard(request);
-    if (request.kind === 'shard-fetch') return await serveShardFetch({ store, sleeper }, request);
-    if (request.kind !== 'body-fetch') throw new DhtError('DHT_ERR_NOT_READY', 'this node is restoring a snapshot');
-    const { name, bodyId, offset, length } = request;
-    const key = objectKey(name, options.ring.keyBits);
-    const stored = await store.readBody(key, bodyId, offset, Math.min(length, MAX_FRAME_BODY_BYTES));
-    return { kind: 'body-fetch-reply', hasBody: stored !== null, size: stored?.size ?? 0, body: stored?.bytes ?? null };
+    if (request.kind === 'chunk-fetch') return await serveChunkFetch({ store, sleeper }, request);
+    if (request.kind === 'body-fetch' || request.kind === 'shard-fetch')
+      return await serveVersion10Fetch(request, options.ring.keyBits, (fetch) =>
+        serveChunkFetch({ store, sleeper }, fetch),
+      );
+    throw new DhtError('DHT_ERR_NOT_READY', 'this node is restoring a snapshot');
   };
   const toFault = (error: unknown): PeerReply => {
     if (!(error instanceof DhtError)) throw error;

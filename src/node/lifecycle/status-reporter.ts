@@ -170,7 +170,8 @@ export class StatusReporter {
   }
 
   async checkReplicas(query: ReplicaQuery): Promise<readonly ReplicaReport[]> {
-    return await checkReplicas(this.#components.caller, this.requireClusterView(), query);
+    const { chunkBytes } = this.#node.options.tuning.bodies;
+    return await checkReplicas({ caller: this.#components.caller, view: this.requireClusterView(), chunkBytes }, query);
   }
 
   async checkShards(query: ShardQuery): Promise<ShardCheck> {

@@ -1,12 +1,13 @@
 /** Implements ReplicaChecker. It avoids `inspect`, which hashes the whole body in one call, whatever its size. */
 import { createHash } from 'node:crypto';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicasOfName } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicasOfName, toTarget } from '../../cluster/ring/placement.ts';
 import { freeBody } from '../../common/domain/body-memory.ts';
-import { CHUNK_BYTES } from '../../common/domain/limits.ts';
+import { objectKey } from '../../common/domain/hasher.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { ReplicaReport } from '../../common/ports/replica-checker.ts';
+import { fetchChunks } from '../../rpc/peer/chunk-fetches.ts';
 import { getReply, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
 
 export interface ReplicaQuery {
@@ -15,25 +16,35 @@ export interface ReplicaQuery {
   readonly range: ByteRange;
 }
 
-type Contents = Pick<ReplicaReport, 'hasRecord' | 'sha256'>;
+export interface ReplicaCheckDeps {
+  readonly caller: PeerCaller;
+  readonly view: ClusterView;
+  readonly chunkBytes: number;
+}
 
 export const CALL_TIMEOUT_MS = 10_000;
 
-export async function checkReplicas(
-  caller: PeerCaller,
-  { layout, unreachable }: ClusterView,
-  query: ReplicaQuery,
-): Promise<ReplicaReport[]> {
+export async function checkReplicas(deps: ReplicaCheckDeps, query: ReplicaQuery): Promise<ReplicaReport[]> {
+  const { layout, unreachable } = deps.view;
   const sets = findReplicasOfName(layout, query.name);
-  const reports = sets.all.map(async (nodeId): Promise<ReplicaReport[]> => {
-    const { name: node = nodeId, advertise = '' } = findMember(layout, nodeId) ?? {};
-    const contents = unreachable.has(nodeId) ? null : await readReplica(caller, { nodeId, advertise }, query);
-    if (contents === null) return [{ node, isReachable: false, hasRecord: false, sha256: null }];
+  const checks = sets.all.map(async (nodeId): Promise<ReplicaReport[]> => {
+    const node = findMember(layout, nodeId)?.name ?? nodeId;
+    const target = toTarget(layout, nodeId);
+    const hasRecord = unreachable.has(nodeId) ? null : await checkRecord(deps.caller, target, query.name, query.record);
+    const found = hasRecord === null ? 'silent' : await hashRange(deps, [target], query);
+    if (found === 'silent') return [{ node, isReachable: false, hasRecord: false, sha256: null }];
+    const sha256 = found === 'missing' || found.isMisplaced ? null : found.sha256;
     const isExpected = sets.old.includes(nodeId);
-    if (!isExpected && contents.sha256 === null) return [];
-    return [{ node, isReachable: true, hasRecord: contents.hasRecord || !isExpected, sha256: contents.sha256 }];
+    if (!isExpected && sha256 === null) return [];
+    return [{ node, isReachable: true, hasRecord: hasRecord === true || !isExpected, sha256 }];
   });
-  return (await Promise.all(reports)).flat();
+  const reports = (await Promise.all(checks)).flat();
+  if (reports.some(({ sha256 }) => sha256 !== null)) return reports;
+  const members = layout.members.filter(({ nodeId }) => !unreachable.has(nodeId));
+  const rebuilt = await hashRange(deps, members, query);
+  return typeof rebuilt === 'string'
+    ? reports
+    : reports.map((report) => ({ ...report, rebuiltSha256: rebuilt.sha256 }));
 }
 
 /** Returns whether the replica stores this version of the record, or null if it does not reply. */
@@ -49,25 +60,35 @@ export async function checkRecord(
   return reply === null ? null : reply.records[0]?.kind === 'object';
 }
 
-/** Returns null if the replica does not reply. */
-async function readReplica(caller: PeerCaller, target: PeerTarget, query: ReplicaQuery): Promise<Contents | null> {
-  const { name, record, range } = query;
-  const hasRecord = await checkRecord(caller, target, name, record);
-  if (hasRecord === null) return null;
+/** Takes each chunk from the first node that has it. A failure describes the last node that was asked. */
+async function hashRange(
+  { caller, view, chunkBytes }: ReplicaCheckDeps,
+  targets: readonly PeerTarget[],
+  { name, record, range }: ReplicaQuery,
+): Promise<{ readonly sha256: string; readonly isMisplaced: boolean } | 'missing' | 'silent'> {
   const { bodyId, size, where } = record.body;
+  const key = objectKey(name, view.layout.keyBits);
   const digest = createHash('sha256');
   const end = range.offset + range.length;
-  for (let offset = range.offset; offset < end; offset += CHUNK_BYTES) {
-    const length = Math.min(CHUNK_BYTES, end - offset);
-    const request = { kind: 'body-fetch', bodyId, name, offset, length, reopensFile: offset === range.offset } as const;
-    const fetched = await caller.call<'body-fetch'>(target, request, CALL_TIMEOUT_MS);
-    const reply = getReply(fetched, 'body-fetch-reply');
-    if (reply === null) return null;
-    const { body } = reply;
-    if (body?.length !== length || reply.size !== size) return { hasRecord, sha256: null };
-    digest.update(body);
+  let isMisplaced = false;
+  const candidates = [...targets];
+  for (let offset = range.offset, failures = 0; offset < end;) {
+    const length = Math.min(chunkBytes - (offset % chunkBytes), end - offset);
+    const fetch = { key, name, bodyId, offset, length, reopensFile: offset === range.offset };
+    const [target] = candidates;
+    if (target === undefined) return 'silent';
+    const reply = getReply(await fetchChunks(caller, target, fetch, CALL_TIMEOUT_MS), 'chunk-fetch-reply');
+    if (reply?.body.length !== length || reply.size !== size) {
+      if (++failures === candidates.length) return reply === null ? 'silent' : 'missing';
+      candidates.push(...candidates.splice(0, 1));
+      continue;
+    }
+    isMisplaced ||= reply.isMisplaced;
+    digest.update(reply.body);
     // An inline body may be shared with a cache.
-    if (where === 'file') freeBody(body);
+    if (where === 'file') freeBody(reply.body);
+    offset += length;
+    failures = 0;
   }
-  return { hasRecord, sha256: digest.digest('hex') };
+  return { sha256: digest.digest('hex'), isMisplaced };
 }

@@ -4,7 +4,7 @@ import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { HeldCell } from '../../common/encoding/shard-audit.ts';
-import type { ReplyOf } from '../protocol/message.ts';
+import { fetchChunks, type ChunkFetchReply } from './chunk-fetches.ts';
 import { getReply, type PeerCaller, type PeerTarget } from './peer-caller.ts';
 
 export interface NodeCellsRequest extends ByteRange {
@@ -13,7 +13,7 @@ export interface NodeCellsRequest extends ByteRange {
   readonly timeoutMs: number;
   /** Includes the cells whose checksum is lost. The range must be one chunk. */
   readonly acceptsUnverified?: boolean;
-  /** See `shard-fetch`. */
+  /** See `chunk-fetch`. */
   readonly reopensFile?: boolean;
 }
 
@@ -35,13 +35,12 @@ export async function fetchNodeCells(
   }: NodeCellsRequest,
 ): Promise<HeldCell<string>[] | null> {
   const { bodyId, size, dataShards } = body;
-  const fields = { key, bodyId, fileBytes: getShardSize(size, dataShards), offset, length, wantsDamaged };
+  const fields = { key, bodyId, shardBytes: getShardSize(size, dataShards), offset, length, wantsDamaged };
   const cells: HeldCell<string>[] = [];
   const preferredIndexes: (number | null)[] = [null];
   for (const preferredIndex of preferredIndexes) {
-    const request = { kind: 'shard-fetch', ...fields, preferredIndex, reopensFile } as const;
-    const outcome = await caller.call<'shard-fetch'>(target, request, timeoutMs);
-    const reply = getReply(outcome, 'shard-fetch-reply');
+    const outcome = await fetchChunks(caller, target, { ...fields, preferredIndex, reopensFile }, timeoutMs);
+    const reply = getReply(outcome, 'chunk-fetch-reply');
     if (reply === null) return null;
     if (preferredIndex === null) preferredIndexes.push(...reply.displaced);
     const index = findUsableIndex(reply, dataShards, length, wantsDamaged);
@@ -55,7 +54,7 @@ export async function fetchNodeCells(
 
 /** Returns the shard number if the reply has usable bytes. */
 export function findUsableIndex(
-  { state, shard, checksum, body }: ReplyOf<'shard-fetch'> & { readonly kind: 'shard-fetch-reply' },
+  { state, shard, checksum, body }: ChunkFetchReply,
   dataShards: number | undefined,
   length: number,
   acceptsUnverified: boolean,

@@ -32,7 +32,7 @@ export const LOST_BODY_MESSAGES = defineMessages({
     /** One report per entry, in order. */
     fields: { reports: field.bodyList(bodyReport, MAX_PAGE_ENTRIES, 1 + field.BALLOT_BYTES) },
   },
-  /** Like `body-fetch` for one chunk, but also returns damaged bytes. */
+  /** The form in version 10 of a `chunk-fetch` that wants the damaged bytes of a full copy. */
   'body-chunk': {
     type: 0xec,
     channel: 'body',

@@ -118,8 +118,6 @@ export type TombstonesRequest = MessageByKind['tombstones'];
 export type TombstonesReply = MessageByKind['tombstones-reply'];
 export type PurgeRequest = MessageByKind['erase'];
 export type PurgeReply = MessageByKind['erase-reply'];
-export type BodyFetchRequest = MessageByKind['body-fetch'];
-export type BodyFetchReply = MessageByKind['body-fetch-reply'];
 export type BodyStatesRequest = MessageByKind['body-states'];
 export type BodyStatesReply = MessageByKind['body-states-reply'];
 export type PageRequest = MessageByKind['page'];
@@ -177,7 +175,9 @@ export function canFreeBody(kind: RequestKind): boolean {
 
 /** Returns the reply's body if it was read from a file for this reply. A smaller one may be shared with a cache. */
 export function findFreeableBody(reply: PeerReply): Buffer | null {
-  const body = reply.kind === 'body-fetch-reply' || reply.kind === 'shard-fetch-reply' ? reply.body : null;
+  const { kind } = reply;
+  const isFetched = kind === 'chunk-fetch-reply' || kind === 'body-fetch-reply' || kind === 'shard-fetch-reply';
+  const body = isFetched ? reply.body : null;
   return body !== null && body.length > MAX_INLINE_BODY_BYTES ? body : null;
 }
 

@@ -29,6 +29,19 @@ const transferredRecord = field.struct({
 });
 export type TransferredRecord = field.ValueOf<typeof transferredRecord>;
 
+const fetchedFields = {
+  /** In reply to a probe, `damaged` means that only some of the file's chunks may be intact. */
+  state: field.oneOf(['absent', 'damaged', 'intact']),
+  /** What the file holds. Null for a full copy. A shard whose number is unknown is `absent`. */
+  shard: field.optional(field.struct({ dataShards: field.u8, index: field.u8 })),
+  /** See `DamagedChunk`. */
+  checksum: field.optional(field.u32),
+  recoveredChecksums: field.list(field.u32, 3, 4),
+  /** The numbers of the sender's displaced shards of the body. */
+  displaced: field.list(field.u8, 256, 1),
+  body: field.rawBody,
+};
+
 const receiptEntry = field.struct({ key: field.key, accepted: field.ballot });
 const errorCode: field.Codec<ErrorCode> = { write: (writer, code) => writer.text(code), read: readErrorCode };
 const truncatedDetail: field.Codec<string> = {
@@ -54,13 +67,48 @@ export function measureTransferredRecord(item: TransferredRecord): number {
 }
 
 export const TRANSFER_MESSAGES = defineMessages({
-  /** Requests bytes [offset, offset + length) of a body. `length` must fit in one frame body. */
+  /**
+   * Requests bytes [offset, offset + length) of the receiver's copy or shard of a body. `length` must fit in one frame
+   * body. An empty read probes for the file.
+   */
+  'chunk-fetch': {
+    type: 0x76,
+    minVersion: 11,
+    channel: 'body',
+    replies: ['chunk-fetch-reply'],
+    fields: {
+      key: field.key,
+      bodyId: field.bodyId,
+      /** The size of a shard. Null requests a full copy. */
+      shardBytes: field.optional(field.u64),
+      offset: field.u64,
+      length: field.u32,
+      /** Also returns bytes that fail verification. The range must be one chunk. */
+      wantsDamaged: field.bool,
+      /** If the receiver has the range in a displaced shard with this number, it returns that instead (C8). */
+      preferredIndex: field.optional(field.u8),
+      /** For `dht fsck`, because a cached handle would hide a deleted file or a damaged footer. */
+      reopensFile: field.bool,
+    },
+  },
+  'chunk-fetch-reply': {
+    type: 0x77,
+    minVersion: 11,
+    freesBody: true,
+    fields: {
+      /** The size of the whole copy or shard, if `intact`. */
+      size: field.u64,
+      /** See `BodyBytes`. */
+      isMisplaced: field.bool,
+      ...fetchedFields,
+    },
+  },
+  /** Only in version 10, like `shard-fetch` and `body-chunk`. rpc/peer/chunk-fetches.ts translates all three. */
   'body-fetch': {
     type: 0x50,
     channel: 'body',
     replies: ['body-fetch-reply'],
     fields: { bodyId: field.bodyId, name: field.name, offset: field.u64, length: field.u32 },
-    /** For `dht fsck`, because a cached handle would hide a deleted file or a damaged footer. */
     appendedFlag: 'reopensFile',
   },
   'body-fetch-reply': {
@@ -73,7 +121,6 @@ export const TRANSFER_MESSAGES = defineMessages({
       body: field.optionalBody,
     },
   },
-  /** Requests bytes [offset, offset + length) of the receiver's shard file. An empty read probes for the file. */
   'shard-fetch': {
     type: 0x74,
     channel: 'body',
@@ -81,33 +128,18 @@ export const TRANSFER_MESSAGES = defineMessages({
     fields: {
       key: field.key,
       bodyId: field.bodyId,
-      /** The size of a shard. */
       fileBytes: field.u64,
       offset: field.u64,
       length: field.u32,
-      /** Also returns bytes that fail verification. The range must be one chunk. */
       wantsDamaged: field.bool,
-      /** If the receiver has the range in a displaced shard with this number, it returns that instead (C8). */
       preferredIndex: field.optional(field.u8),
     },
-    /** As in `body-fetch`. */
     appendedFlag: 'reopensFile',
   },
   'shard-fetch-reply': {
     type: 0x75,
     freesBody: true,
-    fields: {
-      /** In reply to a probe, `damaged` means that only some of the file's chunks may be intact. */
-      state: field.oneOf(['absent', 'damaged', 'intact']),
-      /** What the file holds. Null if `absent`, which includes a file whose shard number is unknown. */
-      shard: field.optional(field.struct({ dataShards: field.u8, index: field.u8 })),
-      /** See `DamagedChunk`. */
-      checksum: field.optional(field.u32),
-      recoveredChecksums: field.list(field.u32, 3, 4),
-      /** The numbers of the sender's displaced shards of the body. */
-      displaced: field.list(field.u8, 256, 1),
-      body: field.rawBody,
-    },
+    fields: fetchedFields,
   },
   /** Requests the Paxos state of the keys in the token range (from, to], in key order. */
   page: {

@@ -109,7 +109,7 @@ test('counts a displaced shard, although its slot is empty', () =>
   run('2+1', async ({ scenario, coordinator, fsck, get, nodes }) => {
     const [displaced = 0, damaged = 0] = [0, 1, 2].filter((index) => nodes[index] !== coordinator);
     const [node, shard] = get(displaced);
-    scenario.hold(({ kind }, from) => kind === 'shard-fetch' && from !== coordinator.name);
+    scenario.hold(({ kind }, from) => kind === 'chunk-fetch' && from !== coordinator.name);
     node.crash();
     await displaceShard(node, shard);
     node.start();

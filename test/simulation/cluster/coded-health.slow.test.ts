@@ -72,7 +72,7 @@ async function expectRecovery(scenario: CodedScenario, observer: SimNode): Promi
 }
 
 const holdRebuilds = (scenario: CodedScenario, node: SimNode): MessageHold =>
-  scenario.hold((message, from) => message.kind === 'shard-fetch' && from === node.name);
+  scenario.hold((message, from) => message.kind === 'chunk-fetch' && from === node.name);
 
 const listCauses = ({ causes }: RingView): string[] => causes.map(({ code }) => code);
 
@@ -175,7 +175,7 @@ test.each([
     const first = assertDefined(nodes[0], 'a node');
     await putAll(scenario, first, 'first');
     await scenario.waitUntilHealthy(first);
-    const hold = scenario.hold(({ kind }) => kind === 'digests' || kind === 'page' || kind === 'shard-fetch');
+    const hold = scenario.hold(({ kind }) => kind === 'digests' || kind === 'page' || kind === 'chunk-fetch');
     await scenario.getInstance(first).service.changeTopology({ code });
     const status = await scenario.getStatus(first);
     expect(listCauses(status)).toEqual(causes);

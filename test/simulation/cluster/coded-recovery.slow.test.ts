@@ -158,7 +158,7 @@ test.each(['copy', 'link'])('a returning node does not replace a needed shard wi
       const returning = assertDefined(lost[0], 'a lost node');
       // With many objects, the node rejoins and reaches a key before the others have used its shard.
       const hold = scenario.hold(
-        ({ kind }, _, to) => kind === 'body-handover' || (kind === 'shard-fetch' && to === returning.name),
+        ({ kind }, _, to) => kind === 'body-handover' || (kind === 'chunk-fetch' && to === returning.name),
       );
       returning.start();
       const isMember = (): boolean => scenario.cluster.newestLayout()?.members.length === members.length + 1;
@@ -187,7 +187,7 @@ async function returnTogether(
   const returning = lost.slice(0, 2);
   const isReturning = (name: string): boolean => returning.some((node) => node.name === name);
   const others = scenario.hold(
-    ({ kind }, from, to) => isReturning(to) && !isReturning(from) && ['body-handover', 'shard-fetch'].includes(kind),
+    ({ kind }, from, to) => isReturning(to) && !isReturning(from) && ['body-handover', 'chunk-fetch'].includes(kind),
   );
   const records = scenario.hold(({ kind }, from) => kind === 'page' && isReturning(from));
   const joins = scenario.hold(({ kind }, from) => kind === 'join' && isReturning(from));

@@ -165,7 +165,7 @@ describe('restaging that outlasts the shard sweeper, which leaves a tombstone on
         seen.isStaged ||= message.kind === stagingKind;
         if (seen.isStaged && message.kind === 'prepare') victim.crash();
         seen.hasTombstone ||= message.kind === 'accept' && message.record.kind === 'tombstone';
-        return message.kind === 'shard-fetch' && from === coordinator.name;
+        return message.kind === 'chunk-fetch' && from === coordinator.name;
       });
       const written = write();
       await scenario.waitUntil(() => seen.hasTombstone, 'the sweeper writes a tombstone');

@@ -75,7 +75,7 @@ describe('a coded upload', () => {
   test.each(['2+1', '4+2'])('gives each replica of %s its shard, at sizes around stripe boundaries', async (code) => {
     await run(code, async ({ scenario, coordinator, victim }) => {
       const stripeBytes = scenario.code.dataShards * chunkBytes;
-      const fetches = scenario.hold(({ kind }) => kind === 'shard-fetch');
+      const fetches = scenario.hold(({ kind }) => kind === 'chunk-fetch');
       const sizes = [SIM_BODIES.inlineBytesMax + 1, chunkBytes + 1, stripeBytes - 1, stripeBytes, 2 * stripeBytes + 1];
       for (const size of sizes) {
         expect(await scenario.put(coordinator, `${size}`, generateText('v', size))).toBe('stored');
@@ -214,7 +214,7 @@ describe('the commit of a coded body', () => {
       const isClientWaiting = (): boolean => body.descriptor.dataShards !== undefined;
       expect(await commitBody(registers, body, { isClientWaiting })).toMatchObject({ kind: 'not-applied' });
       await scenario.sleep(PROPAGATION_MS);
-      scenario.hold(({ kind }) => kind === 'shard-fetch');
+      scenario.hold(({ kind }) => kind === 'chunk-fetch');
       await expectCommit(cast, await stageText(registers, 'x', TEXT), 1);
     });
   });
@@ -246,7 +246,7 @@ describe('the commit of a coded body', () => {
       await scenario.sleep(10);
       victim.crash();
       accepts.drop();
-      if (kind === 'unknown') scenario.hold((message) => message.kind === 'shard-fetch');
+      if (kind === 'unknown') scenario.hold((message) => message.kind === 'chunk-fetch');
       expect((await outcome).kind).toBe(kind);
       if (kind === 'written') expect((await readRegister(registers, name)).record.ops).toHaveLength(1);
     });

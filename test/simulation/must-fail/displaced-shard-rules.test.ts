@@ -28,7 +28,7 @@ function repairOneOfTwo(rules: Partial<Rules>): Promise<readonly string[]> {
       };
     });
     for (const swap of swaps) swap();
-    const hold = scenario.hold(({ kind }, from) => kind === 'shard-fetch' && from === b.name);
+    const hold = scenario.hold(({ kind }, from) => kind === 'chunk-fetch' && from === b.name);
     await scenario.get(a, 'x');
     await scenario.waitUntil(() => scenario.findShard(a, 'x')?.index === 0, 'the first repair');
     await scenario.sleep(3_000);
@@ -64,7 +64,7 @@ function returnSlowly(rules: Partial<Rules>): Promise<readonly string[]> {
     await scenario.sleep(12_000);
     await scenario.getInstance(survivor).service.recover(true);
     await scenario.waitUntil(() => survivor.instance()?.layout()?.phase === 'stable', 'the recovery');
-    const hold = scenario.hold(({ kind }) => ['page', 'shard-fetch', 'body-handover'].includes(kind));
+    const hold = scenario.hold(({ kind }) => ['page', 'chunk-fetch', 'body-handover'].includes(kind));
     returning.start();
     const hasDiscarded = (): boolean => returning.instance() !== null && scenario.getSummary(returning, 'x') === null;
     await scenario.waitUntil(hasDiscarded, 'the node has regained the range');

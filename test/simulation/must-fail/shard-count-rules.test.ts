@@ -69,7 +69,7 @@ async function commitAfterCatchUp(cast: Cast): Promise<void> {
   const completion = scenario.hold(({ kind }) => kind === 'layout-accept' && isMoving());
   const d = scenario.join('node:4');
   await scenario.waitUntil(() => completion.messages.length > 0, 'the new replica has caught up');
-  scenario.hold(({ kind }, from) => kind === 'shard-fetch' && from === d.name);
+  scenario.hold(({ kind }, from) => kind === 'chunk-fetch' && from === d.name);
   await Promise.all(bodies.map((body) => commit(cast, body)));
   completion.release();
   await scenario.waitUntil(() => !isMoving(), 'the rebalance is complete');

@@ -13,7 +13,7 @@ function runSlowJoin(rules: Partial<Rules>): Promise<readonly string[]> {
       await scenario.put(assertDefined(first, 'a node'), name, generateText(name));
       await scenario.waitUntilComplete(name);
     }
-    const hold = scenario.hold((message, from) => message.kind === 'shard-fetch' && from === 'node:4');
+    const hold = scenario.hold((message, from) => message.kind === 'chunk-fetch' && from === 'node:4');
     const joiner = scenario.join('node:4');
     await scenario.sleep(6_000);
     hold.release();

@@ -3,7 +3,8 @@ import { describe, expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { deriveLinkId, type BodyId } from '../../../src/common/domain/ids.ts';
 import { Sleeper } from '../../../src/common/pacing/sleeper.ts';
-import { serveShardFetch } from '../../../src/kv/bodies/shard-fetch.ts';
+import { serveChunkFetch } from '../../../src/kv/bodies/chunk-server.ts';
+import { buildChunkFetch } from '../../../src/rpc/peer/chunk-fetches.ts';
 import { BODY_FOOTER_BYTES, getBodyPath } from '../../../src/storage/bodies/body-format.ts';
 import { describeCorruptRecord } from '../../../src/storage/corrupt-copy.ts';
 import type { LocalStore, LocalStoreDeps, LocalStoreOptions } from '../../../src/storage/local-store.ts';
@@ -310,10 +311,10 @@ describe('a displaced shard', () => {
     disk.truncateFile(PATH, SHARD_BYTES);
     await stageShard(store, KEY, ID, 0, 'shard');
     const deps = { store, sleeper: new Sleeper(createTestClock()) };
-    const range = { fileBytes: SHARD_BYTES, offset: 0, length: CHUNK_BYTES };
-    const request = { key: KEY, bodyId: ID, ...range, wantsDamaged: true, preferredIndex: SLOT };
+    const range = { shardBytes: SHARD_BYTES, offset: 0, length: CHUNK_BYTES };
+    const request = buildChunkFetch({ key: KEY, bodyId: ID, ...range, wantsDamaged: true, preferredIndex: SLOT });
     const body = getShard().subarray(0, CHUNK_BYTES);
-    expect(await serveShardFetch(deps, request)).toMatchObject({
+    expect(await serveChunkFetch(deps, request)).toMatchObject({
       state: 'damaged',
       checksum: null,
       shard: SHARD,

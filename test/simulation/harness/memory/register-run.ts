@@ -184,7 +184,7 @@ class RegisterRun {
       ...this.#coding?.coverage.counts,
       rebalances: this.#oracle.rebalanceCount,
       purges: purges.length,
-      bodyFetches: this.#network.requestCounts.get('body-fetch') ?? 0,
+      bodyFetches: this.#network.requestCounts.get('chunk-fetch') ?? 0,
     };
     return { seed, violation: violations[0] ?? null, counts };
   }

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { ReadAheadBudget, RemoteBodyReader, type RemoteBodyReaderDeps } from '../../../../src/kv/bodies/body-reader.ts';
-import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import type { PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
+import { CopySource, type CopyTask } from '../../../../src/kv/bodies/copy-source.ts';
+import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
 
 const CHUNK_BYTES = 64 * 1024;
 const BODY_BYTES = 3 * CHUNK_BYTES;
@@ -16,14 +16,15 @@ test.each([
     new Promise((resolve) => {
       const body = Buffer.alloc(CHUNK_BYTES);
       chunks.push(body);
-      const reply = { kind: 'body-fetch-reply', hasBody: true, size: BODY_BYTES, body };
+      const reply = { kind: 'chunk-fetch-reply', state: 'intact', size: BODY_BYTES, body };
       replies.push(() => resolve({ kind: 'reply', reply }));
     });
   const deps = {
-    caller: { call },
     sleeper: { clock: { monotonicNow: () => 0 } },
     readAheadBudget: new ReadAheadBudget(BODY_BYTES),
   };
+  const task = { size: BODY_BYTES, isInFile, getReplicas: () => [{ nodeId: null }] } as unknown as CopyTask;
+  const source = new CopySource({ call } as PeerCaller, { chunkBytes: CHUNK_BYTES, callTimeoutMs: 1000 }, task);
   const reader = new RemoteBodyReader(
     deps as unknown as RemoteBodyReaderDeps,
     {
@@ -34,12 +35,10 @@ test.each([
       progressTimeoutMs: 1000,
     },
     {
-      name: 'key',
-      bodyId: 'body' as BodyId,
+      source,
       size: BODY_BYTES,
       range: { offset: 0, length: BODY_BYTES },
       isInFile,
-      getReplicas: () => [{ nodeId: null } as PeerTarget],
     },
   );
   // The first chunk is delivered, the second is buffered and the third is in flight.

@@ -1,20 +1,27 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import { ReadAheadBudget, RemoteBodyReader, type RemoteBodyReaderDeps } from '../../../../src/kv/bodies/body-reader.ts';
-import type { BodyId } from '../../../../src/common/domain/ids.ts';
+import { CopySource, type CopyTask } from '../../../../src/kv/bodies/copy-source.ts';
 import { BODY_LINGER_MS } from '../../../../src/common/domain/limits.ts';
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
-import type { PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
+import type { PeerCaller, PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
 import { EventQueue } from '../../../simulation/harness/event-queue.ts';
 import { SimClock } from '../../../simulation/harness/sim-clock.ts';
+
+function createSource(call: unknown, size: number, replicas: readonly string[]): CopySource {
+  const getReplicas = (): readonly PeerTarget[] => replicas.map((id) => ({ nodeId: id, advertise: id }) as PeerTarget);
+  return new CopySource({ call } as PeerCaller, { chunkBytes: 4, callTimeoutMs: 1000 }, {
+    size,
+    getReplicas,
+  } as CopyTask);
+}
 
 test.each([0, 2])(
   'if the consumer stalls, its chunk counts toward a read-ahead budget of %i chunks',
   async (budgetChunks) => {
     const [chunkBytes, size] = [4, 40];
-    const reply = { kind: 'body-fetch-reply', hasBody: true, size, body: Buffer.alloc(chunkBytes) };
+    const reply = { kind: 'chunk-fetch-reply', state: 'intact', size, body: Buffer.alloc(chunkBytes) };
     const call = jest.fn(() => Promise.resolve({ kind: 'reply', reply }));
     const deps = {
-      caller: { call },
       sleeper: { clock: { monotonicNow: () => 0 } },
       readAheadBudget: new ReadAheadBudget(budgetChunks * chunkBytes),
     };
@@ -22,12 +29,10 @@ test.each([0, 2])(
       deps as unknown as RemoteBodyReaderDeps,
       { chunkBytes, fetchBytes: chunkBytes, readAheadWindowBytes: size, callTimeoutMs: 1000, progressTimeoutMs: 1000 },
       {
-        name: 'object',
-        bodyId: 'body' as BodyId,
+        source: createSource(call, size, ['holder']),
         size,
         range: { offset: 0, length: size },
         isInFile: false,
-        getReplicas: () => [{ nodeId: null } as PeerTarget],
       },
     );
     await reader.next();
@@ -49,16 +54,23 @@ describe('a stalled download of a deleted file', () => {
     const call = ({ advertise }: PeerTarget, { length }: { length: number }): Promise<unknown> => {
       const hasBody = advertise === 'holder' && clock.nowMs() - readAt < BODY_LINGER_MS;
       if (hasBody) readAt = clock.nowMs();
-      const reply = { kind: 'body-fetch-reply', hasBody, size: 8, body: Buffer.alloc(length) };
+      const reply = {
+        kind: 'chunk-fetch-reply',
+        state: hasBody ? 'intact' : 'absent',
+        size: 8,
+        body: Buffer.alloc(length),
+      };
       return Promise.resolve({ kind: 'reply', reply });
     };
-    const deps = { caller: { call }, sleeper: new Sleeper(clock), readAheadBudget: new ReadAheadBudget(0) };
+    const deps = { sleeper: new Sleeper(clock), readAheadBudget: new ReadAheadBudget(0) };
     const reader = new RemoteBodyReader(
-      deps as RemoteBodyReaderDeps,
+      deps,
       { chunkBytes: 4, fetchBytes: 4, readAheadWindowBytes: 4, callTimeoutMs: 1000, progressTimeoutMs: 1000 },
       {
-        ...{ name: 'object', bodyId: 'body' as BodyId, size: 8, range: { offset: 0, length: 8 }, isInFile: true },
-        getReplicas: () => ['other', 'holder'].map((id) => ({ nodeId: id, advertise: id }) as PeerTarget),
+        source: createSource(call, 8, ['other', 'holder']),
+        size: 8,
+        range: { offset: 0, length: 8 },
+        isInFile: true,
       },
     );
     await reader.next();

@@ -26,7 +26,7 @@ interface Conditions {
   readonly isRestoring?: boolean;
   readonly isUnconfirmed?: boolean;
   readonly store?: Partial<BodySweeperDeps['store']>;
-  /** Replies to `shard-fetch`. */
+  /** Replies to `chunk-fetch`. */
   readonly probe?: (member: number) => object;
 }
 
@@ -35,7 +35,7 @@ function createSweeper(getReply: (member: number) => Reply, conditions: Conditio
   const layout = buildLayout(MEMBERS, [node(1)], [RANGE], conditions.layout);
   const dropped: unknown[] = [];
   const call = ({ nodeId }: PeerTarget, { kind }: { readonly kind: string }): Promise<unknown> => {
-    if (kind === 'shard-fetch') return Promise.resolve({ kind: 'reply', reply: conditions.probe?.(Number(nodeId)) });
+    if (kind === 'chunk-fetch') return Promise.resolve({ kind: 'reply', reply: conditions.probe?.(Number(nodeId)) });
     const reply = getReply(Number(nodeId));
     if (reply === 'silent') return Promise.resolve({ kind: 'no-reply' });
     const claimed = reply.endsWith('link') ? LINK : BODY;
@@ -143,7 +143,7 @@ describe('a displaced shard of a body with k = 2', () => {
     const probe = (member: number): object => {
       const file = files[member - 1];
       const [state, held] = typeof file === 'number' ? ['intact', file] : [file, member - 1];
-      return { kind: 'shard-fetch-reply', state, shard: state === 'absent' ? null : { dataShards: 2, index: held } };
+      return { kind: 'chunk-fetch-reply', state, shard: state === 'absent' ? null : { dataShards: 2, index: held } };
     };
     const layout = { code: { dataShards: 2, parityShards: 1 }, ranges: [range] };
     await createSweeper(() => 'stored', { layout, store, probe, isRestoring }).runPasses(1);

@@ -49,7 +49,7 @@ describe('a body download', () => {
   )('fails over to another replica at byte %i', async (offset) => {
     const { cluster, task } = await createCluster(1);
     cluster.injectFault = (_from, to, request) =>
-      to === cluster.node(0).id && request.kind === 'body-fetch' && request.offset >= offset ? 'hang' : undefined;
+      to === cluster.node(0).id && request.kind === 'chunk-fetch' && request.offset >= offset ? 'hang' : undefined;
     expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('stored');
     expect(cluster.downloadedBytes).toBe(500);
   });
@@ -57,7 +57,7 @@ describe('a body download', () => {
   test('resumes from its partial file after an interruption', async () => {
     const { cluster, task } = await createCluster(1);
     cluster.injectFault = (_from, _to, request) =>
-      request.kind === 'body-fetch' && request.offset >= 256 ? 'lose-request' : undefined;
+      request.kind === 'chunk-fetch' && request.offset >= 256 ? 'lose-request' : undefined;
     expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('unavailable');
     cluster.injectFault = () => undefined;
     expect(cluster.downloadedBytes).toBe(256);
@@ -72,6 +72,13 @@ describe('a body download', () => {
     expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('mismatch');
     expect(cluster.node(3).store.hasBody(KEY, task(1).body.bodyId)).toBe(false);
     for (const i of [0, 1]) cluster.node(i).store.corruptBody(task(1).body.bodyId, BYTES);
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('stored');
+  });
+
+  test('prefers another replica after a copy whose bytes were wrong', async () => {
+    const { cluster, task } = await createCluster(1);
+    cluster.node(0).store.corruptBody(task(1).body.bodyId, Buffer.from(BYTES).fill(0, 7, 9));
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('mismatch');
     expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('stored');
   });
 
@@ -101,7 +108,7 @@ describe('a body download', () => {
     const { cluster, task } = await createCluster(1);
     const singleSourceTask = { ...task(1), holders: [cluster.node(0).id] };
     cluster.injectFault = (_from, to, request) =>
-      to === cluster.node(0).id && request.kind === 'body-fetch' && request.offset >= 64 ? 'lose-request' : undefined;
+      to === cluster.node(0).id && request.kind === 'chunk-fetch' && request.offset >= 64 ? 'lose-request' : undefined;
     const first = cluster.node(3).downloads.download(singleSourceTask);
     await flushMicrotasks();
     void cluster.node(3).downloads.download({ ...task(1), holders: [cluster.node(1).id] as NodeId[] });

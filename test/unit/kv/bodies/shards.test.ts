@@ -8,10 +8,10 @@ import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { ReadAheadBudget, RemoteBodyReader } from '../../../../src/kv/bodies/body-reader.ts';
 import { BodyDownloads } from '../../../../src/kv/bodies/download.ts';
 import { CellFetcher } from '../../../../src/kv/bodies/cell-fetcher.ts';
-import { NO_SHARD_REPLY } from '../../../../src/kv/bodies/shard-fetch.ts';
 import { StripeSource } from '../../../../src/kv/bodies/stripe-source.ts';
 import type { PeerCaller, PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
 import type { RequestOf } from '../../../../src/rpc/protocol/message.ts';
+import { ABSENT_REPLY } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import { MemoryLog, MemoryStore } from '../../../simulation/harness/memory/memory-store.ts';
 import { generateBytes, KEY, SMALL_BODY_LIMITS } from '../../../support/large-bodies.ts';
 import { computeReferenceShard, listSubsets } from '../../../support/reference-shards.ts';
@@ -132,7 +132,7 @@ class Cluster {
     return { deps: { caller, views, sleeper: new Sleeper(this.clock) }, body };
   }
 
-  readonly #call = async ({ nodeId }: PeerTarget, request: RequestOf<'shard-fetch'>, timeoutMs: number) => {
+  readonly #call = async ({ nodeId }: PeerTarget, request: RequestOf<'chunk-fetch'>, timeoutMs: number) => {
     const node = IDS.indexOf(assertDefined(nodeId, 'a node ID'));
     const { file, state, corruptStripes, stripesWithoutChecksum, hasDamagedTrailer } = this.peer(node);
     const { offset, length, wantsDamaged } = request;
@@ -142,11 +142,11 @@ class Cluster {
     const stripe = Math.floor(offset / CHUNK);
     const isUnverified = stripesWithoutChecksum.has(stripe);
     if (file === null || corruptStripes.has(stripe) || (isUnverified && !wantsDamaged))
-      return { kind: 'reply', reply: NO_SHARD_REPLY };
+      return { kind: 'reply', reply: ABSENT_REPLY };
     this.fetches.push({ node, offset, length });
     const body = Buffer.from(file.bytes.subarray(offset, offset + length));
     const shard = { dataShards: K, index: file.index };
-    const reply = { ...NO_SHARD_REPLY, shard, body, recoveredChecksums: hasDamagedTrailer === true ? [1] : [] };
+    const reply = { ...ABSENT_REPLY, shard, body, recoveredChecksums: hasDamagedTrailer === true ? [1] : [] };
     return { kind: 'reply', reply: { ...reply, state: isUnverified ? 'damaged' : 'intact' } };
   };
 }

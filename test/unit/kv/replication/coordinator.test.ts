@@ -72,7 +72,7 @@ describe('put and get', () => {
       cluster.countSent('read'),
       cluster.countSent('ballots'),
       cluster.countSent('prepare'),
-      cluster.countSent('body-fetch'),
+      cluster.countSent('chunk-fetch'),
     ]).toEqual([1, 1, 3, 0]);
   });
   test('the result lists the replicas that acknowledged the write', async () => {
@@ -442,7 +442,7 @@ describe('reads', () => {
     cluster.injectFault = (_from, to, request) => {
       // Hang two replicas: the one that receives the READ with `wantBody`, and the first one that receives a body
       // fetch.
-      if ((request.kind === 'read' && request.wantBody) || (request.kind === 'body-fetch' && hungNodes.size === 1))
+      if ((request.kind === 'read' && request.wantBody) || (request.kind === 'chunk-fetch' && hungNodes.size === 1))
         hungNodes.add(to);
       return hungNodes.has(to) ? 'hang' : undefined;
     };
@@ -450,7 +450,7 @@ describe('reads', () => {
     expect(getBodyText(await get(cluster, cluster.node(3)))).toBe('x');
     expect(hungNodes.size).toBe(2);
     expect(cluster.clock.nowMs - startedAt).toBeLessThanOrEqual(3 * OPTIONS.readHedgeDelayMs);
-    expect(cluster.countSent('body-fetch')).toBe(2);
+    expect(cluster.countSent('chunk-fetch')).toBe(2);
   });
   test('with consistency=one need only one replica and are marked as possibly stale', async () => {
     await put(cluster, cluster.node(0), 'x');

@@ -2,6 +2,7 @@ import { describe, expect, jest, test } from '@jest/globals';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { GetOutcome } from '../../../../src/common/domain/object-operation.ts';
+import { buildChunkFetch } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import { type ReplicaCluster, flushMicrotasks, TRANSFER_TIMEOUT_MS } from '../../../support/replica-cluster.ts';
 import {
   getBodyId,
@@ -47,8 +48,8 @@ describe('a busy disk', () => {
     const { bodyId } = (await getExisting(cluster, cluster.node(0))).record.body;
     const counts = slowDownReads(cluster, readMs);
     const fetch = async (length: number): Promise<string> => {
-      const request = { kind: 'body-fetch', name: 'n', bodyId, offset: 0, length } as const;
-      const reply = await cluster.node(0).replica.readBody(request, 3_000);
+      const request = buildChunkFetch({ key: KEY, bodyId, offset: 0, length });
+      const reply = await cluster.node(0).replica.readChunks(request, 3_000);
       return reply.kind === 'fault' ? reply.code : 'read';
     };
     const results = Promise.all(Array.from({ length: count }, () => fetch(1)));
@@ -88,10 +89,10 @@ describe('a busy disk', () => {
     const { bodyId } = (await getExisting(cluster, cluster.node(0))).record.body;
     const { store, replica } = cluster.node(0);
     jest.spyOn(store, 'readBody').mockReturnValueOnce(Promise.withResolvers<null>().promise);
-    const probe = { kind: 'body-fetch', name: 'n', bodyId, offset: 0, length: 0 } as const;
-    void replica.readBody(probe, 2_000);
+    const probe = buildChunkFetch({ key: KEY, bodyId, offset: 0, length: 0 });
+    void replica.readChunks(probe, 2_000);
     await cluster.clock.runUntilSettled(new Promise<void>((resolve) => void cluster.clock.after(2_001, resolve)));
-    expect(await replica.readBody(probe, 2_000)).toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
+    expect(await replica.readChunks(probe, 2_000)).toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
   });
 
   test('fails a download as overloaded, which is no evidence of data loss', async () => {
@@ -155,7 +156,7 @@ describe('reading a large object', () => {
     const cluster = await createClusterWithObject(BYTES);
     const initialCount = cluster.calls.length;
     await readAll(cluster, (await getExisting(cluster, cluster.node(2))).open(FULL_RANGE));
-    const fetches = cluster.calls.slice(initialCount).filter(({ request }) => request.kind === 'body-fetch');
+    const fetches = cluster.calls.slice(initialCount).filter(({ request }) => request.kind === 'chunk-fetch');
     expect(new Set(fetches.map(({ to }) => to))).toEqual(new Set([cluster.node(2).id]));
   });
 
@@ -163,11 +164,11 @@ describe('reading a large object', () => {
     const cluster = await createClusterWithObject(generateBytes(3_000));
     const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
     await flushMicrotasks();
-    const initialCount = cluster.countSent('body-fetch');
+    const initialCount = cluster.countSent('chunk-fetch');
     expect(initialCount).toBe(1);
     await reader.next();
     await flushMicrotasks();
-    expect(cluster.countSent('body-fetch') - initialCount).toBeLessThanOrEqual(3);
+    expect(cluster.countSent('chunk-fetch') - initialCount).toBeLessThanOrEqual(3);
     reader.cancel();
     expect(await reader.next()).toBe(null);
   });
@@ -200,9 +201,9 @@ describe('a caller that reads the whole body', () => {
     const cluster = await createClusterWithObject(SMALL);
     const { open } = await getWhole(cluster);
     expect(await readAll(cluster, open(RANGE))).toEqual(SMALL);
-    expect(cluster.countSent('body-fetch')).toBe(1);
+    expect(cluster.countSent('chunk-fetch')).toBe(1);
     expect(await readAll(cluster, open(RANGE))).toEqual(SMALL);
-    expect(cluster.countSent('body-fetch')).toBe(2);
+    expect(cluster.countSent('chunk-fetch')).toBe(2);
   });
 
   test('gets only the range that it opens', async () => {
@@ -215,7 +216,7 @@ describe('a caller that reads the whole body', () => {
     const cluster = await createClusterWithObject(SMALL);
     await getWhole(cluster);
     const timeouts = cluster.calls.flatMap(({ request, timeoutMs }) =>
-      request.kind === 'body-fetch' ? timeoutMs : [],
+      request.kind === 'chunk-fetch' ? timeoutMs : [],
     );
     expect(timeouts).toEqual([TRANSFER_TIMEOUT_MS]);
   });
@@ -231,7 +232,7 @@ describe('a caller that reads the whole body', () => {
     const cluster = await createClusterWithObject(SMALL);
     await flushMicrotasks();
     cluster.injectFault = (_from, to, { kind }) =>
-      to === cluster.node(0).id && kind === 'body-fetch' ? fault : undefined;
+      to === cluster.node(0).id && kind === 'chunk-fetch' ? fault : undefined;
     expect(await readAll(cluster, (await getWhole(cluster)).open(RANGE))).toEqual(SMALL);
   });
 });
@@ -248,7 +249,7 @@ describe('replica failure during a read', () => {
       await flushMicrotasks();
       const { open } = await getExisting(cluster, cluster.node(0));
       cluster.injectFault = (_from, to, request) =>
-        to === cluster.node(0).id && request.kind === 'body-fetch' && request.offset >= offset ? fault : undefined;
+        to === cluster.node(0).id && request.kind === 'chunk-fetch' && request.offset >= offset ? fault : undefined;
       expect((await readAll(cluster, open(FULL_RANGE))).equals(BYTES)).toBe(true);
     }
   });
@@ -260,7 +261,7 @@ describe('replica failure during a read', () => {
     const first = await cluster.clock.runUntilSettled(reader.next());
     const startedAt = cluster.clock.nowMs;
     cluster.injectFault = (_from, _to, request) =>
-      request.kind === 'body-fetch' && cluster.clock.nowMs < startedAt + 10_000 ? 'lose-request' : undefined;
+      request.kind === 'chunk-fetch' && cluster.clock.nowMs < startedAt + 10_000 ? 'lose-request' : undefined;
     expect(Buffer.concat([first ?? Buffer.alloc(0), await readAll(cluster, reader)]).equals(BYTES)).toBe(true);
   });
 
@@ -291,7 +292,7 @@ describe('overwriting an object', () => {
     const oldBodyId = getBodyId(cluster.node(0));
     let isReplaced = false;
     cluster.injectFault = (_from, _to, request) => {
-      if (request.kind !== 'body-fetch' || request.bodyId !== oldBodyId || isReplaced) return undefined;
+      if (request.kind !== 'chunk-fetch' || request.bodyId !== oldBodyId || isReplaced) return undefined;
       isReplaced = true;
       for (const { store } of cluster.nodes) store.corruptBody(oldBodyId, null);
       void putBytes(cluster, cluster.node(1), BYTES);

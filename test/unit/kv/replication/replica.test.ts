@@ -6,6 +6,7 @@ import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
 import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
 import type { AcceptRequest, PrepareRequest } from '../../../../src/rpc/protocol/message.ts';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { buildChunkFetch } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import { flushMicrotasks, createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { ballot, createLiveRecord } from '../../../support/register-replica.ts';
 
@@ -207,7 +208,7 @@ describe('bodies', () => {
   test('ACCEPT honors a promise made while the body was being fetched', async () => {
     await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
     cluster.injectFault = (_from, _to, request) => {
-      if (request.kind === 'body-fetch') void cluster.node(0).replica.prepare(buildPrepare(9, 2, null), 1_000);
+      if (request.kind === 'chunk-fetch') void cluster.node(0).replica.prepare(buildPrepare(9, 2, null), 1_000);
       return undefined;
     };
     expect(await cluster.node(0).replica.accept(buildAccept(cluster, 5), 1_000)).toMatchObject({
@@ -224,15 +225,14 @@ describe('bodies', () => {
   test('bodies are served in any epoch', async () => {
     const { replica, store } = createCluster().node(3);
     await store.stage(KEY, BODY_ID, BODY);
-    const request = { kind: 'body-fetch', bodyId: BODY_ID, name: 'n', offset: 1, length: 3 } as const;
-    expect(await replica.readBody(request, 2_000)).toEqual({
-      kind: 'body-fetch-reply',
-      hasBody: true,
+    const request = buildChunkFetch({ key: KEY, bodyId: BODY_ID, offset: 1, length: 3 });
+    expect(await replica.readChunks(request, 2_000)).toMatchObject({
+      state: 'intact',
       size: 5,
       body: Buffer.from('ell'),
     });
-    expect(await replica.readBody({ ...request, bodyId: '2'.repeat(32) as BodyId }, 2_000)).toMatchObject({
-      hasBody: false,
+    expect(await replica.readChunks({ ...request, bodyId: '2'.repeat(32) as BodyId }, 2_000)).toMatchObject({
+      state: 'absent',
     });
   });
 });
