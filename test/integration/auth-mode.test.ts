@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { request as startRequest, type ClientRequest } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, test } from '@jest/globals';
+import { RECHECK_INTERVAL_MS } from '../../src/api/http/revocation.ts';
 import { DhtError } from '../../src/common/domain/error-catalog.ts';
 import { ManualClock } from '../support/replica-cluster.ts';
 import { HttpFixture, readProblem } from './http-fixture.ts';
@@ -100,7 +101,8 @@ describe('with authentication disabled', () => {
     request.on('error', (error) => errors.push(error));
     fixture.isAuthModeOutdated = true;
     for (let i = 0; i < 200 && errors.length === 0; i++) {
-      if (clock.timerCount > 0) clock.step();
+      const until = clock.monotonicNow() + RECHECK_INTERVAL_MS;
+      while (clock.timerCount > 0 && clock.monotonicNow() < until) clock.step();
       await sleep(10);
     }
     expect(errors).toHaveLength(1);
