@@ -29,7 +29,7 @@ const SWC_OPTIONS = {
   swcrc: false,
   jsc: { parser: { syntax: 'typescript' }, target: 'es2024', transform: { verbatimModuleSyntax: true } },
   module: { type: 'es6' },
-  sourceMaps: 'inline',
+  sourceMaps: true,
 };
 const transformer = process.env.DHT_MUTANT === undefined ? '@swc/jest' : '<rootDir>/scripts/mutation/transform.js';
 
