@@ -117,7 +117,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   declarations: {
     description: 'concurrent reconciliation of declarations under pauses, crashes and late writes',
-    commands: [[...JEST, 'cluster/declarations.test']],
+    commands: [[...JEST, 'cluster/declarations.slow.test']],
     environment: { DECLARATION_SEEDS: '1000' },
   },
   topology: {

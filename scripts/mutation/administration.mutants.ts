@@ -12,7 +12,7 @@ export const MUTANTS: readonly Mutant[] = [
     [
       'test/integration/v1-buckets.test.ts',
       'test/integration/permissions.test.ts',
-      'test/integration/revocation.test.ts',
+      'test/integration/revocation.slow.test.ts',
     ],
     [
       ['a bucket is transferred to a name instead of an ID', 'user.id ?? user.name', 'user.name'],

@@ -19,7 +19,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/api/http/request-memory.ts',
-    ['test/integration/revocation.test.ts'],
+    ['test/integration/revocation.slow.test.ts'],
     [['a request that waited for memory ignores a revocation', 'await request.accessChecks.recheckIfDue();', '']],
   ),
   ...createMutants('src/iam/access/policy.ts', POLICY_TESTS, [

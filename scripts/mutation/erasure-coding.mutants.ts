@@ -9,11 +9,11 @@ const WRITES = ['test/simulation/cluster/coded-writes.slow.test.ts'];
 const STORE = ['test/unit/storage/shard-files.test.ts'];
 const PINS = ['test/unit/storage/pinned-records.test.ts'];
 const SHARD_SWEEPER = ['test/unit/kv/replication/shard-sweeper.test.ts'];
-const SWEEPING = ['test/simulation/cluster/shard-sweeping.test.ts'];
+const SWEEPING = ['test/simulation/cluster/shard-sweeping.slow.test.ts'];
 const LAYOUTS = ['test/unit/cluster/layout/coded-layouts.test.ts'];
 const CATCH_UP = ['test/unit/kv/repair/shard-catch-up.test.ts'];
-const REBALANCES = ['test/simulation/must-fail/shard-catch-up-rules.test.ts'];
-const RECODING = ['test/simulation/must-fail/recoding-rules.test.ts'];
+const REBALANCES = ['test/simulation/must-fail/shard-catch-up-rules.slow.test.ts'];
+const RECODING = ['test/simulation/must-fail/recoding-rules.slow.test.ts'];
 const BODY_SWEEPER = ['test/unit/kv/bodies/body-sweeper.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [

@@ -2,7 +2,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/offline-export.slow.test.ts'];
-const CODED_TESTS = ['test/simulation/cluster/coded-export.test.ts'];
+const CODED_TESTS = ['test/simulation/cluster/coded-export.slow.test.ts'];
 const PIN_TESTS = ['test/unit/storage/pinned-records.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [

@@ -71,7 +71,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/iam/identity/auth-record.ts',
-    ['test/unit/iam/identity/auth-requirement.test.ts'],
+    ['test/unit/iam/identity/auth-requirement.slow.test.ts'],
     [['enabling authentication is rejected', 'freesSpace: true', 'freesSpace: false']],
   ),
   ...createMutants(

@@ -40,7 +40,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/iam/identity/legacy-token.ts',
-    ['test/unit/iam/identity/auth-requirement.test.ts'],
+    ['test/unit/iam/identity/auth-requirement.slow.test.ts'],
     [
       ['upgrade: a token that the cluster revoked is valid', 'if (isStored === true) return true;', ''],
       ['upgrade: a token that the node revoked is valid', '?.includes(fingerprint) ?? true', ' === null'],
@@ -79,7 +79,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/iam/identity/auth-requirement.ts',
-    ['test/unit/iam/identity/auth-requirement.test.ts'],
+    ['test/unit/iam/identity/auth-requirement.slow.test.ts'],
     [
       ['rotation: a revoked root key becomes current', '|| revoked.includes(fingerprint)', ''],
       ['rotation: a restart forgets the revoked root keys', 'this.#save(JSON.stringify(this.#revocations));', ''],

@@ -2,7 +2,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/import.slow.test.ts'];
-const SIMULATION = ['test/simulation/cluster/import.test.ts'];
+const SIMULATION = ['test/simulation/cluster/import.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/iam/access/decision.ts', TESTS, [

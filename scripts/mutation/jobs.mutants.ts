@@ -52,7 +52,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/model/jobs/bucket-directory.ts',
-    ['test/unit/model/jobs/scanner.test.ts'],
+    ['test/unit/model/jobs/scanner.slow.test.ts'],
     [
       [
         'an unknown bucket ID counts as deleted',
@@ -63,7 +63,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/model/jobs/usage-reports.ts',
-    ['test/unit/model/jobs/scanner.test.ts'],
+    ['test/unit/model/jobs/scanner.slow.test.ts'],
     [
       ['overlapping reports are added up', 'start < (spans[i - 1]?.[1] ?? 0)', 'false'],
       ['reports that leave a gap are added up', '=== cover[0]?.ringSize', '> 0'],
@@ -71,7 +71,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/model/jobs/scan-pass.ts',
-    ['test/unit/model/jobs/scanner.test.ts'],
+    ['test/unit/model/jobs/scanner.slow.test.ts'],
     [
       ['the uploads of an unknown bucket are aborted', "if (state === 'deleted') await", "if (state !== 'live') await"],
       ['the uploads of a deleted bucket are kept', "if (state === 'deleted') await", 'if (false) await'],

@@ -29,12 +29,12 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/kv/bodies/download.ts',
-    ['test/simulation/cluster/damage-isolation.test.ts'],
+    ['test/simulation/cluster/damage-isolation.slow.test.ts'],
     [['repair waits for a replica that is down', '!download.isBackground || nodeId === null', 'true']],
   ),
   ...createMutants(
     'src/kv/repair/range-sync.ts',
-    ['test/simulation/cluster/damage-isolation.test.ts'],
+    ['test/simulation/cluster/damage-isolation.slow.test.ts'],
     [['one unavailable body stops a range', "=== null ? 'partial' : 'failed';", "=== null ? 'failed' : 'failed';"]],
   ),
   ...createMutants(

@@ -2,7 +2,7 @@
 import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/notifications.test.ts'];
-const SIMULATION = ['test/simulation/must-fail/notification-rules.test.ts'];
+const SIMULATION = ['test/simulation/must-fail/notification-rules.slow.test.ts'];
 const OUTBOX = ['test/unit/model/jobs/outbox.test.ts'];
 const DIRECTORY = 'src/services/notifications';
 

@@ -2,7 +2,7 @@
 import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/offsite-restore.slow.test.ts'];
-const SIMULATION = ['test/simulation/must-fail/offsite-rules.test.ts'];
+const SIMULATION = ['test/simulation/must-fail/offsite-rules.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(

@@ -47,22 +47,22 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/storage/log/log-maintenance.ts',
-    ['test/simulation/cluster/full-volume.test.ts'],
+    ['test/simulation/cluster/full-volume.slow.test.ts'],
     [['pressure compacts only sparse segments', 'RECLAIM_LIVE_FRACTION = 0.97', 'RECLAIM_LIVE_FRACTION = 0.5']],
   ),
   ...createMutants(
     'src/storage/volume/space-guard.ts',
-    ['test/unit/storage/full-volume.test.ts'],
+    ['test/unit/storage/full-volume.slow.test.ts'],
     [['no room is kept for checkpoints', 'this.#reclaimer?.estimateHeadroomBytes() ?? 0', '0']],
   ),
   ...createMutants(
     'src/storage/local-store.ts',
-    ['test/unit/storage/full-volume.test.ts'],
+    ['test/unit/storage/full-volume.slow.test.ts'],
     [['segments do not fit the volume', 'space.fitSegmentBytes(options.segmentBytes)', 'options.segmentBytes']],
   ),
   ...createMutants(
     'src/storage/log/segment-usage.ts',
-    ['test/unit/storage/full-volume.test.ts'],
+    ['test/unit/storage/full-volume.slow.test.ts'],
     [['compaction counts its own overhead as a gain', 'MOVE_RECORD_BYTES = 64', 'MOVE_RECORD_BYTES = 0']],
   ),
 ];

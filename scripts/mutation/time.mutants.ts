@@ -2,7 +2,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const UNIT = ['test/unit/node/lifecycle/clock-monitor.test.ts'];
 const CLUSTER = ['test/simulation/cluster/wrong-clocks.test.ts'];
-const TOMBSTONES = ['test/simulation/cluster/tombstone-gc.test.ts'];
+const TOMBSTONES = ['test/simulation/cluster/tombstone-gc.slow.test.ts'];
 const SEEDS = ['test/simulation/must-fail/time-rules.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -35,7 +35,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/node/lifecycle/node-core.ts',
-    ['test/simulation/cluster/tombstone-gc.test.ts'],
+    ['test/simulation/cluster/tombstone-gc.slow.test.ts'],
     [['a slow clock backdates tombstones', 'clockMonitor.getEstimate()', 'clock.wallNow()']],
   ),
   ...createMutants('src/node/lifecycle/node-monitor.ts', TOMBSTONES, [

@@ -1,7 +1,7 @@
 /**
  * A fake linearizable S3 server in virtual time. It injects faults that a correct cluster may exhibit: rejections,
  * timeouts and delayed writes. Tests inject consistency bugs through the hooks. Every version has the ID "null", which
- * the canary does not audit; canary-s3.test.ts covers the audits.
+ * the canary does not audit; canary-s3.slow.test.ts covers the audits.
  */
 import { hash } from 'node:crypto';
 import {
