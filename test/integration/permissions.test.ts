@@ -105,7 +105,7 @@ interface Case {
 const OPERATION_CASES = OPERATIONS.flatMap(({ name, route, handler }): (readonly [string, Case])[] => {
   if (handler.scope !== 'resource' || route.endsWith('x-amz-copy-source')) return [];
   if (handler.action === 's3:PutReplicationConfiguration') return [];
-  // These need the admin role too. See import.test.ts.
+  // These need the admin role too. See import.slow.test.ts.
   if (handler.action === 's3:ImportObject') return [];
   const [method = '', path = ''] = route.replace(' with ?list-type', '?list-type=2').split(' ');
   const target = (): string =>
