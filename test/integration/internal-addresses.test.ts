@@ -68,3 +68,12 @@ test('a client with an access key sees addresses', async () => {
   failAfterAuthentication();
   expect(await send('/photos/a', { headers: AS_ROOT })).toContain(DETAIL);
 });
+
+test('the receipt of a write names no node to an anonymous client', async () => {
+  const receipt: unknown = JSON.parse(await send('/v1/objects/photos/a', { method: 'PUT', body: 'a' }));
+  expect(receipt).toMatchObject({ owner: '[address]', replicas: [{ node: '[address]', durable: true }] });
+});
+
+test('the receipt of a write names the nodes to a client with an access key', async () => {
+  expect(await send('/v1/objects/photos/a', { method: 'PUT', body: 'a', headers: AS_ROOT })).not.toContain('[address]');
+});

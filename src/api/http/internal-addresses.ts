@@ -1,5 +1,7 @@
 /** Removes network addresses from messages, which may quote a peer, an identity provider or the operating system. */
 
+export const HIDDEN_ADDRESS = '[address]';
+
 const ADDRESS = new RegExp(
   [
     // A URL, without the punctuation that follows it.
@@ -19,5 +21,5 @@ const ADDRESS = new RegExp(
 );
 
 export function hideAddresses(message: string): string {
-  return message.replace(ADDRESS, '[address]');
+  return message.replace(ADDRESS, HIDDEN_ADDRESS);
 }

@@ -6,6 +6,7 @@
  * mismatch, never becomes visible. Every failed write reports whether it may have been applied.
  */
 import { MAX_INLINE_BODY_BYTES } from '../../../common/domain/limits.ts';
+import type { WriteReceipt } from '../../../common/domain/object-operation.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import type { WriteResult } from '../../../model/objects/objects.ts';
@@ -14,6 +15,7 @@ import { NULL_VERSION_ID } from '../../../model/records/seq.ts';
 import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
 import type { Payload } from '../../http/signature.ts';
 import { getContentLength, collectBody } from '../../http/body-collector.ts';
+import { HIDDEN_ADDRESS } from '../../http/internal-addresses.ts';
 import { withDigests } from './body-digest.ts';
 import type { RequestContext } from '../../http/request-context.ts';
 import { RequestBody } from '../../http/request-body.ts';
@@ -88,9 +90,15 @@ export function getCreatedVersionId({ version }: WriteResult): string | undefine
   return version.id === NULL_VERSION_ID ? undefined : version.id;
 }
 
+/** Hides the names of the nodes from an anonymous client, unless authentication is disabled. */
+function redactReceipt({ identity }: RequestContext, receipt: WriteReceipt): WriteReceipt {
+  if (identity.principal.kind !== 'anonymous' && !identity.isPresigned) return receipt;
+  const replicas = receipt.replicas.map(({ durable }) => ({ node: HIDDEN_ADDRESS, durable }));
+  return { ...receipt, owner: HIDDEN_ADDRESS, replicas };
+}
+
 function sendPutResponse(context: RequestContext, result: WriteResult): void {
-  // The receipt describes the stored object and its replicas.
-  const { receipt } = result;
+  const receipt = redactReceipt(context, result.receipt);
   context.audit?.set({ createdVersionId: getCreatedVersionId(result) });
   const responseBody = Buffer.from(`${JSON.stringify(receipt)}\n`);
   context.respond(
