@@ -141,6 +141,8 @@ async function planBucket({ registers }: RecordDiscardDeps, name: string, lost: 
     versioning: 'enabled',
     // The lost settings may have kept the ACLs of its objects from taking effect.
     ownership: 'BucketOwnerEnforced',
+    // It may have dropped leading slashes. Without `leadingSlash`, it is migrated like a bucket of release 0.4.0.
+    hasDroppedSlash: true,
     objectLock: hasLocks ? { default: null } : null,
     policy: JSON.stringify({ Version: '2012-10-17', Statement: [denial] }),
   };

@@ -3,6 +3,7 @@ import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { SYSTEM_PREFIX } from '../../../../src/common/domain/partition.ts';
 import { describeEmptyBody, type LiveRecord } from '../../../../src/common/domain/stored-object.ts';
+import { parseStoredIdentityPolicy } from '../../../../src/iam/access/identity-policy.ts';
 import { evaluatePolicy } from '../../../../src/iam/access/policy.ts';
 import { createAdminUser } from '../../../../src/iam/access/principal.ts';
 import { Identities } from '../../../../src/iam/identity/identities.ts';
@@ -76,6 +77,20 @@ describe('a bucket', () => {
     await lose(BUCKET_RECORD);
     await discard(BUCKET_RECORD);
     expect(await fixture.peer.buckets.findUncached(BUCKET)).toMatchObject({ ownership: 'BucketOwnerEnforced' });
+  });
+
+  test('keeps a Deny that is written with a leading slash after a discard, because it may have dropped it', async () => {
+    const { fixture, lose, discard } = await setUp();
+    await lose(BUCKET_RECORD);
+    await discard(BUCKET_RECORD);
+    const denial = { Effect: 'Deny', Action: 's3:*', Resource: `arn:aws:s3:::${BUCKET}//secret` };
+    const policy = parseStoredIdentityPolicy(JSON.stringify({ Statement: [denial] }));
+    const principal = { ...createAdminUser('bob'), policy };
+    const { buckets, authorizer } = fixture.peer;
+    const query = { principal, action: 's3:GetObject', conditionValues: () => [] } as const;
+    const bucket = await buckets.get(BUCKET);
+    expect(await authorizer.authorize(query, bucket, 'other')).not.toBeNull();
+    expect(await authorizer.authorize(query, bucket, 'secret')).toBeNull();
   });
 });
 
