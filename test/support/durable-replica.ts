@@ -63,6 +63,7 @@ export class DurableReplica {
         rules: this.#rules,
         operations: new StoreOperationMetrics(SIM_METER, clock),
         onMissingBody: () => undefined,
+        onSuspectCopy: () => undefined,
       },
       {
         inlineBytesMax: BODY_LIMITS.inlineBytesMax,

@@ -271,6 +271,7 @@ export class ReplicaCluster {
           downloads,
           lostBodies,
           operations: new StoreOperationMetrics(SIM_METER, this.clock),
+          onSuspectCopy: () => undefined,
           onMissingBody: (key) => {
             queuedRepairs.push(key);
           },

@@ -86,6 +86,8 @@ export interface ReplicaDeps {
   readonly operations: StoreOperationMetrics;
   /** Called when a record's body is missing and could not be downloaded now. */
   readonly onMissingBody: (key: ObjectKey) => void;
+  /** Has the key verified on disk, and repaired if necessary. */
+  readonly onSuspectCopy: (key: ObjectKey) => void;
 }
 
 export interface ReplicaOptions {
@@ -382,11 +384,12 @@ export class Replica {
     };
   }
 
-  /** The report may predate a rebuild, so it counts only for the bytes that it names. */
+  /** The report may predate a rebuild, so it counts only for the bytes that it names. A full copy verifies itself. */
   async rejectShard(request: RequestOf<'shard-mismatch'>): Promise<ReplyOf<'shard-mismatch'>> {
     const { store } = this.#deps;
     const { key, bodyId, offset, length, sha256 } = request;
     const stored = await store.readBody(key, bodyId, offset, Math.min(length, MAX_FRAME_BODY_BYTES));
+    if (stored !== null && stored.shard === undefined) this.#deps.onSuspectCopy(key);
     if (stored?.shard !== undefined && createHash('sha256').update(stored.bytes).digest('hex') === sha256)
       store.markWrongShard(key, bodyId);
     return { kind: 'shard-mismatch-reply' };

@@ -40,7 +40,7 @@ export interface ReplicationDeps {
   readonly operations: StoreOperationMetrics;
   readonly transfers: Transfers;
   /** Returns the callbacks that report divergence to the repair subsystem. */
-  readonly getRepairListener: () => RepairListener & { add(key: ObjectKey, cause: 'body'): void };
+  readonly getRepairListener: () => RepairListener & { add(key: ObjectKey, cause: 'body' | 'corrupt'): void };
 }
 
 export interface ReplicationOptions {
@@ -129,6 +129,7 @@ export class Replication {
         lostBodies: transfers.lostBodies,
         operations,
         onMissingBody: (key) => getRepairListener().add(key, 'body'),
+        onSuspectCopy: (key) => getRepairListener().add(key, 'corrupt'),
       },
       {
         inlineBytesMax: bodies.inlineBytesMax,

@@ -27,6 +27,7 @@ export const CALL_TIMEOUT_MS = 10_000;
 export async function checkReplicas(deps: ReplicaCheckDeps, query: ReplicaQuery): Promise<ReplicaReport[]> {
   const { layout, unreachable } = deps.view;
   const sets = findReplicasOfName(layout, query.name);
+  const digests = new Map<PeerTarget, string>();
   const checks = sets.all.map(async (nodeId): Promise<ReplicaReport[]> => {
     const node = findMember(layout, nodeId)?.name ?? nodeId;
     const target = toTarget(layout, nodeId);
@@ -34,17 +35,39 @@ export async function checkReplicas(deps: ReplicaCheckDeps, query: ReplicaQuery)
     const found = hasRecord === null ? 'silent' : await hashRange(deps, [target], query);
     if (found === 'silent') return [{ node, isReachable: false, hasRecord: false, sha256: null }];
     const sha256 = found === 'missing' || found.isMisplaced ? null : found.sha256;
+    if (sha256 !== null) digests.set(target, sha256);
     const isExpected = sets.old.includes(nodeId);
     if (!isExpected && sha256 === null) return [];
     return [{ node, isReachable: true, hasRecord: hasRecord === true || !isExpected, sha256 }];
   });
   const reports = (await Promise.all(checks)).flat();
-  if (reports.some(({ sha256 }) => sha256 !== null)) return reports;
+  await reportWrongCopies(deps, query, digests);
+  if (digests.size > 0) return reports;
   const members = layout.members.filter(({ nodeId }) => !unreachable.has(nodeId));
   const rebuilt = await hashRange(deps, members, query);
   return typeof rebuilt === 'string'
     ? reports
     : reports.map((report) => ({ ...report, rebuiltSha256: rebuilt.sha256 }));
+}
+
+/**
+ * No read notices a copy that is wrong although its checksums match, so its node must be told. Without a right copy to
+ * replace it, it is left to the scrub. Only a majority can show which digest of a part of the body is right.
+ */
+async function reportWrongCopies(
+  { caller, view }: ReplicaCheckDeps,
+  { name, record: { body }, range }: ReplicaQuery,
+  digests: ReadonlyMap<PeerTarget, string>,
+): Promise<void> {
+  const all = [...digests.values()];
+  const right = all.find((digest) =>
+    range.length === body.size ? digest === body.sha256 : 2 * all.filter((d) => d === digest).length > all.length,
+  );
+  for (const [target, sha256] of digests) {
+    if (right === undefined || sha256 === right) continue;
+    const fields = { key: objectKey(name, view.layout.keyBits), bodyId: body.bodyId, offset: 0, length: 0, sha256 };
+    await caller.call<'shard-mismatch'>(target, { kind: 'shard-mismatch', ...fields }, CALL_TIMEOUT_MS);
+  }
 }
 
 /** Returns whether the replica stores this version of the record, or null if it does not reply. */

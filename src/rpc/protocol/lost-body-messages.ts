@@ -58,7 +58,10 @@ export const LOST_BODY_MESSAGES = defineMessages({
     fields: { epoch: field.u64, key: field.key, bodyId: field.bodyId },
   },
   'body-handover-reply': { type: 0xef, fields: { isDone: field.bool } },
-  /** Reports a cell that passes its checksum but is wrong. If the receiver still has it, it rebuilds its shard. */
+  /**
+   * Reports a cell that passes its checksum but is wrong. If the receiver still has it, it rebuilds its shard. For a
+   * full copy the range is empty, and the receiver verifies the SHA-256 itself. Release 0.4.0 ignores that.
+   */
   'shard-mismatch': {
     type: 0xf8,
     channel: 'data',

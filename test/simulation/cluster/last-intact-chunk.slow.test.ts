@@ -15,6 +15,7 @@ import {
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { MemoryObjects } from '../../support/memory-objects.ts';
 import { authorizeOwner, createTestObjectStore } from '../../support/object-model-factory.ts';
+import { forgeShard } from '../../support/shard-damage.ts';
 import { BUCKET, buildPut } from '../../support/store-fixture.ts';
 import { createTestEncryption } from '../../support/test-encryption.ts';
 import { exportCopy } from '../harness/offline-copy.ts';
@@ -183,5 +184,38 @@ test.each([
       ...Object.fromEntries(Object.keys(places).map((key) => [key, found])),
       nowhere: { isExported: false, fsck: 'damaged', isRepaired: false, fsckAfterRepair: 'damaged' },
     });
+  },
+);
+
+test.each([
+  { checked: 'the whole body', length: BODY.length, wrong: [0], isRepaired: true },
+  { checked: 'the whole body', length: BODY.length, wrong: [0, 2], isRepaired: true },
+  { checked: 'a window', length: 2 * chunkBytes, wrong: [1], isRepaired: true },
+  { checked: 'the whole body', length: BODY.length, wrong: [0, 1, 2], isRepaired: false },
+])(
+  'a check of $checked with copies $wrong wrong despite their checksums repairs them: $isRepaired',
+  async ({ length, wrong, isRepaired }) => {
+    const scenario = new CodedScenario('2+1', { isReplicated: true, tuning: { scrub: NODE_TUNING.scrub } });
+    const violations = await scenario.runOnCluster(async ([coordinator]) => {
+      const name = `${BUCKET}/x`;
+      const { model, registers } = createModel(scenario, coordinator as SimNode);
+      await model.buckets.create(BUCKET, { owner: 'anna' }, true);
+      await model.objects.put(authorizeOwner(BUCKET, 'x'), buildPut(Buffer.from(BODY)));
+      await scenario.sleep(6_000);
+      const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+      const record = assertDefined(found.kind === 'found' ? found.record : null, 'a record');
+      const { bodyId, sha256 } = record.body;
+      for (const [i, node] of scenario.listReplicas(name).entries())
+        if (wrong.includes(i)) forgeShard(node, { path: getBodyPath(node.disk.findNodeDirectory(), bodyId) }, SCARCE);
+      const { service } = scenario.getInstance(coordinator as SimNode);
+
+      await service.checkReplicas(name, record, { offset: 0, length });
+      await scenario.sleep(20_000);
+
+      const reports = await service.checkReplicas(name, record, { offset: 0, length: BODY.length });
+      const states = reports.map((report) => report.sha256 && (report.sha256 === sha256 ? 'right' : 'wrong'));
+      expect(states).toEqual(Array(3).fill(isRepaired ? 'right' : 'wrong'));
+    });
+    expect(violations).toEqual([]);
   },
 );
