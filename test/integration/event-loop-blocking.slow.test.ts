@@ -148,6 +148,7 @@ test.each([
   ['GET /files', ''],
   ['GET /files?versions', ''],
   ['GET /files?uploads', ''],
+  ['POST /v1/config/export', ''],
 ])('%s stops reading records when its client disconnects', async (route, body) => {
   const { registers, store } = gateway;
   const handlers = jest.spyOn(RequestContext.prototype, 'runHandler');

@@ -32,9 +32,9 @@ export function implementConfigurationOperations(services: ConfigurationServices
       await memory.reserve(CONFIGURATION_BYTES);
       return await declarations.plan(body.text);
     }),
-    implement(operations.ExportConfig, async (_input, { memory }) => {
+    implement(operations.ExportConfig, async (_input, { memory, isClientWaiting }) => {
       await memory.reserve(CONFIGURATION_BYTES);
-      return await configBackup.export();
+      return await configBackup.export(isClientWaiting);
     }),
     implement(operations.ImportConfig, async ({ body }, context) => {
       await context.memory.reserve(CONFIGURATION_BYTES);

@@ -9,6 +9,7 @@ import pMap from 'p-map';
 import { z } from 'zod';
 import { CONFIG_FORMAT, type ConfigFileJson, type ConfigImportJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { throwIfDisconnected, type IsClientWaiting } from '../../common/domain/object-operation.ts';
 import { countJsonValues } from '../../common/domain/json-values.ts';
 import { MAX_CONFIG_FILE_BYTES, MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
@@ -62,10 +63,10 @@ export class ConfigBackup {
   }
 
   /** Each entry is read atomically, but the file as a whole is not a snapshot. */
-  async export(): Promise<ConfigFileJson> {
+  async export(isClientWaiting?: IsClientWaiting): Promise<ConfigFileJson> {
     const { keyring, clock, random } = this.#deps;
     // Fail now, rather than after a disaster, if the import would reject the file.
-    const plaintext = Buffer.from(JSON.stringify(parseConfig(await this.#readConfig())));
+    const plaintext = Buffer.from(JSON.stringify(parseConfig(await this.#readConfig(isClientWaiting))));
     const exported = new Date(clock.wallNow()).toISOString();
     const payload = wrap(await keyring.derive('encrypt', PAYLOAD_LABEL), gzipSync(plaintext), exported, random);
     if (plaintext.length > MAX_PLAINTEXT_BYTES || payload.length > MAX_PAYLOAD_LENGTH || hasTooManyValues(plaintext))
@@ -113,9 +114,11 @@ export class ConfigBackup {
     this.#unfinished = null;
   }
 
-  async #readConfig(): Promise<Record<Exclude<keyof ExportedConfig, CollectionName>, unknown>> {
+  async #readConfig(
+    isClientWaiting?: IsClientWaiting,
+  ): Promise<Record<Exclude<keyof ExportedConfig, CollectionName>, unknown>> {
     const { identities, keyring, kmsKeys, buckets, authRequirement } = this.#deps;
-    const users = (await identities.listUsers()).items;
+    const users = (await identities.listUsers({ isClientWaiting })).items;
     const userIds = new Set(users.map(getUserId));
     // This leaves out the root key, and the keys that an interrupted deletion of their user has left behind.
     const accessKeys = (await identities.exportKeys()).filter(({ user, userId = user }) => userIds.has(userId));
@@ -125,6 +128,7 @@ export class ConfigBackup {
       ...users.map(({ name, id = name }) => toUserRevocation(id)),
     ]);
     const readBucket = async (name: string): Promise<object[]> => {
+      throwIfDisconnected(isClientWaiting);
       const bucket = await buckets.findUncached(name);
       return bucket === null ? [] : [{ name, settings: toPortableSettings(bucket) }];
     };
@@ -132,7 +136,7 @@ export class ConfigBackup {
     const sections = new Map<CollectionName, readonly NamedRecord[]>();
     // Each collection is read after everything that can refer to it, so that no referenced record is missing.
     for (const [section, collection] of listCollections(this.#deps).toReversed()) {
-      const { items } = await collection.list();
+      const { items } = await collection.list({ isClientWaiting });
       sections.set(section, await Promise.all(items.map((record) => collection.decrypt(record))));
       for (const { name } of items) outdated.add(toRevocation(collection.kind, name));
     }

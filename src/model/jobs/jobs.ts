@@ -9,6 +9,7 @@ import {
   type WebhookBacklog,
 } from '../../common/domain/activity.ts';
 import { ignoreLost } from '../../common/domain/lost-record.ts';
+import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -193,8 +194,8 @@ export class Jobs {
   }
 
   /** @see UsageRecounts.getCurrent */
-  getCurrentUsage(bucket: Bucket): Promise<CurrentUsage> {
-    return this.#recounts.getCurrent(bucket);
+  getCurrentUsage(bucket: Bucket, isClientWaiting?: IsClientWaiting): Promise<CurrentUsage> {
+    return this.#recounts.getCurrent(bucket, isClientWaiting);
   }
 
   /** Like `getUsage`, for all buckets at once. */

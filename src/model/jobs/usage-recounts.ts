@@ -1,6 +1,7 @@
 /** Counts single buckets on request, by listing them, so that neither a new quota nor a user waits for a scan. */
 import { LRUCache } from 'lru-cache';
 import { elapsedMs } from '../../common/domain/instant.ts';
+import { throwIfDisconnected, type IsClientWaiting } from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -88,16 +89,16 @@ export class UsageRecounts {
    * Counts a small bucket now. For a large one, returns the latest count and queues another. These counts are not
    * published, because a new measurement resets the quota ledgers, which a reader must not be able to do.
    *
-   * @throws DhtError without a quorum.
+   * @throws DhtError without a quorum, or if the client has disconnected.
    */
-  async getCurrent(bucket: Bucket): Promise<CurrentUsage> {
+  async getCurrent(bucket: Bucket, isClientWaiting?: IsClientWaiting): Promise<CurrentUsage> {
     const { registers, clock, scope } = this.#deps;
     const key = `${bucket.name}/${bucket.id}`;
     const published = (await readUsage(registers, bucket))?.usage ?? null;
     const own = this.#largeCounts.get(key) ?? null;
     const latest = own !== null && own.countedMs >= (published?.countedMs ?? 0) ? own : published;
     if ((latest?.objects ?? 0) <= MAX_IMMEDIATE_RECORDS && !this.#waiting.has(key)) {
-      const usage = await this.#measure(bucket, MAX_IMMEDIATE_RECORDS);
+      const usage = await this.#measure(bucket, MAX_IMMEDIATE_RECORDS, isClientWaiting);
       if (usage !== null) return { usage, isCounting: false };
     }
     const isDue = latest === null || clock.wallNow() - latest.countedMs >= MIN_RECOUNT_AGE_MS;
@@ -136,12 +137,13 @@ export class UsageRecounts {
   }
 
   /** Returns null if the scope stops, or if the bucket has more than `maxRecords`. */
-  async #measure(bucket: Bucket, maxRecords = Infinity): Promise<Usage | null> {
+  async #measure(bucket: Bucket, maxRecords = Infinity, isClientWaiting?: IsClientWaiting): Promise<Usage | null> {
     const { registers, uploads, clock, scope } = this.#deps;
     const countedMs = clock.wallNow();
     const throttle = maxRecords === Infinity ? createThrottle(scope, THROTTLE_RECORDS, THROTTLE_PAUSE_MS) : UNTHROTTLED;
     let records = 0;
     const source = createClusterSource(registers, (cost) => {
+      throwIfDisconnected(isClientWaiting);
       records += cost;
       return throttle(cost);
     });
@@ -158,6 +160,7 @@ export class UsageRecounts {
     for await (const { upload } of readUploads(source, bucket.name, null)) {
       if (mustStop()) return null;
       if (upload?.bucketId !== bucket.id) continue;
+      throwIfDisconnected(isClientWaiting);
       records += UPLOAD_COST;
       total = addAmounts(total, await uploads.measure(upload));
     }
