@@ -8,6 +8,7 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { ConnectionSlot } from './connection-slots.ts';
+import { limitSmallChunks, type ChunkedConnection } from './small-chunks.ts';
 
 export interface HttpExchange {
   readonly req: IncomingMessage;
@@ -64,7 +65,7 @@ export class DiscardedBodies {
 }
 
 /** Returns how much a queued request counts toward the limit: 1, plus 1 for each 4 KiB of its URL and headers. */
-function getQueueWeight({ req: { url = '', rawHeaders } }: HttpExchange): number {
+export function getQueueWeight({ req: { url = '', rawHeaders } }: HttpExchange): number {
   const stringOverheadBytes = 64;
   return 1 + Math.floor(rawHeaders.reduce((sum, text) => sum + text.length + stringOverheadBytes, url.length) / 4096);
 }
@@ -79,7 +80,7 @@ function stopParsing(socket: Socket): void {
   if (parser) parser.onIncoming = () => -1;
 }
 
-export class HttpConnection {
+export class HttpConnection implements ChunkedConnection {
   readonly socket: Socket;
   readonly slot: ConnectionSlot;
   readonly #serve: RequestListener;
@@ -87,6 +88,7 @@ export class HttpConnection {
   readonly #queue: HttpExchange[] = [];
   #exchange: HttpExchange | null = null;
   #errorResponse: Buffer | null = null;
+  #isThrottled = false;
 
   constructor(socket: Socket, slot: ConnectionSlot, serve: RequestListener, pipelined: PipelinedRequests) {
     this.socket = socket;
@@ -95,7 +97,7 @@ export class HttpConnection {
     this.#pipelined = pipelined;
     // The parser resumes the socket after each request.
     socket.on('resume', () => {
-      if (this.#queue.length > 0 || this.#errorResponse !== null) socket.pause();
+      if (this.#queue.length > 0 || this.#errorResponse !== null || this.#isThrottled) socket.pause();
     });
     // After a TLS error, Node leaves the socket open and buffers all further input without limit. The server's
     // "clientError" event is no substitute: it does not report socket errors that follow a parse error.
@@ -113,6 +115,7 @@ export class HttpConnection {
   /** Serves the request, or queues it behind the current one. */
   enqueue(exchange: HttpExchange): void {
     if (this.socket.destroyed) return stopParsing(this.socket);
+    if (exchange.req.headers['transfer-encoding'] !== undefined) limitSmallChunks(exchange.req, this);
     if (this.#exchange === null) {
       this.#begin(exchange);
     } else if (this.#pipelined.isFull) {
@@ -122,6 +125,22 @@ export class HttpConnection {
       this.#pipelined.add(getQueueWeight(exchange));
       this.socket.pause();
     }
+  }
+
+  throttle(): void {
+    this.#isThrottled = true;
+    this.socket.pause();
+  }
+
+  unthrottle(req: IncomingMessage): void {
+    this.#isThrottled = false;
+    // A request whose buffer is full resumes the socket when it is read.
+    if (req.complete || req.readableLength < req.readableHighWaterMark) this.socket.resume();
+  }
+
+  abort(): void {
+    stopParsing(this.socket);
+    this.socket.destroy();
   }
 
   /** Sends a raw error response for unparsable input and closes the connection, after serving earlier requests. */

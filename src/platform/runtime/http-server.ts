@@ -13,7 +13,13 @@ import type { Socket } from 'node:net';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { bindServer } from './bind-server.ts';
 import { ConnectionSlots, getConnectionKey, type ConnectionSlot } from './connection-slots.ts';
-import { DiscardedBodies, HttpConnection, PipelinedRequests, type HttpExchange } from './http-connection.ts';
+import {
+  DiscardedBodies,
+  getQueueWeight,
+  HttpConnection,
+  PipelinedRequests,
+  type HttpExchange,
+} from './http-connection.ts';
 import { nodeHttp } from './node-http.ts';
 import { checkTls, type TlsIdentity } from './tls-identity.ts';
 import { ProgressWatchdog, type ProgressOptions } from './progress-watchdog.ts';
@@ -55,6 +61,10 @@ const CONNECTIONS_CHECK_MS = 5_000;
 const MAX_HEADER_BYTES = 16 * 1024;
 /** Each header costs about 150 bytes of heap, however short it is. */
 const MAX_HEADERS = 256;
+/** Several layers parse the query before authentication. The longest list in one has 1,000 items. */
+const MAX_QUERY_PARAMETERS = 1024;
+/** Of the requests that start in one turn of the event loop. A typical request weighs 1, and the largest 5 to 13. */
+const MAX_BATCH_WEIGHT = 128;
 const MAX_PIPELINED_REQUESTS = 8192;
 const MAX_DISCARDED_BODIES = 1024;
 
@@ -104,6 +114,7 @@ export class HttpServer {
         return void res.writeHead(400, { connection: 'close' }).end();
       if (unmetExpectations.has(req)) return void res.writeHead(417, { connection: 'close' }).end();
       if (req.rawHeaders.length > 2 * MAX_HEADERS) return void res.writeHead(431, { connection: 'close' }).end();
+      if (hasTooManyParameters(req)) return void res.writeHead(414, { connection: 'close' }).end();
       if (!req.complete) res.once('close', () => discarded.add(req));
       // During shutdown, close each connection after its next response.
       if (!server.listening || state.isDraining) res.shouldKeepAlive = false;
@@ -213,15 +224,22 @@ export class HttpServer {
   }
 }
 
+function hasTooManyParameters({ url = '' }: http.IncomingMessage): boolean {
+  if (url.length < MAX_QUERY_PARAMETERS || !url.includes('?')) return false;
+  return url.slice(url.indexOf('?')).split('&', MAX_QUERY_PARAMETERS + 1).length > MAX_QUERY_PARAMETERS;
+}
+
 /**
  * Defers requests to the end of the event-loop tick and serves them as a batch. This improves CPU cache locality and
- * lets small bodies arrive completely first.
+ * lets small bodies arrive completely first. What exceeds MAX_BATCH_WEIGHT waits for the next tick.
  */
 function batchRequests(serve: http.RequestListener): http.RequestListener {
-  let batch: HttpExchange[] = [];
+  const batch: HttpExchange[] = [];
   const serveBatch = (): void => {
-    const exchanges = batch;
-    batch = [];
+    let weight = 0;
+    const end = batch.findIndex((exchange) => (weight += getQueueWeight(exchange)) > MAX_BATCH_WEIGHT);
+    const exchanges = batch.splice(0, end < 0 ? batch.length : Math.max(end, 1));
+    if (batch.length > 0) setImmediate(serveBatch);
     for (const { req, res } of exchanges) if (!req.socket.destroyed) serve(req, res);
   };
   return (req, res) => {

@@ -1,0 +1,99 @@
+/**
+ * Bounds the CPU time that chunked request bodies take per turn of the event loop. Node.js makes one callback per
+ * chunk, even for a body that nobody reads, so a megabyte of one-byte chunks takes over half a second.
+ *
+ * A connection that delivers many small chunks in one turn is throttled, and throttled connections resume one per
+ * turn. If many start at once, those beyond the turn's limit are closed, because one read can hold 10,000 chunks.
+ *
+ * Node.js has no public API that observes these callbacks, so this replaces a private field of the parser. An
+ * integration test fails if Node.js changes it.
+ */
+import type { IncomingMessage } from 'node:http';
+
+const SMALL_CHUNK_BYTES = 1024;
+const MAX_CHUNKS_PER_CONNECTION = 128;
+/** About 200 ms. */
+export const MAX_CHUNKS_PER_TURN = 65_536;
+
+export interface ChunkedConnection {
+  /** Stops reading after the current read. */
+  throttle(): void;
+  unthrottle(req: IncomingMessage): void;
+  abort(): void;
+}
+
+type OnBody = (this: Parser, chunk: Buffer) => unknown;
+
+interface Parser {
+  readonly constructor: { readonly kOnBody?: number };
+  readonly incoming: IncomingMessage | null;
+  [index: number]: OnBody | null;
+}
+
+const connectionsByRequest = new WeakMap<IncomingMessage, ChunkedConnection>();
+/** The servers of a process share the event loop, and so these counts of the current turn. */
+const countsByConnection = new Map<ChunkedConnection, number>();
+let totalCount = 0;
+/** Oldest first. */
+const throttled = new Map<ChunkedConnection, IncomingMessage>();
+let isTurnEndScheduled = false;
+/** The same function for all parsers. */
+let deliverChunk: OnBody | null = null;
+
+/** Call it before the parser reaches the body of a chunked request. */
+export function limitSmallChunks(req: IncomingMessage, connection: ChunkedConnection): void {
+  const { parser } = req.socket as { parser?: Parser | null };
+  const index = parser?.constructor.kOnBody;
+  if (!parser || index === undefined) return;
+  connectionsByRequest.set(req, connection);
+  // Parsers are pooled, so `onBody` stays in place for other connections.
+  deliverChunk ??= parser[index] ?? null;
+  parser[index] = onBody;
+}
+
+function onBody(this: Parser, chunk: Buffer): unknown {
+  const req = this.incoming;
+  const connection = req !== null && chunk.length < SMALL_CHUNK_BYTES ? connectionsByRequest.get(req) : undefined;
+  if (req === null || connection === undefined || countChunk(connection, req)) return deliverChunk?.call(this, chunk);
+  skipChunks(this, req);
+  return connection.abort();
+}
+
+/** Returns false if the connection must be closed. */
+function countChunk(connection: ChunkedConnection, req: IncomingMessage): boolean {
+  const count = (countsByConnection.get(connection) ?? 0) + 1;
+  countsByConnection.set(connection, count);
+  totalCount++;
+  scheduleTurnEnd();
+  if (count <= MAX_CHUNKS_PER_CONNECTION) return true;
+  throttled.set(connection, req);
+  connection.throttle();
+  return totalCount <= MAX_CHUNKS_PER_TURN;
+}
+
+/** Without a callback, the parser skips the rest of its input at native speed. The request then never completes. */
+function skipChunks(parser: Parser, req: IncomingMessage): void {
+  const index = parser.constructor.kOnBody as number;
+  parser[index] = null;
+  // If the input includes the last chunk, the request would otherwise look complete although it has lost data.
+  Object.assign(parser, { incoming: null });
+  // The server's own listener returns the parser to the pool.
+  req.socket.prependOnceListener('close', () => (parser[index] = onBody));
+}
+
+function scheduleTurnEnd(): void {
+  if (!isTurnEndScheduled) setImmediate(endTurn);
+  isTurnEndScheduled = true;
+}
+
+function endTurn(): void {
+  isTurnEndScheduled = false;
+  countsByConnection.clear();
+  totalCount = 0;
+  const [first] = throttled;
+  if (first === undefined) return;
+  const [connection, req] = first;
+  throttled.delete(connection);
+  connection.unthrottle(req);
+  scheduleTurnEnd();
+}
