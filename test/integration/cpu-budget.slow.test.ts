@@ -6,6 +6,8 @@
  * A new operation gets an input that is derived from its declaration. If the node rejects that as invalid, the test
  * fails until the operation has an entry in one of the tables below.
  */
+import { connect } from 'node:net';
+import { setTimeout } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { expect, test } from '@jest/globals';
 import pMap from 'p-map';
@@ -376,6 +378,34 @@ async function listS3Inputs(): Promise<(readonly [string, Input])[]> {
   });
 }
 
+/** Sends anonymous or tenant requests whose last `tail` bytes all arrive in one turn, and waits for the responses. */
+async function sendBurst(count: number, head: string, body: string, tail = 1): Promise<void> {
+  const sockets = times(count, () => connect(node.ports.gateway, '127.0.0.1').on('error', () => undefined));
+  const done = sockets.map((socket) => new Promise((resolve) => void socket.resume().once('close', resolve)));
+  const request = `${head}\r\nHost: localhost\r\n\r\n${body}`;
+  for (const socket of sockets) socket.write(request.slice(0, -tail));
+  await setTimeout(500);
+  for (const socket of sockets) socket.end(request.slice(-tail));
+  await Promise.all(done);
+}
+
+function listBursts(): Readonly<Record<string, () => Promise<void>>> {
+  const post = (count: number, head: string, body: string): Promise<void> =>
+    sendBurst(count, `${head}\r\nContent-Length: ${body.length}`, body);
+  const authorization = `Authorization: Bearer ${TENANT.id}:${TENANT.secret}`;
+  const form = 'Content-Type: application/x-www-form-urlencoded';
+  const policy = buildCostlyPolicy(POLICY_KINDS.indexOf('addresses'), 'tenant-*');
+  const newKey = JSON.stringify({ accessKey: 'limited-0', secretKey: 'secret-of-limited-0', policy });
+  const chunks = `${'1\r\na\r\n'.repeat(100_000)}0\r\n\r\n`;
+  return {
+    'STS forms': () => post(100, `POST / HTTP/1.1\r\n${form}`, 'a&'.repeat(40_000)),
+    policies: () => post(100, `POST /v1/users/tenant/keys HTTP/1.1\r\n${authorization}`, newKey),
+    queries: () => sendBurst(200, `GET /${BUCKET}/a?${'a&'.repeat(7500)} HTTP/1.1`, ''),
+    'small chunks': () =>
+      sendBurst(8, `PUT /${BUCKET}/a HTTP/1.1\r\nTransfer-Encoding: chunked`, chunks, chunks.length),
+  };
+}
+
 test('no operation blocks the event loop, or lets a caller without permissions flood the logs', async () => {
   const probe = pathToFileURL(`${import.meta.dirname}/../support/event-loop-probe.ts`);
   node = await startSecuredNode(['--audit-log', '-'], { NODE_OPTIONS: `--import=${probe.href}` });
@@ -417,6 +447,7 @@ test('no operation blocks the event loop, or lets a caller without permissions f
     await measure(`GET ${path} with every key at once`, () =>
       Promise.all(LIMITED_KEYS.slice(0, -3).map((key) => send(key, { method: 'GET', path }))),
     );
+  for (const [name, sendAll] of Object.entries(listBursts())) await measure(`A burst of ${name}`, sendAll);
 
   expect(invalidInputs).toEqual([]);
   expect(longTurns).toEqual([]);

@@ -4,8 +4,8 @@
  * requests are queued with their bodies unread, and dequeued round-robin across clients. The anonymous clients
  * share one turn.
  */
-import { assertDefined } from '../../common/domain/assert.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
+import { FairQueue } from '../../common/pacing/fair-queue.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { ANONYMOUS_GROUP, type Client } from './client.ts';
 
@@ -17,13 +17,10 @@ const MAX_LAG_MS = 100;
 const DECREASE_FACTOR = 0.75;
 const INCREASE_STEP = 8;
 
-/** Starts queued requests, by client. The map's order is the round-robin order. */
-type Queues = Map<string, (() => void)[]>;
-
 export class ConcurrencyLimiter {
   readonly #clock: Clock;
-  readonly #queues: Queues = new Map();
-  readonly #anonymousQueues: Queues = new Map();
+  readonly #queue = new FairQueue<() => void>();
+  readonly #anonymousQueue = new FairQueue<() => void>();
   #limit = Infinity;
   #inFlight = 0;
   #isMeasuring = false;
@@ -43,8 +40,8 @@ export class ConcurrencyLimiter {
       return null;
     }
     return new Promise((resolve) => {
-      enqueue(client.isAnonymous ? this.#anonymousQueues : this.#queues, client.key, resolve);
-      if (client.isAnonymous) enqueue(this.#queues, ANONYMOUS_GROUP, () => startNext(this.#anonymousQueues));
+      (client.isAnonymous ? this.#anonymousQueue : this.#queue).push(client.key, resolve);
+      if (client.isAnonymous) this.#queue.push(ANONYMOUS_GROUP, () => this.#anonymousQueue.shift()?.());
     });
   }
 
@@ -59,9 +56,9 @@ export class ConcurrencyLimiter {
   }
 
   #dispatch(): void {
-    while (this.#queues.size > 0 && this.#inFlight < this.#limit) {
+    while (this.#queue.length > 0 && this.#inFlight < this.#limit) {
       this.#inFlight++;
-      startNext(this.#queues);
+      this.#queue.shift()?.();
     }
   }
 
@@ -80,17 +77,4 @@ export class ConcurrencyLimiter {
       this.#limit = Infinity;
     });
   }
-}
-
-function enqueue(queues: Queues, client: string, start: () => void): void {
-  const queue = queues.get(client);
-  if (queue === undefined) queues.set(client, [start]);
-  else queue.push(start);
-}
-
-function startNext(queues: Queues): void {
-  const [client, queue] = assertDefined(queues.entries().next().value, 'a queued request');
-  queues.delete(client);
-  queue.shift()?.();
-  if (queue.length > 0) queues.set(client, queue);
 }

@@ -156,7 +156,7 @@ export async function authorizeAction(
   const bucket = bucketName === undefined ? null : await buckets.findUncached(bucketName);
   const authz =
     bucket === null
-      ? await runInSlice(context.clock, () => authorizer.authorizeService(query, null))
+      ? await runInSlice(context.clock, () => authorizer.authorizeService(query, null), context.client.key)
       : await authorizer.authorize(query, bucket, null);
   context.audit?.recordDecision(authz !== null, action);
   if (authz === null) {

@@ -9,7 +9,7 @@ import { MAX_CLOCK_ERROR_MS } from '../../common/domain/limits.ts';
 import { assert, assertDefined } from '../../common/domain/assert.ts';
 import { throwIfDisconnected } from '../../common/domain/object-operation.ts';
 import { countTransferredBytes } from '../../common/pacing/socket-progress.ts';
-import { yieldIfDue } from '../../common/pacing/time-slice.ts';
+import { waitForSlice, yieldIfDue } from '../../common/pacing/time-slice.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { RequestAudit, AuditLog } from './audit-log.ts';
@@ -96,6 +96,8 @@ const NO_HEADERS: readonly string[] = [];
 const CONTEXT = Symbol('context');
 /** How long a half-closed client is assumed to be waiting for its response. Far longer than a write takes. */
 const HALF_CLOSED_MS = 5_000;
+/** Parsing this much takes no longer than the rest of a request. */
+const MAX_UNPACED_BYTES = 1024;
 
 /** Optional fields and headers of an error response, which is an RFC 9457 problem details document. */
 export type ProblemExtras = Omit<Problem, 'code' | 'detail' | 'requestId'> & {
@@ -408,8 +410,13 @@ export class RequestContext implements EvictableRequest {
    * @throws DhtError DHT_ERR_OVERLOADED if the client has disconnected.
    */
   async pace(): Promise<void> {
-    await yieldIfDue(this.clock);
+    await yieldIfDue(this.clock, this.client.key);
     throwIfDisconnected(this.isClientWaiting);
+  }
+
+  /** Call it before parsing `length` bytes in one step. The bodies of hundreds of requests can end in the same turn. */
+  async waitToParse(length: number): Promise<void> {
+    if (length > MAX_UNPACED_BYTES) await waitForSlice(this.clock, this.client.key);
   }
 
   /** Waits until the request is dequeued. Resolves to false if the client disconnected meanwhile. */

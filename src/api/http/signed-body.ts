@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
-import { collectBody, getContentLength, hasRequestBody, type BodyOutcome } from './body-collector.ts';
+import { checkBodyGuard, collectBody, getContentLength, hasRequestBody, type BodyOutcome } from './body-collector.ts';
 import { getContext } from './request-context.ts';
 import { estimateDocumentBytes } from './request-memory.ts';
 
@@ -25,7 +25,10 @@ export async function collectDocument(
     const length = Math.min(getContentLength(req) ?? maxBytes, maxBytes);
     await getContext(req).memory.reserve(estimateDocumentBytes(length) + (req.complete ? 0 : PENDING_REQUEST_BYTES));
   }
-  return await collectBody(req, res, maxBytes);
+  const outcome = await collectBody(req, res, maxBytes);
+  if (outcome.kind !== 'body') return outcome;
+  await getContext(req).waitToParse(outcome.bytes.length);
+  return checkBodyGuard(req) ? outcome : { kind: 'aborted' };
 }
 
 /**

@@ -7,17 +7,20 @@
  */
 import { createHash, createHmac, hash, type Hash } from 'node:crypto';
 import { S3Error } from '../http/s3-error.ts';
-import { ChunkQueue } from '../http/chunk-queue.ts';
+import type { ChunkQueue } from '../http/chunk-queue.ts';
 import { trimHeaderValue } from '../http/header-values.ts';
 import { constantTimeEqual, type ChunkSigningContext } from '../http/signature.ts';
 
 const MAX_LINE_BYTES = 8 * 1024;
 /** Lines after the final chunk, including blank ones. */
 const MAX_TRAILER_LINES = 16;
+/** About a millisecond, if the chunks are signed. Each chunk has two lines. */
+const MAX_LINES_PER_PUSH = 256;
 const TRAILER_SIGNATURE = 'x-amz-trailer-signature';
 const EMPTY_SHA256 = hash('sha256', '', 'hex');
 const CHUNK_HEADER = /^([0-9a-f]{1,12})(?:;chunk-signature=([0-9a-f]{64}))?$/i;
 const LINE_FEED = 0x0a;
+const NO_BYTES = Buffer.alloc(0);
 
 export class AwsChunkedDecoder {
   readonly #signingContext: ChunkSigningContext | null;
@@ -45,13 +48,13 @@ export class AwsChunkedDecoder {
   /**
    * Decodes the next bytes of the body.
    *
-   * @returns The decoded object data. Large chunks share memory with `bytes`; small chunks are merged.
+   * @param decoded - Receives the object data, which shares memory with `bytes`.
+   * @returns The bytes to push again after yielding to the event loop. Empty unless the chunks are very small.
    * @throws S3Error IncompleteBody or SignatureDoesNotMatch.
    */
-  push(bytes: Buffer): Buffer[] {
-    const decoded = new ChunkQueue();
+  push(bytes: Buffer, decoded: ChunkQueue): Buffer {
     let offset = 0;
-    while (offset < bytes.length) {
+    for (let lineCount = 0; offset < bytes.length;) {
       if (this.#state === 'data') {
         const data = bytes.subarray(offset, offset + this.#bytesLeft);
         this.#digest?.update(data);
@@ -61,6 +64,7 @@ export class AwsChunkedDecoder {
         if (this.#bytesLeft === 0) this.#state = 'data-end';
         continue;
       }
+      if (++lineCount > MAX_LINES_PER_PUSH) return bytes.subarray(offset);
       const end = bytes.indexOf(LINE_FEED, offset);
       const line = this.#partialLine + bytes.toString('latin1', offset, end < 0 ? bytes.length : end);
       if (line.length > MAX_LINE_BYTES) throw malformedChunkError('line too long');
@@ -73,7 +77,7 @@ export class AwsChunkedDecoder {
       this.#parseLine(hasCarriageReturn ? line.slice(0, -1) : line);
       this.#isAfterBareLineFeed = !hasCarriageReturn;
     }
-    return decoded.drain();
+    return NO_BYTES;
   }
 
   #parseLine(line: string): void {

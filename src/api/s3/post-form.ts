@@ -30,6 +30,7 @@ const FILENAME_PLACEHOLDER = '${filename}';
 const REPEATABLE_FIELD_PATTERN = /^x-(?:amz-meta|amz-grant|ignore)-/;
 
 /**
+ * @param pace - Awaited before each field.
  * @throws S3Error MalformedPOSTRequest, MaxPostPreDataLengthExceededError or InvalidArgument.
  * @throws DhtError if the multipart encoding is invalid.
  */
@@ -37,6 +38,7 @@ export async function readPostForm(
   headers: IncomingHttpHeaders,
   body: BodySource,
   maxFileBytes: number,
+  pace: () => Promise<void>,
 ): Promise<PostForm> {
   let remainingBytes = MAX_PRE_DATA_BYTES;
   const next = async (): Promise<Buffer | null> => {
@@ -55,6 +57,7 @@ export async function readPostForm(
       remainingBytes = Infinity;
       return { fields: expandFilename(fields, part.headers.fileName ?? ''), file: part };
     }
+    await pace();
     byteCount += name.length;
     if (count >= MAX_FIELDS || byteCount > MAX_FIELD_BYTES) throw tooLargeError();
     addField(fields, name, await readText(part, MAX_FIELD_BYTES - byteCount));

@@ -71,6 +71,7 @@ const LIST_PARAMETER = 'events';
 const EMPTY_QUERY: Query = new Map();
 /** Printable ASCII except "#" and "%", which decodes to itself. */
 const UNESCAPED_TEXT = /^[ !"$&-~]*$/;
+const ESCAPED_TEXT = /^[ !"$-~]*$/;
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 export class S3Request {
@@ -451,6 +452,13 @@ export function parseParameters(query: string): readonly (readonly [name: string
  */
 export function decodeText(encoded: string): string {
   if (UNESCAPED_TEXT.test(encoded)) return encoded;
+  // A query can have thousands of names and values, and this is several times as fast.
+  if (ESCAPED_TEXT.test(encoded) && !encoded.includes('%00'))
+    try {
+      return decodeURIComponent(encoded);
+    } catch {
+      // The code below says what is wrong.
+    }
   const bytes = percentDecode(encoded);
   if (typeof bytes === 'string') throw new S3Error('InvalidURI', bytes);
   if (bytes.includes(0)) throw new S3Error('InvalidURI', 'The URI contains a NUL byte.');

@@ -101,7 +101,7 @@ export class S3Routes {
       // CreateBucket may name a bucket that exists, whose rules then apply.
       if (needsCorsRules(context)) this.#applyCors(context, await service.store.buckets.find(rawRequest.bucket));
       const request = rawRequest.restrictTo(operation, encodedQuery);
-      await runInSlice(context.clock, () => authorizeServiceAction(request, handler.action));
+      await runInSlice(context.clock, () => authorizeServiceAction(request, handler.action), context.client.key);
       context.ticket.admit();
       return await handler.handle(request);
     }

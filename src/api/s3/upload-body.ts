@@ -8,7 +8,7 @@ import type { BodySource } from '../../common/domain/object-operation.ts';
 import { digestBytes, type BodyDigests, type BodyInput } from '../../model/transaction/body-pipeline.ts';
 import { S3Error } from '../http/s3-error.ts';
 import { getContentLength, collectBody, hasRequestBody } from '../http/body-collector.ts';
-import { compactBuffer } from '../http/chunk-queue.ts';
+import { ChunkQueue, compactBuffer } from '../http/chunk-queue.ts';
 import type { RequestContext, RequestIdentity } from '../http/request-context.ts';
 import { RequestBody } from '../http/request-body.ts';
 import { estimateDocumentBytes } from '../http/request-memory.ts';
@@ -115,7 +115,7 @@ class UploadBody implements BodySource {
     if (body.kind === 'aborted') return null;
     if (body.kind === 'too-large') throw new S3Error('IncompleteBody', 'The body is longer than its declared length.');
     context.recordReceived(body.bytes.length);
-    const chunks = this.#decoder === null ? [body.bytes] : this.#decoder.push(body.bytes);
+    const chunks = this.#decoder === null ? [body.bytes] : await this.#decode(this.#decoder, body.bytes);
     const bytes = chunks.length === 1 && chunks[0] !== undefined ? chunks[0] : Buffer.concat(chunks);
     this.#count(bytes);
     if (bytes.length !== this.size)
@@ -132,7 +132,7 @@ class UploadBody implements BodySource {
         this.#checkComplete();
         return null;
       }
-      const chunks = this.#decoder === null ? [raw] : this.#decoder.push(raw);
+      const chunks = this.#decoder === null ? [raw] : await this.#decode(this.#decoder, raw);
       // If the buffer is mostly chunk framing, copy the data out. Otherwise a small chunk would pin a much larger
       // buffer.
       const isMostlyFraming = 2 * chunks.reduce((sum, { length }) => sum + length, 0) < raw.length;
@@ -144,6 +144,13 @@ class UploadBody implements BodySource {
       }
       if (isMostlyFraming) this.#rawBody.free(raw);
     }
+  }
+
+  async #decode(decoder: AwsChunkedDecoder, raw: Buffer): Promise<Buffer[]> {
+    const decoded = new ChunkQueue();
+    for (let rest = decoder.push(raw, decoded); rest.length > 0; rest = decoder.push(rest, decoded))
+      await this.#request.context.waitToParse(rest.length);
+    return decoded.drain();
   }
 
   free(chunk: Buffer): void {
@@ -245,6 +252,7 @@ export async function readDocument(
     body.release();
   }
   if (length > maxBytes) throw createTooLongError();
+  await request.context.waitToParse(length);
   const bytes = Buffer.concat(chunks);
   body.verify(digestBytes(bytes, expected?.algorithm ?? null));
   return bytes;
@@ -252,7 +260,7 @@ export async function readDocument(
 
 /** Parses a body from `readDocument` without blocking the event loop. */
 export function parseXmlBody(request: BodyRequest, body: Buffer, document: XmlDocumentName): Promise<XmlElement> {
-  return parseXmlInSlices(body, document, request.context.clock);
+  return parseXmlInSlices(body, document, (length) => request.context.waitToParse(length));
 }
 
 /**

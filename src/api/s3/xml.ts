@@ -3,7 +3,6 @@
  * so the schema also bounds the depth and size of the tree.
  */
 import sax, { type SAXOptions } from 'sax';
-import type { Clock } from '../../common/ports/clock.ts';
 import { S3Error } from '../http/s3-error.ts';
 import { ROOT_ALIASES, XML_SCHEMAS, type ChildRule, type Content, type XmlDocumentName } from './xml-schemas.ts';
 
@@ -106,16 +105,18 @@ export function parseXml(bytes: Buffer, document: XmlDocumentName): XmlElement {
 }
 
 /** Like `parseXml`, but yields to the event loop. The caller must account for the memory that is held meanwhile. */
-export async function parseXmlInSlices(bytes: Buffer, document: XmlDocumentName, clock: Clock): Promise<XmlElement> {
+export async function parseXmlInSlices(
+  bytes: Buffer,
+  document: XmlDocumentName,
+  waitToParse: (length: number) => Promise<void>,
+): Promise<XmlElement> {
   const steps = parseSteps(bytes, document);
   for (let count = 1; ; count++) {
     const step = steps.next();
     if (step.done === true) return step.value;
     // Most documents fit in the first batch, and need no timer.
     if (count > WRITES_PER_TICK && count % WRITES_PER_TICK === 1)
-      await new Promise<void>((resolve) => {
-        clock.after(0, resolve);
-      });
+      await waitToParse(WRITES_PER_TICK * PARSER_CHUNK_LENGTH);
   }
 }
 

@@ -33,6 +33,8 @@ const NAMESPACE = `https://sts.amazonaws.com/doc/${VERSION}/`;
 const FORM_TYPE = /^application\/x-www-form-urlencoded\s*(?:;|$)/i;
 /** Fits a web identity token and a percent-encoded session policy of the maximum lengths. */
 const MAX_BODY_BYTES = 80 * 1024;
+/** Far more than any action supports. */
+const MAX_PARAMETERS = 100;
 const SIGNATURE_PARAMETER = /^X-Amz-(?:Algorithm|Credential|Date|Expires|SignedHeaders|Signature|Security-Token)$/;
 /** Only a name of this form is quoted in an error, because a malformed request can turn a token into a name. */
 const QUOTABLE_NAME = /^[\w.-]{1,39}$/;
@@ -125,12 +127,15 @@ function parseParameters({ url = '', headers }: IncomingMessage, body: Buffer): 
 /** Unlike URLSearchParams, rejects invalid escapes, which would silently change a policy. */
 function parseForm(text: string): (readonly [name: string, value: string])[] {
   const decode = (part: string): string => decodeURIComponent(part.replaceAll('+', ' '));
+  const fields = text.split('&', MAX_PARAMETERS + 1);
+  if (fields.length > MAX_PARAMETERS) throw validationError(`Too many parameters (limit ${MAX_PARAMETERS}).`);
   try {
-    return text
-      .split('&')
+    return fields
       .filter((field) => field !== '')
-      .map((field) => field.split('='))
-      .map(([name = '', ...value]) => [decode(name), decode(value.join('='))]);
+      .map((field) => {
+        const [name = ''] = field.split('=', 1);
+        return [decode(name), decode(field.slice(name.length + 1))];
+      });
   } catch {
     throw validationError('A parameter is not percent-encoded UTF-8.');
   }

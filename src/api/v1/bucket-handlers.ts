@@ -79,17 +79,18 @@ export function implementBucketOperations({ store, identities, replication }: Bu
       const bucket = await store.buckets.find(name);
       // A missing bucket yields an empty list, because a 404 would reveal which buckets exist.
       if (bucket === null) return { may: [] };
-      return await runInSlice(context.clock, () => ({
-        may: store.authorizer.filterAllowed(describeCaller(context), bucket, prefix, OBJECT_ACTIONS),
-      }));
+      const listAllowed = (): readonly Action[] =>
+        store.authorizer.filterAllowed(describeCaller(context), bucket, prefix, OBJECT_ACTIONS);
+      return { may: await runInSlice(context.clock, listAllowed, context.client.key) };
     }),
     implement(operations.GetBucketUsage, async ({ bucket: name }, context) => {
       const bucket = await store.buckets.find(name);
       const mayRead = (): boolean => bucket !== null && store.authorizer.mayReadUsage(describeCaller(context), bucket);
-      if (bucket === null || !(await runInSlice(context.clock, mayRead))) return { used: null, isCounting: false };
+      if (bucket === null || !(await runInSlice(context.clock, mayRead, context.client.key)))
+        return { used: null, isCounting: false };
       // A count reads one page of keys and one of versions at a time.
       await context.memory.reserve(estimateListingBytes(2 * MAX_LIST_PAGE_SIZE));
-      const { usage, isCounting } = await store.jobs.getCurrentUsage(bucket);
+      const { usage, isCounting } = await store.jobs.getCurrentUsage(bucket, context.isClientWaiting);
       return { used: toUsageJson(usage), isCounting };
     }),
     implement(operations.PutBucketOwner, async ({ bucket: name, body }, { audit }) => {
@@ -159,7 +160,7 @@ async function listBuckets(store: ObjectModel, context: RequestContext): Promise
   const { memory, isClientWaiting } = context;
   await memory.reserve(BUCKET_LISTING_BYTES);
   const { conditionValues } = describeCaller(context);
-  const principal = await runInSlice(context.clock, () => retainLimits(context.identity.principal));
+  const principal = await runInSlice(context.clock, () => retainLimits(context.identity.principal), context.client.key);
   let allUsage: Promise<UsageLookup> | undefined;
   let resultLength = 0;
   const summarize = async (bucket: Bucket): Promise<BucketSummaryJson> => {

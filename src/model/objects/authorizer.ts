@@ -12,7 +12,13 @@ import {
 import { OBJECT_PERMISSIONS } from '../../iam/access/acl.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import { EXISTING_TAG, type ConditionValues } from '../../iam/access/condition-keys.ts';
-import { getNewBucketOwner, hasIdentityPolicies, isAdmin, type Principal } from '../../iam/access/principal.ts';
+import {
+  getCanonicalId,
+  getNewBucketOwner,
+  hasIdentityPolicies,
+  isAdmin,
+  type Principal,
+} from '../../iam/access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isDataLost } from '../../common/domain/lost-record.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
@@ -59,7 +65,9 @@ export class Authorizer {
     // Policies can take milliseconds to parse and evaluate, and hundreds of requests can arrive in one turn.
     const hasPolicies = bucket.policy !== null || hasIdentityPolicies(query.principal);
     const evaluate = (): Decision => decide(toAccessRequest(query, bucket, key, undefined));
-    const decision = hasPolicies ? await runInSlice(this.#deps.clock, evaluate) : evaluate();
+    const decision = hasPolicies
+      ? await runInSlice(this.#deps.clock, evaluate, getSliceClient(query.principal))
+      : evaluate();
     if (decision.kind !== 'needs-object') return decision.kind === 'granted' ? decision.authorization : null;
     let version: ObjectVersion | null = null;
     try {
@@ -207,12 +215,17 @@ export class Authorizer {
     // Identity policies also govern the names that have a first segment but are not in a bucket.
     const listing = { ...query, action: 's3:ListBucket' } as const;
     for (const segment of hasIdentityPolicies(query.principal) ? unseen : []) {
-      await yieldIfDue(this.#deps.clock);
+      await yieldIfDue(this.#deps.clock, getSliceClient(query.principal));
       if (segment !== '' && this.authorizeVersion(listing, BUILT_IN_BUCKET, `${segment}/`, null) === null)
         hidden.add(`${segment}/`);
     }
     return hidden;
   }
+}
+
+/** The model does not know a request's address, so all anonymous clients share one turn. */
+function getSliceClient(principal: Principal): string {
+  return getCanonicalId(principal) ?? principal.kind;
 }
 
 /** @param version - Undefined if the object has not been read yet. */

@@ -9,7 +9,8 @@ import { parseDeletePrecondition } from '../conditions.ts';
 import { toS3Error } from '../error-mapping.ts';
 import { checkVersionId } from '../object-version.ts';
 import { accessDenied, parseKey, type S3Request } from '../s3-request.ts';
-import { malformedXml, parseXmlInSlices, type XmlElement, type XmlNode } from '../xml.ts';
+import { parseXmlBody } from '../upload-body.ts';
+import { malformedXml, type XmlElement, type XmlNode } from '../xml.ts';
 import { deleteObjectOrVersion } from './delete-object.ts';
 
 const MAX_BODY_BYTES = 4 * 2 ** 20;
@@ -44,7 +45,7 @@ export async function deleteObjects(request: S3Request, initialBucket: Bucket): 
   const policyBytes = estimatePolicyBytes(request.principal, initialBucket.policy);
   const estimateWorkBytes = (length: number): number => estimateBatchDeleteBytes(length) + policyBytes;
   const body = await request.readBody(maxBytes, { estimateWorkBytes });
-  const root = await parseXmlInSlices(body, 'Delete', request.context.clock);
+  const root = await parseXmlBody(request, body, 'Delete');
   const bucket = await request.reloadBucket(initialBucket);
   const objects = root.childrenNamed('Object');
   if (objects.some((object) => object.childText('Key') === '')) throw malformedXml('Key must not be empty');

@@ -56,8 +56,9 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
     return sha256.copy().digest('hex') === signedHash;
   };
   try {
-    const form = await readPostForm(req.headers, body, MAX_PUT_BYTES);
+    const form = await readPostForm(req.headers, body, MAX_PUT_BYTES, () => context.pace());
     context.memory.recharge(estimateFieldBytes(form.fields));
+    await context.waitToParse(measureFields(form.fields));
     // Reload the bucket, because its policy or ACL may have changed while the form fields were being received.
     await storeFile(request, await request.reloadBucket(bucket), inputs, form, matchesSignedHash);
   } catch (error) {
@@ -109,7 +110,11 @@ async function storeFile(
 }
 
 function estimateFieldBytes(fields: Fields): number {
-  return estimateDocumentBytes([...fields].reduce((sum, [name, value]) => sum + name.length + value.length, 0));
+  return estimateDocumentBytes(measureFields(fields));
+}
+
+function measureFields(fields: Fields): number {
+  return [...fields].reduce((sum, [name, value]) => sum + name.length + value.length, 0);
 }
 
 function fieldsToHeaders(fields: Fields): IncomingHttpHeaders {

@@ -105,7 +105,7 @@ export async function uploadForm(
     for (let part = await form.next(); part !== null; part = await form.next()) {
       if (unauthorizedCount >= MAX_UNAUTHORIZED_FILES)
         throw new DhtError('DHT_ERR_FORBIDDEN', `Too many files were denied (limit ${MAX_UNAUTHORIZED_FILES}).`);
-      await yieldIfDue(context.clock);
+      await yieldIfDue(context.clock, context.client.key);
       const { fileName } = part.headers;
       const progress: FileProgress = { isAuthorized: false };
       const result =

@@ -106,7 +106,8 @@ class CallDispatcher {
   }
 
   async #run(call: AdminCall, caller: Caller, context: RequestContext): Promise<void> {
-    const { req, res, requestId, audit, client } = context;
+    const { req, res, requestId, audit, isClientWaiting } = context;
+    const client = context.client.key;
     context.requireStarted();
     const ticket = context.issueTicket();
     if ((await ticket.enter()) === false) return audit?.finish(createDisconnectResult(requestId));
@@ -116,8 +117,12 @@ class CallDispatcher {
     await context.memory.reserve(call.memoryBytes ?? 0);
     const bytes = await readBody(res, caller.sha256);
     if (bytes === null) return audit?.finish(createDisconnectResult(requestId));
+    // PBKDF2 runs on the event loop.
+    if (call.isRequestEncrypted === true) await context.pace();
     const body =
-      call.isRequestEncrypted === true ? await this.#cipher.decrypt(caller.secret, bytes, client.key) : bytes;
+      call.isRequestEncrypted === true
+        ? await this.#cipher.decrypt(caller.secret, bytes, { client, isClientWaiting })
+        : bytes;
     // Decryption may have been queued for seconds.
     if (!(await context.accessChecks.recheck())) throw new AdminError('AccessDenied', 'Access was revoked.');
     checkEffects(call.access, context, query as object);
@@ -127,7 +132,7 @@ class CallDispatcher {
       selfServiceUser: getSelfServiceUser(context),
       authorizeKeys: (scope) => authorizeKeys(services.identities, context, scope),
       conditionValues: describeCaller(context).conditionValues,
-      isClientWaiting: context.isClientWaiting,
+      isClientWaiting,
       query,
       body,
       audit: (fields) => audit?.set(fields),
@@ -136,8 +141,8 @@ class CallDispatcher {
     context.holdResponse(200, json.length);
     if (call.isResponseEncrypted !== true) return sendText(context, call.status ?? 200, 'application/json', json);
     // A write must be audited with its outcome.
-    if (req.method === 'GET') await context.pace();
-    sendText(context, 200, 'application/octet-stream', await this.#cipher.encrypt(caller.secret, json, client.key));
+    const recipient = req.method === 'GET' ? { client, isClientWaiting } : { client };
+    sendText(context, 200, 'application/octet-stream', await this.#cipher.encrypt(caller.secret, json, recipient));
   }
 }
 

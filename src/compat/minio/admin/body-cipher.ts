@@ -6,6 +6,7 @@
  * fragment, followed by the tag of an empty message with index 0.
  */
 import { createCipheriv, createDecipheriv, pbkdf2Sync } from 'node:crypto';
+import { throwIfDisconnected, type IsClientWaiting } from '../../../common/domain/object-operation.ts';
 import { FairSemaphore } from '../../../common/pacing/fair-semaphore.ts';
 import type { DeriveArgon2Key } from '../../../common/ports/argon2.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
@@ -19,6 +20,13 @@ export interface BodyCipherDeps {
   readonly deriveArgon2Key: DeriveArgon2Key | null;
 }
 
+interface CipherCaller {
+  readonly client: string;
+  /** A queued derivation fails instead of starting if this returns false. */
+  readonly isClientWaiting?: IsClientWaiting;
+}
+
+const ANY_CALLER: CipherCaller = { client: '' };
 const ARGON2_AES_GCM = 0;
 const ARGON2_CHACHA20 = 1;
 /** Used by FIPS builds of `mc`. */
@@ -38,26 +46,26 @@ export class BodyCipher {
   /** One derivation at a time: each takes 64 MiB and a thread of the pool that also serves disk I/O. */
   readonly #derivations: FairSemaphore;
 
-  /** The caller must bound the number of concurrent calls. They take turns by their `client` argument. */
+  /** The caller must bound the number of concurrent calls. They take turns by client. */
   constructor(deps: BodyCipherDeps) {
     this.#deps = deps;
     this.#derivations = new FairSemaphore(deps.clock, 1);
   }
 
   /** @throws AdminError NotImplemented without Argon2. */
-  async encrypt(password: string, plaintext: Buffer, client = ''): Promise<Buffer> {
+  async encrypt(password: string, plaintext: Buffer, caller = ANY_CALLER): Promise<Buffer> {
     const header = Buffer.from(this.#deps.random.hex(HEADER_BYTES), 'hex');
     header[SALT_BYTES] = ARGON2_AES_GCM;
-    const stream = new AeadStream(header, await this.#deriveKey(password, header, client));
+    const stream = new AeadStream(header, await this.#deriveKey(password, header, caller));
     const fragments = split(plaintext, FRAGMENT_BYTES);
     return Buffer.concat([header, ...fragments.map((data, i) => stream.seal(data, i + 1, i + 1 === fragments.length))]);
   }
 
   /** @throws AdminError if the body is malformed, truncated or encrypted with another password. */
-  async decrypt(password: string, body: Buffer, client = ''): Promise<Buffer> {
+  async decrypt(password: string, body: Buffer, caller = ANY_CALLER): Promise<Buffer> {
     if (body.length < HEADER_BYTES + TAG_BYTES || body.readUInt8(SALT_BYTES) > PBKDF2_AES_GCM) throw decryptionError();
     const header = body.subarray(0, HEADER_BYTES);
-    const stream = new AeadStream(header, await this.#deriveKey(password, header, client));
+    const stream = new AeadStream(header, await this.#deriveKey(password, header, caller));
     const fragments = split(body.subarray(HEADER_BYTES), FRAGMENT_BYTES + TAG_BYTES);
     try {
       return Buffer.concat(fragments.map((data, i) => stream.open(data, i + 1, i + 1 === fragments.length)));
@@ -66,15 +74,18 @@ export class BodyCipher {
     }
   }
 
-  async #deriveKey(password: string, header: Buffer, client: string): Promise<Buffer> {
+  async #deriveKey(password: string, header: Buffer, caller: CipherCaller): Promise<Buffer> {
     const { deriveArgon2Key } = this.#deps;
     const salt = header.subarray(0, SALT_BYTES);
     // Responses always need Argon2, so fail before a request can change anything.
     if (deriveArgon2Key === null)
       throw new AdminError('NotImplemented', 'This call needs Argon2. Run dht on Node.js 24.7 or later.');
-    if (header[SALT_BYTES] === PBKDF2_AES_GCM)
-      return pbkdf2Sync(password, salt, PBKDF2_ITERATIONS, KEY_BYTES, 'sha256');
-    return await this.#derivations.run(client, 1, () => deriveArgon2Key({ password, salt, ...ARGON2_COST }));
+    return await this.#derivations.run(caller.client, 1, () => {
+      throwIfDisconnected(caller.isClientWaiting);
+      return header[SALT_BYTES] === PBKDF2_AES_GCM
+        ? Promise.resolve(pbkdf2Sync(password, salt, PBKDF2_ITERATIONS, KEY_BYTES, 'sha256'))
+        : deriveArgon2Key({ password, salt, ...ARGON2_COST });
+    });
   }
 }
 

@@ -1,5 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { parseSignature, type ChunkSigningContext } from '../../../../src/api/http/signature.ts';
+import { ChunkQueue } from '../../../../src/api/http/chunk-queue.ts';
 import { AwsChunkedDecoder } from '../../../../src/api/s3/aws-chunked.ts';
 import { fc } from '../../../support/property-testing.ts';
 
@@ -56,6 +57,12 @@ const TRAILER_EXAMPLE = {
     'x-amz-trailer-signature:d81f82fc3505edab99d459891051a732e8730629a2e4a59689829ca17fe2e435\r\n\r\n',
 };
 
+function pushAll(decoder: AwsChunkedDecoder, bytes: Buffer): Buffer[] {
+  const decoded = new ChunkQueue();
+  for (let rest = bytes; rest.length > 0;) rest = decoder.push(rest, decoded);
+  return decoded.drain();
+}
+
 function decode(
   text: string,
   chain: ChunkSigningContext | null,
@@ -64,7 +71,7 @@ function decode(
   const decoder = new AwsChunkedDecoder(chain);
   const bytes = Buffer.from(text, 'latin1');
   const ends = [...splits.map((split) => split % (bytes.length + 1)).sort((a, b) => a - b), bytes.length];
-  const chunks = ends.flatMap((end, i) => decoder.push(bytes.subarray(ends[i - 1] ?? 0, end)));
+  const chunks = ends.flatMap((end, i) => pushAll(decoder, bytes.subarray(ends[i - 1] ?? 0, end)));
   return Object.assign(decoder, { text: Buffer.concat(chunks).toString('latin1') });
 }
 const getDecodeStatus = (text: string, chain: ChunkSigningContext | null): string => {
@@ -130,12 +137,12 @@ describe('unsigned chunks', () => {
   test('does not copy the data of large chunks', () => {
     const body = Buffer.from(`${encode(['a'.repeat(65_536), 'b'.repeat(8192)])}\r\n`);
     const decoder = new AwsChunkedDecoder(null);
-    const chunks = [body.subarray(0, 65_536), body.subarray(65_536)].flatMap((bytes) => decoder.push(bytes));
+    const chunks = [body.subarray(0, 65_536), body.subarray(65_536)].flatMap((bytes) => pushAll(decoder, bytes));
     expect(chunks.map(({ buffer }) => buffer === body.buffer)).toEqual([true, true, true]);
   });
 
   test('merges one-byte chunks', () => {
-    const chunks = new AwsChunkedDecoder(null).push(Buffer.from('1\r\nx\r\n'.repeat(10_000)));
+    const chunks = pushAll(new AwsChunkedDecoder(null), Buffer.from('1\r\nx\r\n'.repeat(10_000)));
     expect(chunks.map(({ length }) => length)).toEqual([4096, 4096, 1808]);
   });
 
@@ -162,4 +169,9 @@ describe('unsigned chunks', () => {
   ])('rejects %s', (_name, text) => {
     expect(getDecodeStatus(text, null)).toBe('IncompleteBody');
   });
+});
+
+test('one push decodes only some of many small chunks', () => {
+  const bytes = Buffer.from('1\r\na\r\n'.repeat(10_000));
+  expect(new AwsChunkedDecoder(null).push(bytes, new ChunkQueue()).length).toBeGreaterThan(0.9 * bytes.length);
 });

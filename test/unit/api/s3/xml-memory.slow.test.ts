@@ -1,10 +1,10 @@
 /** A document that is being parsed must fit in the memory that was reserved for it. */
+import { setImmediate } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, test } from '@jest/globals';
 import { estimateDocumentBytes } from '../../../../src/api/http/request-memory.ts';
 import { parseXmlInSlices } from '../../../../src/api/s3/xml.ts';
-import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc') as () => void;
@@ -29,7 +29,7 @@ test.each([
 ])('$name', async ({ content }) => {
   const bytes = Buffer.from(`<Delete>${content}</Delete>`);
   const before = measureHeap();
-  const parses = Array.from({ length: 10 }, () => parseXmlInSlices(bytes, 'Delete', new NodeClock()));
+  const parses = Array.from({ length: 10 }, () => parseXmlInSlices(bytes, 'Delete', () => setImmediate()));
   const heapBytes = (measureHeap() - before) / parses.length;
   await Promise.all(parses);
   // The other half is for the body's chunks and their concatenation, which are outside the heap.

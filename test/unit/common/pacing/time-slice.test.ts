@@ -11,9 +11,9 @@ class WorkClock extends NodeClock {
     return this.steps as MonotonicMs;
   }
 
-  async work(stepCount: number): Promise<void> {
+  async work(stepCount: number, client?: string): Promise<void> {
     for (let i = 0; i < stepCount; i++) {
-      const turn = yieldIfDue(this);
+      const turn = yieldIfDue(this, client);
       if (turn !== null) await turn;
       this.steps++;
     }
@@ -45,4 +45,12 @@ test('a short loop does not wait for long ones to end', async () => {
   await clock.work(3);
   expect(clock.steps).toBeLessThan(3 * TIME_SLICE_MS);
   await long;
+});
+
+test('a client does not wait for each of the many loops of another', async () => {
+  const clock = new WorkClock();
+  const many = Promise.all(Array.from({ length: 200 }, () => clock.work(3, 'busy')));
+  await clock.work(3, 'other');
+  expect(clock.steps).toBeLessThan(3 * TIME_SLICE_MS);
+  await many;
 });
