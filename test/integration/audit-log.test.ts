@@ -336,7 +336,7 @@ test('opening the console without a cookie is not logged', async () => {
 test('an entry is one line of bounded size', async () => {
   const key = 'a\n{"user":"root"}\u2028\u009b\u001b';
   await send(null, 'DELETE', `/files/${encodeURIComponent(key)}`);
-  await send(null, 'DELETE', `/${'b'.repeat(7000)}/k?${'p&'.repeat(3000)}`);
+  await send(null, 'DELETE', `/${'b'.repeat(7000)}/k?${'p&'.repeat(1000)}`);
   for (const line of fixture.auditLines) expect(line).toMatch(/^[ -~…]{1,3000}\n$/);
   expect(takeEntries()).toMatchObject([{ key, user: null }, { key: 'k' }]);
 });

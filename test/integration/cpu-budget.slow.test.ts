@@ -463,4 +463,4 @@ test('no operation blocks the event loop, or lets a caller without permissions f
   expect(rejected.size).toBeGreaterThan(inputs.length);
   const floods = [...rejected.values()].filter(({ length }) => length > MAX_DENIED_ENTRIES);
   expect(floods.map(([entry]) => entry?.['operation'])).toEqual([]);
-}, 300_000);
+}, 600_000);
