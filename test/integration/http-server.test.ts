@@ -347,3 +347,14 @@ test.each([
     tcp.destroy();
   }
 });
+
+test.each([
+  [1024, /^HTTP\/1.1 200/],
+  [1025, /^HTTP\/1.1 414/],
+])('a query with %i parameters', async (count, expected) => {
+  server = await HttpServer.start((_req, res) => void res.end(), OPTIONS);
+  const client = connect();
+  client.socket.end(`GET /?a${'&a'.repeat(count - 1)} HTTP/1.1\r\nHost: a\r\n\r\n`);
+  await client.ended;
+  expect(client.received()).toMatch(expected);
+});
