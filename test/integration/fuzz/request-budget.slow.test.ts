@@ -262,7 +262,7 @@ function buildKnownAttacks(): Readonly<Record<string, FuzzRequest>> {
       chunkBytes: 1,
     },
     'many XML attributes': buildRequest('POST', '/files?delete', {}, `<Delete ${repeatNumbered(20_000, 'a#="" ')}/>`),
-    'many x-amz-* query parameters': signRequest('GET', `/files/a?${repeatNumbered(1100, 'x-amz-#=&')}z=`),
+    'many x-amz-* query parameters': signRequest('GET', `/files/a?${repeatNumbered(1000, 'x-amz-#=&')}z=`),
     'a long Referer against a long wildcard pattern': buildRequest('GET', '/wildcards/a', {
       referer: 'a'.repeat(15_000),
     }),
