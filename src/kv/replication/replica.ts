@@ -261,7 +261,7 @@ export class Replica {
    * Whether the ACCEPT only raises the ballot of a record whose body was damaged here, while a replica is down. That
    * replica may have the last intact copy, and until it returns, every read and listing of the key needs this vote.
    */
-  #defersRepair({ layout, key, summary }: LocalRegister, { name, record }: AcceptRequest): boolean {
+  #defersRepair({ layout, key, summary }: LocalRegister, { record }: AcceptRequest): boolean {
     const { views, onMissingBody } = this.#deps;
     if (record.kind !== 'object' || summary?.bodyId !== record.body.bodyId) return false;
     const { all } = findReplicasOf(layout, key);

@@ -79,7 +79,7 @@ describe('a bucket', () => {
     expect(await fixture.peer.buckets.findUncached(BUCKET)).toMatchObject({ ownership: 'BucketOwnerEnforced' });
   });
 
-  test('keeps a Deny that is written with a leading slash after a discard, because it may have dropped it', async () => {
+  test('keeps a Deny that is written with a leading slash after the bucket record is discarded', async () => {
     const { fixture, lose, discard } = await setUp();
     await lose(BUCKET_RECORD);
     await discard(BUCKET_RECORD);
