@@ -3,6 +3,9 @@
  * connection that has been idle longest is closed to admit the new one. The same client's connections are closed first.
  * A connection is idle before its first request and between requests.
  *
+ * A connection is flushing while a complete response waits for the client to read it. Its request holds no slot any
+ * more, so nothing else bounds their number. If they outnumber the idle ones, a full port closes the oldest of them.
+ *
  * A connection belongs to its peer's IP address, and then to the client of its latest request. There are never more
  * than `maxSlots` connections.
  */
@@ -14,6 +17,8 @@ export class ConnectionSlots {
   /** Idle connections, longest-idle first. */
   readonly #idle = new Set<ConnectionSlot>();
   readonly #idleByClient = new Map<string, Set<ConnectionSlot>>();
+  /** Oldest first. */
+  readonly #flushing = new Set<ConnectionSlot>();
   readonly #onEvict: () => void;
 
   constructor(maxSlots: number, onEvict: () => void = () => undefined) {
@@ -25,9 +30,10 @@ export class ConnectionSlots {
   acquire(socket: Socket): ConnectionSlot | null {
     const client = getClientKey(socket.remoteAddress);
     if (!this.#shares.canAcquire(client)) {
-      const [longestIdle] = this.#idleByClient.get(client) ?? (this.#shares.canEvict(client) ? this.#idle : []);
-      if (longestIdle === undefined) return null;
-      longestIdle.close();
+      const evictable = this.#flushing.size > this.#idle.size ? this.#flushing : this.#idle;
+      const [oldest] = this.#idleByClient.get(client) ?? (this.#shares.canEvict(client) ? evictable : []);
+      if (oldest === undefined) return null;
+      oldest.close();
       this.#onEvict();
     }
     const slot = new ConnectionSlot(this, socket, client);
@@ -50,6 +56,11 @@ export class ConnectionSlots {
     let clientSlots = this.#idleByClient.get(slot.client);
     if (clientSlots === undefined) this.#idleByClient.set(slot.client, (clientSlots = new Set()));
     clientSlots.add(slot);
+  }
+
+  setFlushing(slot: ConnectionSlot, isFlushing: boolean): void {
+    if (isFlushing) this.#flushing.add(slot);
+    else this.#flushing.delete(slot);
   }
 
   unmarkIdle(slot: ConnectionSlot): void {
@@ -80,10 +91,16 @@ export class ConnectionSlot {
   }
 
   setBusy(isBusy: boolean): void {
+    this.#slots.setFlushing(this, false);
     if (this.#state === 'released' || isBusy === (this.#state === 'busy')) return;
     this.#state = isBusy ? 'busy' : 'idle';
     if (isBusy) this.#slots.unmarkIdle(this);
     else this.#slots.markIdle(this);
+  }
+
+  /** Lasts until the next call of `setBusy`. */
+  markFlushing(): void {
+    if (this.#state === 'busy') this.#slots.setFlushing(this, true);
   }
 
   /** Counts the connection toward this client's share from now on. */
@@ -105,6 +122,7 @@ export class ConnectionSlot {
   release(): void {
     if (this.#state === 'released') return;
     this.#slots.unmarkIdle(this);
+    this.#slots.setFlushing(this, false);
     this.#slots.onRelease(this.#client);
     this.#state = 'released';
   }

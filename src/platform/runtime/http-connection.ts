@@ -161,9 +161,13 @@ export class HttpConnection implements ChunkedConnection {
     this.slot.setBusy(true);
     // The parse error was in this request's body.
     if (this.#errorResponse !== null && !exchange.req.complete) return this.endWith(this.#errorResponse);
-    exchange.res.on('close', this.#onResponseClose);
+    exchange.res.on('prefinish', this.#onResponseEnd).on('close', this.#onResponseClose);
     this.#serve(exchange.req, exchange.res);
   }
+
+  readonly #onResponseEnd = (): void => {
+    if (this.socket.writableLength > 0) this.slot.markFlushing();
+  };
 
   readonly #onResponseClose = (): void => {
     this.#exchange = null;

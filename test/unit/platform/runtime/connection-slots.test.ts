@@ -71,6 +71,28 @@ describe('connection slots', () => {
     expect(findDestroyed(connections)).toEqual([1]);
   });
 
+  test.each([
+    ['the oldest flushing connection if they outnumber the idle ones', 3, 1],
+    ['the longest-idle connection if as many are flushing', 2, 6],
+  ])('a full port evicts %s', (_name, flushingCount, evicted) => {
+    const slots = new ConnectionSlots(8);
+    const connections = Array.from({ length: 8 }, (_, i) => connect(slots, `10.0.0.${i}`, i < 6));
+    for (const { slot } of connections.slice(1, 1 + flushingCount)) slot?.markFlushing();
+    connect(slots, 'late');
+    expect(findDestroyed(connections)).toEqual([evicted]);
+  });
+
+  test.each(['starts its next request', 'closes'])('a connection stops flushing when it %s', (event) => {
+    const slots = new ConnectionSlots(1);
+    const { socket, slot } = connect(slots, 'a', true);
+    slot?.markFlushing();
+    if (event === 'closes') {
+      socket.destroy();
+      connect(slots, 'b', true);
+    } else slot?.setBusy(true);
+    expect(connect(slots, 'late').slot).toBeNull();
+  });
+
   test('counts an authenticated connection toward its user instead of its address', () => {
     const slots = new ConnectionSlots(8);
     const authenticated = connect(slots, 'a');
