@@ -136,7 +136,8 @@ function matchAt(segment: readonly Token[], text: string, start: number, budget:
     budget.steps -= STEPS_PER_COMPARISON;
     if (offset + length > text.length) return -1;
     budget.steps -= length;
-    if (token !== ANY_CHARACTER && !text.startsWith(token, offset)) return -1;
+    // V8 compares whole strings much faster than startsWith compares characters.
+    if (token !== ANY_CHARACTER && text.slice(offset, offset + length) !== token) return -1;
     offset += length;
   }
   return offset;

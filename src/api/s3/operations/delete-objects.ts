@@ -19,9 +19,9 @@ const MAX_BODY_BYTES = 4 * 2 ** 20;
  * second.
  */
 const MAX_ANONYMOUS_BODY_BYTES = 256 * 1024;
-/** Limits policy evaluation for an anonymous request to about 100 ms on a slow core. Any remaining keys are denied. */
-const MAX_ANONYMOUS_POLICY_STEPS = 8_000_000;
-/** Only a policy that is designed to be slow exceeds this. */
+/** Limits policy evaluation for an anonymous request to about 50 ms. Any remaining keys are denied. */
+const MAX_ANONYMOUS_POLICY_STEPS = 20_000_000;
+/** Ten times as much for a user, which only a policy that is designed to be slow exceeds. */
 const MAX_USER_POLICY_STEPS = 200_000_000;
 /** Longer than any valid key or version ID, so a truncated one names no object. Escaping multiplies its size by six. */
 const MAX_ECHOED_LENGTH = 1100;
