@@ -1,6 +1,6 @@
 /**
  * Bounds the CPU time that chunked request bodies take per turn of the event loop. Node.js makes one callback per
- * chunk, even for a body that nobody reads, so a megabyte of one-byte chunks takes over half a second.
+ * chunk, even for an unread body, so a megabyte of one-byte chunks takes over half a second.
  *
  * A connection that delivers many small chunks in one turn is throttled, and throttled connections resume one per
  * turn. If many start at once, those beyond the turn's limit are closed, because one read can hold 10,000 chunks.
