@@ -1,7 +1,7 @@
 /** Mutants for the health verdict. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/unit/node/status/health-verdict.test.ts', 'test/simulation/cluster/health.test.ts'];
+const TESTS = ['test/unit/node/status/health-verdict.test.ts', 'test/simulation/cluster/health.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/node/status/health-verdict.ts', TESTS, [

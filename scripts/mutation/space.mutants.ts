@@ -1,7 +1,7 @@
 /** Mutants that leak space, or that reclaim it too early. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const SIMULATION = 'test/simulation/cluster/body-sweeper.test.ts';
+const SIMULATION = 'test/simulation/cluster/body-sweeper.slow.test.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(

@@ -1,7 +1,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const UNIT = ['test/unit/node/lifecycle/clock-monitor.test.ts'];
-const CLUSTER = ['test/simulation/cluster/wrong-clocks.test.ts'];
+const CLUSTER = ['test/simulation/cluster/wrong-clocks.slow.test.ts'];
 const TOMBSTONES = ['test/simulation/cluster/tombstone-gc.slow.test.ts'];
 const SEEDS = ['test/simulation/must-fail/time-rules.slow.test.ts'];
 

@@ -1,4 +1,4 @@
-/** Inputs and outputs of the multipart upload operations. Checksums are covered by s3-checksums.test.ts. */
+/** Inputs and outputs of the multipart upload operations. Checksums are covered by s3-checksums.slow.test.ts. */
 import { hash } from 'node:crypto';
 import { ListMultipartUploadsCommand, paginateListParts } from '@aws-sdk/client-s3';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';

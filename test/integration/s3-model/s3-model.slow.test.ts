@@ -28,7 +28,7 @@ let versionId: unknown;
 let restoreFixture: () => Promise<void>;
 const seenOutputs = new Set<string>();
 
-/** Collapses all checksum members into one name, because s3-checksums.test.ts covers each algorithm. */
+/** Collapses all checksum members into one name, because s3-checksums.slow.test.ts covers each algorithm. */
 const toOutputName = (operation: string, path: string): string =>
   `${operation}.${path.replace(/Checksum(?:CRC|SHA|MD5|XXHASH)\w*$/, 'Checksum<algorithm>')}`;
 const isExempt = (exemptions: readonly Exemption[], name: string): boolean =>
