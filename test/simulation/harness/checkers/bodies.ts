@@ -49,10 +49,15 @@ export async function checkBodies(
       const { body } = stored.record;
       const storedBytes = getShardSize(body.size, body.dataShards);
       let hasFailed = false;
-      const storedBody = await store.readBody(key, body.bodyId, 0, Math.max(1, storedBytes)).catch((error: unknown) => {
-        hasFailed = true;
-        return ignoreDiskError(error);
-      });
+      const read = (): ReturnType<typeof store.readBody> =>
+        store.readBody(key, body.bodyId, 0, Math.max(1, storedBytes)).catch((error: unknown) => {
+          hasFailed = true;
+          return ignoreDiskError(error);
+        });
+      const wasStored = store.hasBody(key, body.bodyId);
+      let storedBody = await read();
+      // A damaged body may have been repaired during the read.
+      if (storedBody === null && !wasStored && store.hasBody(key, body.bodyId)) storedBody = await read();
       if (hasFailed) continue;
       if (mayBeLost(body.bodyId) && !store.hasBody(key, body.bodyId)) continue;
       const isIntact =
