@@ -37,11 +37,11 @@ export class FairShares {
     return chargedSlots < SHARE_FACTOR * (this.#capacity - this.#usedSlots);
   }
 
-  /** Whether the client may evict another client. True if no slot is free and `client` has less than an equal share. */
+  /** Whether the client may evict another client. True if it holds less than an equal share of the slots in use. */
   canEvict(client: string): boolean {
     const clientSlots = this.#slotsByClient.get(client) ?? 0;
     const clientCount = this.#slotsByClient.size + (clientSlots === 0 ? 1 : 0);
-    return this.#usedSlots >= this.#capacity && clientSlots * clientCount < this.#capacity;
+    return clientSlots * clientCount < this.#usedSlots;
   }
 
   /** Acquires a slot without checking the client's share. */

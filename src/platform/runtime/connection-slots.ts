@@ -1,10 +1,10 @@
 /**
  * Shares a port's connection slots fairly among its clients. When a client has used its share or no slot is free, the
- * connection that has been idle longest is closed to admit the new one. The same client's connections are closed first.
- * A connection is idle before its first request and between requests.
+ * connection that has been idle longest is closed to admit the new one. It must be the client's own, unless the client
+ * holds fewer than the average. A connection is idle before its first request and between requests.
  *
  * A connection is flushing while a complete response waits for the client to read it. Its request holds no slot any
- * more, so nothing else bounds their number. If they outnumber the idle ones, a full port closes the oldest of them.
+ * more, so nothing else bounds their number. If they outnumber the idle ones, the oldest of them is closed instead.
  *
  * A connection belongs to its peer's IP address, and then to the client of its latest request. There are never more
  * than `maxSlots` connections.
@@ -12,13 +12,33 @@
 import type { Socket } from 'node:net';
 import { getClientKey, FairShares } from '../../common/pacing/fair-shares.ts';
 
+/** A set of connections, oldest first, that is also indexed by client. A member's client must not change. */
+class SlotQueue {
+  readonly #all = new Set<ConnectionSlot>();
+  readonly #byClient = new Map<string, Set<ConnectionSlot>>();
+
+  /** @param client - Null for all clients. */
+  list(client: string | null): ReadonlySet<ConnectionSlot> {
+    return client === null ? this.#all : (this.#byClient.get(client) ?? new Set());
+  }
+
+  add(slot: ConnectionSlot): void {
+    this.#all.add(slot);
+    this.#byClient.set(slot.client, (this.#byClient.get(slot.client) ?? new Set<ConnectionSlot>()).add(slot));
+  }
+
+  delete(slot: ConnectionSlot): void {
+    if (!this.#all.delete(slot)) return;
+    const clientSlots = this.#byClient.get(slot.client);
+    clientSlots?.delete(slot);
+    if (clientSlots?.size === 0) this.#byClient.delete(slot.client);
+  }
+}
+
 export class ConnectionSlots {
+  readonly idle = new SlotQueue();
+  readonly flushing = new SlotQueue();
   readonly #shares: FairShares;
-  /** Idle connections, longest-idle first. */
-  readonly #idle = new Set<ConnectionSlot>();
-  readonly #idleByClient = new Map<string, Set<ConnectionSlot>>();
-  /** Oldest first. */
-  readonly #flushing = new Set<ConnectionSlot>();
   readonly #onEvict: () => void;
 
   constructor(maxSlots: number, onEvict: () => void = () => undefined) {
@@ -30,8 +50,10 @@ export class ConnectionSlots {
   acquire(socket: Socket): ConnectionSlot | null {
     const client = getClientKey(socket.remoteAddress);
     if (!this.#shares.canAcquire(client)) {
-      const evictable = this.#flushing.size > this.#idle.size ? this.#flushing : this.#idle;
-      const [oldest] = this.#idleByClient.get(client) ?? (this.#shares.canEvict(client) ? evictable : []);
+      // Otherwise the connections that a small client opens at once would evict each other before their first request.
+      const owner = this.#shares.canEvict(client) ? null : client;
+      const [idle, flushing] = [this.idle.list(owner), this.flushing.list(owner)];
+      const [oldest] = flushing.size > idle.size ? flushing : idle;
       if (oldest === undefined) return null;
       oldest.close();
       this.#onEvict();
@@ -50,25 +72,6 @@ export class ConnectionSlots {
   onRelease(client: string): void {
     this.#shares.release(client);
   }
-
-  markIdle(slot: ConnectionSlot): void {
-    this.#idle.add(slot);
-    let clientSlots = this.#idleByClient.get(slot.client);
-    if (clientSlots === undefined) this.#idleByClient.set(slot.client, (clientSlots = new Set()));
-    clientSlots.add(slot);
-  }
-
-  setFlushing(slot: ConnectionSlot, isFlushing: boolean): void {
-    if (isFlushing) this.#flushing.add(slot);
-    else this.#flushing.delete(slot);
-  }
-
-  unmarkIdle(slot: ConnectionSlot): void {
-    this.#idle.delete(slot);
-    const clientSlots = this.#idleByClient.get(slot.client);
-    clientSlots?.delete(slot);
-    if (clientSlots?.size === 0) this.#idleByClient.delete(slot.client);
-  }
 }
 
 /** The slot held by one connection. Initially idle. */
@@ -83,7 +86,7 @@ export class ConnectionSlot {
     this.#socket = socket;
     this.#client = client;
     slots.onAcquire(client);
-    slots.markIdle(this);
+    slots.idle.add(this);
   }
 
   get client(): string {
@@ -91,27 +94,27 @@ export class ConnectionSlot {
   }
 
   setBusy(isBusy: boolean): void {
-    this.#slots.setFlushing(this, false);
+    this.#slots.flushing.delete(this);
     if (this.#state === 'released' || isBusy === (this.#state === 'busy')) return;
     this.#state = isBusy ? 'busy' : 'idle';
-    if (isBusy) this.#slots.unmarkIdle(this);
-    else this.#slots.markIdle(this);
+    if (isBusy) this.#slots.idle.delete(this);
+    else this.#slots.idle.add(this);
   }
 
   /** Lasts until the next call of `setBusy`. */
   markFlushing(): void {
-    if (this.#state === 'busy') this.#slots.setFlushing(this, true);
+    if (this.#state === 'busy') this.#slots.flushing.add(this);
   }
 
   /** Counts the connection toward this client's share from now on. */
   assignTo(client: string): void {
     if (this.#state === 'released' || client === this.#client) return;
-    const isIdle = this.#state === 'idle';
-    if (isIdle) this.#slots.unmarkIdle(this);
+    const queue = [this.#slots.idle, this.#slots.flushing].find((it) => it.list(null).has(this));
+    queue?.delete(this);
     this.#slots.onRelease(this.#client);
     this.#client = client;
     this.#slots.onAcquire(client);
-    if (isIdle) this.#slots.markIdle(this);
+    queue?.add(this);
   }
 
   close(): void {
@@ -121,8 +124,8 @@ export class ConnectionSlot {
 
   release(): void {
     if (this.#state === 'released') return;
-    this.#slots.unmarkIdle(this);
-    this.#slots.setFlushing(this, false);
+    this.#slots.idle.delete(this);
+    this.#slots.flushing.delete(this);
     this.#slots.onRelease(this.#client);
     this.#state = 'released';
   }

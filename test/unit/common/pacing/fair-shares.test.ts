@@ -39,10 +39,11 @@ describe('FairShares', () => {
     expect(acquireAll(shares, 'a')).toBe(75);
   });
 
-  test('allows eviction only when all slots are taken and the client has less than an equal share', () => {
+  test('allows eviction only if the client has less than an equal share of the slots in use', () => {
     const shares = new FairShares(4);
     for (const client of ['a', 'a', 'a']) shares.acquire(client);
-    expect(shares.canEvict('b')).toBe(false);
+    expect(shares.canEvict('a')).toBe(false);
+    expect(shares.canEvict('b')).toBe(true);
     shares.acquire('b');
     expect(shares.canEvict('a')).toBe(false);
     expect(shares.canEvict('b')).toBe(true);

@@ -93,6 +93,30 @@ describe('connection slots', () => {
     expect(connect(slots, 'late').slot).toBeNull();
   });
 
+  test.each([0, 4])('a user with idle connections in all but %i slots does not break up a burst', (freeCount) => {
+    const slots = new ConnectionSlots(64);
+    for (let i = freeCount; i < 64; i++) connect(slots, 'a').slot?.assignTo('mallory');
+    const burst = connectMany(slots, 'b', 8);
+    expect(burst.filter(({ slot, socket }) => slot !== null && !socket.isDestroyed)).toHaveLength(8);
+  });
+
+  test('an address at its limit evicts its oldest flushing connections, because clients may share it', () => {
+    const slots = new ConnectionSlots(8);
+    const unread = connectMany(slots, 'proxy', 6, true);
+    for (const { slot } of unread) slot?.markFlushing();
+    const burst = connectMany(slots, 'proxy', 3);
+    expect(findDestroyed([...unread, ...burst])).toEqual([0, 1, 2]);
+  });
+
+  test('a flushing connection that changes its client is no longer evicted for the previous one', () => {
+    const slots = new ConnectionSlots(8);
+    const { socket, slot } = connect(slots, 'a', true);
+    slot?.markFlushing();
+    slot?.assignTo('alice');
+    connectMany(slots, 'a', 8, true);
+    expect(socket.isDestroyed).toBe(false);
+  });
+
   test('counts an authenticated connection toward its user instead of its address', () => {
     const slots = new ConnectionSlots(8);
     const authenticated = connect(slots, 'a');
