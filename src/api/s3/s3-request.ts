@@ -212,7 +212,14 @@ export class S3Request {
     options: Partial<AccessQuery> = {},
   ): Promise<Authorization> {
     const { principal, store, conditionValues, sharedBudget } = this;
-    const accessRequest = { principal, action, conditionValues, versionId, ...options };
+    const accessRequest = {
+      principal,
+      action,
+      conditionValues,
+      versionId,
+      clientKey: this.context.client.key,
+      ...options,
+    };
     const authz = await store.authorizer.authorize(
       sharedBudget ? { ...accessRequest, sharedBudget } : accessRequest,
       bucket,

@@ -12,13 +12,7 @@ import {
 import { OBJECT_PERMISSIONS } from '../../iam/access/acl.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import { EXISTING_TAG, type ConditionValues } from '../../iam/access/condition-keys.ts';
-import {
-  getCanonicalId,
-  getNewBucketOwner,
-  hasIdentityPolicies,
-  isAdmin,
-  type Principal,
-} from '../../iam/access/principal.ts';
+import { getNewBucketOwner, hasIdentityPolicies, isAdmin, type Principal } from '../../iam/access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isDataLost } from '../../common/domain/lost-record.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
@@ -45,6 +39,8 @@ export interface AccessQuery extends Pick<AccessRequest, 'effects' | 'isProvisio
   readonly conditionValues: ConditionValues;
   /** The version whose ACL and tags apply. Null or omitted for the current version. */
   readonly versionId?: string | null;
+  /** The client whose turn evaluates the policies (`identifyClient`). Omitted for the node's own work. */
+  readonly clientKey?: string | undefined;
 }
 
 export class Authorizer {
@@ -65,9 +61,7 @@ export class Authorizer {
     // Policies can take milliseconds to parse and evaluate, and hundreds of requests can arrive in one turn.
     const hasPolicies = bucket.policy !== null || hasIdentityPolicies(query.principal);
     const evaluate = (): Decision => decide(toAccessRequest(query, bucket, key, undefined));
-    const decision = hasPolicies
-      ? await runInSlice(this.#deps.clock, evaluate, getSliceClient(query.principal))
-      : evaluate();
+    const decision = hasPolicies ? await runInSlice(this.#deps.clock, evaluate, query.clientKey) : evaluate();
     if (decision.kind !== 'needs-object') return decision.kind === 'granted' ? decision.authorization : null;
     let version: ObjectVersion | null = null;
     try {
@@ -215,17 +209,12 @@ export class Authorizer {
     // Identity policies also govern the names that have a first segment but are not in a bucket.
     const listing = { ...query, action: 's3:ListBucket' } as const;
     for (const segment of hasIdentityPolicies(query.principal) ? unseen : []) {
-      await yieldIfDue(this.#deps.clock, getSliceClient(query.principal));
+      await yieldIfDue(this.#deps.clock, query.clientKey);
       if (segment !== '' && this.authorizeVersion(listing, BUILT_IN_BUCKET, `${segment}/`, null) === null)
         hidden.add(`${segment}/`);
     }
     return hidden;
   }
-}
-
-/** The model does not know a request's address, so all anonymous clients share one turn. */
-function getSliceClient(principal: Principal): string {
-  return getCanonicalId(principal) ?? principal.kind;
 }
 
 /** @param version - Undefined if the object has not been read yet. */
@@ -261,9 +250,13 @@ function toAccessRequest(
   };
 }
 
-function toListingQuery({ principal, conditionValues }: Omit<AccessQuery, 'action'>, prefix: string): AccessQuery {
+function toListingQuery(
+  { principal, conditionValues, clientKey }: Omit<AccessQuery, 'action'>,
+  prefix: string,
+): AccessQuery {
   return {
     principal,
+    clientKey,
     action: 's3:ListBucket',
     conditionValues: (name) => (name === 's3:prefix' ? [prefix] : conditionValues(name)),
   };

@@ -1,7 +1,10 @@
 import { expect, test } from '@jest/globals';
 import type { Action } from '../../../../src/iam/access/actions.ts';
 import { ANONYMOUS, type Principal } from '../../../../src/iam/access/principal.ts';
+import { waitForSlice } from '../../../../src/common/pacing/time-slice.ts';
 import type { BucketSettings } from '../../../../src/model/buckets/bucket.ts';
+import { Authorizer } from '../../../../src/model/objects/authorizer.ts';
+import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { BUCKET, StoreFixture } from '../../../support/store-fixture.ts';
 
 const BERT: Principal = {
@@ -57,4 +60,26 @@ test('a Deny on a missing tag also applies when the object does not exist', asyn
   });
   expect(await isAllowed(BERT, 's3:PutObject', 'a', denied)).toBe(true);
   expect(await isAllowed(BERT, 's3:PutObject', 'none', denied)).toBe(false);
+});
+
+test('two clients with the same principal take turns to evaluate policies', async () => {
+  const { node } = await StoreFixture.create(
+    policy('Deny', 's3:GetObject', { Bool: { 'aws:SecureTransport': 'false' } }),
+  );
+  const bucket = await node.buckets.get(BUCKET);
+  const clock = new NodeClock();
+  const authorizer = new Authorizer({ buckets: node.buckets, keyNames: node.keyNames, reader: node.reader, clock });
+  const order: string[] = [];
+  const authorize = async (clientKey: string): Promise<void> => {
+    const query = {
+      principal: BERT,
+      action: 's3:GetObject',
+      conditionValues: (): string[] => ['false'],
+      clientKey,
+    } as const;
+    await authorizer.authorize(query, bucket, 'a');
+    order.push(clientKey);
+  };
+  await Promise.all([waitForSlice(clock), ...['presigned', 'presigned', 'presigned', 'signer'].map(authorize)]);
+  expect(order).toEqual(['presigned', 'signer', 'presigned', 'presigned']);
 });
