@@ -10,7 +10,10 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/api/http/request-context.ts',
     ['test/integration/internal-addresses.test.ts'],
-    [['an error shows addresses to a presigned URL', '(isAnonymous || isPresigned)', 'isAnonymous']],
+    [
+      ['an error shows addresses to a presigned URL', '(isAnonymous || isPresigned)', 'isAnonymous'],
+      ['a presigned URL gets the detail of a server error', "'anonymous' || isPresigned)", "'anonymous')"],
+    ],
   ),
   ...createMutants('src/api/http/gate.ts', TESTS, [
     ['roles are not checked', 'hasRole(context.identity.principal, permission)', 'true'],

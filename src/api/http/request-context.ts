@@ -261,6 +261,27 @@ export class RequestContext implements EvictableRequest {
     return redacted;
   }
 
+  /** Like `redact`, for the detail of an error from the catalog. */
+  redactDetail(code: ErrorCode, detail: string): string {
+    return this.#withholdsDetail(code) ? `${ERRORS[code].title}.` : this.redact(detail, ERRORS[code].status);
+  }
+
+  /** Call it before mapping an error to another API's, whose message must still pass through `redact`. */
+  redactError(error: unknown): unknown {
+    if (!(error instanceof DhtError && this.#withholdsDetail(error.code))) return error;
+    return new DhtError(error.code, this.redactDetail(error.code, error.message));
+  }
+
+  /**
+   * A server error may quote a peer or the operating system, and no pattern recognizes a bare host name. The exceptions
+   * are a node's descriptions of its own state, and the admin port, whose errors guide a recovery.
+   */
+  #withholdsDetail(code: ErrorCode): boolean {
+    if (ERRORS[code].status < 500 || code === 'DHT_ERR_NOT_READY' || code === 'DHT_ERR_OVERLOADED') return false;
+    const { principal, isPresigned } = this.identity;
+    return (principal.kind === 'anonymous' || isPresigned) && (this.isConsole || !this.isAdminOperation);
+  }
+
   /** Starts the audit entry, unless one exists. Returns undefined if auditing is off. */
   beginAudit(): RequestAudit | undefined {
     return (this.audit ??= this.#deps.audit?.begin(this));
@@ -470,7 +491,7 @@ export class RequestContext implements EvictableRequest {
   sendProblem(code: ErrorCode, detail: string, extras: ProblemExtras = {}): void {
     const { req, res, requestId } = this;
     const { headers = [], ...fields } = extras;
-    const problem = { code, detail: this.redact(detail, ERRORS[code].status), requestId, ...fields };
+    const problem = { code, detail: this.redactDetail(code, detail), requestId, ...fields };
     if (code === 'DHT_ERR_NO_QUORUM' || code === 'DHT_ERR_OUTCOME_UNKNOWN')
       this.metering?.metrics.recordQuorumFailure(this.metering.route, req.method ?? '');
     this.audit?.finish({ requestId, status: ERRORS[code].status, error: code, outcome: fields.outcome });

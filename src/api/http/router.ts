@@ -73,7 +73,7 @@ export function sendProblem(
   detail: string,
   headers: OutgoingHttpHeaders = {},
 ): void {
-  const problem = { code, detail: getContext(req).redact(detail, ERRORS[code].status), requestId };
+  const problem = { code, detail: getContext(req).redactDetail(code, detail), requestId };
   audit?.finish({ requestId, status: ERRORS[code].status, error: code });
   const body = encodeProblem(problem);
   getContext(req).holdResponse(ERRORS[code].status, body.length);

@@ -174,7 +174,7 @@ function authorizeServiceAction(
 /** Responds with an S3 error document and the CORS headers of the context. */
 export function sendS3Error(context: RequestContext, error: unknown): void {
   const { req, res, requestId, log } = context;
-  const mappedError = toS3Error(error, WRITE_METHODS.includes(req.method ?? ''));
+  const mappedError = toS3Error(context.redactError(error), WRITE_METHODS.includes(req.method ?? ''));
   if (res.headersSent && !context.hasEarlyHeaders) {
     log.warn('S3 response aborted after the headers were sent', { requestId, error: String(error) });
     res.destroy();

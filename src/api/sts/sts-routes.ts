@@ -163,7 +163,7 @@ function quote(name: string): string {
 
 function sendError(context: RequestContext, error: unknown): void {
   const { req, requestId, log } = context;
-  const mappedError = toStsError(error);
+  const mappedError = toStsError(context.redactError(error));
   if (mappedError === null)
     log.error('STS request failed', { requestId, error: error instanceof Error ? error.stack : String(error) });
   const { code, message, status } =

@@ -273,7 +273,8 @@ export class Provider {
   #toUnavailableError(error: unknown): OidcError {
     const [provider, detail] = [this.config.name, describe(error)];
     this.#deps.log.warn('OIDC provider is unavailable', { provider, detail });
-    const message = `Provider "${provider}" is unavailable: ${detail}`;
+    // The caller is anonymous, and the detail may name an internal host.
+    const message = `Provider "${provider}" is unavailable. See the node log for details.`;
     return error instanceof OutageError ? new OutageError(message) : new OidcError('unavailable', message);
   }
 }

@@ -87,7 +87,7 @@ async function deleteEntry(
     const bucket = await request.reloadBucket(initialBucket);
     const { store, principal, conditionValues, sharedBudget } = request;
     const authz = await store.authorizer.authorize(
-      { principal, action, conditionValues, versionId, sharedBudget },
+      { principal, action, conditionValues, versionId, sharedBudget, clientKey: request.context.client.key },
       bucket,
       // Accept keys above the S3 length limit, which the /v1 API may have written before the bucket was created.
       versionId === null ? parseKey(storedKey) : parseKey(storedKey, MAX_OBJECT_NAME_BYTES - `${bucket.name}/`.length),
@@ -116,7 +116,7 @@ async function deleteEntry(
   } catch (error) {
     // No key has been deleted, and clients retry only a request that fails as a whole.
     if (isAuthorized && request.context.ticket.isRejected) throw error;
-    const failure = toEntryError(error);
+    const failure = toEntryError(request.context.redactError(error));
     const { status, code } = failure ?? { status: 500, code: 'InternalError' };
     audit?.finishItem({ action, key: storedKey, versionId }, isAuthorized, { requestId, status, error: code });
     if (failure === null) throw error;

@@ -166,7 +166,7 @@ const createPartProblem = (
   name: string | null,
   fields: Pick<Problem, 'code' | 'detail' | 'outcome' | 'currentEtag'>,
 ): PartProblem => {
-  const detail = context.redact(fields.detail, ERRORS[fields.code].status);
+  const detail = context.redactDetail(fields.code, fields.detail);
   return { name, ...toProblemJson({ outcome: 'not-applied', requestId: context.requestId, ...fields, detail }) };
 };
 

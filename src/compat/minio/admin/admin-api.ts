@@ -148,7 +148,7 @@ class CallDispatcher {
 
 function sendCallError(context: RequestContext, error: unknown): void {
   const { req, requestId, audit, log } = context;
-  const known = toErrorResponse(error, req.method !== 'GET');
+  const known = toErrorResponse(context.redactError(error), req.method !== 'GET');
   if (known === null)
     log.error('Request failed', {
       requestId,

@@ -19,6 +19,7 @@ const CONFIG = { name: 'corp', issuer: 'https://issuer.example', audiences: ['dh
 const CONSOLE = { url: 'https://console.example', clientId: 'console' };
 
 class Fixture {
+  readonly warnings: string[] = [];
   readonly issuer = new TokenIssuer();
   readonly meter = new RecordingMeter();
   readonly requests: HttpRequest[] = [];
@@ -38,7 +39,7 @@ class Fixture {
     };
     this.providers = new Providers({
       clock,
-      log: silentLog,
+      log: { ...silentLog, warn: (_message, fields) => void this.warnings.push(String(fields?.['detail'])) },
       meter: this.meter,
       protocol: OPENID_PROTOCOL,
       files: { read: (path) => Promise.resolve(Buffer.from(this.files.get(path) ?? '')) },
@@ -206,7 +207,7 @@ describe('signing keys', () => {
     fixture.elapsedMs = MAX_STALE_MS - 1;
     expect(await fixture.verify()).toBe('valid');
     fixture.elapsedMs++;
-    expect(await fixture.verify()).toBe('unavailable: Provider "corp" is unavailable: connection refused');
+    expect(await fixture.verify()).toBe('unavailable: Provider "corp" is unavailable. See the node log for details.');
     expect(fixture.meter.value('dht_oidc_provider_requests_total', { result: 'error' })).toBe(2);
     fixture.respond = respond;
     fixture.elapsedMs += COOLDOWN_MS;
@@ -222,7 +223,8 @@ describe('signing keys', () => {
   ])('case %#: are not taken from a bad document', async (fields, message) => {
     const fixture = new Fixture();
     fixture.respond = (url) => ({ ...fixture.issuer.getDocument(url), ...fields });
-    expect(await fixture.verify()).toContain(message);
+    expect(await fixture.verify()).toMatch(/^unavailable: /);
+    expect(fixture.warnings.join('\n')).toContain(message);
   });
 
   test.each([
@@ -247,7 +249,8 @@ describe('signing keys', () => {
     const result = fixture.verify();
     await new Promise(setImmediate);
     for (const fire of fixture.timers) fire();
-    expect(await result).toMatch(/^unavailable: .*timed out/);
+    expect(await result).toMatch(/^unavailable: /);
+    expect(fixture.warnings).toEqual([expect.stringContaining('timed out')]);
   });
 
   test('are awaited by a limited number of requests, and the others do not use withdrawn keys', async () => {
@@ -295,7 +298,8 @@ describe('console sign-in', () => {
   test('does not send the browser to a script URL', async () => {
     const { fixture, provider, client } = createClient();
     fixture.respond = (url) => ({ ...fixture.issuer.getDocument(url), authorization_endpoint: 'javascript:alert(1)' });
-    await expect(provider.startSignIn(client, 'secret')).rejects.toThrow('is not an https URL');
+    await expect(provider.startSignIn(client, 'secret')).rejects.toThrow('is unavailable');
+    expect(fixture.warnings).toEqual([expect.stringContaining('is not an https URL')]);
   });
 
   test('limits concurrent requests to the provider', async () => {
