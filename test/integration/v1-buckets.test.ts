@@ -46,6 +46,11 @@ test('the usage of a small bucket is current, and hidden from a user who may lis
     expect(await getUsage(limited, bucket)).toEqual({ used: null, isCounting: false });
 });
 
+test('a count stops once the client has disconnected', async () => {
+  const { jobs, buckets } = gateway.store;
+  await expect(jobs.getCurrentUsage(await buckets.get('photos'), () => false)).rejects.toThrow('disconnected');
+});
+
 test('a bucket that is too costly for a request is counted in the background', async () => {
   for (let i = 0; i < 110; i++) await gateway.send('POST', `/photos/open-${i}?uploads`);
   const { jobs, buckets } = gateway.store;
