@@ -49,15 +49,36 @@ install_k6() {
   PATH="$kube_state/bin:$PATH"
 }
 
-# Starts the cluster unless it is running, and loads the image once per run.
+# Compiles the cluster tooling with the CPU time that the steps leave unused. It starts and installs no service, and may
+# fail: the steps build whatever is missing. With the tooling's own flags, `go list -export` fills Go's build cache.
+start_precompiling() {
+  [ -x "$kube/tools" ] && has go && has chrt || return 0
+  # shellcheck disable=SC2016
+  timeout 3000 chrt --idle 0 bash -c '
+    "$1/tools" k6 helm
+    [ ! -x "$2/bin/devkube" ] || exit
+    export CGO_ENABLED=0 GOFLAGS="-trimpath -buildvcs=false -mod=readonly"
+    for module in "$1" "$1/coredns"; do go -C "$module" list -export -deps . >/dev/null; done
+  ' precompile "$kube" "$kube_state" </dev/null >"$reports/precompile.log" 2>&1 &
+  precompiler=$!
+  trap stop_precompiling EXIT
+}
+
+# Go's cache keeps the packages that are complete.
+stop_precompiling() {
+  [ -n "${precompiler:-}" ] || return 0
+  # The process may have exited long ago, and its ID been reused.
+  if jobs -pr | grep -qx "$precompiler"; then kill "$precompiler"; fi
+  wait "$precompiler" || true
+  precompiler=
+}
+
+# Starts the cluster unless it is running, and loads the image.
 start_cluster() {
   [ -x "$kube/up" ] || die "no cluster tooling in $kube; set KUBE_DIR, or add this step to CI_SKIP"
-  if [ ! -e "$reports/image-loaded" ]; then
-    "$kube/up"
-    # The tooling builds its own base image, which has a different digest.
-    "$kube/image" "$PWD" dht:ci --build-arg NODE_DIGEST=
-    touch "$reports/image-loaded"
-  fi
+  "$kube/up"
+  # The tooling builds its own base image, which has a different digest.
+  "$kube/image" "$PWD" dht:ci --build-arg NODE_DIGEST=
   PATH="$kube_state/bin:$PATH"
   export KUBECONFIG="$kube_state/kubeconfig" DHT_TEST_IMAGE=docker.io/library/dht:ci
 }
@@ -106,6 +127,7 @@ run_steps() {
   rm -rf "$reports"
   mkdir -p "$reports"
   if [ $# = 0 ] || [ ! -d node_modules ]; then npm ci || { echo "0 passed, 1 failed" && exit 1; }; fi
+  if [ $# = 0 ] && [[ " ${disabled[*]} " != *" cluster "* ]]; then start_precompiling; fi
 
   passed=0
   failed=0
@@ -113,6 +135,7 @@ run_steps() {
   blocker=
   for step in "${steps[@]}"; do
     started=$SECONDS
+    case $step in k6 | chaos | cluster) stop_precompiling ;; esac
     if [[ " ${disabled[*]} " == *" $step "* ]]; then
       result="disabled by CI_SKIP"
     elif [ -n "$blocker" ]; then

@@ -293,18 +293,19 @@ describe('Helm chart on Kubernetes', () => {
     await waitUntilStable(3);
   });
 
-  test('keeps all data when scaled to zero and back', async () => {
-    await client.scale(RELEASE, 0);
-    await pollUntil(
-      async () => (await client.listPods(RELEASE)).length === 0,
-      TERMINATION_TIMEOUT_MS,
-      'no pod is left',
-    );
-    await client.scale(RELEASE, 3);
-    await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
-    await waitUntilStable(3);
-    expect(await findLostKeys(url)).toEqual([]);
-  });
+  if (IS_LONG_RUN)
+    test('keeps all data when scaled to zero and back', async () => {
+      await client.scale(RELEASE, 0);
+      await pollUntil(
+        async () => (await client.listPods(RELEASE)).length === 0,
+        TERMINATION_TIMEOUT_MS,
+        'no pod is left',
+      );
+      await client.scale(RELEASE, 3);
+      await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
+      await waitUntilStable(3);
+      expect(await findLostKeys(url)).toEqual([]);
+    });
 
   test('a reinstall on the old volumes preserves the cluster ID, encrypted objects and access keys', async () => {
     const [pod] = await client.listPods(RELEASE);
@@ -362,121 +363,135 @@ describe('Helm chart on Kubernetes', () => {
       await installRelease(RELEASE);
     });
 
-  test('stays isolated from a second release that uses zones and network policies', async () => {
-    await installRelease(
-      'other',
-      'replicaCount=2',
-      'gateway.auth.anonymous=true',
-      'networkPolicy.enabled=true',
-      'podLabels.topology\\.kubernetes\\.io/zone=zone-x',
-    );
-    const otherPods = await client.waitUntilReady('other', 2, READY_TIMEOUT_MS);
-    const ids = new Set<string>();
-    for (const { ip } of await client.listPods(RELEASE))
-      ids.add((await fetchAdminJson<NodeView>(ip, '/v1/node')).clusterId ?? 'none');
-    ids.add((await client.readSecretEntry('other-dht-cluster', 'clusterId')) ?? 'none');
-    expect(otherPods.length).toBe(2);
-    expect(ids.size).toBe(2);
-    expect((await sendRequest('GET', `${await client.getServiceUrl('other')}/v1/objects/initial-0`)).status).toBe(404);
-    const { members } = await fetchAdminJson<RingView>(otherPods[0]?.ip ?? '', '/v1/ring').catch(() => ({
-      members: [],
-    }));
-    // The network policy may block the admin port from this machine, in which case the zone check is skipped.
-    for (const { zone } of members) expect(zone).toBe('zone-x');
-    expect(await runHelm('test', 'other', '--namespace', client.namespace)).toContain('Succeeded');
-    await waitUntilStable(3);
-    await uninstall(client, 'other');
-  });
-
-  test('a reinstall bootstraps a new cluster only when every old volume is gone', async () => {
-    const readRecordedId = (): Promise<string | null> => client.readSecretEntry('other-dht-cluster', 'clusterId');
-    const deleteClaim = async (name: string): Promise<void> => {
-      const claim = { namespace: client.namespace, name };
-      await client.core.deleteNamespacedPersistentVolumeClaim(claim);
-      const isGone = (): Promise<boolean> =>
-        client.core.readNamespacedPersistentVolumeClaim(claim).then(
-          () => false,
-          () => true,
-        );
-      await pollUntil(isGone, TERMINATION_TIMEOUT_MS, `${name} is deleted`);
-    };
-    // The previous test left the Secret and two volumes of the release "other".
-    const oldId = await readRecordedId();
-    expect(oldId).not.toBeNull();
-    await deleteClaim('data-other-dht-0');
-    const helmValues = ['--set', 'replicaCount=1,shutdown.drainDelaySeconds=0'];
-    await runHelm('install', 'other', CHART, '--namespace', client.namespace, ...buildImageArguments(), ...helmValues);
-    await pollUntil(
-      async () => {
-        const [pod] = await client.listPods('other');
-        return (await sendRequest('GET', `${adminUrl(pod?.ip ?? '')}/readyz`)).body.includes('data-other-dht-1');
-      },
-      READY_TIMEOUT_MS,
-      'the empty pod reports the remaining claim',
-    );
-    expect(await readRecordedId()).toBe(oldId);
-
-    await deleteClaim('data-other-dht-1');
-    await client.waitUntilReady('other', 1, READY_TIMEOUT_MS);
-    expect([null, oldId]).not.toContain(await readRecordedId());
-    await uninstall(client, 'other');
-  });
-
-  test('runs without Kubernetes API access when given a Secret', async () => {
-    const stringData = { secret: randomBytes(32).toString('hex'), rootKey: await client.readRootKey(RELEASE) };
-    await client.core.createNamespacedSecret({
-      namespace: client.namespace,
-      body: { metadata: { name: 'existing' }, stringData },
-    });
-    await installRelease(
-      'no-api',
-      'kubernetes.enabled=false',
-      'cluster.existingSecret=existing',
-      'gateway.auth.rootKeySecret=existing',
-    );
-    await client.waitUntilReady('no-api', 3, READY_TIMEOUT_MS);
-    expect(await runHelm('test', 'no-api', '--namespace', client.namespace)).toContain('Succeeded');
-    // Without the API, SIGTERM is treated as a restart and the node remains a member.
-    await client.deletePod('no-api-dht-0', 30);
-    await pollUntil(
-      async () => (await client.listPods('no-api')).length === 3,
-      READY_TIMEOUT_MS,
-      'the pod is recreated',
-    );
-    const pods = await client.waitUntilReady('no-api', 3, READY_TIMEOUT_MS);
-    expect((await fetchAdminJson<RingView>(pods[1]?.ip ?? '', '/v1/ring')).members.length).toBe(3);
-    await uninstall(client, 'no-api');
-  });
-
-  test('only gateway.auth.anonymous opens the gateway, and removing the root key rotates it', async () => {
-    const getStatus = async (key: string | null): Promise<number> => {
-      const headers = key === null ? {} : { authorization: `Bearer ${key}` };
-      return (await fetch(`${await client.getServiceUrl('open')}/v1/objects`, { headers })).status;
-    };
-    const deploy = async (...values: readonly string[]): Promise<void> => {
-      const [before] = await client.listPods('open');
-      await installRelease('open', 'replicaCount=1', 'shutdown.drainDelaySeconds=0', ...values);
-      await pollUntil(
-        async () =>
-          (await client.listPods('open')).some(({ uid, isReady }) => isReady && uid !== before?.uid) &&
-          (await getStatus(null)) < 500,
-        READY_TIMEOUT_MS,
-        'the new pod serves requests',
+  if (IS_LONG_RUN)
+    test('stays isolated from a second release that uses zones and network policies', async () => {
+      await installRelease(
+        'other',
+        'replicaCount=2',
+        'gateway.auth.anonymous=true',
+        'networkPolicy.enabled=true',
+        'podLabels.topology\\.kubernetes\\.io/zone=zone-x',
       );
-    };
-    await deploy('gateway.auth.anonymous=true');
-    expect(await getStatus(null)).toBe(200);
+      const otherPods = await client.waitUntilReady('other', 2, READY_TIMEOUT_MS);
+      const ids = new Set<string>();
+      for (const { ip } of await client.listPods(RELEASE))
+        ids.add((await fetchAdminJson<NodeView>(ip, '/v1/node')).clusterId ?? 'none');
+      ids.add((await client.readSecretEntry('other-dht-cluster', 'clusterId')) ?? 'none');
+      expect(otherPods.length).toBe(2);
+      expect(ids.size).toBe(2);
+      expect((await sendRequest('GET', `${await client.getServiceUrl('other')}/v1/objects/initial-0`)).status).toBe(
+        404,
+      );
+      const { members } = await fetchAdminJson<RingView>(otherPods[0]?.ip ?? '', '/v1/ring').catch(() => ({
+        members: [],
+      }));
+      // The network policy may block the admin port from this machine, in which case the zone check is skipped.
+      for (const { zone } of members) expect(zone).toBe('zone-x');
+      expect(await runHelm('test', 'other', '--namespace', client.namespace)).toContain('Succeeded');
+      await waitUntilStable(3);
+      await uninstall(client, 'other');
+    });
 
-    await deploy();
-    const oldKey = await client.readRootKey('open');
-    expect([await getStatus(null), await getStatus(oldKey)]).toEqual([401, 200]);
+  if (IS_LONG_RUN)
+    test('a reinstall bootstraps a new cluster only when every old volume is gone', async () => {
+      const readRecordedId = (): Promise<string | null> => client.readSecretEntry('other-dht-cluster', 'clusterId');
+      const deleteClaim = async (name: string): Promise<void> => {
+        const claim = { namespace: client.namespace, name };
+        await client.core.deleteNamespacedPersistentVolumeClaim(claim);
+        const isGone = (): Promise<boolean> =>
+          client.core.readNamespacedPersistentVolumeClaim(claim).then(
+            () => false,
+            () => true,
+          );
+        await pollUntil(isGone, TERMINATION_TIMEOUT_MS, `${name} is deleted`);
+      };
+      // The previous test left the Secret and two volumes of the release "other".
+      const oldId = await readRecordedId();
+      expect(oldId).not.toBeNull();
+      await deleteClaim('data-other-dht-0');
+      const helmValues = ['--set', 'replicaCount=1,shutdown.drainDelaySeconds=0'];
+      await runHelm(
+        'install',
+        'other',
+        CHART,
+        '--namespace',
+        client.namespace,
+        ...buildImageArguments(),
+        ...helmValues,
+      );
+      await pollUntil(
+        async () => {
+          const [pod] = await client.listPods('other');
+          return (await sendRequest('GET', `${adminUrl(pod?.ip ?? '')}/readyz`)).body.includes('data-other-dht-1');
+        },
+        READY_TIMEOUT_MS,
+        'the empty pod reports the remaining claim',
+      );
+      expect(await readRecordedId()).toBe(oldId);
 
-    await client.writeSecretEntry('open-dht-cluster', 'rootKey', null);
-    await deploy('podAnnotations.restarted=once');
-    const newKey = await client.readRootKey('open');
-    expect([await getStatus(null), await getStatus(oldKey), await getStatus(newKey)]).toEqual([401, 401, 200]);
-    await uninstall(client, 'open');
-  });
+      await deleteClaim('data-other-dht-1');
+      await client.waitUntilReady('other', 1, READY_TIMEOUT_MS);
+      expect([null, oldId]).not.toContain(await readRecordedId());
+      await uninstall(client, 'other');
+    });
+
+  if (IS_LONG_RUN)
+    test('runs without Kubernetes API access when given a Secret', async () => {
+      const stringData = { secret: randomBytes(32).toString('hex'), rootKey: await client.readRootKey(RELEASE) };
+      await client.core.createNamespacedSecret({
+        namespace: client.namespace,
+        body: { metadata: { name: 'existing' }, stringData },
+      });
+      await installRelease(
+        'no-api',
+        'kubernetes.enabled=false',
+        'cluster.existingSecret=existing',
+        'gateway.auth.rootKeySecret=existing',
+      );
+      await client.waitUntilReady('no-api', 3, READY_TIMEOUT_MS);
+      expect(await runHelm('test', 'no-api', '--namespace', client.namespace)).toContain('Succeeded');
+      // Without the API, SIGTERM is treated as a restart and the node remains a member.
+      await client.deletePod('no-api-dht-0', 30);
+      await pollUntil(
+        async () => (await client.listPods('no-api')).length === 3,
+        READY_TIMEOUT_MS,
+        'the pod is recreated',
+      );
+      const pods = await client.waitUntilReady('no-api', 3, READY_TIMEOUT_MS);
+      expect((await fetchAdminJson<RingView>(pods[1]?.ip ?? '', '/v1/ring')).members.length).toBe(3);
+      await uninstall(client, 'no-api');
+    });
+
+  if (IS_LONG_RUN)
+    test('only gateway.auth.anonymous opens the gateway, and removing the root key rotates it', async () => {
+      const getStatus = async (key: string | null): Promise<number> => {
+        const headers = key === null ? {} : { authorization: `Bearer ${key}` };
+        return (await fetch(`${await client.getServiceUrl('open')}/v1/objects`, { headers })).status;
+      };
+      const deploy = async (...values: readonly string[]): Promise<void> => {
+        const [before] = await client.listPods('open');
+        await installRelease('open', 'replicaCount=1', 'shutdown.drainDelaySeconds=0', ...values);
+        await pollUntil(
+          async () =>
+            (await client.listPods('open')).some(({ uid, isReady }) => isReady && uid !== before?.uid) &&
+            (await getStatus(null)) < 500,
+          READY_TIMEOUT_MS,
+          'the new pod serves requests',
+        );
+      };
+      await deploy('gateway.auth.anonymous=true');
+      expect(await getStatus(null)).toBe(200);
+
+      await deploy();
+      const oldKey = await client.readRootKey('open');
+      expect([await getStatus(null), await getStatus(oldKey)]).toEqual([401, 200]);
+
+      await client.writeSecretEntry('open-dht-cluster', 'rootKey', null);
+      await deploy('podAnnotations.restarted=once');
+      const newKey = await client.readRootKey('open');
+      expect([await getStatus(null), await getStatus(oldKey), await getStatus(newKey)]).toEqual([401, 401, 200]);
+      await uninstall(client, 'open');
+    });
 
   const testWithPartitions = isCommandSet('DHT_TEST_NODE_CUT') && isCommandSet('DHT_TEST_NODE_HEAL') ? test : test.skip;
   testWithPartitions('stays available while a Kubernetes node is partitioned, and recovers after healing', async () => {

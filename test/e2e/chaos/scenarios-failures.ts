@@ -172,7 +172,6 @@ export const CRASH_SCENARIOS: readonly Scenario[] = [
     description: 'restarts the nodes one at a time under load; at most one is unavailable at any time',
     replicas: 3,
     requiredCapabilities: [],
-    isShort: true,
     steps: async (cluster, context) => {
       await context.measureAvailability('rolling restart', async () => {
         context.logAction('rolling restart');

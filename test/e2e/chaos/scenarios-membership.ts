@@ -209,7 +209,6 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     description: "wipes the first node's volume while its peers are up; it rejoins as a new node",
     replicas: 3,
     requiredCapabilities: [],
-    isShort: true,
     steps: async (cluster, context) => {
       const before = await cluster.nodes[0]?.view();
       await context.measureAvailability(

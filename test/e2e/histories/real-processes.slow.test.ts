@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { runHistory, type HistoryRunResult } from './history-run.ts';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
 
 const TEST_TIMEOUT_MS = 300_000;
 
@@ -34,16 +35,17 @@ async function run(seconds: number, injectedBug: string): Promise<HistoryRunResu
   });
 }
 
-test(
-  'histories stay linearizable under crashes, pauses, partitions, disk wipes and membership changes',
-  async () => {
-    const { violations, operationCount, faultCount } = await run(20, '');
-    if (violations.length > 0) throw new Error(`${violations.join('\n')}\n${output.join('\n')}`);
-    expect(operationCount).toBeGreaterThan(100);
-    expect(faultCount).toBeGreaterThan(4);
-  },
-  TEST_TIMEOUT_MS,
-);
+if (IS_LONG_RUN)
+  test(
+    'histories stay linearizable under crashes, pauses, partitions, disk wipes and membership changes',
+    async () => {
+      const { violations, operationCount, faultCount } = await run(20, '');
+      if (violations.length > 0) throw new Error(`${violations.join('\n')}\n${output.join('\n')}`);
+      expect(operationCount).toBeGreaterThan(100);
+      expect(faultCount).toBeGreaterThan(4);
+    },
+    TEST_TIMEOUT_MS,
+  );
 
 test(
   'detects nodes that lose acknowledged deletes',

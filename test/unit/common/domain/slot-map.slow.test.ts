@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process';
 import path from 'node:path';
 import { expect, test } from '@jest/globals';
 import { SlotMap } from '../../../../src/common/domain/slot-map.ts';
+import { IS_LONG_RUN } from '../../../support/long-run.ts';
 
 interface Item {
   readonly name: string;
@@ -44,12 +45,16 @@ test('behaves like a Map when short-lived and long-lived entries are mixed', () 
   for (const [id, item] of expected) expect(map.get(id)).toBe(item);
 });
 
-test('avoids the major GCs that a Set causes under churn', () => {
-  const countMajorGcs = (collectionType: string): number =>
-    Number(
-      execFileSync(process.execPath, [path.join(import.meta.dirname, 'slot-map-churn.ts'), collectionType]).toString(),
-    );
-  expect(countMajorGcs('slot-map')).toBeLessThanOrEqual(1);
-  // If this assertion fails, V8 no longer has the GC problem that SlotMap works around, and SlotMap can be removed.
-  expect(countMajorGcs('set')).toBeGreaterThan(3);
-});
+if (IS_LONG_RUN)
+  test('avoids the major GCs that a Set causes under churn', () => {
+    const countMajorGcs = (collectionType: string): number =>
+      Number(
+        execFileSync(process.execPath, [
+          path.join(import.meta.dirname, 'slot-map-churn.ts'),
+          collectionType,
+        ]).toString(),
+      );
+    expect(countMajorGcs('slot-map')).toBeLessThanOrEqual(1);
+    // If this assertion fails, V8 no longer has the GC problem that SlotMap works around, and SlotMap can be removed.
+    expect(countMajorGcs('set')).toBeGreaterThan(3);
+  });
