@@ -655,7 +655,9 @@ describe('gateway', () => {
       socket.write(`PUT /v1/objects/slow${i} HTTP/1.1\r\nHost: x\r\nContent-Length: 60000\r\n\r\nx`);
       return socket;
     });
-    await new Promise((resolve) => setTimeout(resolve, 300));
+    // An upload that the server has yet to read would not be old enough to evict.
+    await Promise.all(slowSockets.map((socket) => new Promise((resolve) => socket.write('', resolve))));
+    for (let i = 0; i < 30; i++) await new Promise((resolve) => setTimeout(resolve, 10));
     clock.offsetMs = 5_000;
     for (let i = 0; i < 10; i++) expect(await fixture.sendTarget('/v1/objects')).toMatch(/^HTTP\/1\.1 200 /);
     for (const socket of slowSockets) socket.destroy();
