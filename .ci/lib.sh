@@ -73,12 +73,15 @@ stop_precompiling() {
   precompiler=
 }
 
-# Starts the cluster unless it is running, and loads the image.
+# Starts the cluster unless it is running, and loads the image once per run.
 start_cluster() {
   [ -x "$kube/up" ] || die "no cluster tooling in $kube; set KUBE_DIR, or add this step to CI_SKIP"
-  "$kube/up"
-  # The tooling builds its own base image, which has a different digest.
-  "$kube/image" "$PWD" dht:ci --build-arg NODE_DIGEST=
+  if [ ! -e "$reports/image-loaded" ]; then
+    "$kube/up"
+    # The tooling builds its own base image, which has a different digest.
+    "$kube/image" "$PWD" dht:ci --build-arg NODE_DIGEST=
+    touch "$reports/image-loaded"
+  fi
   PATH="$kube_state/bin:$PATH"
   export KUBECONFIG="$kube_state/kubeconfig" DHT_TEST_IMAGE=docker.io/library/dht:ci
 }
@@ -135,7 +138,7 @@ run_steps() {
   blocker=
   for step in "${steps[@]}"; do
     started=$SECONDS
-    case $step in k6 | chaos | cluster) stop_precompiling ;; esac
+    case $step in k6 | chaos | cluster*) stop_precompiling ;; esac
     if [[ " ${disabled[*]} " == *" $step "* ]]; then
       result="disabled by CI_SKIP"
     elif [ -n "$blocker" ]; then

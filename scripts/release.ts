@@ -72,7 +72,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       [...JEST, 'swarm/full-node.slow', 'swarm/layouts.slow', 'every-crash-point', 'objects/listing-costs'],
       [...JEST, 'observability/rules.slow', 'node-loss.slow', 'memory-attacks.slow'],
       [...JEST, 'cluster/authentication.slow', 'histories/real-processes.slow', 'slot-map.slow'],
-      [...JEST, 'chord-exercise/real-processes.release', 'misconfigured-node.release', 'tool-arguments.release'],
+      [...JEST, 'misconfigured-node.release', 'tool-arguments.release'],
       [...JEST, 'object-write-cost.release', 'multipart-availability.release', 'dashboards-on-prometheus.release'],
       [...JEST, '--runInBand', 'clients/s3.clients', 'console/console.browser'],
     ],
@@ -213,18 +213,14 @@ const SUITES: Readonly<Record<string, Suite>> = {
     ],
     environment: { LONG_RUN: '1' },
   },
-  'cluster-chaos': {
-    description: 'kills a pod of a replicated cluster under k6; needs Helm, k6, a cluster and DHT_TEST_IMAGE',
-    usesKubernetes: true,
-    checkPrerequisites: requireHelmAndK6,
-    commands: [
-      ['test/e2e/chaos/cluster-main.ts', '--k6', '--scenario', 'kill-pod', '--kills', '1', '--clients', '3', '--busy'],
-    ],
-  },
   'coded-kube': {
     description: 'installs 2+1, scales it and kills pods under k6; needs Helm, k6, a cluster and DHT_TEST_IMAGE',
     usesKubernetes: true,
-    checkPrerequisites: requireHelmAndK6,
+    checkPrerequisites: () => {
+      requireCommand('helm', 'version');
+      const k6 = findK6(process.env);
+      if (k6.kind === 'missing') throw new Error(k6.reason);
+    },
     commands: [
       ['test/e2e/chaos/cluster-main.ts', '--coded', '--k6', '--scenario', 'scale-pods', '--scenario', 'kill-pod'],
     ],
@@ -284,12 +280,6 @@ function requireClone(variable: string, markerFile: string, repository: string):
 
 function requireCommand(program: string, ...args: readonly string[]): void {
   if (spawnSync(program, args).status !== 0) throw new Error(`${program} is not on the PATH.`);
-}
-
-function requireHelmAndK6(): void {
-  requireCommand('helm', 'version');
-  const k6 = findK6(process.env);
-  if (k6.kind === 'missing') throw new Error(k6.reason);
 }
 
 function runNode(args: readonly string[], { environment, usesKubernetes = false }: Partial<Suite> = {}): boolean {

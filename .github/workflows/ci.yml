@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The steps of .ci/run, except cluster: hosted runners have no cluster tooling.
+        # The steps of .ci/run, except cluster and cluster-chaos: hosted runners have no cluster tooling.
         step: [test, lint, install, slow, chaos, clients, browser, k6]
     steps:
       - uses: actions/checkout@v5
