@@ -307,7 +307,7 @@ export const settingsSchema = z.object({
   httpDrain: setting(seconds(0, 3600), 3, { help: 'Grace period for in-flight requests at shutdown.' }),
   httpConnectionsMax: setting(integer(1, 1_000_000), null, {
     help:
-      'Maximum concurrent gateway connections. At the limit, the longest-idle connection is closed to admit a new ' +
+      'Maximum concurrent gateway connections. At the limit, the client with the most idle connections loses ' +
       'one. The open file limit (ulimit -n) may reduce this value. With TLS, allow 250 KiB of memory per ' +
       'connection.',
     defaultText: `${DEFAULT_HTTP_CONNECTIONS}, or ${DEFAULT_HTTPS_CONNECTIONS} with TLS`,

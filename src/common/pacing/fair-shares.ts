@@ -37,11 +37,8 @@ export class FairShares {
     return chargedSlots < SHARE_FACTOR * (this.#capacity - this.#usedSlots);
   }
 
-  /** Whether the client may evict another client. True if it holds less than an equal share of the slots in use. */
-  canEvict(client: string): boolean {
-    const clientSlots = this.#slotsByClient.get(client) ?? 0;
-    const clientCount = this.#slotsByClient.size + (clientSlots === 0 ? 1 : 0);
-    return clientSlots * clientCount < this.#usedSlots;
+  getUsedBy(client: string): number {
+    return this.#slotsByClient.get(client) ?? 0;
   }
 
   /** Acquires a slot without checking the client's share. */
@@ -81,4 +78,9 @@ export function getClientKey(address: string | undefined): string {
     ...trailingGroups,
   ];
   return `${groups.slice(0, 4).join(':')}::/64`;
+}
+
+/** Whether `getClientKey` returned the key. That of an authenticated client has a space, as in "user ID". */
+export function isAddressKey(client: string): boolean {
+  return !client.includes(' ');
 }

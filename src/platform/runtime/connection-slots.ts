@@ -1,43 +1,23 @@
 /**
- * Shares a port's connection slots fairly among its clients. When a client has used its share or no slot is free, the
- * connection that has been idle longest is closed to admit the new one. It must be the client's own, unless the client
- * holds fewer than the average. A connection is idle before its first request and between requests.
+ * Shares a port's connection slots fairly among its clients, by one rule: a connection that gets no slot replaces the
+ * longest-waiting connection of the client with the most waiting ones. That client must hold at least as many slots as
+ * the new connection's. Addresses are cheap, so each is also charged for the waiting connections of all addresses.
  *
- * A connection is flushing while a complete response waits for the client to read it. Its request holds no slot any
- * more, so nothing else bounds their number. If they outnumber the idle ones, the oldest of them is closed instead.
+ * A connection is waiting while it holds no request slot that bounds their number: before its first request, between
+ * requests, and while a complete response is unread.
  *
  * A connection belongs to its peer's IP address, and then to the client of its latest request. There are never more
  * than `maxSlots` connections.
+ *
+ * Cost: acquiring a free slot is O(1). Eviction is linear in the number of clients.
  */
 import type { Socket } from 'node:net';
-import { getClientKey, FairShares } from '../../common/pacing/fair-shares.ts';
-
-/** A set of connections, oldest first, that is also indexed by client. A member's client must not change. */
-class SlotQueue {
-  readonly #all = new Set<ConnectionSlot>();
-  readonly #byClient = new Map<string, Set<ConnectionSlot>>();
-
-  /** @param client - Null for all clients. */
-  list(client: string | null): ReadonlySet<ConnectionSlot> {
-    return client === null ? this.#all : (this.#byClient.get(client) ?? new Set());
-  }
-
-  add(slot: ConnectionSlot): void {
-    this.#all.add(slot);
-    this.#byClient.set(slot.client, (this.#byClient.get(slot.client) ?? new Set<ConnectionSlot>()).add(slot));
-  }
-
-  delete(slot: ConnectionSlot): void {
-    if (!this.#all.delete(slot)) return;
-    const clientSlots = this.#byClient.get(slot.client);
-    clientSlots?.delete(slot);
-    if (clientSlots?.size === 0) this.#byClient.delete(slot.client);
-  }
-}
+import { getClientKey, FairShares, isAddressKey } from '../../common/pacing/fair-shares.ts';
 
 export class ConnectionSlots {
-  readonly idle = new SlotQueue();
-  readonly flushing = new SlotQueue();
+  /** Longest-waiting first. No set is empty. */
+  readonly #waitingByClient = new Map<string, { readonly isAddress: boolean; readonly slots: Set<ConnectionSlot> }>();
+  #waitingAtAddresses = 0;
   readonly #shares: FairShares;
   readonly #onEvict: () => void;
 
@@ -50,12 +30,9 @@ export class ConnectionSlots {
   acquire(socket: Socket): ConnectionSlot | null {
     const client = getClientKey(socket.remoteAddress);
     if (!this.#shares.canAcquire(client)) {
-      // Otherwise the connections that a small client opens at once would evict each other before their first request.
-      const owner = this.#shares.canEvict(client) ? null : client;
-      const [idle, flushing] = [this.idle.list(owner), this.flushing.list(owner)];
-      const [oldest] = flushing.size > idle.size ? flushing : idle;
-      if (oldest === undefined) return null;
-      oldest.close();
+      const victim = this.#findVictim(client);
+      if (victim === undefined) return null;
+      victim.close();
       this.#onEvict();
     }
     const slot = new ConnectionSlot(this, socket, client);
@@ -72,21 +49,47 @@ export class ConnectionSlots {
   onRelease(client: string): void {
     this.#shares.release(client);
   }
+
+  /** The slot's client must not change while it is waiting. */
+  setWaiting(slot: ConnectionSlot, isWaiting: boolean): void {
+    const waiting = this.#waitingByClient.get(slot.client) ?? {
+      isAddress: isAddressKey(slot.client),
+      slots: new Set(),
+    };
+    if (isWaiting) waiting.slots.add(slot);
+    else waiting.slots.delete(slot);
+    if (waiting.isAddress) this.#waitingAtAddresses += isWaiting ? 1 : -1;
+    if (waiting.slots.size === 0) this.#waitingByClient.delete(slot.client);
+    else this.#waitingByClient.set(slot.client, waiting);
+  }
+
+  #findVictim(newClient: string): ConnectionSlot | undefined {
+    const minSlots = this.#shares.getUsedBy(newClient);
+    let victim: ConnectionSlot | undefined;
+    let maxCharge = 0;
+    for (const [client, { isAddress, slots }] of this.#waitingByClient) {
+      const charge = slots.size + (isAddress ? this.#waitingAtAddresses : 0);
+      if (charge <= maxCharge || this.#shares.getUsedBy(client) < minSlots) continue;
+      [victim] = slots;
+      maxCharge = charge;
+    }
+    return victim;
+  }
 }
 
-/** The slot held by one connection. Initially idle. */
+/** The slot held by one connection. Initially waiting. */
 export class ConnectionSlot {
   readonly #slots: ConnectionSlots;
   readonly #socket: Socket;
   #client: string;
-  #state: 'idle' | 'busy' | 'released' = 'idle';
+  #state: 'waiting' | 'busy' | 'released' = 'waiting';
 
   constructor(slots: ConnectionSlots, socket: Socket, client: string) {
     this.#slots = slots;
     this.#socket = socket;
     this.#client = client;
     slots.onAcquire(client);
-    slots.idle.add(this);
+    slots.setWaiting(this, true);
   }
 
   get client(): string {
@@ -94,27 +97,20 @@ export class ConnectionSlot {
   }
 
   setBusy(isBusy: boolean): void {
-    this.#slots.flushing.delete(this);
     if (this.#state === 'released' || isBusy === (this.#state === 'busy')) return;
-    this.#state = isBusy ? 'busy' : 'idle';
-    if (isBusy) this.#slots.idle.delete(this);
-    else this.#slots.idle.add(this);
-  }
-
-  /** Lasts until the next call of `setBusy`. */
-  markFlushing(): void {
-    if (this.#state === 'busy') this.#slots.flushing.add(this);
+    this.#state = isBusy ? 'busy' : 'waiting';
+    this.#slots.setWaiting(this, !isBusy);
   }
 
   /** Counts the connection toward this client's share from now on. */
   assignTo(client: string): void {
     if (this.#state === 'released' || client === this.#client) return;
-    const queue = [this.#slots.idle, this.#slots.flushing].find((it) => it.list(null).has(this));
-    queue?.delete(this);
+    const wasBusy = this.#state === 'busy';
+    this.setBusy(true);
     this.#slots.onRelease(this.#client);
     this.#client = client;
     this.#slots.onAcquire(client);
-    queue?.add(this);
+    this.setBusy(wasBusy);
   }
 
   close(): void {
@@ -124,8 +120,7 @@ export class ConnectionSlot {
 
   release(): void {
     if (this.#state === 'released') return;
-    this.#slots.idle.delete(this);
-    this.#slots.flushing.delete(this);
+    this.setBusy(true);
     this.#slots.onRelease(this.#client);
     this.#state = 'released';
   }

@@ -8,7 +8,7 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { ConnectionSlot } from './connection-slots.ts';
-import { limitSmallChunks, type ChunkedConnection } from './small-chunks.ts';
+import { limitSmallChunks, limitSmallRecords, type ChunkedConnection } from './small-chunks.ts';
 
 export interface HttpExchange {
   readonly req: IncomingMessage;
@@ -95,6 +95,7 @@ export class HttpConnection implements ChunkedConnection {
     this.slot = slot;
     this.#serve = serve;
     this.#pipelined = pipelined;
+    if ('encrypted' in socket) limitSmallRecords(socket, this);
     // The parser resumes the socket after each request.
     socket.on('resume', () => {
       if (this.#queue.length > 0 || this.#errorResponse !== null || this.#isThrottled) socket.pause();
@@ -132,10 +133,10 @@ export class HttpConnection implements ChunkedConnection {
     this.socket.pause();
   }
 
-  unthrottle(req: IncomingMessage): void {
+  unthrottle(req: IncomingMessage | null): void {
     this.#isThrottled = false;
     // A request whose buffer is full resumes the socket when it is read.
-    if (req.complete || req.readableLength < req.readableHighWaterMark) this.socket.resume();
+    if (req === null || req.complete || req.readableLength < req.readableHighWaterMark) this.socket.resume();
   }
 
   abort(): void {
@@ -166,7 +167,7 @@ export class HttpConnection implements ChunkedConnection {
   }
 
   readonly #onResponseEnd = (): void => {
-    if (this.socket.writableLength > 0) this.slot.markFlushing();
+    if (this.socket.writableLength > 0) this.slot.setBusy(false);
   };
 
   readonly #onResponseClose = (): void => {

@@ -39,17 +39,6 @@ describe('FairShares', () => {
     expect(acquireAll(shares, 'a')).toBe(75);
   });
 
-  test('allows eviction only if the client has less than an equal share of the slots in use', () => {
-    const shares = new FairShares(4);
-    for (const client of ['a', 'a', 'a']) shares.acquire(client);
-    expect(shares.canEvict('a')).toBe(false);
-    expect(shares.canEvict('b')).toBe(true);
-    shares.acquire('b');
-    expect(shares.canEvict('a')).toBe(false);
-    expect(shares.canEvict('b')).toBe(true);
-    expect(shares.canEvict('c')).toBe(true);
-  });
-
   test('admits a client when there is only one slot', () => {
     expect(acquireAll(new FairShares(1), 'a')).toBe(1);
   });

@@ -71,21 +71,44 @@ describe('connection slots', () => {
     expect(findDestroyed(connections)).toEqual([1]);
   });
 
-  test.each([
-    ['the oldest flushing connection if they outnumber the idle ones', 3, 1],
-    ['the longest-idle connection if as many are flushing', 2, 6],
-  ])('a full port evicts %s', (_name, flushingCount, evicted) => {
+  test('a full port evicts a flushing connection like an idle one', () => {
     const slots = new ConnectionSlots(8);
-    const connections = Array.from({ length: 8 }, (_, i) => connect(slots, `10.0.0.${i}`, i < 6));
-    for (const { slot } of connections.slice(1, 1 + flushingCount)) slot?.markFlushing();
+    const connections = Array.from({ length: 8 }, (_, i) => connect(slots, `10.0.0.${i}`, true));
+    connections[3]?.slot?.setBusy(false);
+    connections[1]?.slot?.setBusy(false);
     connect(slots, 'late');
-    expect(findDestroyed(connections)).toEqual([evicted]);
+    expect(findDestroyed(connections)).toEqual([3]);
+  });
+
+  describe.each(['idle', 'flushing'])("another user's %s connections survive a flood", (state) => {
+    test.each([
+      ['by one user', () => 'a', 'user mallory'],
+      ['from many addresses', (i: number) => `10.0.0.${i}`, null],
+    ])('%s', (_name, getAddress, attacker) => {
+      const slots = new ConnectionSlots(64);
+      const open = (address: string, client: string | null): Connection => {
+        const connection = connect(slots, address, state === 'flushing');
+        if (client !== null) connection.slot?.assignTo(client);
+        connection.slot?.setBusy(false);
+        return connection;
+      };
+      const others = Array.from({ length: 8 }, () => open('b', 'user alice'));
+      for (let i = 0; i < 200; i++) open(getAddress(i), attacker);
+      expect(findDestroyed(others)).toEqual([]);
+    });
+  });
+
+  test('a client at its limit does not evict a smaller one', () => {
+    const slots = new ConnectionSlots(8);
+    const other = connect(slots, 'b');
+    connectMany(slots, 'a', 20, true);
+    expect(other.socket.isDestroyed).toBe(false);
   });
 
   test.each(['starts its next request', 'closes'])('a connection stops flushing when it %s', (event) => {
     const slots = new ConnectionSlots(1);
     const { socket, slot } = connect(slots, 'a', true);
-    slot?.markFlushing();
+    slot?.setBusy(false);
     if (event === 'closes') {
       socket.destroy();
       connect(slots, 'b', true);
@@ -95,7 +118,7 @@ describe('connection slots', () => {
 
   test.each([0, 4])('a user with idle connections in all but %i slots does not break up a burst', (freeCount) => {
     const slots = new ConnectionSlots(64);
-    for (let i = freeCount; i < 64; i++) connect(slots, 'a').slot?.assignTo('mallory');
+    for (let i = freeCount; i < 64; i++) connect(slots, 'a').slot?.assignTo('user mallory');
     const burst = connectMany(slots, 'b', 8);
     expect(burst.filter(({ slot, socket }) => slot !== null && !socket.isDestroyed)).toHaveLength(8);
   });
@@ -103,7 +126,7 @@ describe('connection slots', () => {
   test('an address at its limit evicts its oldest flushing connections, because clients may share it', () => {
     const slots = new ConnectionSlots(8);
     const unread = connectMany(slots, 'proxy', 6, true);
-    for (const { slot } of unread) slot?.markFlushing();
+    for (const { slot } of unread) slot?.setBusy(false);
     const burst = connectMany(slots, 'proxy', 3);
     expect(findDestroyed([...unread, ...burst])).toEqual([0, 1, 2]);
   });
@@ -111,7 +134,7 @@ describe('connection slots', () => {
   test('a flushing connection that changes its client is no longer evicted for the previous one', () => {
     const slots = new ConnectionSlots(8);
     const { socket, slot } = connect(slots, 'a', true);
-    slot?.markFlushing();
+    slot?.setBusy(false);
     slot?.assignTo('alice');
     connectMany(slots, 'a', 8, true);
     expect(socket.isDestroyed).toBe(false);

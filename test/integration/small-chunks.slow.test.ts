@@ -1,6 +1,7 @@
 /** Node.js makes a callback for each chunk of a request body, so small chunks must not monopolize the event loop. */
 import { once } from 'node:events';
 import * as net from 'node:net';
+import { Duplex } from 'node:stream';
 import * as tls from 'node:tls';
 import { afterEach, expect, test } from '@jest/globals';
 import { HttpServer } from '../../src/platform/runtime/http-server.ts';
@@ -80,4 +81,50 @@ test('later connections, which reuse the parsers of those that were cut off, get
     await (await fetch(`http://127.0.0.1:${server.port}`, { method: 'PUT', body: 'abc' })).text();
   await Promise.all(Array.from({ length: 30 }, put));
   expect(completedLengths).toEqual(Array(30).fill(3));
+});
+
+/** Starts the requests, and then sends all their bodies at once, in TLS records of one byte. */
+async function uploadSmallRecords(connectionCount: number, length: number): Promise<void> {
+  const clients = Array.from({ length: connectionCount }, () => {
+    const tcp = net.connect(server.port, '127.0.0.1');
+    const held: Buffer[] = [];
+    let isHolding = false;
+    const transport = new Duplex({
+      read: () => undefined,
+      write: (record: Buffer, _encoding, done) => {
+        if (isHolding) held.push(record);
+        else tcp.write(record);
+        done();
+      },
+    });
+    tcp.on('data', (data) => transport.push(data));
+    const socket = tls.connect({ socket: transport, host: '127.0.0.1', ca: [CERTIFICATE] }).resume();
+    socket.write(`PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: ${length}\r\nConnection: close\r\n\r\n`);
+    const encrypt = async (): Promise<void> => {
+      isHolding = true;
+      for (let i = 0; i < length; i++) await new Promise((resolve) => socket.write('a', resolve));
+    };
+    return { tcp, held, encrypt, closed: once(tcp, 'close').catch(() => undefined) };
+  });
+  while (requestCount < connectionCount) await new Promise(setImmediate);
+  await Promise.all(clients.map(({ encrypt }) => encrypt()));
+  for (const { tcp, held } of clients) tcp.write(Buffer.concat(held));
+  await Promise.all(clients.map(({ closed }) => closed));
+}
+
+test('a body of one-byte TLS records is throttled, and arrives completely', async () => {
+  await start(true);
+  await uploadSmallRecords(1, 20_000);
+  expect(completedLengths).toEqual([20_000]);
+  expect(mostChunksPerTurn).toBeLessThan(4000);
+});
+
+test('many such bodies at once are cut off, and later connections get their bodies', async () => {
+  await start(true);
+  await uploadSmallRecords(50, 2000);
+  expect(completedLengths.length).toBeLessThan(50);
+  expect(new Set(completedLengths)).toEqual(new Set([2000]));
+  completedLengths = [];
+  await upload(50, 3, true);
+  expect(completedLengths).toEqual(Array(50).fill(3));
 });
