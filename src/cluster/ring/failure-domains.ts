@@ -5,6 +5,7 @@
  * shares its zone, and then its machine, with the fewest members already selected. The domains are nested, so this
  * gives the most even spread over zones and, subject to that, over machines. Source: protocol#placement.
  */
+import { getMachineKey } from '../../common/domain/domain-survival.ts';
 import type { LayoutMember } from '../../common/domain/layout.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 
@@ -15,10 +16,7 @@ export const MIN_FAULT_TOLERANT_SIZE = 3;
 /** The cost of sharing a zone, which outweighs any number of shared machines. Sharing a machine costs 1. */
 export const SHARED_ZONE_COST = MAX_MEMBERS ** 2;
 
-/** Identifies the member's machine within the cluster. */
-export function getMachineKey({ nodeId, zone, machine }: LocatedMember): string {
-  return machine === '' ? nodeId : JSON.stringify([zone, machine]);
-}
+export { getMachineKey };
 
 export function countMachines(members: readonly LocatedMember[]): number {
   return new Set(members.map(getMachineKey)).size;

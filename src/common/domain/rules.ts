@@ -116,6 +116,8 @@ export interface Rules {
   readonly durablePromise: boolean;
   /** C1: a new coded body needs k + 1 shards, not just k. */
   readonly spareShard: boolean;
+  /** C1: a write, and the end of a rebalance, leave the data outside each protected host and zone. */
+  readonly countDomains: boolean;
   /** C1: shards are counted in the promises of the proposing round, not only at the end of the upload. */
   readonly countInPromise: boolean;
   /** C1: during a rebalance, shards are counted in both the old and the new replica set. */
@@ -189,6 +191,7 @@ export const ALL_RULES: Rules = {
   lossNeedsEveryReplica: true,
   durablePromise: true,
   spareShard: true,
+  countDomains: true,
   countInPromise: true,
   jointCount: true,
   countLinks: true,
