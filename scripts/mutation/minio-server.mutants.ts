@@ -22,6 +22,10 @@ export const MUTANTS: readonly Mutant[] = [
     ['starts empty under another name', 'node !== null && (', 'false && ('],
     ['falls back to HTTP', "names.some((name) => name !== 'CAs')", 'false'],
   ]),
+  ...createMutants(`${SERVER}/storage-class.ts`, PLAN_TESTS, [
+    ['does not enroll with release 0.4.0', 'code && chooseLegacyCode(deployment, storageClass)', 'code'],
+    ['does not warn of the loss of a host', 'machines.length === 1 ||', 'true ||'],
+  ]),
   ...createMutants(`${SERVER}/server-environment.ts`, PLAN_TESTS, [
     ['ignores security settings', 'problems.length > 0', 'false'],
     ['a disabled target excuses an enabled one', 'switches.find(', 'switches.findLast('],

@@ -129,7 +129,7 @@ test('three hosts with two drives each serve without one host, and rebuild it af
   const urls = toUrls(ports).map((url) => `${url}/data{1...2}`);
   const [first, second] = ports.map((port) => new Host(port, urls)) as [Host, Host];
   const { clusterId, coding } = await second.waitUntilHealthy(6);
-  expect(coding?.code).toBe('4+2');
+  expect(coding?.code).toBe('3+3');
   await second.store();
   expect(await second.check('cluster?maintenance=true')).toBe(200);
   await first.stop();

@@ -1,8 +1,18 @@
 /** Finds the zones and machines whose loss alone would cost a quorum or coded data. Source: protocol#placement. */
-import { formatCode } from '../../common/domain/erasure-code.ts';
+import { formatCode, getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { describeZone, findCriticalDomains, getMachineKey, type LocatedMember } from './failure-domains.ts';
+import { MAX_REPLICATION_FACTOR } from '../../common/domain/topology.ts';
+import {
+  describeZone,
+  findCriticalDomains,
+  getMachineKey,
+  selectSpread,
+  type LocatedMember,
+} from './failure-domains.ts';
+
+/** A code with one parity shard is never advised. */
+const MIN_ADVISED_PARITY = 2;
 
 export interface SinglePointsOfFailure {
   readonly zones: readonly string[];
@@ -53,12 +63,56 @@ export function listShardDomainWarnings(layout: Layout): string[] {
   const { code } = layout;
   if (code === undefined || code.dataShards === 1) return [];
   const groups = layout.ranges.map((range) => range.new);
-  const found = findDomains(layout, groups, (group, getDomain) => {
+  const found = findShardDomains(layout, groups, code);
+  if (isEmpty(found)) return [];
+  const limit = `${code.parityShards} ${code.parityShards === 1 ? 'shard' : 'shards'}`;
+  const consequence = `would lose data: ${formatCode(code)} does not survive the loss of more than ${limit}`;
+  return formatWarnings(found, consequence + adviseConversion(layout, code));
+}
+
+function findShardDomains(
+  layout: Layout,
+  groups: readonly (readonly NodeId[])[],
+  code: ErasureCode,
+): SinglePointsOfFailure {
+  return findDomains(layout, groups, (group, getDomain) => {
     const spareShards = Math.max(code.parityShards, group.length - code.dataShards);
     return [...Map.groupBy(group, getDomain).values()].filter(({ length }) => length > spareShards).flat();
   });
-  const limit = `${code.parityShards} ${code.parityShards === 1 ? 'shard' : 'shards'}`;
-  return formatWarnings(found, `would lose data: ${formatCode(code)} does not survive the loss of more than ${limit}`);
+}
+
+function isEmpty({ zones, machines }: SinglePointsOfFailure): boolean {
+  return zones.length + machines.length === 0;
+}
+
+/** Returns a sentence to append, or '' if the next rebalance suffices. */
+function adviseConversion(layout: Layout, current: ErasureCode): string {
+  const spread = selectSpread(layout.members, MAX_REPLICATION_FACTOR).map(({ nodeId }) => nodeId);
+  const getReplicas = (code: ErasureCode): NodeId[][] => [spread.slice(0, getCodeWidth(code))];
+  const survives = (code: ErasureCode): boolean => isEmpty(findShardDomains(layout, getReplicas(code), code));
+  if (survives(current)) return '';
+  const keepsParity = (code: ErasureCode): number => Number(code.parityShards >= current.parityShards);
+  const keepsQuorum = (code: ErasureCode): number =>
+    Number(isEmpty(findDomains(layout, getReplicas(code), findCriticalDomains)));
+  const getEfficiency = (code: ErasureCode): number => code.dataShards / getCodeWidth(code);
+  const [best] = listCodes(spread.length)
+    .filter(survives)
+    .sort(
+      (a, b) =>
+        keepsParity(b) - keepsParity(a) || keepsQuorum(b) - keepsQuorum(a) || getEfficiency(b) - getEfficiency(a),
+    );
+  if (best === undefined) return '. Add nodes elsewhere, or keep full copies';
+  const caveat = best.parityShards < current.parityShards ? ', which has less parity' : '';
+  return `. To survive it, convert the cluster with "dht topology code ${formatCode(best)}"${caveat}`;
+}
+
+/** Widest first. */
+function listCodes(maxWidth: number): ErasureCode[] {
+  const codes: ErasureCode[] = [];
+  for (let width = maxWidth; width > 0; width--)
+    for (let parityShards = MIN_ADVISED_PARITY; parityShards <= width / 2; parityShards++)
+      codes.push({ dataShards: width - parityShards, parityShards });
+  return codes;
 }
 
 function formatWarnings({ zones, machines }: SinglePointsOfFailure, consequence: string): string[] {

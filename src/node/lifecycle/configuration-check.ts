@@ -4,6 +4,7 @@
  * None of them terminates the node. It cannot tell whether its own secret or its peer's is wrong, and without the
  * keyring it can still serve unencrypted objects.
  */
+import { listShardDomainWarnings } from '../../cluster/ring/single-points-of-failure.ts';
 import { formatCode, getCodeWidth, getLayoutCode, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -43,6 +44,8 @@ export class ConfigurationCheck {
   readonly #explicitRing: NonNullable<NodeOptions['explicitRing']>;
   #keyringFailure: string | null = null;
   #loggedDetails: readonly string[] = [];
+  #checkedLayout: Layout | null = null;
+  #placementProblems: readonly Problem[] = [];
 
   /** @param name - This node's `host:port`. */
   constructor(deps: ConfigurationCheckDeps, name: string, explicitRing: NodeOptions['explicitRing'] = {}) {
@@ -71,7 +74,7 @@ export class ConfigurationCheck {
 
   /** Logs the problems that have appeared since the previous call. */
   logNewProblems(): void {
-    const problems = this.#findProblems();
+    const problems = [...this.#findProblems(), ...this.#findPlacementProblems()];
     for (const { level, message, ...fields } of problems)
       if (!this.#loggedDetails.includes(fields.detail)) this.#deps.log[level](message, fields);
     this.#loggedDetails = problems.map(({ detail }) => detail);
@@ -120,6 +123,16 @@ export class ConfigurationCheck {
       problems.push({ level: 'error', message: 'Cannot reconnect at the new address', detail });
     }
     return [...problems, ...this.#findIgnoredSettings()];
+  }
+
+  /** For the log only, because the cluster status derives the same warnings from the layout. */
+  #findPlacementProblems(): readonly Problem[] {
+    const layout = this.#deps.getLayout();
+    if (layout?.phase !== 'stable' || layout === this.#checkedLayout) return this.#placementProblems;
+    const message = 'The data would not survive the loss of a host or zone';
+    this.#checkedLayout = layout;
+    this.#placementProblems = listShardDomainWarnings(layout).map((detail) => ({ level: 'warn', message, detail }));
+    return this.#placementProblems;
   }
 
   #findIgnoredSettings(): readonly Problem[] {

@@ -1,12 +1,13 @@
 /** Translates several drives or hosts into the settings of this host's drive supervisor. */
-import { formatCode, getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
+import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
 import { formatAddress, type NodeAddress } from '../../../common/domain/node-address.ts';
 import { identifyKey, type ExternalKeySetting } from '../../../model/encryption/external-key.ts';
 import type { ListenAddress } from './server-arguments.ts';
 import type { Environment } from './server-environment.ts';
 import { GUIDE, IMPORT_COMMAND, rejectSetting } from './server-error.ts';
-import type { Deployment, ServerHost } from './server-hosts.ts';
+import { getMachine, type Deployment, type ServerHost } from './server-hosts.ts';
 import type { ServerVolume } from './server-volume.ts';
+import type { Redundancy } from './storage-class.ts';
 
 /** Every host must derive the same names and ports for all nodes, and authenticate its peers. */
 const DERIVED_VARIABLES = [
@@ -70,12 +71,10 @@ export function translateHost(
     };
   const conflict = DERIVED_VARIABLES.find((name) => name in variables);
   if (conflict !== undefined) rejectSetting(`${conflict} cannot be combined with drive URLs`);
-  const isNameShared = hosts.some((other) => other !== self && other.host === self.host);
-  const machine = (isNameShared ? `${self.host}:${self.port}` : self.host).replaceAll(':', '-');
   return {
     DHT_HOST: checkOwner(self.host, volumes),
     DHT_PORT: String(self.peerPort),
-    DHT_MACHINE: variables['DHT_MACHINE'] ?? machine,
+    DHT_MACHINE: variables['DHT_MACHINE'] ?? getMachine(hosts, self),
   };
 }
 
@@ -89,11 +88,10 @@ function checkOwner(host: string, volumes: readonly ServerVolume[]): string {
   );
 }
 
-/** @param code - Null to keep the settings' own. */
 export function planHosts(
   { scheme, hosts }: Deployment,
   self: ServerHost,
-  code: ErasureCode | null,
+  { code, enrollmentCode }: Redundancy,
   kmsKey: ExternalKeySetting | null,
 ): DrivesPlan {
   const redundancy = code === null ? {} : code.dataShards === 1 ? { replicas: getCodeWidth(code) } : { code };
@@ -106,7 +104,7 @@ export function planHosts(
     enrollment: { host: host.host, port: host.peerPort - 1 },
   });
   const fingerprint = kmsKey === null ? '' : identifyKey(kmsKey).fingerprint;
-  const configuration = [...join.map(formatAddress), code === null ? '' : formatCode(code), fingerprint].join();
+  const configuration = [...join.map(formatAddress), enrollmentCode, fingerprint].join();
   return {
     defaults: { ...redundancy, join, bootstrapExpect: join.length },
     hostList: { hosts: hosts.map(toListed), self: toListed(self), configuration },

@@ -12,6 +12,7 @@ export const DEFAULT_PEER_PORT = 7400;
 /** With another S3 port, a host uses one of these blocks. The count is prime, so that round port numbers differ. */
 const PORT_BLOCKS = { first: 20_000, size: 100, count: 127 };
 const MAX_DRIVES_PER_HOST = PORT_BLOCKS.size - 1;
+const MAX_SET_SIZE = 16;
 const RANGE = /\{([\da-f]+)\.\.\.([\da-f]+)\}/i;
 const URL_SCHEME = /^\w+:\/\//i;
 const ENDPOINT = /^(https?):\/\/(?:\[([\da-f:.]+)\]|([\w.-]+))(?::(\d{1,5}))?(\/[^?#]*[^?#/])\/*$/i;
@@ -28,6 +29,8 @@ export interface Deployment {
   readonly scheme: 'http' | 'https' | null;
   /** In the order of their first drives. */
   readonly hosts: readonly ServerHost[];
+  /** The size of MinIO's erasure sets in each pool, unless a variable overrides it. */
+  readonly setSizes: readonly number[];
 }
 
 interface Endpoint extends NodeAddress {
@@ -36,7 +39,7 @@ interface Endpoint extends NodeAddress {
 }
 
 /**
- * @param args - Directories or URLs, with ranges such as `{1...4}`. Pools have no meaning beyond their drives.
+ * @param args - Directories or URLs, with ranges such as `{1...4}`. Pools affect only the choice of a code.
  * @param gatewayPort - The port of --address, which applies to a URL without one.
  * @throws DhtError DHT_ERR_SETTING_INVALID
  */
@@ -53,7 +56,37 @@ export function parseDeployment(args: readonly string[], gatewayPort: number): D
     checkDirectories(directories);
     return { host, port, directories, peerPort: peerPorts.get(port) as number };
   });
-  return { scheme, hosts };
+  return { scheme, hosts, setSizes: listSetSizes(args) };
+}
+
+/** Each argument with a range is a pool. Arguments without ranges form a single one. */
+function listSetSizes(args: readonly string[]): readonly number[] {
+  const countDrives = (patterns: readonly string[]): number => patterns.flatMap(expandRanges).length;
+  if (!args.every((pattern) => RANGE.test(pattern))) return [getSetSize(countDrives(args), 1)];
+  return args.map((pattern) => getSetSize(countDrives([pattern]), countDrives([RANGE.exec(pattern)?.[0] ?? ''])));
+}
+
+/**
+ * Returns the largest divisor of the pool that spreads evenly over its first range, which usually names the hosts.
+ * MinIO refuses a pool without one, such as 17 drives; that counts as the largest set that it could fill.
+ */
+function getSetSize(drives: number, firstRange: number): number {
+  const largest = Math.min(drives, MAX_SET_SIZE);
+  for (let size = largest; size > 1; size--)
+    if (drives % size === 0 && (size % firstRange === 0 || firstRange % size === 0)) return size;
+  return largest;
+}
+
+/** Returns the label of a server's failure domain: its host name, with its port if the URLs have no other name. */
+export function getMachine(hosts: readonly ServerHost[], { host, port }: ServerHost): string {
+  const arePortsHosts = hosts.length > 1 && hosts.every((other) => other.host === host);
+  return (arePortsHosts ? `${host}:${port}` : host).replaceAll(':', '-');
+}
+
+/** Returns the number of drives in each failure domain. */
+export function countMachineDrives(hosts: readonly ServerHost[]): readonly number[] {
+  const machines = Map.groupBy(hosts, (host) => getMachine(hosts, host));
+  return [...machines.values()].map((servers) => servers.flatMap(({ directories }) => directories).length);
 }
 
 /** Expands each `{FIRST...LAST}`, in decimal or hexadecimal. A leading zero pads the numbers. */

@@ -125,8 +125,8 @@ async function planStorage(
   gateway: ListenAddress,
   locate: LocateHost,
 ): Promise<StoragePlan> {
-  const driveCounts = deployment.hosts.map(({ directories }) => directories.length);
-  const { code, parity } = readRedundancy(environment, driveCounts, warnings);
+  const redundancy = readRedundancy(environment, deployment, warnings);
+  const { parity, hostLossWarning } = redundancy;
   const self = await selectHost(deployment, gateway, locate);
   const [directory = '', ...others] = self.directories;
   if (deployment.scheme === null && others.length === 0) {
@@ -137,13 +137,15 @@ async function planStorage(
   }
   const volumes = await inspectVolumes(files, self.directories);
   warnings.push(...volumes.flatMap((volume) => volume.warnings));
+  // An existing cluster may have another code. Its nodes warn from the layout.
+  if (hostLossWarning !== null && volumes.every(({ node }) => node === null)) warnings.push(hostLossWarning);
   // MinIO's traffic between hosts uses the interface of --address too.
   const listen = deployment.scheme === null ? null : gateway.host;
   const identity = {
     ...translateHost(deployment, self, volumes, environment.variables),
     DHT_LISTEN: environment.variables['DHT_LISTEN'] ?? listen ?? undefined,
   };
-  return { volumes, identity, parity, drives: planHosts(deployment, self, code, kmsKey) };
+  return { volumes, identity, parity, drives: planHosts(deployment, self, redundancy, kmsKey) };
 }
 
 function mergeVariables({ environment, warnings }: Inputs, translated: Environment): Environment {

@@ -3,17 +3,22 @@
  *
  * @see docs/operations/erasure-coding.md#choose-a-code
  */
-import { getCodeWidth, parseCode, type ErasureCode } from '../../../common/domain/erasure-code.ts';
+import { formatCode, getCodeWidth, parseCode, type ErasureCode } from '../../../common/domain/erasure-code.ts';
 import { MAX_REPLICATION_FACTOR } from '../../../common/domain/topology.ts';
 import type { ServerEnvironment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
+import { countMachineDrives, type Deployment } from './server-hosts.ts';
 
 const VARIABLE = 'MINIO_STORAGE_CLASS_STANDARD';
 const REDUCED_VARIABLE = 'MINIO_STORAGE_CLASS_RRS';
 const MAX_DATA_SHARDS = 6;
 const toCode = (dataShards: number, parityShards: number): ErasureCode => ({ dataShards, parityShards });
-/** In order of preference. One data shard means full copies. */
-const DEFAULT_CODES = [toCode(6, 2), toCode(6, 3), toCode(4, 2), toCode(3, 2), toCode(2, 2)];
+/** A smaller erasure set keeps a copy on each drive. */
+const MIN_CODED_SET_SIZE = 4;
+/** With two hosts, only a code that spends half of the space on parity could survive one. */
+const MIN_HOSTS_TO_NARROW = 3;
+/** The defaults of release 0.4.0, in order of preference. */
+const LEGACY_CODES = [toCode(6, 2), toCode(6, 3), toCode(4, 2), toCode(3, 2), toCode(2, 2)];
 
 /** The least parity that the cluster must have. */
 export interface RequiredParity {
@@ -25,43 +30,57 @@ export interface Redundancy {
   /** Null to leave the choice to the DHT_* variables and their defaults. */
   readonly code: ErasureCode | null;
   readonly parity: RequiredParity | null;
+  /** The hosts of a new cluster compare this text, and then all adopt the code of the first. */
+  readonly enrollmentCode: string;
+  /** Null unless a new cluster has several hosts, and would lose data with one of them. */
+  readonly hostLossWarning: string | null;
 }
 
-/**
- * @param driveCounts - The number of drives of each host.
- * @throws DhtError DHT_ERR_SETTING_INVALID if the parity cannot be honored.
- */
-export function readRedundancy(
-  environment: ServerEnvironment,
-  driveCounts: readonly number[],
-  warnings: string[],
-): Redundancy {
+/** The values of MinIO's variables, or null for those that are unset. */
+export interface StorageClass {
+  readonly parity: number | null;
+  readonly setSize: number | null;
+}
+
+/** @throws DhtError DHT_ERR_SETTING_INVALID if the parity cannot be honored. */
+export function readRedundancy(environment: ServerEnvironment, deployment: Deployment, warnings: string[]): Redundancy {
   const parity = readParity(environment, VARIABLE);
-  const setSize = environment.take('MINIO_ERASURE_SET_DRIVE_COUNT');
-  if (setSize !== undefined && !/^[1-9]\d?$/.test(setSize))
-    rejectSetting(`invalid MINIO_ERASURE_SET_DRIVE_COUNT "${setSize}": expected a number of drives`);
+  const storageClass = { parity, setSize: readSetSize(environment) };
   const reduced = readParity(environment, REDUCED_VARIABLE);
   if (reduced !== null) warnings.push(`${REDUCED_VARIABLE} has no effect; every storage class has the standard parity`);
   const ownSetting = ['DHT_CODE', 'DHT_REPLICAS'].find((name) => name in environment.variables);
   if (ownSetting !== undefined && parity !== null) rejectSetting(`set either ${VARIABLE} or ${ownSetting}, not both`);
-  const code = ownSetting === undefined ? chooseCode(driveCounts, parity, Number(setSize ?? Infinity)) : null;
+  const code = ownSetting === undefined ? chooseCode(deployment, storageClass) : null;
+  const legacyCode = code && chooseLegacyCode(deployment, storageClass);
+  const choice = {
+    code,
+    enrollmentCode: legacyCode === null ? '' : formatCode(legacyCode),
+    hostLossWarning: describeHostLoss(code ?? readOwnCode(environment), deployment),
+  };
   const standard = parity === null ? null : ({ variable: VARIABLE, shards: parity } as const);
-  const drives = driveCounts.reduce((sum, count) => sum + count, 0);
+  const drives = countDrives(deployment);
   // MinIO also ignores the variable on one drive.
-  if (reduced === null || drives === 1) return { code, parity: standard };
-  const planned = getPlannedParity(environment, code, drives);
+  if (reduced === null || drives === 1) return { ...choice, parity: standard };
+  const planned = Math.min((code ?? readOwnCode(environment))?.parityShards ?? Infinity, drives - 1);
   if (reduced > planned)
     rejectSetting(
       `${REDUCED_VARIABLE}=EC:${reduced} cannot be honored: every storage class has the standard parity, which is ` +
         `${planned} with these settings. Remove the variable, or raise ${ownSetting ?? VARIABLE}`,
     );
-  return { code, parity: standard ?? { variable: REDUCED_VARIABLE, shards: reduced } };
+  return { ...choice, parity: standard ?? { variable: REDUCED_VARIABLE, shards: reduced } };
 }
 
-/** Returns the parity of a new cluster. An invalid DHT_* variable is left to the settings parser. */
-function getPlannedParity({ variables }: ServerEnvironment, code: ErasureCode | null, drives: number): number {
-  const copies = Math.min(Number(variables['DHT_REPLICAS'] ?? drives), drives);
-  return (code ?? parseCode(variables['DHT_CODE'] ?? ''))?.parityShards ?? copies - 1;
+/** Returns the code that DHT_* variables select, if any. An invalid value is left to the settings parser. */
+function readOwnCode({ variables }: ServerEnvironment): ErasureCode | null {
+  const replicas = variables['DHT_REPLICAS'];
+  return replicas === undefined ? parseCode(variables['DHT_CODE'] ?? '') : toCode(1, Number(replicas) - 1);
+}
+
+function readSetSize(environment: ServerEnvironment): number | null {
+  const text = environment.take('MINIO_ERASURE_SET_DRIVE_COUNT');
+  if (text === undefined) return null;
+  if (/^[1-9]\d?$/.test(text)) return Number(text);
+  return rejectSetting(`invalid MINIO_ERASURE_SET_DRIVE_COUNT "${text}": expected a number of drives`);
 }
 
 function readParity(environment: ServerEnvironment, name: string): number | null {
@@ -72,37 +91,95 @@ function readParity(environment: ServerEnvironment, name: string): number | null
 }
 
 /**
- * Returns the most compact code that keeps serving without any one host or, if there is none, the most compact that
- * fits. Returns null for the default replication.
+ * Returns the code with MinIO's parity that comes closest to its erasure sets. With three or more hosts, it is narrower
+ * if only that survives the loss of one. One data shard means full copies, and null the default replication.
  *
  * @throws DhtError DHT_ERR_SETTING_INVALID if no code has this parity.
  */
-export function chooseCode(
-  driveCounts: readonly number[],
-  parity: number | null,
-  maxWidth = Infinity,
-): ErasureCode | null {
-  const drives = driveCounts.reduce((sum, count) => sum + count, 0);
-  if (drives === 1 && (parity ?? 0) === 0) return null;
-  const width = Math.min(drives, maxWidth, MAX_REPLICATION_FACTOR);
-  const fitting = (parity === null ? DEFAULT_CODES : listCodes(parity)).filter((code) => getCodeWidth(code) <= width);
-  const code = fitting.find((each) => toleratesHostOutage(each, driveCounts)) ?? fitting[0];
+export function chooseCode(deployment: Deployment, storageClass: StorageClass): ErasureCode | null {
+  const maxWidth = getMaxWidth(deployment, storageClass);
+  if (storageClass.parity === null && maxWidth < MIN_CODED_SET_SIZE) return maxWidth === 2 ? toCode(1, 1) : null;
+  if (storageClass.parity === 0 && countDrives(deployment) === 1) return null;
+  const { parity, setSize } = resolveStorageClass(deployment, storageClass);
+  const codes = listCodes(parity, Math.min(maxWidth, Math.max(setSize, 2 * parity)));
+  const machines = countMachineDrives(deployment.hosts);
+  const surviving = machines.length < MIN_HOSTS_TO_NARROW ? [] : codes.filter((it) => survivesHostLoss(it, machines));
+  const code = surviving[0] ?? codes[0];
   if (code !== undefined) return code;
-  if (parity === null) return width === 2 ? toCode(1, 1) : null;
-  const max = Math.floor(width / 2);
-  const allowed = max === 0 ? 'one drive has no parity' : `with ${drives} drives, it must be from EC:1 to EC:${max}`;
-  return rejectSetting(`${VARIABLE}=EC:${parity} cannot be honored: ${allowed}`);
+  const max = Math.floor(maxWidth / 2);
+  const allowed = `with ${countDrives(deployment)} drives, it must be from EC:1 to EC:${max}`;
+  return rejectSetting(
+    `${VARIABLE}=EC:${parity} cannot be honored: ${max === 0 ? 'one drive has no parity' : allowed}`,
+  );
+}
+
+/** Fills in MinIO's defaults. The first pool decides the parity of all, and our one code follows the widest set. */
+function resolveStorageClass(
+  deployment: Deployment,
+  { parity, setSize }: StorageClass,
+): Readonly<Record<keyof StorageClass, number>> {
+  const sizes = setSize === null ? deployment.setSizes : [Math.min(setSize, countDrives(deployment))];
+  if (parity !== null) return { parity, setSize: Math.max(...sizes) };
+  // MinIO gives a set of two or three drives one parity shard. Two such sets as one take the same space.
+  const widths = sizes.map((size) => (size < MIN_CODED_SET_SIZE ? 2 * size : size));
+  return { parity: getDefaultParity(sizes[0] ?? 0), setSize: Math.max(...widths) };
+}
+
+function getDefaultParity(setSize: number): number {
+  if (setSize <= 5) return 2;
+  return setSize <= 7 ? 3 : 4;
+}
+
+/** Returns the code that release 0.4.0 chooses. Its hosts form a cluster only with those that report the same. */
+function chooseLegacyCode(deployment: Deployment, storageClass: StorageClass): ErasureCode | null {
+  const { parity } = storageClass;
+  const maxWidth = getMaxWidth(deployment, storageClass);
+  const driveCounts = deployment.hosts.map(({ directories }) => directories.length);
+  const codes =
+    parity === null ? LEGACY_CODES.filter((it) => getCodeWidth(it) <= maxWidth) : listCodes(parity, maxWidth);
+  return codes.find((it) => toleratesHostOutage(it, driveCounts)) ?? codes[0] ?? (maxWidth === 2 ? toCode(1, 1) : null);
+}
+
+function countDrives({ hosts }: Deployment): number {
+  return hosts.reduce((sum, { directories }) => sum + directories.length, 0);
+}
+
+function getMaxWidth(deployment: Deployment, { setSize }: StorageClass): number {
+  return Math.min(countDrives(deployment), setSize ?? Infinity, MAX_REPLICATION_FACTOR);
 }
 
 /** Widest first. */
-function listCodes(parity: number): readonly ErasureCode[] {
+function listCodes(parity: number, maxWidth: number): readonly ErasureCode[] {
   const codes = Array.from({ length: MAX_DATA_SHARDS }, (_, i) => toCode(MAX_DATA_SHARDS - i, parity));
-  return codes.filter(({ dataShards }) => parity >= 1 && dataShards >= parity);
+  return codes.filter((code) => parity >= 1 && code.dataShards >= parity && getCodeWidth(code) <= maxWidth);
 }
 
-/** The shards are spread evenly over the hosts. A request needs k of them, and a majority. */
+function describeHostLoss(code: ErasureCode | null, { hosts }: Deployment): string | null {
+  const machines = countMachineDrives(hosts);
+  if (code === null || machines.length === 1 || survivesHostLoss(code, machines)) return null;
+  const reason =
+    code.dataShards === 1
+      ? 'each object has one copy'
+      : `with the code ${formatCode(code)}, one host stores more than ${code.parityShards} of an object's shards`;
+  return (
+    `the data of a new cluster on these drives would not survive the loss of a host: ${reason}. ` +
+    'See docs/operations/failure-domains.md'
+  );
+}
+
+/** Whether k shards remain without any one host, if need be after `dht recover`. */
+function survivesHostLoss(code: ErasureCode, driveCounts: readonly number[]): boolean {
+  if (code.dataShards === 1) return code.parityShards > 0;
+  return canSpread(getCodeWidth(code), code.parityShards, driveCounts);
+}
+
+/** A request needs k shards, and a majority. */
 export function toleratesHostOutage(code: ErasureCode, driveCounts: readonly number[]): boolean {
   const width = getCodeWidth(code);
-  const shardsPerHost = Math.min(code.parityShards, Math.floor((width - 1) / 2));
-  return driveCounts.reduce((sum, count) => sum + Math.min(count, shardsPerHost), 0) >= width;
+  return canSpread(width, Math.min(code.parityShards, Math.floor((width - 1) / 2)), driveCounts);
+}
+
+/** Placement spreads the shards as evenly as possible, so it stays within any limit that can be met. */
+function canSpread(shards: number, maxPerHost: number, driveCounts: readonly number[]): boolean {
+  return driveCounts.reduce((sum, count) => sum + Math.min(count, maxPerHost), 0) >= shards;
 }

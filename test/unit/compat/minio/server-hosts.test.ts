@@ -67,7 +67,30 @@ test.each([
   expect(own.map(({ host }) => host)).toEqual(expected);
 });
 
+// Measured with MinIO RELEASE.2025-01-20T14-49-07Z, which refuses 17 drives.
+test.each([
+  ['/d{1...7}', [7]],
+  ['/d{1...17}', [16]],
+  ['/d{1...18}', [9]],
+  ['/d{1...20}', [10]],
+  ['/d{1...32}', [16]],
+  ['/h{1...2}/d{1...9}', [6]],
+  ['/h{1...3}/d{1...7}', [3]],
+  ['/h{1...4}/d{1...5}', [4]],
+  ['/h{1...5}/d{1...4}', [10]],
+  ['/h{1...7}/d{1...4}', [14]],
+  ['/a{1...4} /b{1...8}', [4, 8]],
+  ['/a /b /c /d /e /f', [6]],
+])('%s has erasure sets of %j drives', (args, sizes) => {
+  expect(parseDeployment(args.split(' '), 9000).setSizes).toEqual(sizes);
+});
+
 describe('the code', () => {
+  const choose = (args: readonly string[], parity: number | null = null, setSize: number | null = null) =>
+    chooseCode(parseDeployment(args, 9000), { parity, setSize });
+  const toUrls = (drives: readonly number[]): string[] =>
+    drives.flatMap((count, host) => expandRanges(`http://h${host}/d{1...${count}}`));
+
   test.each<[number[], number | null, string | null]>([
     [[1], null, null],
     [[1], 0, null],
@@ -75,21 +98,55 @@ describe('the code', () => {
     [[3], null, null],
     [[4], null, '2+2'],
     [[1, 1, 1, 1, 1], null, '3+2'],
-    [[7], null, '4+2'],
-    [[2, 2, 2], null, '4+2'],
-    [[3, 3, 2], null, '4+2'],
-    [[3, 3, 3], null, '6+3'],
-    [[2, 2, 2, 2], null, '6+2'],
-    [[16], null, '6+2'],
+    [[3, 3], null, '3+3'],
+    [[2, 2, 2], null, '3+3'],
+    [[7], null, '4+3'],
+    [[4, 4], null, '4+4'],
+    [[2, 2, 2, 2], null, '4+4'],
+    [[3, 3, 3], null, '5+4'],
+    [[5, 5], null, '5+4'],
+    [[6, 2, 2], null, '4+4'],
+    [[16], null, '5+4'],
+    [[17], null, '5+4'],
     [[3], 1, '2+1'],
     [[4], 1, '3+1'],
     [[3, 3, 3], 2, '4+2'],
     [[2, 2, 2, 2], 3, '5+3'],
-    [[2, 2, 2, 2], 4, '4+4'],
-    [[4, 4, 4, 4], 4, '5+4'],
+    [[4, 4, 4, 4], 2, '6+2'],
   ])('of the drives %j with the parity %s is %s', (drives, parity, expected) => {
-    const code = chooseCode(drives, parity);
+    const code = choose(toUrls(drives), parity);
     expect(code && formatCode(code)).toBe(expected);
+  });
+
+  test.each<[string, number | null, number | null, string | null]>([
+    ['http://h{1...2}/d{1...9}', null, null, '3+3'],
+    ['http://h{1...3}/d{1...7}', null, null, '4+2'],
+    ['http://h{1...2}/a http://h{1...2}/b http://h{1...2}/c', null, null, '2+2'],
+    ['http://h{1...2}/a http://h{1...2}/b', 1, null, '1+1'],
+    ['/a{1...4} /b{1...8}', null, null, '6+2'],
+    ['/a{1...4} /b{1...4}', 3, null, '3+3'],
+    ['/d{1...12}', null, 6, '3+3'],
+    ['/d{1...6}', null, 3, null],
+    ['/d{1...6}', null, 16, '3+3'],
+    ['http://h:900{1...3}/d{1...3}', 2, null, '4+2'],
+    ['http://h{1...3}:900{1...3}/d', 2, null, '4+2'],
+  ])('of %s with the parity %s and the set size %s is %s', (args, parity, setSize, expected) => {
+    const code = choose(args.split(' '), parity, setSize);
+    expect(code && formatCode(code)).toBe(expected);
+  });
+
+  test("survives a host wherever MinIO's erasure sets do, and never has less parity", () => {
+    const failures: string[] = [];
+    for (let hosts = 2; hosts <= 16; hosts++)
+      for (let drives = 2; drives <= 16; drives++) {
+        const pool = `http://h{1...${hosts}}/d{1...${drives}}`;
+        const [setSize = 0] = parseDeployment([pool], 9000).setSizes;
+        const parity = Math.min(4, Math.floor(setSize / 2));
+        const { dataShards = 0, parityShards = 0 } = choose([pool]) ?? {};
+        const survives = Math.ceil((dataShards + parityShards) / hosts) <= parityShards;
+        if (parityShards < parity || (Math.ceil(setSize / hosts) <= parity && !survives)) failures.push(pool);
+      }
+    expect(failures).toEqual([]);
   });
 
   test.each<[number[], number]>([
@@ -98,6 +155,6 @@ describe('the code', () => {
     [[4], 3],
     [[4, 4, 4, 4], 5],
   ])('of the drives %j cannot have the parity %s', (drives, parity) => {
-    expect(() => chooseCode(drives, parity)).toThrow(`EC:${parity} cannot be honored`);
+    expect(() => choose(toUrls(drives), parity)).toThrow(`EC:${parity} cannot be honored`);
   });
 });

@@ -145,6 +145,46 @@ describe('several drives', () => {
     expect(options.parity).toEqual(parity);
   });
 
+  test.each([
+    ['http://a:900{0...1}/data http://b:900{0...1}/data', 'b'],
+    ['http://a:900{0...3}/data', 'a-9000'],
+    ['http://a/data{1...4}', 'a'],
+  ])('%s put the last server on port 9000 in the failure domain %s', async (commandLine, machine) => {
+    expect((await plan(commandLine)).settings.machine).toBe(machine);
+  });
+
+  test.each<[string, Variables, boolean]>([
+    ['http://minio{1...2}/data{1...3}', {}, false],
+    ['http://minio{1...2}/data{1...8}', {}, true],
+    ['http://minio{1...2}/data{1...3}', { MINIO_STORAGE_CLASS_STANDARD: 'EC:2' }, true],
+    ['http://minio{1...2}/data{1...3}', { DHT_CODE: '4+2' }, true],
+    ['http://a:900{0...2}/data http://b:9000/data', {}, true],
+    ['http://minio{1...2}/data', { DHT_REPLICAS: '1' }, true],
+    ['http://minio{1...2}/data', { DHT_REPLICAS: '3' }, false],
+    ['/data{1...8}', {}, false],
+  ])('%s with %j warn of the loss of a host: %s', async (commandLine, variables, warns) => {
+    const { warnings } = await plan(commandLine, variables);
+    expect(warnings).toEqual(warns ? [expect.stringContaining('would not survive the loss of a host')] : []);
+  });
+
+  test('of an existing cluster get no warning about the code of a new one', async () => {
+    const tree = { '/data1/.dht/minio2_7400/identity': '' };
+    expect((await plan('http://minio{1...2}/data{1...8}', {}, tree)).warnings).toEqual([]);
+  });
+
+  test.each<[string, Variables, string]>([
+    ['http://m{1...2}/d', {}, '1+1'],
+    ['http://m{1...3}/d', {}, ''],
+    ['http://m{1...2}/d{1...3}', {}, '4+2'],
+    ['http://m{1...3}/d{1...3}', {}, '6+3'],
+    ['http://m{1...2}:900{0...1}/d{1...3}', {}, '6+2'],
+    ['http://m{1...4}/d{1...5}', { MINIO_STORAGE_CLASS_STANDARD: 'EC:2' }, '6+2'],
+    [URLS, { DHT_CODE: '4+4' }, ''],
+  ])('%s with %j enroll with the code of release 0.4.0, "%s"', async (commandLine, variables, code) => {
+    const { drives } = await plan(commandLine, variables);
+    expect(drives?.hostList?.configuration.split(',').slice(-2)).toEqual([code, '']);
+  });
+
   test('of hosts with different KMS keys do not form a cluster', async () => {
     const [blue, red] = [1, 2].map((byte) => Buffer.alloc(32, byte).toString('base64'));
     const plans = await Promise.all(
@@ -165,7 +205,7 @@ describe('several drives', () => {
     [URLS, { MINIO_STORAGE_CLASS_STANDARD: '2' }, {}, 'expected EC:PARITY'],
     [URLS, { MINIO_STORAGE_CLASS_STANDARD: 'EC:2', DHT_REPLICAS: '3' }, {}, 'not both'],
     ['/data', { MINIO_STORAGE_CLASS_STANDARD: 'EC:2' }, {}, 'one drive has no parity'],
-    [URLS, { MINIO_STORAGE_CLASS_RRS: 'EC:4' }, {}, 'RRS=EC:4 cannot be honored'],
+    ['/data{1...6}', { MINIO_STORAGE_CLASS_RRS: 'EC:4' }, {}, 'RRS=EC:4 cannot be honored'],
     [URLS, { MINIO_STORAGE_CLASS_RRS: 'EC:2', MINIO_STORAGE_CLASS_STANDARD: 'EC:1' }, {}, 'RRS=EC:2 cannot'],
     [URLS, { MINIO_STORAGE_CLASS_RRS: 'EC:2', DHT_CODE: '2+1' }, {}, 'RRS=EC:2 cannot'],
     [URLS, { MINIO_STORAGE_CLASS_RRS: 'EC:2', DHT_REPLICAS: '2' }, {}, 'RRS=EC:2 cannot'],

@@ -1,8 +1,10 @@
 /** Tests the status of erasure-coded clusters. */
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import { parseCode, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Log } from '../../../../src/common/ports/log.ts';
+import { ConfigurationCheck } from '../../../../src/node/lifecycle/configuration-check.ts';
 import type { RingView } from '../../../../src/node/status/node-service.ts';
 import { indexReports } from '../../../../src/node/status/report-collector.ts';
 import { buildRingReport } from '../../../../src/node/status/ring-report.ts';
@@ -203,6 +205,33 @@ test('has k times the usable capacity of as many copies', () => {
 
 test('advises against removing a node that the code needs', () => {
   expect(getStatus(buildLayout('4+2')).removal).toMatch(/^No: the code needs 6 nodes/);
+});
+
+test.each([
+  ['4+2', 'aaabbb', 'dht topology code 3+3'],
+  ['6+2', 'aaaabbbb', 'dht topology code 4+4'],
+  ['6+2', 'aaabbbcc', 'dht topology code 4+2'],
+  ['6+1', 'aaabbbc', 'dht topology code 3+2'],
+  ['5+4', 'aaaaabbbb', 'dht topology code 4+4'],
+  ['4+4', 'aaaaaabb', 'dht topology code 2+2", which has less parity'],
+  ['2+2', 'aaab', 'Add nodes elsewhere, or keep full copies'],
+])('advises a cluster with %s on the machines %s: %s', (code, machines, advice) => {
+  const { warnings } = getStatus(buildLayout(code, (index) => machines.charAt(index)));
+  expect(warnings.filter((warning) => warning.includes('would lose data'))).toEqual([expect.stringContaining(advice)]);
+});
+
+test.each([
+  ['4+2', 1],
+  ['3+3', 0],
+])('a node of %s on two machines logs %i warnings about their loss', (code, count) => {
+  const layout = buildLayout(code, (index) => `m${index % 2}`);
+  const warn = jest.fn();
+  const deps = { getSecretMismatches: () => [], getPeerAddresses: () => [], getAddressProblem: () => null };
+  const log = { warn } as unknown as Log;
+  const check = new ConfigurationCheck({ ...deps, log, getLayout: () => layout, getJoinFailure: () => null }, 'n0:1');
+  check.logNewProblems();
+  check.logNewProblems();
+  expect(warn).toHaveBeenCalledTimes(count);
 });
 
 test('warns of a machine with more than m slots', () => {
