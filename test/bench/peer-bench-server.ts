@@ -8,6 +8,8 @@ import { PeerServer } from '../../src/rpc/peer/peer-server.ts';
 import type { PeerReply, PeerRequest } from '../../src/rpc/protocol/message.ts';
 import { parseClusterSecret } from '../../src/platform/runtime/cluster-secret.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
+import { ALL_RULES } from '../../src/common/domain/rules.ts';
+import { Dialer } from '../../src/rpc/peer/dialer.ts';
 import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { RecordingLog } from '../support/recording-log.ts';
@@ -48,6 +50,7 @@ const network = new NodeNetwork({ secret: secret === null ? null : parseClusterS
 const server = new PeerServer(
   {
     network,
+    dialer: new Dialer({ network, clock: new NodeClock(), rules: ALL_RULES }),
     clock: new NodeClock(),
     local: createBenchNode('2', '127.0.0.1:1'),
     meters: new PeerMeters(SIM_METER),

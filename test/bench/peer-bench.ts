@@ -14,6 +14,8 @@ import { PeerMeters } from '../../src/rpc/peer/peer-meters.ts';
 import type { PrepareRequest, ReadRequest } from '../../src/rpc/protocol/message.ts';
 import { parseClusterSecret } from '../../src/platform/runtime/cluster-secret.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
+import { ALL_RULES } from '../../src/common/domain/rules.ts';
+import { Dialer } from '../../src/rpc/peer/dialer.ts';
 import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
@@ -55,7 +57,7 @@ export async function runPeerBench(report: Report): Promise<void> {
     const network = new NodeNetwork({ secret: secret === null ? null : parseClusterSecret(secret) });
     const client = new PeerClient(
       {
-        network,
+        dialer: new Dialer({ network, clock: new NodeClock(), rules: ALL_RULES }),
         clock: new NodeClock(),
         random: new NodeRandom(),
         local: createBenchNode('1', '127.0.0.1:2'),

@@ -42,7 +42,7 @@ export async function runCommand(): Promise<void> {
       terminal,
       files: new NodeLocalFiles(),
       input: () => process.stdin,
-      http: new NodeHttpClient({ bytesMax: MAX_RESPONSE_BYTES }),
+      http: new NodeHttpClient({ bytesMax: MAX_RESPONSE_BYTES, usesGetaddrinfo: true }),
       loadOfflineExport: async () => {
         const { createOfflineExport } = await import('./offline-export.ts');
         const log = createLogger((line) => terminal.printToStderr(line), { level: 'info', format: 'text', fields: {} });

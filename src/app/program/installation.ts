@@ -10,6 +10,7 @@ import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
+import { lookupForSocket } from '../../platform/runtime/name-resolver.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
 import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
 import { readIfPresent, withRootKey } from './credentials.ts';
@@ -31,7 +32,7 @@ export async function loadInstallation(
   const { kubernetesNamespace, kubernetesStatefulSet, kubernetesSecret } = settings;
   if (kubernetesNamespace === null || kubernetesStatefulSet === null || kubernetesSecret === null) return null;
   const info = await KubernetesClusterInfo.load(
-    { ...deps, clock: deps.scope.clock },
+    { ...deps, clock: deps.scope.clock, socketOptions: { lookup: lookupForSocket } },
     {
       namespace: kubernetesNamespace,
       statefulSet: kubernetesStatefulSet,

@@ -23,7 +23,7 @@ import type { ConnectionLimits } from '../../platform/runtime/connection-limits.
 import { DriveDisk, markDecommissioned } from '../../platform/runtime/drive-files.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
 import { LoopDelayMonitor } from '../../platform/runtime/loop-delay-monitor.ts';
-import { countLookups, NameResolver } from '../../platform/runtime/name-resolver.ts';
+import { countLookups, resolveHost } from '../../platform/runtime/name-resolver.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeDisk } from '../../platform/runtime/node-disk.ts';
 import { NodeNetwork } from '../../platform/runtime/node-network.ts';
@@ -375,7 +375,7 @@ function monitorStartup(
     if (await waitUntilReady(node, scope)) log.info('Ready', { reason: node.readiness().reason });
   });
   warnIfMembersMissing(node, { scope, log }, settings.dataDir);
-  warnIfHostsUnresolved(settings, { scope, log, resolve: (host) => new NameResolver().resolve(host) });
+  warnIfHostsUnresolved(settings, { scope, log, resolve: resolveHost });
 }
 
 function warnIfInsecure(settings: NodeSettings, log: Log, hasTls: boolean): void {

@@ -23,6 +23,11 @@ export function parseAddress(text: string): NodeAddress | null {
   return { host, port };
 }
 
+/** Whether a valid host is an IP address, as opposed to a name. */
+export function isIpAddress(host: string): boolean {
+  return host.includes(':') || /^\d+\.\d+\.\d+\.\d+$/.test(host);
+}
+
 export function isLoopback(host: string): boolean {
   return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host);
 }

@@ -24,6 +24,10 @@ export interface Rules {
   readonly awaitNewcomer: boolean;
   /** L9: a leaving node exits only after a majority of the voters has persisted its latest layout. */
   readonly leavingNodeAwaitsQuorum: boolean;
+  /** A peer whose name does not resolve is dialed at its last known address. */
+  readonly keepLastAddress: boolean;
+  /** A member's report lists the peers to which it cannot open a connection, even if they respond to pings. */
+  readonly reportFailedDials: boolean;
   /** R1: a reply is sent only after the state it reports is fsynced. */
   readonly replyAfterFsync: boolean;
   /** R1: a restarted replica rejects ballots up to its promise ceiling, a persisted upper bound on its promises. */
@@ -145,6 +149,8 @@ export const ALL_RULES: Rules = {
   inheritSlot: true,
   awaitNewcomer: true,
   leavingNodeAwaitsQuorum: true,
+  keepLastAddress: true,
+  reportFailedDials: true,
   replyAfterFsync: true,
   enforcesPromiseCeiling: true,
   readWriteBack: true,

@@ -15,7 +15,7 @@ export interface ByteStreamHandlers {
 }
 
 export interface ByteStream {
-  /** The remote address, which is untrusted and used only for logging. */
+  /** The remote `host:port`, which does not identify the peer. */
   readonly remote: string;
   /** Registers the handlers. Call this once, synchronously after receiving the stream. */
   start(handlers: ByteStreamHandlers): void;
@@ -51,6 +51,8 @@ export interface RejectedConnection {
 }
 
 export interface ByteNetwork {
+  /** Returns an IP address for a host name. Has no cache or timeout. Rejects with the resolver's error in `code`. */
+  lookup(host: string): Promise<string>;
   /**
    * Opens a connection. Rejects with DHT_ERR_PEER_UNAUTHENTICATED if the peer has a different cluster secret, and with
    * the underlying socket error for any other failure.

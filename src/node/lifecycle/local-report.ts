@@ -4,10 +4,11 @@ import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import type { FsckResultsJson } from '../../common/domain/api-types.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { AwaitedBody } from '../../kv/bodies/download.ts';
 import type { SystemRecords } from '../../kv/repair/system/system-records.ts';
+import type { PeerClient } from '../../rpc/peer/peer-client.ts';
 import { MAX_REPORT_LIST_LENGTH, type BodyState } from '../../rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
@@ -23,6 +24,7 @@ interface Components extends Pick<
   readonly store: LocalStore;
   readonly systemRecords: SystemRecords;
   readonly configuration: ConfigurationCheck;
+  readonly dials: Pick<PeerClient, 'hasFailedDial' | 'redial' | 'isRedialing'> | null;
   readonly countStuckDeliveries?: (() => number) | undefined;
 }
 
@@ -76,10 +78,14 @@ export class LocalReporter {
 
   /** @param startsSync - Starts an anti-entropy pass, unless one is already running after an outage. */
   async report(startsSync: boolean): Promise<MemberReport> {
-    const { repair, transfers } = this.#components;
+    const { repair, transfers, dials } = this.#components;
+    const undialable = this.#listUndialable();
+    for (const peer of undialable) dials?.redial(peer);
     if (startsSync && repair.antiEntropy.progress() === null) repair.antiEntropy.startAfterOutage(true);
     const isPending = (): boolean =>
-      (startsSync && repair.antiEntropy.progress() !== null) || (this.#isServing && this.#getFsckResults() === null);
+      undialable.some((peer) => dials?.isRedialing(peer)) ||
+      (startsSync && repair.antiEntropy.progress() !== null) ||
+      (this.#isServing && this.#getFsckResults() === null);
     for (let waitedMs = 0; waitedMs < REPLY_WAIT_MS && isPending(); waitedMs += REPLY_POLL_MS)
       await transfers.sleeper.wait(REPLY_POLL_MS);
     return this.buildReport();
@@ -94,6 +100,7 @@ export class LocalReporter {
     // `syncAgeMs` already shows that a precautionary pass is due, and the tolerance of a code must tell the two apart.
     const isPrecaution = repair.antiEntropy.isPrecaution && view?.layout.code !== undefined;
     const isSyncing = repair.antiEntropy.progress() !== null && !isPrecaution;
+    const unreachable = [...this.#listUndialable().map(({ nodeId }) => nodeId), ...(view?.unreachable ?? [])];
     return {
       nodeId: store.nodeId,
       isServing: this.#isServing,
@@ -109,7 +116,7 @@ export class LocalReporter {
         damagedVersions: fsck?.damaged ?? 0,
         finishedAtMs: fsck?.lastRun ? Date.parse(fsck.lastRun.finishedAt) : 0,
       },
-      unreachable: [...(view?.unreachable ?? [])].slice(0, MAX_REPORT_LIST_LENGTH),
+      unreachable: unreachable.slice(0, MAX_REPORT_LIST_LENGTH),
       hasKeyringFailure: configuration.hasKeyringFailure,
       hasSplitBrain: member.membership.fork !== null,
       settingWarnings: configuration.listSettingWarnings().slice(0, MAX_REPORT_LIST_LENGTH),
@@ -120,6 +127,16 @@ export class LocalReporter {
       stuckDeliveries: this.#components.countStuckDeliveries?.() ?? 0,
       bodies: this.#describeBodies(view),
     };
+  }
+
+  /** Lists the members that the failure detector takes for reachable, but to which a dial has failed. */
+  #listUndialable(): readonly LayoutMember[] {
+    const { member, dials } = this.#components;
+    const view = member.driver.current();
+    if (view === null || dials === null) return [];
+    return view.layout.members.filter(
+      (peer) => peer.nodeId !== view.self && !view.unreachable.has(peer.nodeId) && dials.hasFailedDial(peer),
+    );
   }
 
   #describeBodies(view: ClusterView | null): BodyState {

@@ -159,6 +159,7 @@ export async function assembleNode(
     store,
     systemRecords,
     configuration,
+    dials: deps.rules.reportFailedDials ? caller : null,
     countStuckDeliveries: deps.countStuckDeliveries,
   });
   const collector = new ReportCollector({ clock: deps.clock, caller, views: core.member.driver });

@@ -6,6 +6,8 @@ import type { Layout } from '../../common/domain/layout.ts';
 import { getMinVersion } from '../../common/domain/protocol-versions.ts';
 import { AddressBook } from '../../rpc/peer/address-book.ts';
 import { DialBacks } from '../../rpc/peer/dial-backs.ts';
+import { Dialer } from '../../rpc/peer/dialer.ts';
+import { FailedDials } from '../../rpc/peer/failed-dials.ts';
 import type { PeersReply } from '../../rpc/protocol/message.ts';
 import type { LocalNode } from '../../rpc/peer/local-node.ts';
 import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
@@ -32,7 +34,7 @@ export interface NodePeersDeps {
 }
 
 export function createNodePeers(
-  { clock, random, network, log }: NodeDeps,
+  { clock, random, network, log, rules }: NodeDeps,
   { versions, tuning, join }: NodeOptions,
   names: Pick<PeerIdentity, 'name' | 'advertise'>,
   { meters, store, handler, member }: NodePeersDeps,
@@ -57,7 +59,8 @@ export function createNodePeers(
     },
   };
   const dialBacks = new DialBacks({ clock, random: random.fork('dial-back') });
-  const shared = { clock, network, meters, local, handler, dialBacks };
+  const dialer = new Dialer({ clock, network, rules });
+  const shared = { clock, network, dialer, failedDials: new FailedDials(), meters, local, handler, dialBacks };
   const caller = new PeerClient({ ...shared, random: random.fork('peer') }, tuning.peer);
   const discovery = new AddressDiscovery({ clock, caller, book: addressBook, getLayout }, tuning.membership);
   return {

@@ -10,6 +10,7 @@ import { formatAddress, type NodeAddress } from '../../common/domain/node-addres
 import { getMinVersion } from '../../common/domain/protocol-versions.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
+import { Dialer } from '../../rpc/peer/dialer.ts';
 import { PeerClient } from '../../rpc/peer/peer-client.ts';
 import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -228,7 +229,7 @@ async function queryCluster(
   { deps, options, address, meters }: OpenStoreContext,
   corruptStore: { readonly nodeId: NodeId | null; readonly addresses: readonly string[] },
 ): Promise<CorruptLogDecision> {
-  const { clock, network, random } = deps;
+  const { clock, random } = deps;
   const { tuning } = options;
   if (corruptStore.nodeId === null) return { kind: 'blocked', detail: 'the node identity is unreadable' };
   const name = formatAddress(address);
@@ -240,7 +241,7 @@ async function queryCluster(
     handle: () => Promise.reject(new Error('Unexpected request to a client-only peer.')),
   };
   const caller = new PeerClient(
-    { clock, random: random.fork('question peers'), network, meters, local, handler },
+    { clock, random: random.fork('question peers'), dialer: new Dialer(deps), meters, local, handler },
     tuning.peer,
   );
   // A corrupt store yields addresses without node IDs, so `hasNodeMoved` does not apply.

@@ -13,6 +13,7 @@ import { SnapshotSource } from '../../kv/repair/snapshot-shards.ts';
 import { SyncSource } from '../../kv/repair/sync-source.ts';
 import { serveVersion10Fetch } from '../../rpc/peer/chunk-fetches.ts';
 import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
+import { Dialer } from '../../rpc/peer/dialer.ts';
 import { PeerClient } from '../../rpc/peer/peer-client.ts';
 import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import { PeerServer } from '../../rpc/peer/peer-server.ts';
@@ -60,14 +61,15 @@ export function createRestorePeers(
   // Calls use a temporary ID, so that a running original of this cluster does not mistake this node for its member.
   const nodeId = random.hex(16) as NodeId;
   const sender = createDetachedNode({ ...names, nodeId }, versions, layout?.clusterId);
-  const client = new PeerClient({ ...deps, random, meters, local: sender, handler }, tuning.peer);
+  const dialer = new Dialer(deps);
+  const client = new PeerClient({ ...deps, dialer, random, meters, local: sender, handler }, tuning.peer);
   // This node's own snapshot is a source of shards too.
   const caller: PeerCaller = {
     call: (target, request, timeoutMs) =>
       client.call(target.nodeId === store.nodeId ? { ...target, nodeId } : target, request, timeoutMs),
   };
   const local = createDetachedNode({ ...names, nodeId: store.nodeId }, versions, layout?.clusterId);
-  const server = new PeerServer({ ...deps, meters, local, handler }, tuning.peer);
+  const server = new PeerServer({ ...deps, dialer, meters, local, handler }, tuning.peer);
   const downloads = new BodyDownloads({ ...UNTHROTTLED, caller, store, views, sleeper }, getDownloadOptions(tuning));
   return {
     caller,

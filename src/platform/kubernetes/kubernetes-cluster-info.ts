@@ -25,6 +25,8 @@ import { parseOrdinal } from './ordinal.ts';
 export interface KubernetesClusterInfoDeps {
   readonly clock: Clock;
   readonly meter: Meter;
+  /** Added to the options of each connection, such as its `lookup`. */
+  readonly socketOptions?: object;
 }
 
 export interface KubernetesClusterInfoOptions {
@@ -101,6 +103,13 @@ export class KubernetesClusterInfo implements ClusterInfo {
     const config = new library.KubeConfig();
     if (configure === undefined) config.loadFromCluster();
     else configure(config);
+    const createOptions = config.createDispatcherOptions.bind(config);
+    config.createDispatcherOptions = (...args) => {
+      const created = createOptions(...args);
+      return created.type === 'agent'
+        ? { ...created, connect: { ...created.connect, ...deps.socketOptions } }
+        : created;
+    };
     return new KubernetesClusterInfo(
       deps,
       options,

@@ -4,9 +4,9 @@
  * "::" binds all IPv6 and IPv4 interfaces, falling back to IPv4 on systems without IPv6. A host name binds the first of
  * its addresses that is local. IPv4 is tried first, because peers prefer it when connecting (name-resolver.ts).
  */
-import { lookup } from 'node:dns/promises';
-import { createServer, isIP, type Server } from 'node:net';
+import { createServer, type Server } from 'node:net';
 import { getErrnoCode } from './error-code.ts';
+import { resolveAllAddresses } from './name-resolver.ts';
 
 /** The address family is unsupported, or the address is not local. */
 const UNAVAILABLE_ADDRESS_CODES: readonly unknown[] = ['EAFNOSUPPORT', 'EADDRNOTAVAIL', 'EPROTONOSUPPORT'];
@@ -41,12 +41,10 @@ export async function checkPortIsFree(host: string, port: number): Promise<void>
 
 async function resolveBindAddresses(host: string): Promise<readonly string[]> {
   if (host === '::') return ['::', '0.0.0.0'];
-  if (isIP(host) !== 0) return [host];
-  const records = await lookup(host, { all: true, order: 'ipv4first' }).catch((error: unknown) => {
+  return await resolveAllAddresses(host).catch((error: unknown) => {
     const message = `cannot listen on "${host}": the name does not resolve; use a local IP address`;
     throw Object.assign(new Error(message, { cause: error }), { code: getErrnoCode(error) });
   });
-  return records.map(({ address }) => address);
 }
 
 function listen(server: Server, host: string, port: number): Promise<number> {

@@ -8,12 +8,15 @@ import {
   type HttpResponse,
   type HttpUpload,
 } from '../../common/ports/http-client.ts';
+import { lookupForSocket } from './name-resolver.ts';
 
 export interface NodeHttpClientOptions {
   /** Size limit for buffered response bodies. */
   readonly bytesMax: number;
   /** Socket and TLS options for new connections. */
   readonly connect?: buildConnector.BuildOptions;
+  /** Leaves all lookups to getaddrinfo, which follows a workstation's VPN settings. A server must not set this. */
+  readonly usesGetaddrinfo?: boolean;
 }
 
 const MAX_INFORMATIONAL_RESPONSES = 2;
@@ -98,7 +101,8 @@ export class NodeHttpClient implements HttpClient {
   /** Imports undici on first use, so that `dht node` loads it only for bucket replication. */
   async #createAgent(): Promise<Agent> {
     const undici = await import('undici');
-    const connector = undici.buildConnector(this.#options.connect ?? {});
+    const { connect, usesGetaddrinfo = false } = this.#options;
+    const connector = undici.buildConnector({ ...(!usesGetaddrinfo && { lookup: lookupForSocket }), ...connect });
     return new undici.Agent({
       connect: (target, callback) =>
         connector(target, (...result) => {

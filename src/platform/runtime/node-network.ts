@@ -16,7 +16,7 @@ import type { ByteNetwork, ByteStream, Listener, RejectedConnection } from '../.
 import { bindServer } from './bind-server.ts';
 import { ConnectionSlots, getConnectionKey, type ConnectionSlot } from './connection-slots.ts';
 import { deriveTransportKey, type ClusterSecret, type TransportKey, type TransportKeys } from './cluster-secret.ts';
-import { NameResolver, type LookupResult } from './name-resolver.ts';
+import { classifyLookupError, lookupForSocket, resolveHost, type LookupResult } from './name-resolver.ts';
 import { NodeStream } from './node-stream.ts';
 
 const TLS_OPTIONS = {
@@ -38,7 +38,7 @@ export interface NodeNetworkOptions {
 }
 
 export class NodeNetwork implements ByteNetwork {
-  readonly #resolver: NameResolver;
+  readonly #onLookup: NodeNetworkOptions['onLookup'];
   /** The key for outgoing connections, or null for plain TCP. */
   readonly #activeKey: TransportKey | null;
   readonly #acceptedKeys: Map<string, Buffer>;
@@ -48,7 +48,7 @@ export class NodeNetwork implements ByteNetwork {
   constructor(options: NodeNetworkOptions) {
     const { secret, keys, onLookup, handshakesMax = Infinity } = options;
     this.#handshakesMax = handshakesMax;
-    this.#resolver = new NameResolver(onLookup);
+    this.#onLookup = onLookup;
     this.#activeKey = keys?.outgoing ?? (secret === null ? null : deriveTransportKey(secret.active));
     this.#findKey = keys?.findIncoming ?? ((identity) => this.#acceptedKeys.get(identity) ?? null);
     this.#acceptedKeys = new Map(
@@ -65,22 +65,24 @@ export class NodeNetwork implements ByteNetwork {
       if (identity !== this.#activeKey?.identity) this.#acceptedKeys.delete(identity);
   }
 
-  async dial(address: NodeAddress, timeoutMs: number): Promise<ByteStream> {
-    const startedAt = performance.now();
-    const host = await this.#resolver.resolve(address.host);
+  async lookup(host: string): Promise<string> {
+    const onLookup = host === 'localhost' ? undefined : this.#onLookup;
     try {
-      return await this.#connect(host, address.port, timeoutMs - (performance.now() - startedAt));
+      const address = await resolveHost(host);
+      onLookup?.('ok');
+      return address;
     } catch (error) {
-      this.#resolver.invalidate(address.host);
+      onLookup?.(classifyLookupError(error));
       throw error;
     }
   }
 
-  #connect(host: string, port: number, timeoutMs: number): Promise<ByteStream> {
+  dial({ host, port }: NodeAddress, timeoutMs: number): Promise<ByteStream> {
     const key = this.#activeKey;
     return new Promise((resolve, reject) => {
       let stream: NodeStream | null = null;
-      const options = { host, port, onread: NodeStream.createReader(() => stream) };
+      const onread = NodeStream.createReader(() => stream);
+      const options = { host, port, lookup: lookupForSocket, autoSelectFamily: false, onread };
       const socket =
         key === null
           ? net.connect(options)

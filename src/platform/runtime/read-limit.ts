@@ -4,7 +4,7 @@
  */
 
 /** bin/dht.js sets the size. libuv's default is 4. */
-const POOL_THREADS = Number(process.env.UV_THREADPOOL_SIZE) || 4;
+export const POOL_THREADS = Number(process.env.UV_THREADPOOL_SIZE) || 4;
 const MAX_CONCURRENT_READS = Math.max(1, Math.floor((POOL_THREADS * 3) / 4));
 
 const waiters: (() => void)[] = [];

@@ -4,14 +4,14 @@
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { NodeAddress } from '../../common/domain/node-address.ts';
+import { isSameAddress, type NodeAddress } from '../../common/domain/node-address.ts';
 import { SlotMap } from '../../common/domain/slot-map.ts';
-import type { ByteNetwork } from '../../common/ports/byte-network.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import { decodeMessage } from '../protocol/codec.ts';
 import type { Frame } from '../protocol/frame.ts';
 import { isReplyTo, type Channel } from '../protocol/message.ts';
 import type { DialBackRequester } from './dial-backs.ts';
+import type { Dialer } from './dialer.ts';
 import { FrameStream, type CloseReason, type FrameStreamEvents, type FrameStreamOptions } from './frame-stream.ts';
 import type { LocalNode } from './local-node.ts';
 import type { CallDeadlines, PendingCall } from './pending-call.ts';
@@ -19,7 +19,7 @@ import type { ConnectionFailure, PeerMeters } from './peer-meters.ts';
 import type { PeerOptions } from './peer-options.ts';
 
 export interface ClientConnectionDeps {
-  readonly network: ByteNetwork;
+  readonly dialer: Dialer;
   readonly clock: Clock;
   readonly local: LocalNode;
   readonly meters: PeerMeters;
@@ -29,7 +29,7 @@ export interface ClientConnectionDeps {
 export interface ClientConnectionEvents {
   onReady(connection: ClientConnection): void;
   onDrain(connection: ClientConnection): void;
-  /** Called once. `wasReady` is false if the handshake never completed. */
+  /** Called once. `wasReady` is false if no handshake with the intended peer completed. */
   onClosed(connection: ClientConnection, reason: CloseReason, wasReady: boolean): void;
   /** The final event, emitted once the underlying socket has been released. */
   onReleased(connection: ClientConnection): void;
@@ -46,6 +46,8 @@ export class ClientConnection {
   #frames: FrameStream | null = null;
   #isClosed = false;
   #wasReady = false;
+  #dialed = '';
+  #isStale = false;
   #handshakeTimer: Timer | null = null;
   #calls = new SlotMap<PendingCall>();
   #lastUsedAt: MonotonicMs;
@@ -62,6 +64,16 @@ export class ClientConnection {
 
   get isReady(): boolean {
     return this.#frames !== null && this.#frames.isReady;
+  }
+
+  /** Whether the peer advertises another address than the one that was dialed. That is normal only for a seed. */
+  get isAlias(): boolean {
+    return !isSameAddress(this.#frames?.peer?.advertise ?? this.#dialed, this.#dialed);
+  }
+
+  /** Whether a stream was opened, whatever became of its handshake. */
+  get hasConnected(): boolean {
+    return this.#frames !== null;
   }
 
   get inFlightCount(): number {
@@ -85,6 +97,7 @@ export class ClientConnection {
    */
   open(address: NodeAddress, dialed: string, requestDialBack?: DialBackRequester): void {
     const { dialTimeoutMs } = this.#options;
+    this.#dialed = dialed;
     this.#handshakeTimer = this.#deps.clock.after(dialTimeoutMs, () => {
       if (this.#frames !== null) this.#deps.meters.handshakeFailures.add('timeout', 1);
       this.close({ kind: 'timeout', code: null, detail: `no HELLO within ${dialTimeoutMs} ms` });
@@ -102,32 +115,30 @@ export class ClientConnection {
   }
 
   #dial(address: NodeAddress, options: FrameStreamOptions): void {
-    const { network, local, clock, meters } = this.#deps;
-    network.dial(address, this.#options.dialTimeoutMs).then(
-      (stream) => {
-        if (this.#isClosed) {
-          stream.start({
-            onBytes: () => {},
-            onDrain: () => {},
-            onClose: () => {
-              this.#events.onReleased(this);
-            },
-          });
-          stream.destroy();
-          return;
-        }
-        this.#frames = new FrameStream({ stream, local, clock, meters }, options, this.#createFrameEvents());
-        this.#frames.start();
-      },
-      (error: unknown) => {
-        const detail = error instanceof Error ? error.message : String(error);
-        const isAuthFailure = error instanceof DhtError && error.code === 'DHT_ERR_PEER_UNAUTHENTICATED';
-        if (isAuthFailure) this.#deps.meters.handshakeFailures.add('auth', 1);
-        this.#deps.meters.connectionFailures.add(classifyDialError(error, isAuthFailure), 1);
-        this.#handleClose({ kind: 'network', code: isAuthFailure ? 'DHT_ERR_PEER_UNAUTHENTICATED' : null, detail });
-        this.#events.onReleased(this);
-      },
-    );
+    const { dialer, local, clock, meters } = this.#deps;
+    void dialer.dial(address, this.#options.dialTimeoutMs).then((result) => {
+      const { stream, isStale } = result;
+      this.#isStale = isStale;
+      if (result.stream === null) this.#failDial(result.error);
+      if (stream === null) return;
+      if (this.#isClosed) {
+        stream.start({ onBytes: () => {}, onDrain: () => {}, onClose: () => this.#events.onReleased(this) });
+        stream.destroy();
+        return;
+      }
+      const events = this.#createFrameEvents();
+      this.#frames = new FrameStream({ stream, local, clock, meters }, { ...options, isStale }, events);
+      this.#frames.start();
+    });
+  }
+
+  #failDial(error: unknown): void {
+    const detail = error instanceof Error ? error.message : String(error);
+    const isAuthFailure = error instanceof DhtError && error.code === 'DHT_ERR_PEER_UNAUTHENTICATED';
+    if (isAuthFailure) this.#deps.meters.handshakeFailures.add('auth', 1);
+    this.#deps.meters.connectionFailures.add(classifyDialError(error, isAuthFailure), 1);
+    this.#handleClose({ kind: 'network', code: isAuthFailure ? 'DHT_ERR_PEER_UNAUTHENTICATED' : null, detail });
+    this.#events.onReleased(this);
   }
 
   #createFrameEvents(): FrameStreamEvents {
@@ -162,10 +173,13 @@ export class ClientConnection {
       return;
     }
     if (call.nodeId !== null && frames.peer !== null && call.nodeId !== frames.peer.nodeId) {
-      deadlines.complete(call, {
-        kind: 'wrong-node',
-        detail: `the node at ${frames.peer.advertise} has ID ${frames.peer.nodeId}`,
-      });
+      const detail = `the node at ${frames.peer.advertise} has ID ${frames.peer.nodeId}`;
+      deadlines.complete(call, { kind: 'wrong-node', detail });
+      // The name led to an outdated address. An open connection would keep the peer from being found at its new one.
+      if (this.isAlias && this.#calls.size === 0) {
+        this.#wasReady = false;
+        this.close({ kind: 'rejected', code: null, detail });
+      }
       return;
     }
     if (frames.queuedBytes > this.#options.queuedBytesMax) {
@@ -251,7 +265,8 @@ export class ClientConnection {
     if (this.#frames !== null) this.#recordFailure(reason);
     const calls = this.#calls.values();
     this.#calls = new SlotMap();
-    this.#events.onClosed(this, reason, this.#wasReady);
+    // A rejection from a stale address says nothing about the peer, such as that it has another secret or cluster.
+    this.#events.onClosed(this, this.#isStale ? { ...reason, code: null } : reason, this.#wasReady);
     for (const call of calls) this.#deps.deadlines.fail(call, reason.detail);
   }
 

@@ -12,6 +12,7 @@ import { freeBody } from '../../common/domain/body-memory.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { ClusterId, Epoch } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { isSameAddress } from '../../common/domain/node-address.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import type { ByteStream } from '../../common/ports/byte-network.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -76,6 +77,8 @@ export interface FrameStreamOptions {
   readonly channel: Channel;
   /** The `host:port` that an outbound stream is connected to. */
   readonly dialed?: string;
+  /** Whether no recent lookup confirms that the stream leads to `dialed` (dialer.ts). */
+  readonly isStale?: boolean;
 }
 
 export type SendOutcome = { readonly kind: 'sent' } | { readonly kind: 'not-sent'; readonly detail: string };
@@ -260,7 +263,9 @@ export class FrameStream {
   }
 
   #sendHello(): void {
-    const hello = buildHello(this.#deps.local, this.channel, this.#options.dialed);
+    const { dialed, isStale = false } = this.#options;
+    // The process at a stale address could be a copy of a member, to which this node must not introduce itself.
+    const hello = buildHello(this.#deps.local, this.channel, isStale ? null : dialed);
     this.#announcedClusterId = hello.clusterId;
     const bytes = encodeHello(hello);
     this.#write([bytes], bytes.length);
@@ -340,6 +345,12 @@ export class FrameStream {
         code: 'DHT_ERR_PEER_PROTOCOL',
         detail: `the peer changed its node ID from ${previous.identity.nodeId} to ${remote.identity.nodeId}`,
       });
+      return;
+    }
+    const { dialed = '', isStale = false } = this.#options;
+    if (isStale && !isSameAddress(remote.identity.advertise, dialed)) {
+      const detail = `the last known address of ${dialed} now belongs to ${remote.identity.advertise}`;
+      this.close({ kind: 'network', code: null, detail });
       return;
     }
     const result = negotiateHello(buildHello(local, this.channel), remote);

@@ -5,9 +5,11 @@
  * Calls to the local node bypass serialization but keep the same semantics: they start asynchronously and respect their
  * deadline.
  */
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { ReplyOf, RequestKind, RequestOf } from '../protocol/message.ts';
 import type { DialBacks } from './dial-backs.ts';
+import { FailedDials } from './failed-dials.ts';
 import type { LocalNode } from './local-node.ts';
 import { CallDeadlines, type PendingCall } from './pending-call.ts';
 import type { CallOutcome, PeerCaller, PeerTarget, RequestHandler } from './peer-caller.ts';
@@ -15,13 +17,20 @@ import type { PeerOptions } from './peer-options.ts';
 import { RemotePeer, type RemotePeerDeps } from './remote-peer.ts';
 import { SecretMismatches } from './secret-mismatches.ts';
 
-export interface PeerClientDeps extends Omit<RemotePeerDeps, 'deadlines' | 'secretMismatches' | 'requestDialBack'> {
+export interface PeerClientDeps extends Omit<
+  RemotePeerDeps,
+  'deadlines' | 'secretMismatches' | 'failedDials' | 'requestDialBack'
+> {
   readonly local: LocalNode;
   /** Handles calls to the local node. */
   readonly handler: RequestHandler;
   /** Shared with this node's server. Without it, the client dials all connections itself. */
   readonly dialBacks?: DialBacks;
+  /** Shared with this node's server, whose dial-backs can fail too. */
+  readonly failedDials?: FailedDials;
 }
+
+const PREFETCH_INTERVAL_MS = 30_000;
 
 export class PeerClient implements PeerCaller {
   readonly #deps: RemotePeerDeps;
@@ -30,12 +39,14 @@ export class PeerClient implements PeerCaller {
   readonly #deadlines: CallDeadlines;
   readonly #peers = new Map<string, RemotePeer>();
   #sweepTimer: Timer | null = null;
+  #lastPrefetch: { readonly epoch: number; readonly at: MonotonicMs } | null = null;
   #stopping: { readonly promise: Promise<void>; readonly resolve: () => void } | null = null;
 
   constructor(deps: PeerClientDeps, options: PeerOptions) {
     this.#deadlines = new CallDeadlines({ clock: deps.clock, meters: deps.meters });
     const requestDialBack = deps.dialBacks?.request.bind(deps.dialBacks, this);
-    this.#deps = { ...deps, deadlines: this.#deadlines, secretMismatches: new SecretMismatches(), requestDialBack };
+    const records = { secretMismatches: new SecretMismatches(), failedDials: deps.failedDials ?? new FailedDials() };
+    this.#deps = { ...deps, ...records, deadlines: this.#deadlines, requestDialBack };
     this.#handler = deps.handler;
     this.#options = options;
   }
@@ -43,6 +54,21 @@ export class PeerClient implements PeerCaller {
   /** The addresses whose latest handshake failed because the cluster secrets differ. */
   get secretMismatches(): readonly string[] {
     return this.#deps.secretMismatches.addresses;
+  }
+
+  /** Whether the latest dial of some channel to the peer has failed. */
+  hasFailedDial(target: PeerTarget): boolean {
+    const { failedDials } = this.#deps;
+    return !failedDials.isEmpty && failedDials.listChannels(this.#getAddress(target)).length > 0;
+  }
+
+  /** Repeats the failed dials to the peer. `isRedialing` is true until `hasFailedDial` is up to date. */
+  redial(target: PeerTarget): void {
+    if (this.#stopping === null && this.hasFailedDial(target)) this.#getOrCreatePeer(this.#getAddress(target)).redial();
+  }
+
+  isRedialing(target: PeerTarget): boolean {
+    return this.#peers.get(this.#getAddress(target))?.isRedialing === true;
   }
 
   call<K extends RequestKind>(
@@ -74,7 +100,7 @@ export class PeerClient implements PeerCaller {
   #start(call: PendingCall, target: PeerTarget): void {
     const self = this.#deps.local.identity();
     const book = this.#deps.local.addressBook;
-    const address = book?.resolve(target) ?? target.advertise;
+    const address = this.#getAddress(target);
     const isCopyCheck = call.request.kind === 'peers' && address === book?.previousAddress;
     if (target.nodeId === self.nodeId || (target.nodeId === null && address === self.advertise)) {
       void this.#callSelf(call);
@@ -88,6 +114,18 @@ export class PeerClient implements PeerCaller {
     } else {
       this.#getOrCreatePeer(address).submit(call);
     }
+  }
+
+  #getAddress(target: PeerTarget): string {
+    return this.#deps.local.addressBook?.resolve(target) ?? target.advertise;
+  }
+
+  #prefetchAddresses(now: MonotonicMs): void {
+    const { local, dialer } = this.#deps;
+    const last = this.#lastPrefetch;
+    if (last?.epoch === local.epoch() && elapsedMs(last.at, now) < PREFETCH_INTERVAL_MS) return;
+    this.#lastPrefetch = { epoch: local.epoch(), at: now };
+    dialer.prefetch(local.addressBook?.listMemberAddresses() ?? []);
   }
 
   async #callSelf(call: PendingCall): Promise<void> {
@@ -125,6 +163,7 @@ export class PeerClient implements PeerCaller {
 
   #closeIdleAndStalledConnections(): void {
     const now = this.#deps.clock.monotonicNow();
+    this.#prefetchAddresses(now);
     for (const [address, peer] of [...this.#peers]) {
       peer.closeIdleOrStalled(now);
       if (peer.isEvictable(now)) this.#peers.delete(address);

@@ -10,12 +10,16 @@ import type { Timer } from '../../common/ports/clock.ts';
 import type { Log, LogFields } from '../../common/ports/log.ts';
 import { encodeDialBack } from '../protocol/hello.ts';
 import type { ReplyOf } from '../protocol/message.ts';
+import type { Dialer } from './dialer.ts';
+import type { FailedDials } from './failed-dials.ts';
 import type { CloseReason } from './frame-stream.ts';
 import type { PeerOptions } from './peer-options.ts';
 import { buildFault, ServerConnection, type ServerConnectionDeps } from './server-connection.ts';
 
 export interface PeerServerDeps extends ServerConnectionDeps {
   readonly network: ByteNetwork;
+  readonly dialer: Dialer;
+  readonly failedDials?: FailedDials;
   readonly log: Log;
 }
 
@@ -73,7 +77,7 @@ export class PeerServer {
 
   /** Opens a connection to a member, and serves its requests as on an accepted connection. See dial-backs.ts. */
   async dialBack(peer: PeerIdentity, token: string, remainingMs: number): Promise<ReplyOf<'dial-back'>> {
-    const { network, local } = this.#deps;
+    const { dialer, failedDials, local } = this.#deps;
     const { acceptedConnectionsMax, dialTimeoutMs } = this.#options;
     const address = parseAddress(peer.advertise);
     if (address === null || !local.isMember(peer.nodeId) || local.addressBook?.mayDial(peer.advertise) === false)
@@ -81,9 +85,11 @@ export class PeerServer {
     if (this.#openConnections.size + this.#dialingCount >= acceptedConnectionsMax)
       return buildFault('DHT_ERR_OVERLOADED', 'too many connections');
     this.#dialingCount++;
-    const stream = await network.dial(address, Math.min(remainingMs, dialTimeoutMs)).catch(() => null);
+    // Another process at a stale address does not know the token, and closes the connection.
+    const { stream } = await dialer.dial(address, Math.min(remainingMs, dialTimeoutMs));
     this.#dialingCount--;
     if (stream === null) {
+      failedDials?.add(peer.advertise, 'body');
       this.#finishStopIfAllClosed();
       return buildFault('DHT_ERR_PEER_ADDRESS', `${peer.advertise} is unreachable`);
     }
@@ -94,6 +100,9 @@ export class PeerServer {
 
   #accept(stream: ByteStream): void {
     const connection = new ServerConnection(this.#deps, this.#options, stream, {
+      onReady: ({ peer }) => {
+        if (peer !== null) this.#deps.dialer.recordSource(peer.advertise, stream.remote);
+      },
       onClosed: (closedConnection, reason) => {
         this.#openConnections.delete(closedConnection);
         this.#reportClose(closedConnection, reason);

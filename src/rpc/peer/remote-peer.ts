@@ -9,6 +9,7 @@
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
 import type { Random } from '../../common/ports/random.ts';
+import type { Channel } from '../protocol/message.ts';
 import { ClientConnection, type ClientConnectionDeps } from './client-connection.ts';
 import {
   createConnectionPools,
@@ -18,6 +19,7 @@ import {
   type PoolsByChannel,
 } from './connection-pool.ts';
 import type { DialBackRequester } from './dial-backs.ts';
+import type { FailedDials } from './failed-dials.ts';
 import type { CloseReason } from './frame-stream.ts';
 import type { PendingCall } from './pending-call.ts';
 import type { PeerOptions } from './peer-options.ts';
@@ -26,6 +28,7 @@ import type { SecretMismatches } from './secret-mismatches.ts';
 export interface RemotePeerDeps extends ClientConnectionDeps {
   readonly random: Random;
   readonly secretMismatches: SecretMismatches;
+  readonly failedDials: FailedDials;
   readonly requestDialBack: DialBackRequester | undefined;
 }
 
@@ -40,6 +43,8 @@ export class RemotePeer {
   readonly #closingConnections = new Set<ClientConnection>();
   #dialFailureCount = 0;
   #dialNotBefore: MonotonicMs | null = null;
+  /** Whether a failed control connection started the backoff. Other channels must not cause missed pings. */
+  #isControlBackoff = false;
   #lastFailure = '';
   readonly #onEmpty: () => void;
 
@@ -60,7 +65,7 @@ export class RemotePeer {
 
   /** Sends the call, queues it until a connection is ready, or fails it. */
   submit(call: PendingCall): void {
-    const pool = selectPool(call.request, this.#pools, this.#mayDial());
+    const pool = selectPool(call.request, this.#pools, this.#mayDial('body'));
     const leastLoaded = findLeastLoaded(pool);
     // This call cannot overtake queued calls, because calls are queued only while no connection can accept them.
     if (leastLoaded !== null && canAcceptCall(pool, leastLoaded)) {
@@ -100,6 +105,26 @@ export class RemotePeer {
     }
   }
 
+  /** Whether a connection is being opened on a channel whose latest dial failed. */
+  get isRedialing(): boolean {
+    return this.#deps.failedDials.listChannels(this.#advertise).some((channel) => this.#isDialing(channel));
+  }
+
+  /** Repeats the failed dials, which no call may do for a long time. */
+  redial(): void {
+    const { failedDials } = this.#deps;
+    for (const channel of failedDials.listChannels(this.#advertise)) {
+      if (this.#isDialing(channel)) continue;
+      const pool = this.#pools[channel].find(({ connections, connectionsMax }) => connections.size < connectionsMax);
+      if (pool === undefined) failedDials.delete(this.#advertise, channel);
+      else this.#dial(pool, true);
+    }
+  }
+
+  #isDialing(channel: Channel): boolean {
+    return this.#pools[channel].some(({ connections }) => [...connections].some(({ isReady }) => !isReady));
+  }
+
   /** Whether the peer has no connections and no backoff state worth keeping. */
   isEvictable(now: MonotonicMs): boolean {
     return (
@@ -128,22 +153,27 @@ export class RemotePeer {
     this.#dial(pool);
   }
 
-  #mayDial(): boolean {
+  #mayDial(channel: Channel): boolean {
+    if (channel === 'control' && !this.#isControlBackoff) return true;
     return this.#dialNotBefore === null || elapsedMs(this.#deps.clock.monotonicNow(), this.#dialNotBefore) <= 0;
   }
 
   /** Returns false during backoff or if the address is invalid. */
-  #dial(pool: ConnectionPool): boolean {
+  #dial(pool: ConnectionPool, ignoresBackoff = false): boolean {
     if (this.#address === null) {
       this.#lastFailure = 'invalid peer address; expected host:port';
       return false;
     }
-    if (!this.#mayDial()) return false;
+    if (!ignoresBackoff && !this.#mayDial(pool.channel)) return false;
+    const { dialer, failedDials } = this.#deps;
+    const address = this.#address;
     const connection = new ClientConnection(this.#deps, this.#options, pool.channel, {
       onReady: () => {
         this.#dialFailureCount = 0;
         this.#dialNotBefore = null;
         this.#deps.secretMismatches.record(this.#advertise, false);
+        // The peer may have dialed an upload connection, which does not show that this node can dial.
+        if (!pool.isUpload && !connection.isAlias) failedDials.delete(this.#advertise, pool.channel);
         this.#sendWaiting(pool);
       },
       onDrain: () => {
@@ -152,7 +182,11 @@ export class RemotePeer {
       onClosed: (_closed, reason, wasReady) => {
         pool.connections.delete(connection);
         this.#closingConnections.add(connection);
-        if (!wasReady) this.#backOff(reason);
+        if (!wasReady) {
+          this.#backOff(pool.channel, reason);
+          failedDials.add(this.#advertise, pool.channel);
+          if (connection.hasConnected) dialer.invalidate(address);
+        }
         if (pool.connections.size === 0) this.#failWaiting(pool, reason);
       },
       onReleased: () => {
@@ -161,11 +195,12 @@ export class RemotePeer {
       },
     });
     pool.connections.add(connection);
-    connection.open(this.#address, this.#advertise, pool.isUpload ? this.#deps.requestDialBack : undefined);
+    connection.open(address, this.#advertise, pool.isUpload ? this.#deps.requestDialBack : undefined);
     return true;
   }
 
-  #backOff(reason: CloseReason): void {
+  #backOff(channel: Channel, reason: CloseReason): void {
+    this.#isControlBackoff = channel === 'control' || !this.#mayDial('control');
     const { dialBackoffMinMs, dialBackoffMaxMs } = this.#options;
     const { clock, random } = this.#deps;
     const backoffMs =

@@ -40,6 +40,7 @@ export interface ServerConnectionDeps {
 }
 
 export interface ServerConnectionEvents {
+  onReady(connection: ServerConnection): void;
   onClosed(connection: ServerConnection, reason: CloseReason): void;
   /** Called after `onClosed`, once the socket has been released or has become an outbound connection. */
   onReleased(connection: ServerConnection): void;
@@ -64,7 +65,7 @@ export class ServerConnection {
       { stream, local, clock, meters },
       { side: 'inbound', channel: 'data' },
       {
-        onReady: () => {},
+        onReady: () => events.onReady(this),
         onFrame: (frame) => {
           this.#handleFrame(frame);
         },

@@ -36,7 +36,7 @@ const reportHead = field.struct({
   isCatchingUp: field.bool,
   /** The members for which this node holds overdue hints. */
   overdueHintTargets: nodeIds,
-  /** The members that this node cannot reach. */
+  /** The members that this node cannot reach, or to which it cannot open another connection. */
   unreachable: nodeIds,
   /** Time since the start of the last completed anti-entropy pass. Null if there was none. */
   syncAgeMs: field.optional(field.u64),

@@ -48,6 +48,7 @@ export class MessageFilter {
   /** Subjects all connections of a node to the holds. */
   wrap(endpoint: ByteNetwork, node: string): ByteNetwork {
     return {
+      lookup: (host) => endpoint.lookup(host),
       dial: async (address, timeoutMs) => this.#wrapStream(await endpoint.dial(address, timeoutMs), node),
       listen: (host, port, onStream) =>
         endpoint.listen(host, port, (stream) => onStream(this.#wrapStream(stream, node))),

@@ -15,6 +15,16 @@ export class ProcessNetwork implements ByteNetwork {
     this.#gate = gate;
   }
 
+  /** Not an open handle: a lookup cannot be canceled, and may outlast the process. */
+  lookup(host: string): Promise<string> {
+    return new Promise((resolve, reject) => {
+      this.#endpoint.lookup(host).then(
+        (address) => this.#gate.deliver(() => resolve(address)),
+        (error: Error) => this.#gate.deliver(() => reject(error)),
+      );
+    });
+  }
+
   async dial(address: NodeAddress, timeoutMs: number): Promise<ByteStream> {
     const stream = await this.#gate.guard('dial', () => this.#endpoint.dial(address, timeoutMs));
     return new ProcessStream(stream, this.#gate);

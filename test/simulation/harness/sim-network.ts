@@ -56,6 +56,9 @@ const MAX_REPLAYED_CONNECTIONS = 12;
 /** Called with each complete frame on arrival. */
 export type FrameWatcher = (from: string, to: string, frame: Buffer) => void;
 
+/** `hang` never replies. A number is the delay of a correct reply, in milliseconds. */
+export type LookupFault = 'servfail' | 'nxdomain' | 'hang' | number;
+
 interface OpenPort {
   readonly node: string;
   readonly onStream: (stream: ByteStream) => void;
@@ -72,6 +75,12 @@ export class SimNetwork {
   readonly #blockedLinks = new Set<string>();
   /** Crashes per node. A connection attempt is abandoned if the count changes before it completes. */
   readonly #crashCounts = new Map<string, number>();
+  /** By node. The key null applies to all others. */
+  readonly #lookupFaults = new Map<string | null, LookupFault>();
+  /** The address of each name. By default, a name is its own address. */
+  readonly #records = new Map<string, string>();
+  /** The host at each address, if that is not the host of the same name. */
+  readonly #routes = new Map<string, string>();
   #nextFreePort = FIRST_EPHEMERAL_PORT;
   #watcher: FrameWatcher | null = null;
   #isRecording = false;
@@ -123,6 +132,7 @@ export class SimNetwork {
   /** Returns the network interface of one machine. */
   endpoint(node: string): ByteNetwork {
     return {
+      lookup: (host) => this.#lookup(node, host),
       dial: (address, timeoutMs) => this.#dial(node, address, timeoutMs),
       listen: (host, port, onStream) => this.#listen(node, host, port, onStream),
     };
@@ -131,6 +141,20 @@ export class SimNetwork {
   /** Updates the fault rates. Bytes in flight are unaffected. */
   setFaults(change: Partial<NetworkFaults>): void {
     this.#faults = { ...this.#faults, ...change };
+  }
+
+  /** Sets the fault of one node's lookups, or by default of all nodes. Null ends it. `healAll` does not. */
+  setLookupFault(fault: LookupFault | null, node: string | null = null): void {
+    if (fault !== null) this.#lookupFaults.set(node, fault);
+    else if (node === null) this.#lookupFaults.clear();
+    else this.#lookupFaults.delete(node);
+  }
+
+  /** Gives a host a new address, like a new pod. Its previous address leads to `successor`, or else to no listener. */
+  moveHost(host: string, address: string, successor = 'unassigned'): void {
+    this.#routes.set(this.#records.get(host) ?? host, successor);
+    this.#routes.set(address, host);
+    this.#records.set(host, address);
   }
 
   /** Blocks all traffic from `from` to `to`. */
@@ -208,9 +232,19 @@ export class SimNetwork {
     return this.#crashCounts.get(node) ?? 0;
   }
 
+  #lookup(node: string, host: string): Promise<string> {
+    const fault = this.#lookupFaults.get(node) ?? this.#lookupFaults.get(null);
+    const address = this.#records.get(host) ?? host;
+    return new Promise((resolve, reject) => {
+      if (fault === undefined) resolve(address);
+      else if (typeof fault === 'number') this.#deps.clock.after(fault, () => resolve(address));
+      else if (fault !== 'hang') reject(createSystemError(fault === 'nxdomain' ? 'ENOTFOUND' : 'EAI_AGAIN', host));
+    });
+  }
+
   #dial(node: string, address: NodeAddress, timeoutMs: number): Promise<ByteStream> {
     const { clock } = this.#deps;
-    const target = formatAddress(address);
+    const target = formatAddress({ ...address, host: this.#routes.get(address.host) ?? address.host });
     const crashCount = this.#getCrashCount(node);
     const startedAt = clock.monotonicNow();
     return new Promise((resolve, reject) => {

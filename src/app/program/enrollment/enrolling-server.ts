@@ -21,7 +21,7 @@ import type { CorsRule } from '../../../model/buckets/bucket.ts';
 import { exitProcess } from '../../../platform/runtime/exit-process.ts';
 import { HttpServer } from '../../../platform/runtime/http-server.ts';
 import { getHostName, isLocalAddress } from '../../../platform/runtime/machine-identity.ts';
-import { NameResolver } from '../../../platform/runtime/name-resolver.ts';
+import { resolveHost } from '../../../platform/runtime/name-resolver.ts';
 import { deriveArgon2Key } from '../../../platform/runtime/node-argon2.ts';
 import { NodeClock } from '../../../platform/runtime/node-clock.ts';
 import { NodeNetwork } from '../../../platform/runtime/node-network.ts';
@@ -48,8 +48,7 @@ export const locateHost: LocateHost = async (candidates, gateway) => {
   let isWaiting = true;
   // As PID 1, the process would otherwise ignore the signal.
   onStopSignal(() => isWaiting && exitProcess(0));
-  const resolver = new NameResolver();
-  const resolve = (host: string): Promise<string | null> => resolver.resolve(host).catch(() => null);
+  const resolve = (host: string): Promise<string | null> => resolveHost(host).catch(() => null);
   for (let polls = 0; ; polls++) {
     const bound = gateway.host === null || isWildcardHost(gateway.host) ? null : await resolve(gateway.host);
     const isOwnAddress = (address: string): boolean => (bound === null ? isLocalAddress(address) : address === bound);

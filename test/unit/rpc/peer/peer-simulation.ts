@@ -3,6 +3,8 @@ import { PROTOCOL_VERSIONS, type VersionSpan } from '../../../../src/common/doma
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { ByteNetwork } from '../../../../src/common/ports/byte-network.ts';
 import type { PeerIdentity } from '../../../../src/common/domain/peer-identity.ts';
+import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import { Dialer } from '../../../../src/rpc/peer/dialer.ts';
 import { DialBacks } from '../../../../src/rpc/peer/dial-backs.ts';
 import type { LocalNode } from '../../../../src/rpc/peer/local-node.ts';
 import type { RequestHandler } from '../../../../src/rpc/peer/peer-caller.ts';
@@ -148,7 +150,8 @@ async function startNode(
   const { clock } = sim;
   const endpoint = network.endpoint(name);
   const dialBacks = new DialBacks({ clock, random: sim.random.fork(`${name} dial-back`) });
-  const shared = { network: endpoint, clock, local, meters, handler, dialBacks };
+  const dialer = new Dialer({ network: endpoint, clock, rules: ALL_RULES });
+  const shared = { network: endpoint, dialer, clock, local, meters, handler, dialBacks };
   const client = new PeerClient({ ...shared, random: sim.random.fork(name) }, options);
   const server = new PeerServer({ ...shared, log }, options);
   const node: PeerNode = {
