@@ -16,7 +16,7 @@ const toCode = (dataShards: number, parityShards: number): ErasureCode => ({ dat
 /** A smaller erasure set keeps a copy on each drive. */
 const MIN_CODED_SET_SIZE = 4;
 /** With two hosts, only a code that spends half of the space on parity could survive one. */
-const MIN_HOSTS_TO_NARROW = 3;
+const MIN_HOSTS_TO_ADAPT = 3;
 /** The defaults of release 0.4.0, in order of preference. */
 const LEGACY_CODES = [toCode(6, 2), toCode(6, 3), toCode(4, 2), toCode(3, 2), toCode(2, 2)];
 
@@ -91,8 +91,9 @@ function readParity(environment: ServerEnvironment, name: string): number | null
 }
 
 /**
- * Returns the code with MinIO's parity that comes closest to its erasure sets. With three or more hosts, it is narrower
- * if only that survives the loss of one. One data shard means full copies, and null the default replication.
+ * Returns the code with MinIO's parity that comes closest to its erasure sets. With three or more hosts, it has another
+ * width if only that keeps serving without one, or else survives its loss. One data shard means full copies, and null
+ * the default replication.
  *
  * @throws DhtError DHT_ERR_SETTING_INVALID if no code has this parity.
  */
@@ -101,10 +102,12 @@ export function chooseCode(deployment: Deployment, storageClass: StorageClass): 
   if (storageClass.parity === null && maxWidth < MIN_CODED_SET_SIZE) return maxWidth === 2 ? toCode(1, 1) : null;
   if (storageClass.parity === 0 && countDrives(deployment) === 1) return null;
   const { parity, setSize } = resolveStorageClass(deployment, storageClass);
-  const codes = listCodes(parity, Math.min(maxWidth, Math.max(setSize, 2 * parity)));
+  const codes = listCodes(parity, maxWidth);
+  const fitting = codes.filter((it) => getCodeWidth(it) <= Math.max(setSize, 2 * parity));
   const machines = countMachineDrives(deployment.hosts);
-  const surviving = machines.length < MIN_HOSTS_TO_NARROW ? [] : codes.filter((it) => survivesHostLoss(it, machines));
-  const code = surviving[0] ?? codes[0];
+  const serving = [...fitting, ...codes.toReversed()].find((it) => toleratesHostOutage(it, machines));
+  const surviving = fitting.find((it) => survivesHostLoss(it, machines));
+  const code = (machines.length < MIN_HOSTS_TO_ADAPT ? undefined : (serving ?? surviving)) ?? fitting[0];
   if (code !== undefined) return code;
   const max = Math.floor(maxWidth / 2);
   const allowed = `with ${countDrives(deployment)} drives, it must be from EC:1 to EC:${max}`;
@@ -118,11 +121,14 @@ function resolveStorageClass(
   deployment: Deployment,
   { parity, setSize }: StorageClass,
 ): Readonly<Record<keyof StorageClass, number>> {
-  const sizes = setSize === null ? deployment.setSizes : [Math.min(setSize, countDrives(deployment))];
-  if (parity !== null) return { parity, setSize: Math.max(...sizes) };
-  // MinIO gives a set of two or three drives one parity shard. Two such sets as one take the same space.
-  const widths = sizes.map((size) => (size < MIN_CODED_SET_SIZE ? 2 * size : size));
-  return { parity: getDefaultParity(sizes[0] ?? 0), setSize: Math.max(...widths) };
+  const drives = countDrives(deployment);
+  const sizes = setSize === null ? deployment.setSizes : [Math.min(setSize, drives)];
+  const [first = drives] = sizes;
+  if (parity !== null || first >= MIN_CODED_SET_SIZE)
+    return { parity: parity ?? getDefaultParity(first), setSize: Math.max(...sizes) };
+  // Smaller sets would have one parity shard, so they are merged. Pairs survive one of two hosts, and so does m+m.
+  const merged = getDefaultParity(drives);
+  return { parity: merged, setSize: first === 2 ? 2 * merged : drives };
 }
 
 function getDefaultParity(setSize: number): number {

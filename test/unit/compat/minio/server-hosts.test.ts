@@ -120,8 +120,11 @@ describe('the code', () => {
 
   test.each<[string, number | null, number | null, string | null]>([
     ['http://h{1...2}/d{1...9}', null, null, '3+3'],
-    ['http://h{1...3}/d{1...7}', null, null, '4+2'],
-    ['http://h{1...2}/a http://h{1...2}/b http://h{1...2}/c', null, null, '2+2'],
+    ['http://h{1...3}/d{1...7}', null, null, '5+4'],
+    ['http://a/d{1...3} http://b/d{1...3}', null, null, '3+3'],
+    ['http://a/d{1...2} http://b/d{1...2} http://c/d{1...2}', null, null, '3+3'],
+    ['http://a/d{1...4} http://b/d{1...4} http://c/d{1...4}', null, null, '3+2'],
+    ['http://h{1...2}/a http://h{1...2}/b http://h{1...2}/c http://h{1...2}/d http://h{1...2}/e', null, null, '4+4'],
     ['http://h{1...2}/a http://h{1...2}/b', 1, null, '1+1'],
     ['/a{1...4} /b{1...8}', null, null, '6+2'],
     ['/a{1...4} /b{1...4}', 3, null, '3+3'],
