@@ -6,6 +6,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const UNIT_TESTS = ['test/unit/rpc/peer/address-book.test.ts'];
 const DIAL_BACK_TESTS = ['test/unit/rpc/peer/dial-backs.test.ts'];
+const STALE_ADDRESS_TESTS = ['test/unit/rpc/peer/stale-addresses.test.ts'];
 const SIMULATIONS = ['test/simulation/cluster/address-changes.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -18,6 +19,10 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/rpc/peer/peer-server.ts', DIAL_BACK_TESTS, [
     ['any peer is dialed back', '!local.isMember(peer.nodeId) || ', ''],
+  ]),
+  ...createMutants('src/rpc/peer/frame-stream.ts', STALE_ADDRESS_TESTS, [
+    ['any node is accepted at a stale address', 'isStale && !isSameAddress(', 'false && !isSameAddress('],
+    ['a node introduces itself at a stale address', 'isStale ? null : dialed', 'dialed'],
   ]),
   ...createMutants('src/rpc/peer/dial-backs.ts', DIAL_BACK_TESTS, [
     ['a dial-back token can be used twice', 'this.#pending.delete(token);', ''],

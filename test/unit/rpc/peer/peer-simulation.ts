@@ -60,6 +60,7 @@ export interface PeerNode {
     versions: VersionSpan;
     isMember: boolean;
   };
+  readonly local: LocalNode;
   readonly endpoint: ByteNetwork;
   handle: FakeHandler;
   dialBack: PeerServer['dialBack'];
@@ -161,6 +162,7 @@ async function startNode(
     log,
     peerContacts: seen,
     self,
+    local,
     endpoint,
     dialBack: (...args) => server.dialBack(...args),
     handle: (_from, request) =>
