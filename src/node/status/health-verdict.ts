@@ -140,7 +140,7 @@ const CHECKS: readonly ((cluster: Cluster) => HealthCause | null)[] = [
   checkSplitBrain,
   checkLostItems,
   checkFsckResults,
-  checkDownMembers,
+  checkDownMembersAndLinks,
   checkVoters,
   checkSilentMembers,
   checkLinks,
@@ -271,6 +271,14 @@ function checkDownMembers(cluster: Cluster): HealthCause | null {
       ? `Wait until the data of ${formatNames(nodes)} has been ${coding === null ? 're-replicated' : 'rebuilt'}.`
       : adviseOnDownNodes(cluster, `Replace a permanently lost node${alternative}.`),
   };
+}
+
+/** The live replicas may hold all data, but that does not make it available to a node that cannot connect to them. */
+function checkDownMembersAndLinks(cluster: Cluster): HealthCause | null {
+  const cause = checkDownMembers(cluster);
+  if (cause === null || checkLinks(cluster) === null) return cause;
+  const summary = `${describeOutage(cluster)}. Some running nodes cannot reach each other, so requests may fail.`;
+  return { ...cause, summary };
 }
 
 function checkVoters(cluster: Cluster): HealthCause | null {

@@ -92,6 +92,17 @@ describe('with established connections, but no new ones', () => {
     });
   });
 
+  test('status does not say that all data is available if a node is down too', async () => {
+    const scenario = createScenario({ keepLastAddress: false });
+    await run(scenario, async ([a, , c]) => {
+      c.crash();
+      await failLargePut(scenario, a);
+      const { causes } = await scenario.getStatus(a);
+      expect(causes.map(({ code }) => code)).toContain('node-down');
+      expect(causes.map(({ summary }) => summary).join()).not.toContain('data is available');
+    });
+  });
+
   test('without reportFailedDials, status does not show it', async () => {
     const scenario = createScenario({ keepLastAddress: false, reportFailedDials: false });
     await run(scenario, async ([a]) => {
