@@ -159,6 +159,7 @@ export class ListingCluster {
       retries: new RetryBudget(this.clock.monotonicNow(), OPTIONS.retries),
       ballots: new HybridClock(),
       acceptedBallots: new AcceptedBallots(clock, this.#createCaller(), OPTIONS.callTimeoutMs),
+      stalledReplicas: new Set(),
       timers: new OperationTimers(clock),
       largeBodies: {
         sleeper: new Sleeper(clock),

@@ -26,11 +26,20 @@
  * In a coded layout, a majority of `new` is not enough; see `canTakeOver`. A full member can therefore block a
  * rebalance, which a pending join then aborts; see `waitsForSpace`.
  */
+import { getDataShardsFor, listRequiredDomains, survivesLoss } from '../../common/domain/domain-survival.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember, LayoutRange, MemberState } from '../../common/domain/layout.ts';
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
-import { findMember, getAllReplicaSets, isRemoved, isShardRecipient, type ReplicaSets } from '../ring/placement.ts';
+import {
+  findMember,
+  findReplicaSets,
+  getAllReplicaSets,
+  isRemoved,
+  isShardRecipient,
+  type ReplicaSets,
+} from '../ring/placement.ts';
 import { allocateTokens, isWeighted } from '../ring/token-allocation.ts';
 import { balanceTokens } from '../ring/token-balancing.ts';
 import { isRecoveryLayout } from './lineage.ts';
@@ -108,17 +117,40 @@ export function canSpareMember({ code, members, replicas }: Layout): boolean {
 /** Returns the catch-up progress of a transitional layout. */
 export function getRebalanceProgress(
   layout: Layout,
-  input: Pick<LayoutPlanInput, 'live' | 'caughtUp'>,
+  input: Pick<LayoutPlanInput, 'live' | 'caughtUp' | 'full'>,
   rules: Rules = ALL_RULES,
 ): RebalanceProgress {
   const hasCaughtUp = (nodeId: NodeId, end: Position): boolean => input.caughtUp.get(nodeId)?.has(end) === true;
   const movingRanges = getMovingRanges(layout);
   if (!movingRanges.every((sets) => canTakeOver(layout, sets, (nodeId) => hasCaughtUp(nodeId, sets.end), rules)))
     return 'waiting';
+  if (rules.countDomains && movingRanges.some((sets) => awaitsDomain(layout, sets, input))) return 'waiting';
   const isComplete = movingRanges.every((sets) =>
     sets.new.every((nodeId) => hasCaughtUp(nodeId, sets.end) || !input.live.has(nodeId)),
   );
   return isComplete ? 'complete' : 'quorum';
+}
+
+/**
+ * Whether a replica would give up its data while those that have caught up do not survive the loss of a host or zone
+ * (C1). Replicas that are down or full are not waited for.
+ */
+function awaitsDomain(
+  layout: Layout,
+  sets: ReplicaSets,
+  { live, caughtUp, full }: Pick<LayoutPlanInput, 'live' | 'caughtUp' | 'full'>,
+): boolean {
+  if (sets.old.every((id) => sets.new.includes(id) || isRemoved(layout, id))) return false;
+  const hasCaughtUp = (id: NodeId): boolean => caughtUp.get(id)?.has(sets.end) === true;
+  const isPending = (id: NodeId): boolean => live.has(id) && full?.has(id) !== true && !hasCaughtUp(id);
+  const awaits = (dataShards: number): boolean =>
+    listRequiredDomains(layout, sets.new, (id) => live.has(id), dataShards).some(
+      (domain) => !survivesLoss(domain, hasCaughtUp, dataShards) && domain.outside.some(isPending),
+    );
+  return (
+    awaits(getDataShardsFor(layout, sets.new.length)) ||
+    (sets === findReplicaSets(layout, SYSTEM_POSITION) && awaits(1))
+  );
 }
 
 /**

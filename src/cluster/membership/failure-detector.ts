@@ -165,11 +165,11 @@ export class FailureDetector {
       this.#gossip.reportFailure(nodeId, 'Member marked down');
   }
 
-  /** A full member can block a coded rebalance (C5), so the voters must hear of it even if they are not neighbors. */
+  /** A rebalance may wait for a full member (C1, C5), so the voters must hear of it even if they are not neighbors. */
   #reportFullDisk(now: MonotonicMs): void {
     const { layoutState, self, times } = this.#deps;
     const { layout } = layoutState;
-    if (layout?.code === undefined || layout.phase !== 'moving' || !this.overload.full.has(self.nodeId)) return;
+    if (layout?.phase !== 'moving' || !this.overload.full.has(self.nodeId)) return;
     if (this.#lastFullReportAt !== null && elapsedMs(this.#lastFullReportAt, now) < times.pingPeriodMs) return;
     this.#lastFullReportAt = now;
     for (const voter of layout.voters) if (voter !== self.nodeId) this.#sendGossip(voter);

@@ -122,6 +122,8 @@ export interface Rules {
   readonly spareShard: boolean;
   /** C1: a write, and the end of a rebalance, leave the data outside each protected host and zone. */
   readonly countDomains: boolean;
+  /** C1: a slow replica keeps its share of an upload or is left out, instead of getting a larger shard. */
+  readonly relieveSlowDisk: boolean;
   /** C1: shards are counted in the promises of the proposing round, not only at the end of the upload. */
   readonly countInPromise: boolean;
   /** C1: during a rebalance, shards are counted in both the old and the new replica set. */
@@ -198,6 +200,7 @@ export const ALL_RULES: Rules = {
   durablePromise: true,
   spareShard: true,
   countDomains: true,
+  relieveSlowDisk: true,
   countInPromise: true,
   jointCount: true,
   countLinks: true,

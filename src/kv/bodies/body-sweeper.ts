@@ -18,6 +18,7 @@
  */
 import { findReplicasOf, isRemoved } from '../../cluster/ring/placement.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { listProtectedDomains, survivesLoss } from '../../common/domain/domain-survival.ts';
 import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
@@ -175,7 +176,7 @@ export class BodySweeper {
     if (view === null || summary?.bodyId !== bodyId || !store.hasBody(key, bodyId)) return;
     if (sleeper.isStopped || isRestoring()) return;
     const { layout, unreachable } = view;
-    const { slots } = findReplicasOf(layout, key);
+    const { slots, new: replicas } = findReplicasOf(layout, key);
     const shardBytes = getShardSize(summary.size, summary.dataShards);
     const probe = { key, bodyId, shardBytes, offset: 0, length: 0 };
     const owned = new Set<number>();
@@ -189,10 +190,21 @@ export class BodySweeper {
       }),
     );
     if (views.current()?.layout.epoch !== layout.epoch) return;
+    const isHolder = (id: NodeId): boolean => owned.has(slots?.get(id) ?? -1);
+    // The loss of such a host or zone would leave this node, and too few shards without its displaced ones (C1).
+    const exposed = listProtectedDomains(layout, replicas).filter(
+      (domain) =>
+        domain.inside.length > 1 &&
+        !domain.members.includes(view.self) &&
+        !survivesLoss(domain, isHolder, summary.dataShards),
+    );
+    const isNeeded = (index: number): boolean =>
+      exposed.some(({ outside }) => !outside.some((id) => isHolder(id) && slots?.get(id) === index));
     // With only k, a duplicate is still spare. A cluster that a recovery has left with k members never has more.
     const spare = store
       .listDisplacedShards(bodyId)
-      .filter((i) => owned.size + Number(owned.has(i)) > summary.dataShards);
+      .filter((i) => owned.size + Number(owned.has(i)) > summary.dataShards)
+      .filter((i) => !isNeeded(i));
     // The next pass repeats a deletion that has failed.
     await store.dropDisplacedShards(bodyId, spare).catch(() => undefined);
   }

@@ -5,6 +5,7 @@
  * Of a coded body, each replica links its shard. The round counts these links, and restages the body if they are too
  * few (C1). Source: protocol#large-bodies.
  */
+import type { FailureDomain } from '../../common/domain/domain-survival.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { findMember, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
@@ -21,6 +22,8 @@ export interface LinkFanOutOptions {
   readonly graceMs: number;
   /** Replicas that are asked, but not waited for once another has linked. */
   readonly suspected: ReadonlySet<NodeId> | null;
+  /** The hosts and zones outside each of which k shards must be linked. */
+  readonly domains: readonly FailureDomain[];
 }
 
 export class LinkFanOut {
@@ -51,7 +54,8 @@ export class LinkFanOut {
     this.#layout = layout;
     this.#sets = sets;
     this.#request = request;
-    this.#linked = dataShards === 1 ? new JointQuorum(sets) : createShardQuorum(sets, dataShards, deps.rules);
+    // A copy needs no wait here, because a replica accepts the record only once it has the body.
+    this.#linked = createShardQuorum(sets, dataShards, deps.rules, dataShards === 1 ? [] : options.domains);
     this.#withSpace = new JointQuorum(sets);
   }
 

@@ -25,6 +25,7 @@ import type { BodyStatesReply, BodyStatesRequest } from '../../rpc/protocol/mess
 import type { BodyIdentity, RegisterStore } from '../../storage/register-store.ts';
 import type { BodyDownloadResult, BodyDownloads, BodyDownloadTask } from './download.ts';
 import type { PartialCopies } from './partial-copies.ts';
+import { postponesShard } from './slow-replicas.ts';
 
 export interface LostBodiesDeps {
   readonly caller: PeerCaller;
@@ -147,12 +148,20 @@ export class LostBodies {
   async download(task: BodyDownloadTask): Promise<'stored' | 'failed' | 'lost'> {
     const { key, name, body } = task;
     if (this.#isSourceLost({ key, bodyId: body.bodyId }) && (await this.keepRemains(task, 'lost'))) return 'lost';
+    if (this.#postpones(task)) return 'failed';
     const result = await this.#deps.downloads.download(task);
     if (result !== 'stored')
       return (await this.keepRemains(task, result === 'mismatch' ? 'failed' : result)) ? 'lost' : 'failed';
     this.#lost.delete(body.bodyId);
     this.refresh(key, name);
     return result;
+  }
+
+  /** A slow disk still repairs a body that it has had. */
+  #postpones({ key, body, isBackground }: BodyDownloadTask): boolean {
+    const { store, views } = this.#deps;
+    if (!isBackground || !postponesShard(views.current(), key, body.dataShards)) return false;
+    return store.getSummary(key)?.bodyId !== body.bodyId && !store.hasBody(key, body.bodyId);
   }
 
   /** Copies the remains of a body that could not be fetched, if it is lost. Returns `canAcceptWithout`. */

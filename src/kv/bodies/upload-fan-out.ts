@@ -11,14 +11,16 @@
  * The upload succeeds once a quorum holds the verified body; slower replicas finish in the background. It is aborted on
  * all replicas if the source fails or no quorum remains.
  *
- * For a coded body, the quorum has at least k + 1 replicas. If only k remain, the upload finishes on them, because the
- * source cannot be replayed but k shards can. The caller must then restage the body.
+ * For a coded body, the quorum has at least k + 1 replicas, and k outside each protected host and zone (C1). If only k
+ * remain, the upload finishes on them, because the source cannot be replayed but k shards can. The caller must then
+ * restage the body.
  *
  * The replica set is fixed at the start. A replica that is added later downloads the body when it receives the ACCEPT
  * (R6). Source: protocol#large-bodies, R4; docs/internals/erasure-coding.md#writes.
  */
 import { createHash } from 'node:crypto';
 import { assert, assertDefined } from '../../common/domain/assert.ts';
+import type { FailureDomain } from '../../common/domain/domain-survival.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { allocateChunk, freeBody } from '../../common/domain/body-memory.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -57,7 +59,11 @@ export interface UploadTask {
   readonly bodyId: BodyId;
   /** 1 for full copies. */
   readonly dataShards: number;
-  /** Whether `dataShards` was chosen on the assumption that the replica stores its shard. */
+  /** The hosts and zones whose loss the body must survive. */
+  readonly domains: readonly FailureDomain[];
+  /** Replicas that are sent nothing. */
+  readonly omitted: readonly NodeId[];
+  /** Whether the replica is healthy, so that it is worth waiting for if it lags. */
   readonly isUsable: (nodeId: NodeId) => boolean;
   /** The upload is a step of freeing space, so a nearly full replica accepts it. */
   readonly freesSpace: boolean;
@@ -153,6 +159,7 @@ export class UploadFanOut {
     const splitter = new StripeSplitter(this.#options.chunkBytes, dataShards);
     const digest = source.getSha256 === undefined ? createHash('sha256') : null;
     let size = 0;
+    for (const { nodeId, sender } of this.#replicas) if (this.#task.omitted.includes(nodeId)) sender.drop();
     for (;;) {
       const buffer = await source.next().catch(() => 'aborted' as const);
       if (buffer === 'aborted')
@@ -270,19 +277,29 @@ export class UploadFanOut {
         await this.#waitForChange();
         continue;
       }
-      const spare = dataShards === 1 ? readable : this.#tallyShards(predicate);
-      if (spare.isReached || spare.isImpossible(this.#findUnreachable())) return true;
+      if (this.#hasEnoughHolders(predicate)) return true;
       if ((await this.#deps.sleeper.withTimeout(this.#waitForChange(), SHARD_GRACE.baseMs)) === null)
         for (const { sender } of this.#replicas) if (!predicate(sender)) sender.drop();
     }
   }
 
-  #findUnreachable(): ReadonlySet<NodeId> {
-    return new Set(this.#replicas.flatMap(({ nodeId, sender }) => (sender.isUnreachable ? [nodeId] : [])));
+  /** Whether C1 is met, or waiting would not help. A body that will be restaged gets every shard that it can. */
+  #hasEnoughHolders(predicate: SenderPredicate): boolean {
+    const quorum = this.#tallyShards(predicate);
+    if (quorum.isReached) return true;
+    const isCopy = this.#task.dataShards === 1;
+    // A replica that misses a copy downloads it on ACCEPT, which is then waited for.
+    const failing = this.#replicas.filter(({ sender }) => (isCopy ? sender.hasFailed : sender.isUnreachable));
+    const suspected = new Set(failing.map(({ nodeId }) => nodeId));
+    if (!quorum.isImpossible(suspected)) return false;
+    const isPending = ({ nodeId }: Replica): boolean =>
+      this.#task.isUsable(nodeId) && quorum.mayVote(nodeId, suspected) && !quorum.voters.includes(nodeId);
+    return isCopy || !this.#replicas.some(isPending);
   }
 
   #tallyShards(predicate: SenderPredicate): JointQuorum {
-    return this.#tally(createShardQuorum(this.#task.sets, this.#task.dataShards, this.#deps.rules), predicate);
+    const { sets, dataShards, domains } = this.#task;
+    return this.#tally(createShardQuorum(sets, dataShards, this.#deps.rules, domains), predicate);
   }
 
   #tally(quorum: JointQuorum, predicate: SenderPredicate): JointQuorum {

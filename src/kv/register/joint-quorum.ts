@@ -5,6 +5,7 @@
  * Duplicate votes count once, and nodes outside both sets never count. Cost: O(n) per reply, with n <= 6. Source:
  * [Raft] "Cluster membership changes" (joint consensus); protocol R4, L7.
  */
+import { survivesLoss, type FailureDomain } from '../../common/domain/domain-survival.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 
@@ -31,16 +32,26 @@ export function getVotingSets(sets: ReplicaSets, rules: Rules): ReplicaSets {
   return { old: rules.jointQuorum ? sets.old : sets.new, new: sets.new, isMoving: false };
 }
 
+/** Requires `dataShards` voters outside each of the domains (C1). */
+export interface DomainSpread {
+  readonly domains: readonly FailureDomain[];
+  readonly dataShards: number;
+}
+
+const NO_SPREAD: DomainSpread = { domains: [], dataShards: 1 };
+
 export class JointQuorum {
   readonly #sets: ReplicaSets;
   readonly #minVotes: number;
+  readonly #spread: DomainSpread;
   readonly #voters: NodeId[] = [];
   readonly #failedNodes: NodeId[] = [];
 
   /** @param minVotes - The votes needed in each set, if that is more than its majority. */
-  constructor(sets: ReplicaSets, minVotes = 0) {
+  constructor(sets: ReplicaSets, minVotes = 0, spread = NO_SPREAD) {
     this.#sets = sets;
     this.#minVotes = minVotes;
+    this.#spread = spread;
   }
 
   /** Records a vote in favor. A node that failed earlier may still vote on a retry. */
@@ -61,7 +72,8 @@ export class JointQuorum {
     const { old, new: newSet, isMoving } = this.#sets;
     return (
       this.#countVotes(old) >= this.#getThreshold(old) &&
-      (!isMoving || this.#countVotes(newSet) >= this.#getThreshold(newSet))
+      (!isMoving || this.#countVotes(newSet) >= this.#getThreshold(newSet)) &&
+      this.#isSpread((id) => this.#voters.includes(id))
     );
   }
 
@@ -71,8 +83,19 @@ export class JointQuorum {
     const { old, new: newSet, isMoving } = this.#sets;
     return (
       this.#countPossibleVotes(old, suspected) < this.#getThreshold(old) ||
-      (isMoving && this.#countPossibleVotes(newSet, suspected) < this.#getThreshold(newSet))
+      (isMoving && this.#countPossibleVotes(newSet, suspected) < this.#getThreshold(newSet)) ||
+      !this.#isSpread((id) => this.mayVote(id, suspected))
     );
+  }
+
+  /** Returns whether the node has voted, or is still expected to. */
+  mayVote(nodeId: NodeId, suspected: ReadonlySet<NodeId> | null): boolean {
+    return this.#voters.includes(nodeId) || !(this.#failedNodes.includes(nodeId) || suspected?.has(nodeId) === true);
+  }
+
+  #isSpread(isVoter: (nodeId: NodeId) => boolean): boolean {
+    const { domains, dataShards } = this.#spread;
+    return domains.every((domain) => survivesLoss(domain, isVoter, dataShards));
   }
 
   #getThreshold(set: readonly NodeId[]): number {
@@ -87,9 +110,7 @@ export class JointQuorum {
 
   #countPossibleVotes(set: readonly NodeId[], suspected: ReadonlySet<NodeId> | null): number {
     let count = 0;
-    for (const id of set) {
-      if (this.#voters.includes(id) || !(this.#failedNodes.includes(id) || suspected?.has(id) === true)) count++;
-    }
+    for (const id of set) if (this.mayVote(id, suspected)) count++;
     return count;
   }
 }

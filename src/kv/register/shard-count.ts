@@ -1,4 +1,5 @@
 /** How many shards a new coded body is given, and how many it needs before a round may propose it (C1). */
+import type { FailureDomain } from '../../common/domain/domain-survival.ts';
 import type { ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -6,12 +7,18 @@ import { JointQuorum, type ReplicaSets } from './joint-quorum.ts';
 
 /**
  * Returns the k of a new body. Each unusable replica lowers it by one, so that the others still store all the parity
- * of the code. 1 means full copies.
+ * of the code. It is at most the number of usable replicas outside each of the `domains`. 1 means full copies.
  */
-export function chooseDataShards(code: ErasureCode, sets: ReplicaSets, isUsable: (nodeId: NodeId) => boolean): number {
+export function chooseDataShards(
+  code: ErasureCode,
+  sets: ReplicaSets,
+  isUsable: (nodeId: NodeId) => boolean,
+  domains: readonly FailureDomain[] = [],
+): number {
   const countUsable = (set: readonly NodeId[]): number => set.filter(isUsable).length;
   const usableCount = Math.min(countUsable(sets.old), sets.isMoving ? countUsable(sets.new) : Infinity);
-  return Math.max(1, Math.min(code.dataShards, usableCount - code.parityShards));
+  const outsideCounts = domains.map(({ outside }) => countUsable(outside));
+  return Math.max(1, Math.min(code.dataShards, usableCount - code.parityShards, ...outsideCounts));
 }
 
 /** Returns the number of shards with which a body survives the loss of one more. */
@@ -19,8 +26,18 @@ export function getRequiredShards(dataShards: number, rules: Rules): number {
   return rules.spareShard ? dataShards + 1 : dataShards;
 }
 
-/** Returns the quorum of replicas that must hold a shard. Their shards are distinct, because their slots are (C5). */
-export function createShardQuorum(sets: ReplicaSets, dataShards: number, rules: Rules): JointQuorum {
+/**
+ * Returns the quorum of replicas that must hold a shard, or with one data shard a copy. Their shards are distinct,
+ * because their slots are (C5).
+ */
+export function createShardQuorum(
+  sets: ReplicaSets,
+  dataShards: number,
+  rules: Rules,
+  domains: readonly FailureDomain[] = [],
+): JointQuorum {
+  const spread = { domains, dataShards };
+  if (dataShards === 1) return new JointQuorum(sets, 0, spread);
   const counted = rules.jointCount ? sets : { ...sets, isMoving: false };
-  return new JointQuorum(counted, getRequiredShards(dataShards, rules));
+  return new JointQuorum(counted, getRequiredShards(dataShards, rules), spread);
 }

@@ -12,11 +12,13 @@
  * only if that history reaches back to the client's first attempt.
  *
  * A round introduces a coded body only once enough promises report a pinned shard of it (C1). That is usually more than
- * a quorum, so the proposal may have to wait for further replies.
+ * a quorum, so the proposal may have to wait for further replies. Likewise, an update that is chosen within one host or
+ * zone finishes only once a replica outside has accepted it too, or none of them can.
  *
  * Source: [CASPaxos] "The protocol"; protocol#writes, R4 to R9.
  */
 import { compareBallots, maxBallot, toUpperBoundBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { survivesLoss, type FailureDomain } from '../../common/domain/domain-survival.ts';
 import { getOperationPrefix, type NodeId, type OpId } from '../../common/domain/ids.ts';
 import { isLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
 import { KEEP, type NotApplied, type RegisterState } from '../../common/domain/register-update.ts';
@@ -91,6 +93,15 @@ export interface FirstAttemptTime {
   readonly isFromClient: boolean;
 }
 
+/** The hosts and zones whose loss an update must survive (C1). */
+export interface Protection {
+  readonly domains: readonly FailureDomain[];
+  /** Replicas whose ACCEPT is not waited for. May change during the round. */
+  readonly stalled: ReadonlySet<NodeId>;
+}
+
+const NO_PROTECTION: Protection = { domains: [], stalled: NO_NODES };
+
 interface ReplicaReport {
   readonly nodeId: NodeId;
   readonly accepted: AcceptedValue | null;
@@ -110,6 +121,9 @@ export class WriteOperation {
   #phase: 'idle' | 'preparing' | 'fetching-history' | 'counting-shards' | 'accepting' | 'finished' = 'idle';
   #ballot: Ballot = ZERO_BALLOT;
   #suspected = NO_NODES;
+  #protection = NO_PROTECTION;
+  /** The replicas that rejected this round's ACCEPT. */
+  #rejecters: NodeId[] = [];
   #firstSent: FirstAttemptTime | null = null;
   #histories: readonly (readonly OpResult[])[] | null = null;
   #promises!: JointQuorum;
@@ -139,6 +153,11 @@ export class WriteOperation {
   /** Offers a restaged body from the next round on. The operation remembers its earlier proposals. */
   replaceBody(body: RecordBody, skipsShardCount: boolean): void {
     if (this.#intent.kind === 'update') this.#intent = { ...this.#intent, body, skipsShardCount };
+  }
+
+  /** Applies from the next round on. */
+  protect(protection: Protection): void {
+    this.#protection = protection;
   }
 
   /** Whether an ACCEPT for this operation was sent or observed. If so, reporting "not applied" requires proof. */
@@ -185,14 +204,16 @@ export class WriteOperation {
     this.#watermark = ZERO_BALLOT;
     this.#conflictingBallot = ZERO_BALLOT;
     this.#replicaReports = [];
+    this.#rejecters = [];
     this.#resultWhenChosen = null;
     const { intent } = this;
     const isCounted = intent.kind === 'update' && intent.skipsShardCount !== true && this.#rules.countInPromise;
     const dataShards = isCounted ? intent.body?.dataShards : undefined;
+    const { domains } = this.#protection;
     this.#shardCount =
       dataShards === undefined
         ? null
-        : { quorum: createShardQuorum(sets, dataShards, this.#rules), unresponsive: [], propose: null };
+        : { quorum: createShardQuorum(sets, dataShards, this.#rules, domains), unresponsive: [], propose: null };
   }
 
   onPrepareReply(nodeId: NodeId, report: PromiseReport): WriteStep {
@@ -243,9 +264,29 @@ export class WriteOperation {
   onAcceptReply(nodeId: NodeId, state: 'accepted' | 'rejected' | 'body-missing', promised: Ballot): WriteStep {
     if (state === 'accepted') this.#accepts.recordVote(nodeId);
     if (this.#phase !== 'accepting') return WAIT;
-    if (state !== 'accepted') return this.#recordFailure(this.#accepts, nodeId, promised);
+    if (state === 'rejected') this.#rejecters.push(nodeId);
+    const step = state === 'accepted' ? WAIT : this.#recordFailure(this.#accepts, nodeId, promised);
+    return step.kind === 'wait' ? this.#checkAccepts() : step;
+  }
+
+  /** Finishes once the value is chosen, and lies outside each domain that has a usable replica outside it (C1). */
+  #checkAccepts(): WriteStep {
     if (!this.#accepts.isReached || this.#resultWhenChosen === null) return WAIT;
-    return this.#finish(this.#resultWhenChosen);
+    const exposed = this.#listExposedDomains(this.#accepts);
+    const isAwaited = (id: NodeId): boolean =>
+      this.#accepts.mayVote(id, this.#suspected) && !this.#protection.stalled.has(id);
+    if (exposed.some((domain) => survivesLoss(domain, isAwaited, 1))) return WAIT;
+    if (!exposed.some((domain) => survivesLoss(domain, (id) => this.#rejecters.includes(id), 1)))
+      return this.#finish(this.#resultWhenChosen);
+    // A replica that rejects a ballot is usable, and will accept a higher one.
+    this.#phase = 'idle';
+    return { kind: 'retry', conflictingBallot: this.#conflictingBallot };
+  }
+
+  /** Returns the domains that contain all voters. Empty unless this operation may have changed the value. */
+  #listExposedDomains({ voters }: JointQuorum): readonly FailureDomain[] {
+    if (!this.hasProposed) return [];
+    return this.#protection.domains.filter((domain) => !survivesLoss(domain, (id) => voters.includes(id), 1));
   }
 
   onPrepareFailure(nodeId: NodeId): WriteStep {
@@ -268,7 +309,7 @@ export class WriteOperation {
   }
 
   onAcceptFailure(nodeId: NodeId): WriteStep {
-    return this.#phase === 'accepting' ? this.#recordFailure(this.#accepts, nodeId, ZERO_BALLOT) : WAIT;
+    return this.onAcceptReply(nodeId, 'body-missing', ZERO_BALLOT);
   }
 
   #recordFailure(quorum: JointQuorum, nodeId: NodeId, promised: Ballot): WriteStep {
@@ -397,7 +438,8 @@ export class WriteOperation {
     // A quorum has no value, so none is chosen. An earlier ACCEPT of this operation may still exist on another replica.
     if (highest === null) return this.#finish(this.#sentProposal === null ? result : { kind: 'unknown' });
     const isChosen = this.#highestValueQuorum.isReached && (this.#sentProposal === null || result.kind === 'applied');
-    if (isChosen && !forceWriteBack) return this.#finish(result);
+    const isExposed = this.#listExposedDomains(this.#highestValueQuorum).length > 0;
+    if (isChosen && !isExposed && !forceWriteBack) return this.#finish(result);
     const bodyId = getBodyId(highest.record);
     const holders =
       bodyId === null

@@ -6,21 +6,30 @@
  * sooner. Source: protocol#large-bodies, R6.
  */
 import { hash } from 'node:crypto';
+import { getDataShardsFor } from '../../common/domain/domain-survival.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
 import { createFileBodyId, deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { CopyBodyRequest, NotApplied, StagedBody, StageOutcome } from '../../common/domain/register-update.ts';
+import type { Rules } from '../../common/domain/rules.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findReplicasOfName, isRemoved, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { BodyHolds } from '../bodies/body-holds.ts';
 import { readInline } from '../bodies/inline-body.ts';
 import { LinkFanOut } from '../bodies/link-fan-out.ts';
 import type { WriteRejection } from '../bodies/rejection.ts';
+import { listDispensableSlowReplicas } from '../bodies/slow-replicas.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
-import { UploadFanOut, type UploadFanOutOptions } from '../bodies/upload-fan-out.ts';
-import { chooseDataShards } from '../register/shard-count.ts';
-import { checkCapacity, getBodySourceDeps, rankReplicas, type OperationContext } from './operation-context.ts';
+import { UploadFanOut, type UploadFanOutOptions, type UploadTask } from '../bodies/upload-fan-out.ts';
+import { chooseDataShards, createShardQuorum } from '../register/shard-count.ts';
+import {
+  checkCapacity,
+  getBodySourceDeps,
+  listWriteDomains,
+  rankReplicas,
+  type OperationContext,
+} from './operation-context.ts';
 import { stageAgain, StagedFile, type StagedFileDeps, type Upload, type UploadPlan } from './staged-file.ts';
 
 export interface BodyStagerOptions {
@@ -173,12 +182,9 @@ export class BodyStager {
       return { code: 'DHT_ERR_OVERLOADED', detail: 'too many concurrent large uploads' };
     const { layout } = view;
     const sets = findReplicasOfName(view.layout, name);
-    const isUsable = (nodeId: NodeId): boolean => !plan.isExcluded(nodeId) && isHealthy(view, nodeId, freesSpace);
-    const isCoded = layout.code !== undefined && getNamePosition(name, layout.keyBits) !== SYSTEM_POSITION;
     const isRecode = purpose === 'recode';
-    // A rebalance that drops replicas waits for the recode, which therefore must not wait for those replicas.
-    const needed = isRecode ? { ...sets, old: sets.new } : sets;
-    const dataShards = Math.min(plan.maxDataShards, isCoded ? chooseDataShards(layout.code, needed, isUsable) : 1);
+    const shards = planShards(view, sets, plan, rules);
+    const { dataShards } = shards;
     if (isRecode && dataShards !== plan.maxDataShards)
       return { code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas are available for the code' };
     const weight = getUploadWeight(dataShards, sets.old.length);
@@ -187,7 +193,7 @@ export class BodyStager {
     const fanOut = new UploadFanOut(
       { caller, sleeper: largeBodies.sleeper, rules },
       this.#getUploadOptions(dataShards, weight),
-      { layout, sets, name, bodyId, dataShards, isUsable, freesSpace, isRecode },
+      { layout, sets, name, bodyId, ...shards, freesSpace, isRecode },
     );
     const result = await this.#holds.holdDuring(
       name,
@@ -223,9 +229,10 @@ export class BodyStager {
     const bodyId = rules.ownLink ? deriveLinkId(sourceBodyId, random.hex(8)) : sourceBodyId;
     // Unlike a majority, k + 1 links can be out of reach for a whole outage.
     const suspected = source.body.dataShards === undefined ? null : view.unreachable;
+    const domains = listWriteDomains(view, sets, getNamePosition(name, view.layout.keyBits), rules);
     const fanOut = new LinkFanOut(
       { caller, sleeper: largeBodies.sleeper, rules },
-      { callTimeoutMs: options.bodies.progressTimeoutMs, graceMs: options.callTimeoutMs, suspected },
+      { callTimeoutMs: options.bodies.progressTimeoutMs, graceMs: options.callTimeoutMs, suspected, domains },
       view.layout,
       sets,
       { kind: 'link', name, bodyId, sourceName, sourceBodyId, freesSpace },
@@ -263,8 +270,39 @@ function isRejection(result: WriteRejection | null): boolean {
   return result !== null;
 }
 
-function isHealthy({ layout, unreachable, overload }: ClusterView, nodeId: NodeId, freesSpace: boolean): boolean {
-  if (unreachable.has(nodeId) || overload.slow.has(nodeId) || isRemoved(layout, nodeId)) return false;
+/** Chooses the k of an upload, and the replicas that it relies on. */
+function planShards(
+  view: ClusterView,
+  sets: ReplicaSets,
+  plan: UploadPlan,
+  rules: Rules,
+): Pick<UploadTask, 'dataShards' | 'domains' | 'isUsable' | 'omitted'> {
+  const { layout, overload } = view;
+  const position = getNamePosition(plan.name, layout.keyBits);
+  const isRecode = plan.purpose === 'recode';
+  // A rebalance that drops replicas waits for the recode, which therefore must not wait for those replicas.
+  const needed = isRecode ? { ...sets, old: sets.new } : sets;
+  const domains = listWriteDomains(view, needed, position, rules);
+  const canStore = (id: NodeId): boolean => !plan.isExcluded(id) && isAvailable(view, id, plan.freesSpace);
+  const isUsable = (id: NodeId): boolean => canStore(id) && !overload.slow.has(id);
+  const { code } = layout;
+  const defaults = { domains, isUsable, omitted: [] };
+  if (code === undefined || position === SYSTEM_POSITION) return { ...defaults, dataShards: 1 };
+  const choose = (isCounted: (id: NodeId) => boolean): number =>
+    Math.min(plan.maxDataShards, chooseDataShards(code, needed, isCounted, domains));
+  if (isRecode || !rules.relieveSlowDisk) return { ...defaults, dataShards: choose(isUsable) };
+  // Slow replicas lower k only if the write would otherwise wait for them, and they are then left out.
+  const slow = listDispensableSlowReplicas(view, sets);
+  const dataShards = choose(canStore);
+  if (sets.all.some((id) => !canStore(id) && !slow.includes(id))) return { ...defaults, dataShards };
+  const quorum = createShardQuorum(sets, dataShards, rules, domains);
+  const keepsShare = dataShards === getDataShardsFor(layout, sets.all.length) && !quorum.isImpossible(new Set(slow));
+  if (keepsShare || slow.length === 0) return { ...defaults, dataShards };
+  return { ...defaults, dataShards: choose(isUsable), omitted: slow };
+}
+
+function isAvailable({ layout, unreachable, overload }: ClusterView, nodeId: NodeId, freesSpace: boolean): boolean {
+  if (unreachable.has(nodeId) || isRemoved(layout, nodeId)) return false;
   return freesSpace || !overload.full.has(nodeId);
 }
 

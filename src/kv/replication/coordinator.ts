@@ -117,6 +117,7 @@ export class Coordinator implements Registers {
       ...deps,
       ballots: new HybridClock(),
       acceptedBallots: this.acceptedBallots,
+      stalledReplicas: new Set(),
       timers,
       largeBodies,
       retries: new RetryBudget(deps.clock.monotonicNow(), options.retries),

@@ -4,9 +4,12 @@
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
+import { listRequiredDomains, type FailureDomain } from '../../common/domain/domain-survival.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { NotApplied } from '../../common/domain/register-update.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
@@ -14,7 +17,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { HybridClock } from '../register/hybrid-clock.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicasOfName, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicasOfName, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import type { ReadAheadBudget, RemoteBodyReaderOptions } from '../bodies/body-reader.ts';
 import { buildOutOfSpaceRejection } from '../bodies/rejection.ts';
@@ -86,6 +89,8 @@ export interface OperationContext {
   readonly rules: Rules;
   readonly ballots: HybridClock;
   readonly acceptedBallots: AcceptedBallots;
+  /** Replicas whose last ACCEPT got no reply, and no PREPARE since. They may still answer pings. */
+  readonly stalledReplicas: Set<NodeId>;
   readonly timers: OperationTimers;
   readonly largeBodies: LargeBodies;
   readonly retries: RetryBudget;
@@ -109,6 +114,20 @@ export function rankReplicas(view: ClusterView, sets: ReplicaSets): readonly Nod
   if (unreachable.size + overload.slow.size === 0) return sets.all;
   const getRank = (id: NodeId): number => (unreachable.has(id) ? 2 : overload.slow.has(id) ? 1 : 0);
   return sets.all.toSorted((a, b) => getRank(a) - getRank(b));
+}
+
+/** Returns the hosts and zones whose loss a write must survive (C1), during a rebalance in both replica sets. */
+export function listWriteDomains(
+  { layout, unreachable }: ClusterView,
+  sets: ReplicaSets,
+  position: Position,
+  rules: Rules,
+): readonly FailureDomain[] {
+  if (!rules.countDomains) return [];
+  const isUp = (id: NodeId): boolean => !unreachable.has(id) && !isRemoved(layout, id);
+  const dataShards = position === SYSTEM_POSITION ? 1 : undefined;
+  const domains = listRequiredDomains(layout, sets.old, isUp, dataShards);
+  return sets.isMoving ? [...domains, ...listRequiredDomains(layout, sets.new, isUp, dataShards)] : domains;
 }
 
 /** Returns whether the replicas that still have space for client uploads are too few to form a quorum. */

@@ -37,6 +37,7 @@ import { DownloadProgress } from '../bodies/download-progress.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import {
   createDeadline,
+  listWriteDomains,
   rankReplicas,
   takeBackoffDelayMs,
   shortenDeadlineIfUnreachable,
@@ -181,6 +182,7 @@ export class QuorumWrite {
     };
     this.#round = round;
     this.#attempt++;
+    this.#protect(round);
     this.#operation.begin(ballot, sets, view.unreachable, this.#task.firstSent, (id) => isRemoved(layout, id));
     const { name, origin } = this.#task;
     const { intent } = this.#operation;
@@ -193,6 +195,16 @@ export class QuorumWrite {
     for (const id of rankReplicas(view, sets)) this.#prepare(round, id, sent);
   }
 
+  #protect({ view, sets, position }: Round): void {
+    if (this.#operation.intent.kind !== 'update') return;
+    const { rules, stalledReplicas } = this.#context;
+    const file = Buffer.isBuffer(this.#body) ? null : this.#body;
+    // Like its upload, a recode does not depend on departing replicas.
+    const needed = file?.isRecode === true ? { ...sets, old: sets.new } : sets;
+    const domains = file?.skipsDomains === true ? [] : listWriteDomains(view, needed, position, rules);
+    this.#operation.protect({ domains, stalled: stalledReplicas });
+  }
+
   #prepare(round: Round, id: NodeId, request: PrepareRequest): void {
     const target = toTarget(round.view.layout, id);
     const onFailure = (): void => {
@@ -200,6 +212,7 @@ export class QuorumWrite {
     };
     void this.#context.caller.call<'prepare'>(target, request, this.#getCallTimeoutMs()).then((outcome) => {
       const reply = getReply(outcome);
+      if (reply?.kind === 'prepare-reply') this.#context.stalledReplicas.delete(id);
       // The owner may reply after the round has ended.
       if (reply?.kind === 'prepare-reply' && reply.isContended) this.#task.onContended();
       if (round !== this.#round) return;
@@ -235,6 +248,7 @@ export class QuorumWrite {
     void this.#context.caller.call<'accept'>(target, request, this.#getCallTimeoutMs()).then((outcome) => {
       const reply = getReply(outcome);
       round.acceptsInFlight--;
+      if (outcome.kind === 'no-reply') this.#context.stalledReplicas.add(id);
       if (reply?.kind === 'accept-reply' && reply.state === 'accepted') round.ackCount++;
       if (round.isChosen) this.#recordWriteMetric(round);
       if (reply?.kind === 'accept-reply' && reply.state === 'body-missing') this.#onBodyMissing(round, id);

@@ -66,6 +66,7 @@ import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { ReadQueue } from '../bodies/read-queue.ts';
 import { serveChunkFetch } from '../bodies/chunk-server.ts';
+import { postponesShard } from '../bodies/slow-replicas.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
 import type { UploadSessions } from '../bodies/upload-sessions.ts';
 import { HotKeyHistory, type HotKeyHistoryOptions } from './hot-key-history.ts';
@@ -232,7 +233,7 @@ export class Replica {
           await this.#storeAccepted(key, request);
           return buildAcceptReply(request.epoch, 'accepted', request.ballot);
         case 'fetch-body': {
-          const rejection = store.checkCapacity(key, origin);
+          const rejection = store.checkCapacity(key, origin) ?? this.#checkSlowDisk(key, request);
           if (rejection !== null) return toFaultReply(rejection);
           if (body?.where === 'file') {
             if (wasFetched) return buildAcceptReply(request.epoch, 'body-missing', state.promised);
@@ -255,6 +256,13 @@ export class Replica {
           return assertNever(decision);
       }
     }
+  }
+
+  /** A write-back is never postponed, because a read may need this vote. */
+  #checkSlowDisk(key: ObjectKey, { record, ballot }: AcceptRequest): DhtError | null {
+    if (record.kind !== 'object' || record.body.where !== 'file' || !equalBallots(record.version, ballot)) return null;
+    if (!postponesShard(this.#deps.views.current(), key, record.body.dataShards)) return null;
+    return new DhtError('DHT_ERR_OVERLOADED', 'the disk is slow');
   }
 
   /**

@@ -12,7 +12,7 @@ import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { BodyReport } from '../../rpc/protocol/lost-body-messages.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';
 import type { BodyHolds } from '../bodies/body-holds.ts';
-import type { WriteRejection } from '../bodies/rejection.ts';
+import { isOutOfSpace, type WriteRejection } from '../bodies/rejection.ts';
 import { createReplicaBodyOpener } from './large-body.ts';
 import type { OperationContext } from './operation-context.ts';
 
@@ -62,6 +62,7 @@ export class StagedFile {
   #upload: Upload;
   #isRestaged = false;
   #skipsShardCount: boolean;
+  #skipsDomains = false;
 
   constructor(deps: StagedFileDeps, upload: Upload, origin: StagedFileOrigin = {}) {
     this.#deps = deps;
@@ -80,6 +81,15 @@ export class StagedFile {
 
   get holders(): readonly NodeId[] {
     return this.#upload.holders;
+  }
+
+  /** Whether k + 1 links suffice, because a delete must succeed on full disks. They are as safe as their source. */
+  get skipsDomains(): boolean {
+    return this.#skipsDomains;
+  }
+
+  get isRecode(): boolean {
+    return this.#origin.isRecode === true;
   }
 
   /** See `UpdateIntent.skipsShardCount`. */
@@ -120,6 +130,10 @@ export class StagedFile {
     const result = source === undefined ? await copy(this.#upload) : await this.#copyLink(source, copy);
     if (result === 'lost') {
       this.#skipsShardCount = true;
+      return null;
+    }
+    if ('code' in result && isOutOfSpace(result) && this.#origin.freesSpace === true && !this.#skipsDomains) {
+      this.#skipsDomains = true;
       return null;
     }
     if ('code' in result) return toRetriable(result);

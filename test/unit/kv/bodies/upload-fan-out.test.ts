@@ -43,7 +43,7 @@ class Upload {
     this.result = new UploadFanOut(
       { caller: { call } as PeerCaller, sleeper: new Sleeper(this.clock), rules: ALL_RULES },
       { chunkBytes, windowBytes: 2 * chunkBytes, lagBytes: 4 * chunkBytes, ...timeouts },
-      { ...task, isUsable: () => true, freesSpace: false, isRecode: false },
+      { ...task, domains: [], omitted: [], isUsable: () => true, freesSpace: false, isRecode: false },
     ).run(this.source);
   }
 

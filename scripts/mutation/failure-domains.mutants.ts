@@ -1,0 +1,18 @@
+/** Mutants for the checks that keep data outside each host and zone (C1). */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const TESTS = ['test/simulation/must-fail/domain-rules.slow.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/kv/bodies/body-sweeper.ts', TESTS, [
+    ['a displaced shard is deleted although a host needs it', '!isNeeded(i)', 'true'],
+  ]),
+  ...createMutants('src/kv/register/write-operation.ts', TESTS, [
+    ['a rejected ACCEPT counts as an unusable replica', 'this.#rejecters.includes(id)', 'false'],
+  ]),
+  ...createMutants(
+    'src/cluster/layout/next-layout.ts',
+    ['test/unit/cluster/layout/domain-catch-up.test.ts'],
+    [['a rebalance ends with its data on one host', 'awaitsDomain(layout, sets, input)', 'false']],
+  ),
+];
