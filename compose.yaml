@@ -10,8 +10,9 @@ x-environment: &environment
   DHT_CLUSTER_SECRET: ${DHT_CLUSTER_SECRET:?set this variable in .env}
   DHT_ROOT_ACCESS_KEY: ${DHT_ROOT_ACCESS_KEY:?set this variable in .env}
   DHT_ROOT_SECRET_KEY: ${DHT_ROOT_SECRET_KEY:?set this variable in .env}
-  # A new node joins through any reachable seed. Only the first seed can bootstrap the cluster.
+  # A new cluster forms only when all three nodes are empty, so a node that has lost its volume rejoins.
   DHT_JOIN: node1:7400,node2:7400,node3:7400
+  DHT_BOOTSTRAP_EXPECT: "3"
 
 services:
   node1:

@@ -17,6 +17,16 @@ export const MUTANTS: readonly Mutant[] = [
     ['a copy accepts the original cluster', 'this.#isCopy && this.#avoided.has(peer.advertise)', 'false'],
     ['an outdated process takes over an address', 'peer.bootCount <= contact.bootCount', 'false'],
   ]),
+  ...createMutants(
+    'src/node/lifecycle/cluster-conflicts.ts',
+    ['test/simulation/cluster/second-cluster.slow.test.ts'],
+    [
+      ['an established cluster is fenced', 'return ageMs < NEW_CLUSTER_MS', 'return true'],
+      ['a restart lifts the fence', 'this.#state = saved', 'this.#state = { ...saved, fence: null }'],
+      ['silence lifts the fence', "!== 'unlisted'", "=== 'listed'"],
+      ['any rejected peer fences', "result === 'listed'", 'true'],
+    ],
+  ),
   ...createMutants('src/rpc/peer/peer-server.ts', DIAL_BACK_TESTS, [
     ['any peer is dialed back', '!local.isMember(peer.nodeId) || ', ''],
   ]),

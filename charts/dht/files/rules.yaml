@@ -59,12 +59,13 @@ groups:
       - alert: DhtRingSplitBrain
         expr: |
           count by (namespace, job) (count by (namespace, job, cluster_id) (dht_node_info{job="dht"} == 1)) > 1
+            or max by (namespace, job) (dht_cluster_health_cause{job="dht",cause="split-brain"}) == 1
         for: 2m
         labels:
           severity: critical
         annotations:
-          summary: "One release contains multiple clusters."
-          description: "Nodes of {{ $labels.job }} report {{ $value }} different cluster IDs. Separate clusters never merge."
+          summary: "One deployment contains multiple clusters."
+          description: "Nodes of {{ $labels.job }} report different cluster IDs, or a conflict with another cluster. Separate clusters never merge."
           runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRingSplitBrain.md
       - alert: DhtMemberDown
         expr: |

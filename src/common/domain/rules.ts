@@ -84,6 +84,8 @@ export interface Rules {
   readonly amnesiaCheck: boolean;
   /** R16: an empty disk gets a new node ID, so the node cannot violate promises that it lost. */
   readonly emptyDiskGetsNewId: boolean;
+  /** A new cluster on one machine rejects writes if another cluster expects a member at its address. */
+  readonly fenceSecondCluster: boolean;
   /** R12: if a promise or watermark blocks a repair, the write-back uses a ballot above both. */
   readonly antiEntropyRaisesBallot: boolean;
   /** R13: a tombstone is purged only when all replicas hold it, not just a quorum. */
@@ -181,6 +183,7 @@ export const ALL_RULES: Rules = {
   cleanupRequiresAllAcks: true,
   amnesiaCheck: true,
   emptyDiskGetsNewId: true,
+  fenceSecondCluster: true,
   antiEntropyRaisesBallot: true,
   purgeRequiresAllReplicas: true,
   purgeRaisesWatermark: true,

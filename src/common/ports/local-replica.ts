@@ -31,7 +31,8 @@ export interface LocalPage {
   readonly next: string | null;
 }
 
-export type StateFile = 'scan-cursor' | 'scan-counts' | 'auth-state' | 'auth-mode' | 'token-state' | 'lost-keys';
+export type StateFile =
+  'scan-cursor' | 'scan-counts' | 'auth-state' | 'auth-mode' | 'token-state' | 'lost-keys' | 'cluster-conflicts';
 
 export interface LocalReplica {
   /** Returns null unless the node is a member of a cluster. */

@@ -4,6 +4,7 @@ import type { GetOutcome, GetRequest } from '../../common/domain/object-operatio
 import type { Registers, UpdateOutcome, UpdateRequest } from '../../common/domain/register-update.ts';
 import { isReservedName } from '../../common/domain/reserved-name.ts';
 import type { ClientOperation } from '../../common/pacing/background-throttle.ts';
+import { FENCED_REASON } from '../status/cluster-conflict.ts';
 import type { NodeContext } from './node-context.ts';
 import type { StatusReporter } from './status-reporter.ts';
 
@@ -11,8 +12,8 @@ type NotReady<K extends string> = Promise<{ kind: K; code: ErrorCode; detail: st
 
 /**
  * Wraps the coordinator for client requests. Operations fail with `DHT_ERR_NOT_READY` before the node has joined a
- * cluster and after it has terminated. Operation latency is recorded so that background transfers can be throttled when
- * clients slow down.
+ * cluster and after it has terminated, and so do writes while it is fenced. Operation latency is recorded so that
+ * background transfers can be throttled when clients slow down.
  */
 export function createClientOperations(node: NodeContext, status: StatusReporter): Registers {
   const { getComponents } = node;
@@ -22,6 +23,17 @@ export function createClientOperations(node: NodeContext, status: StatusReporter
     const view = getComponents().member.driver.current();
     if (node.getTermination() === null && view !== null) return null;
     return Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_NOT_READY', detail: status.state().detail });
+  }
+
+  function rejectIfFenced(): NotReady<'not-applied'> | null {
+    if (!getComponents().conflicts.isFenced) return null;
+    return Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_NOT_READY', detail: FENCED_REASON });
+  }
+
+  function write<T>(operation: () => Promise<T>): Promise<T | Awaited<NotReady<'not-applied'>>> {
+    const run = (): Promise<T | Awaited<NotReady<'not-applied'>>> =>
+      rejectIfFenced() ?? rejectIfNotReady() ?? operation();
+    return getComponents().conflicts.pendingVerdict?.then(run) ?? run();
   }
 
   function rejectReadIfNotReady(): NotReady<'unavailable'> | null {
@@ -50,9 +62,9 @@ export function createClientOperations(node: NodeContext, status: StatusReporter
   }
 
   return {
-    update: (request) => rejectIfNotReady() ?? update(request),
-    stage: (name, data) => rejectIfNotReady() ?? getComponents().coordinator.stage(name, data),
-    copyBody: (request) => rejectIfNotReady() ?? getComponents().coordinator.copyBody(request),
+    update: (request) => write(() => update(request)),
+    stage: (name, data) => write(() => getComponents().coordinator.stage(name, data)),
+    copyBody: (request) => write(() => getComponents().coordinator.copyBody(request)),
     discardBody: (body) => {
       if (node.getTermination() === null) getComponents().coordinator.discardBody(body);
     },

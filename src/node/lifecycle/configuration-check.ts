@@ -9,6 +9,7 @@ import { formatCode, getCodeWidth, getLayoutCode, type ErasureCode } from '../..
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { Log } from '../../common/ports/log.ts';
+import { describeConflict, type ClusterConflict } from '../status/cluster-conflict.ts';
 import type { NodeOptions } from './node-options.ts';
 
 const BOOTSTRAP_FLAGS = [
@@ -29,6 +30,7 @@ export interface ConfigurationCheckDeps {
   readonly getAddressProblem: () => string | null;
   /** Returns why this node has given up joining a cluster, or null. */
   readonly getJoinFailure: () => string | null;
+  readonly conflicts: { readonly conflict: ClusterConflict | null };
 }
 
 interface Problem {
@@ -74,7 +76,7 @@ export class ConfigurationCheck {
 
   /** Logs the problems that have appeared since the previous call. */
   logNewProblems(): void {
-    const problems = [...this.#findProblems(), ...this.#findPlacementProblems()];
+    const problems = [...this.#findProblems(), ...this.#findPlacementProblems(), ...this.#findConflict()];
     for (const { level, message, ...fields } of problems)
       if (!this.#loggedDetails.includes(fields.detail)) this.#deps.log[level](message, fields);
     this.#loggedDetails = problems.map(({ detail }) => detail);
@@ -133,6 +135,17 @@ export class ConfigurationCheck {
     this.#checkedLayout = layout;
     this.#placementProblems = listShardDomainWarnings(layout).map((detail) => ({ level: 'warn', message, detail }));
     return this.#placementProblems;
+  }
+
+  /** Not a warning, because the status has a cause for it. */
+  #findConflict(): readonly Problem[] {
+    const { conflict } = this.#deps.conflicts;
+    if (conflict === null) return [];
+    const { summary, nextStep } = describeConflict(conflict);
+    const detail = `${summary} ${nextStep}`;
+    return [
+      { level: 'error', message: 'Two clusters contend for one address', code: 'DHT_ERR_CLUSTER_FOREIGN', detail },
+    ];
   }
 
   #findIgnoredSettings(): readonly Problem[] {

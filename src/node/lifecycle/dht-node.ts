@@ -227,6 +227,7 @@ export class DhtNode implements NodeService {
 
   #startComponents(): void {
     const { member, scrub, systemRecords, store, repair, discovery } = this.#components;
+    this.#components.conflicts.start();
     discovery.start();
     member.start();
     this.#components.clockMonitor.start();
@@ -526,6 +527,8 @@ export class DhtNode implements NodeService {
       members: layout.members.length,
       voters: layout.voters.length,
     });
+    this.#components.conflicts.onLayout(layout);
+    this.#components.server.rejectForeignPeers();
     this.#components.repair.onLayout(layout);
     this.#components.systemRecords.onLayout();
     this.#components.reporter.onLayout(layout);

@@ -14,6 +14,7 @@ import type { MemberReport } from '../../rpc/protocol/message.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import { sampleLostItems } from '../status/lost-item-pages.ts';
 import { sumRebuildShare } from '../status/shard-health.ts';
+import type { ClusterConflicts } from './cluster-conflicts.ts';
 import type { ConfigurationCheck } from './configuration-check.ts';
 import type { NodeCore } from './node-core.ts';
 
@@ -25,6 +26,7 @@ interface Components extends Pick<
   readonly systemRecords: SystemRecords;
   readonly configuration: ConfigurationCheck;
   readonly dials: Pick<PeerClient, 'hasFailedDial' | 'redial' | 'isRedialing'> | null;
+  readonly conflicts: ClusterConflicts;
   readonly countStuckDeliveries?: (() => number) | undefined;
 }
 
@@ -118,7 +120,7 @@ export class LocalReporter {
       },
       unreachable: unreachable.slice(0, MAX_REPORT_LIST_LENGTH),
       hasKeyringFailure: configuration.hasKeyringFailure,
-      hasSplitBrain: member.membership.fork !== null,
+      hasSplitBrain: member.membership.fork !== null || this.#components.conflicts.conflict !== null,
       settingWarnings: configuration.listSettingWarnings().slice(0, MAX_REPORT_LIST_LENGTH),
       clockSkewMs: Math.abs(this.#components.clockMonitor.skewMs),
       isClockAhead: this.#components.clockMonitor.skewMs > 0,

@@ -43,7 +43,9 @@ import type { HealthService } from './request-router.ts';
 import { getNodeDirectory, openStorage, type NodeStorage } from './node-storage.ts';
 
 export interface NodeComponents
-  extends Omit<NodeCore, 'replication' | 'router'>, Pick<NodePeers, 'addressBook' | 'discovery'> {
+  extends
+    Omit<NodeCore, 'replication' | 'router'>,
+    Pick<NodePeers, 'addressBook' | 'discovery' | 'conflicts' | 'server'> {
   readonly address: NodeAddress;
   readonly store: LocalStore;
   readonly diskMonitor: DiskMonitor;
@@ -99,10 +101,12 @@ export async function assembleNode(
       assertDefined(coreRef.core ?? null, 'node core').router.handle(from, request, remainingMs, epoch),
   };
   const getMember = (): RingMember | null => coreRef.core?.member ?? null;
-  const peers = createNodePeers(deps, options, names, { meters, store, handler, member: getMember });
-  const { caller, addressBook, discovery, listPeers } = peers;
-  const { onCleanupDone } = events;
   const directory = getNodeDirectory(options.dataDirectory, address);
+  const files = new NodeReplica({ store, getView: () => null, disk: diskMonitor.disk, directory });
+  const onFenced = (): void => configuration.logNewProblems();
+  const peers = createNodePeers(deps, options, names, { meters, store, handler, member: getMember, files, onFenced });
+  const { caller, addressBook, discovery, listPeers, conflicts, server } = peers;
+  const { onCleanupDone } = events;
   const measureUsage = (): Omit<CapacitySample, 'atMs'> => {
     const { totalBytes, freeBytes } = store.spaceView();
     return { usedBytes: totalBytes - freeBytes, bodyBytes: store.totals().bodyBytes };
@@ -129,7 +133,7 @@ export async function assembleNode(
       capacity: getCapacity,
       health,
       listPeers,
-      dialBack: (...args) => peers.server.dialBack(...args),
+      dialBack: (...args) => server.dialBack(...args),
       getSweeper: () => sweeper,
       isRestoring,
     },
@@ -146,7 +150,6 @@ export async function assembleNode(
   const file = new SystemCopyFile({ disk: diskMonitor.disk, log: deps.log }, directory);
   const systemRecords = createSystemRecords({ ...deps, caller, store, file }, core, options);
   coreRef.systemRecords = systemRecords;
-  const files = new NodeReplica({ store, getView: () => null, disk: diskMonitor.disk, directory });
   const { lostItems, transfers } = core;
   const lostKeys = new LostKeys({ ...deps, files, lostItems, repair, sleeper: transfers.sleeper });
   store.setAcceptListener((key, name) => {
@@ -160,6 +163,7 @@ export async function assembleNode(
     systemRecords,
     configuration,
     dials: deps.rules.reportFailedDials ? caller : null,
+    conflicts,
     countStuckDeliveries: deps.countStuckDeliveries,
   });
   const collector = new ReportCollector({ clock: deps.clock, caller, views: core.member.driver });
@@ -174,7 +178,8 @@ export async function assembleNode(
     { ...options.tuning.scrub, directory },
   );
 
-  await peers.server.listen(options.listenHost, address.port).catch(closeAndRethrow);
+  await conflicts.load();
+  await server.listen(options.listenHost, address.port).catch(closeAndRethrow);
   repair.start();
   void sweeper.run();
   return {
@@ -189,6 +194,8 @@ export async function assembleNode(
     caller,
     addressBook,
     discovery,
+    conflicts,
+    server,
     coordinator: replication.coordinator,
     eventLog: new EventLog(store.bootCount),
     configuration,
@@ -198,7 +205,7 @@ export async function assembleNode(
     close: async () => {
       // On a full volume, the components stopped below may be blocked on a log write.
       await store.abortSpaceWaits();
-      await Promise.all([caller.stop(), peers.server.stop(), replication.close()]);
+      await Promise.all([peers.close(), replication.close()]);
       await Promise.all([scrub.stop(), history.close(), systemRecords.close(), lostKeys.close()]);
       await closeStorage(storage);
     },
@@ -244,7 +251,7 @@ function createConfigurationCheck(
   { log }: NodeDeps,
   { explicitRing }: NodeOptions,
   name: string,
-  { member, caller, addressBook, discovery }: NodePeers & { readonly member: RingMember },
+  { member, caller, addressBook, discovery, conflicts }: NodePeers & { readonly member: RingMember },
 ): ConfigurationCheck {
   const getLayout = (): Layout | null => member.driver.current()?.layout ?? null;
   const getJoinFailure = (): string | null => {
@@ -258,7 +265,7 @@ function createConfigurationCheck(
   ];
   const getAddressProblem = (): string | null => discovery.describeProblem();
   return new ConfigurationCheck(
-    { log, getLayout, getJoinFailure, getSecretMismatches, getPeerAddresses, getAddressProblem },
+    { log, getLayout, getJoinFailure, getSecretMismatches, getPeerAddresses, getAddressProblem, conflicts },
     name,
     explicitRing,
   );

@@ -2,8 +2,10 @@
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import { AddressDiscovery } from '../../cluster/membership/driver/address-discovery.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { getMinVersion } from '../../common/domain/protocol-versions.ts';
+import type { Meter } from '../../common/ports/meter.ts';
 import { AddressBook } from '../../rpc/peer/address-book.ts';
 import { DialBacks } from '../../rpc/peer/dial-backs.ts';
 import { Dialer } from '../../rpc/peer/dialer.ts';
@@ -12,10 +14,24 @@ import type { PeersReply } from '../../rpc/protocol/message.ts';
 import type { LocalNode } from '../../rpc/peer/local-node.ts';
 import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerClient } from '../../rpc/peer/peer-client.ts';
-import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
+import { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import { PeerServer } from '../../rpc/peer/peer-server.ts';
+import { buildFault } from '../../rpc/peer/server-connection.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
+import { ClusterConflicts, type ClusterConflictsDeps } from './cluster-conflicts.ts';
+import { createDetachedNode } from './detached-node.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
+
+/** No peer dials this address or has this ID, so a handshake with it changes nothing that a peer trusts. */
+const ANONYMOUS = { nodeId: '0'.repeat(32) as NodeId, name: 'anonymous.invalid:1', advertise: 'anonymous.invalid:1' };
+const ignore = (): void => undefined;
+/** A removed member is expected to be unreachable, so the polls of its address must not raise alerts. */
+const NO_METER: Meter = {
+  counter: () => ({ add: ignore }),
+  gauge: () => ({ set: ignore, remove: ignore }),
+  histogram: () => ({ observe: ignore }),
+  onScrape: ignore,
+};
 
 export interface NodePeers {
   readonly caller: PeerClient;
@@ -23,9 +39,12 @@ export interface NodePeers {
   readonly addressBook: AddressBook;
   readonly discovery: AddressDiscovery;
   readonly listPeers: (from: PeerIdentity) => PeersReply;
+  readonly conflicts: ClusterConflicts;
+  /** Closes all connections. */
+  readonly close: () => Promise<void>;
 }
 
-export interface NodePeersDeps {
+export interface NodePeersDeps extends Pick<ClusterConflictsDeps, 'files' | 'onFenced'> {
   readonly meters: PeerMeters;
   readonly store: LocalStore;
   readonly handler: RequestHandler;
@@ -34,11 +53,13 @@ export interface NodePeersDeps {
 }
 
 export function createNodePeers(
-  { clock, random, network, log, rules }: NodeDeps,
-  { versions, tuning, join }: NodeOptions,
+  deps: NodeDeps,
+  options: NodeOptions,
   names: Pick<PeerIdentity, 'name' | 'advertise'>,
-  { meters, store, handler, member }: NodePeersDeps,
+  { meters, store, handler, member, files, onFenced }: NodePeersDeps,
 ): NodePeers {
+  const { clock, random, network, log, rules } = deps;
+  const { versions, tuning, join } = options;
   const identity: PeerIdentity = { ...names, nodeId: store.nodeId, bootCount: store.bootCount };
   const getLayout = (): Layout | null => store.layout();
   const onAddressRejected = (): void => discovery.requestRound();
@@ -49,12 +70,16 @@ export function createNodePeers(
       return min > versions.min ? { ...versions, min } : versions;
     },
     addressBook,
+    get foreignClusters() {
+      return conflicts;
+    },
     identity: () => identity,
     clusterId: () => store.layout()?.clusterId ?? null,
     bootPosition: () => ({ bootCount: store.bootCount, position: member()?.position() ?? store.recoveredPosition }),
     epoch: () => member()?.driver.current()?.layout.epoch ?? 0,
     isMember: (nodeId) => store.layout()?.members.some((member) => member.nodeId === nodeId) === true,
     onPeerSeen: (peer, epoch, bootPosition) => {
+      conflicts.onPeerAccepted(peer.advertise);
       member()?.onPeerSeen(peer, epoch, bootPosition);
     },
   };
@@ -63,8 +88,21 @@ export function createNodePeers(
   const shared = { clock, network, dialer, failedDials: new FailedDials(), meters, local, handler, dialBacks };
   const caller = new PeerClient({ ...shared, random: random.fork('peer') }, tuning.peer);
   const discovery = new AddressDiscovery({ clock, caller, book: addressBook, getLayout }, tuning.membership);
+  const anonymousCaller = createAnonymousCaller(deps, options, handler);
+  const isAuthenticated = options.transport === 'tls-psk';
+  const conflicts: ClusterConflicts = new ClusterConflicts(
+    { clock, log, files, getLayout, caller, anonymousCaller, onFenced },
+    {
+      advertise: names.advertise,
+      mayFence: isAuthenticated && rules.fenceSecondCluster,
+      // On Kubernetes, the installation already denies a second bootstrap.
+      pollsRemovedMembers: isAuthenticated && options.hasPlannedPeers === undefined,
+    },
+  );
+  const server = new PeerServer({ ...shared, log, handler: rejectJoinsIfFenced(handler, conflicts) }, tuning.peer);
   return {
     caller,
+    conflicts,
     addressBook,
     discovery,
     listPeers: (from) => {
@@ -73,6 +111,33 @@ export function createNodePeers(
       const others = addressBook.listContacts().filter(({ nodeId }) => nodeId !== from.nodeId);
       return { kind: 'peers-reply', addresses: others.map(({ advertise }) => advertise) };
     },
-    server: new PeerServer({ ...shared, log }, tuning.peer),
+    server,
+    close: async () => {
+      await Promise.all([conflicts.stop(), caller.stop(), anonymousCaller.stop(), server.stop()]);
+    },
+  };
+}
+
+function createAnonymousCaller(
+  { clock, network, random, rules }: NodeDeps,
+  options: NodeOptions,
+  handler: RequestHandler,
+): PeerClient {
+  const local = createDetachedNode(ANONYMOUS, options.versions);
+  const meters = new PeerMeters(NO_METER);
+  const dialer = new Dialer({ clock, network, rules });
+  return new PeerClient(
+    { clock, dialer, random: random.fork('anonymous'), meters, local, handler },
+    options.tuning.peer,
+  );
+}
+
+/** An empty node that has the address of a fenced node among its seeds must find the other cluster. */
+function rejectJoinsIfFenced(handler: RequestHandler, conflicts: ClusterConflicts): RequestHandler {
+  return {
+    handle: (from, request, remainingMs, epoch) =>
+      (request.kind === 'who-are-you' || request.kind === 'join') && conflicts.isFenced
+        ? Promise.resolve(buildFault('DHT_ERR_NOT_READY', 'another cluster expects a member at this address'))
+        : handler.handle(from, request, remainingMs, epoch),
   };
 }

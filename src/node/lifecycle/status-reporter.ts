@@ -12,6 +12,7 @@ import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-check
 import { toAddressView } from '../status/address-view.ts';
 import { fetchCapacity, buildCapacityView } from '../status/capacity.ts';
 import { planChange, previewChange, type ChangePreviewInput } from '../status/change-preview.ts';
+import { FENCED_REASON } from '../status/cluster-conflict.ts';
 import { explain } from '../status/explain.ts';
 import { listFilesPage } from '../status/files-listing.ts';
 import type {
@@ -126,6 +127,7 @@ export class StatusReporter {
       repair: this.getRepairView(),
       reports: indexReports([reporter.buildReport(), ...collector.reports]),
       maintenanceReason: this.#maintenanceReason,
+      conflict: this.#components.conflicts.conflict,
       hasSecretMismatch: configuration.describeSecretMismatch() !== null,
       expectsPeers: this.#components.store.hasHadPeers || isConfiguredForPeers(this.#node.options),
     });
@@ -214,6 +216,7 @@ export class StatusReporter {
   }
 
   readiness(): HealthView {
+    if (this.#components.conflicts.isFenced) return { isOk: false, reason: FENCED_REASON };
     const { state, detail } = this.state();
     const diskStatus = this.getStorageView().detail;
     return {

@@ -11,6 +11,7 @@ import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { isAtLeast } from '../../common/domain/space-level.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
+import { describeConflict, type ClusterConflict } from './cluster-conflict.ts';
 import { countLostItems } from './lost-item-pages.ts';
 import type { HealthCause, Liveness, RingView } from './node-service.ts';
 import { buildCodingView, countSpareShards, findMaxDataShards, isRangeAvailable } from './shard-health.ts';
@@ -26,6 +27,8 @@ export interface HealthInput {
   readonly maintenanceReason: string | null;
   /** Whether a member rejects this node's cluster secret, and so only seems to be down. */
   readonly hasSecretMismatch: boolean;
+  /** A conflict with another cluster that this node has seen itself. Other members report only that they have one. */
+  readonly conflict?: ClusterConflict | null;
   /** Whether this node has had other members, or its settings call for them. */
   readonly expectsPeers: boolean;
 }
@@ -214,13 +217,17 @@ function checkWritability({ layout, reports, isUp }: Cluster): HealthCause | nul
 }
 
 function checkSplitBrain(cluster: Cluster): HealthCause | null {
+  const { conflict } = cluster;
+  if (conflict) return { code: 'split-brain', nodes: [conflict.address], ...describeConflict(conflict) };
   return checkReports(
     cluster,
     'split-brain',
     ({ hasSplitBrain }) => hasSplitBrain,
-    () => ({
-      summary: 'Members that a recovery removed are running as a separate cluster.',
-      nextStep: 'Stop one of the two clusters. See docs/operations/recovery.md.',
+    (nodes) => ({
+      summary: 'This cluster and a separate one contend for the address of a current or removed member.',
+      nextStep:
+        `Delete nothing. Run "dht status" on ${formatNames(nodes)}, and see ` +
+        'docs/operations/runbooks/DhtRingSplitBrain.md.',
     }),
   );
 }

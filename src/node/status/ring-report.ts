@@ -48,8 +48,17 @@ export function buildRingReport({
   maintenanceReason,
   hasSecretMismatch,
   expectsPeers,
+  conflict = null,
 }: RingReportInput): RingView {
-  const verdict = assessHealth({ layout, reports, liveness, maintenanceReason, hasSecretMismatch, expectsPeers });
+  const verdict = assessHealth({
+    layout,
+    reports,
+    liveness,
+    maintenanceReason,
+    hasSecretMismatch,
+    expectsPeers,
+    conflict,
+  });
   if (layout === null) return buildEmptyReport(keyBits, moves, repair, verdict);
   const isUp = (nodeId: NodeId): boolean => isLive(liveness(nodeId));
   const isRunning = (nodeId: NodeId): boolean => liveness(nodeId) === 'alive';

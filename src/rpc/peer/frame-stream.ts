@@ -238,6 +238,12 @@ export class FrameStream {
     this.#processFrames();
   }
 
+  /** Rejects a peer of another cluster that was accepted while this node had none. */
+  rejectIfForeign(): void {
+    if (this.#state !== 'ready' || this.#peerHello === null || this.peerCluster === null) return;
+    if (this.peerCluster !== this.#deps.local.clusterId()) this.#validateHello(this.#peerHello);
+  }
+
   /** Closes immediately, discarding queued writes. */
   close(reason: CloseReason): void {
     if (this.#state === 'released') return;
@@ -355,6 +361,8 @@ export class FrameStream {
     }
     const result = negotiateHello(buildHello(local, this.channel), remote);
     if (result.kind === 'rejected') {
+      if (result.rejection.code === 'DHT_ERR_CLUSTER_FOREIGN' && this.#options.side === 'inbound')
+        local.foreignClusters?.onForeignHello(remote);
       this.#reject(result.rejection);
       return;
     }
@@ -386,6 +394,8 @@ export class FrameStream {
   #handleClose(reason: CloseReason): void {
     if (this.#state === 'closed' || this.#state === 'released') return;
     this.#state = 'closed';
+    if (reason.code === 'DHT_ERR_CLUSTER_FOREIGN' && this.#options.dialed !== undefined)
+      this.#deps.local.foreignClusters?.onForeignRejection(this.#options.dialed);
     this.#events.onClosed(reason);
   }
 }

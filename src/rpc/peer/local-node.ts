@@ -4,14 +4,25 @@
 import type { ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { VersionSpan } from '../../common/domain/protocol-versions.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
-import { INTRODUCTION_FEATURE, type Hello } from '../protocol/hello.ts';
+import { EXPECTS_MEMBER_FEATURE, INTRODUCTION_FEATURE, type Hello } from '../protocol/hello.ts';
 import type { BootPosition, Channel } from '../protocol/message.ts';
 import type { AddressBook } from './address-book.ts';
+
+/** Learns of the handshakes that fail because the cluster IDs differ. */
+export interface ForeignClusterObserver {
+  expectsMemberAt(address: string): boolean;
+  /** This node has rejected an inbound connection. */
+  onForeignHello(hello: Hello): void;
+  /** Either side has rejected an outbound connection. */
+  onForeignRejection(dialed: string): void;
+}
 
 export interface LocalNode {
   readonly versions: VersionSpan;
   /** Absent in a client that is not a member, which dials and accepts every address as given. */
   readonly addressBook?: AddressBook;
+  /** Likewise. */
+  readonly foreignClusters?: ForeignClusterObserver;
   identity(): PeerIdentity;
   /** Null until the node joins a cluster. After a change, each connection sends a new HELLO before its next frame. */
   clusterId(): ClusterId | null;
@@ -33,10 +44,12 @@ export interface LocalNode {
 
 /** @param dialed - The address that this node dialed, or null on an inbound connection. */
 export function buildHello(local: LocalNode, channel: Channel, dialed: string | null = null): Hello {
+  const isTrusted = dialed !== null && local.addressBook?.isTrusted(dialed) === true;
+  const expectsMember = dialed !== null && local.foreignClusters?.expectsMemberAt(dialed) === true;
   return {
     versionMin: local.versions.min,
     versionMax: local.versions.max,
-    features: dialed !== null && local.addressBook?.isTrusted(dialed) === true ? INTRODUCTION_FEATURE : 0,
+    features: (isTrusted ? INTRODUCTION_FEATURE : 0) | (expectsMember ? EXPECTS_MEMBER_FEATURE : 0),
     clusterId: local.clusterId(),
     identity: local.identity(),
     position: local.bootPosition(),

@@ -75,6 +75,11 @@ export class PeerServer {
     await Promise.all([this.#listener?.close(), this.#shutdown.promise]);
   }
 
+  /** Call after adopting a layout. A peer that finds the wrong node here sends nothing that would be rejected. */
+  rejectForeignPeers(): void {
+    for (const connection of [...this.#openConnections]) connection.rejectIfForeign();
+  }
+
   /** Opens a connection to a member, and serves its requests as on an accepted connection. See dial-backs.ts. */
   async dialBack(peer: PeerIdentity, token: string, remainingMs: number): Promise<ReplyOf<'dial-back'>> {
     const { dialer, failedDials, local } = this.#deps;

@@ -102,6 +102,10 @@ export class ServerConnection {
     this.#frames.close(reason);
   }
 
+  rejectIfForeign(): void {
+    this.#frames.rejectIfForeign();
+  }
+
   /** Closes the connection if its handshake timed out or it is stalled or idle. Call periodically. */
   closeIfTimedOut(now: MonotonicMs): void {
     const { dialTimeoutMs, idleMs, stallMs } = this.#options;

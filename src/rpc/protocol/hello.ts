@@ -28,6 +28,8 @@ export const REJECTION_TYPE = 2;
 export const DIAL_BACK_TYPE = 3;
 /** Set by a client that dialed a trusted address, and asks to be accepted at a new one (peer/address-book.ts). */
 export const INTRODUCTION_FEATURE = 1;
+/** Set by a client that expects a member of its own cluster at the dialed address (protocol#cluster-conflicts). */
+export const EXPECTS_MEMBER_FEATURE = 2;
 export const HELLO_LIMITS: FrameLimits = { metadataBytesMax: 4096, bodyBytesMax: 0 };
 
 const channel = field.oneOf<Channel>(['control', 'data', 'body']);

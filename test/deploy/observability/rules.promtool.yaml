@@ -76,6 +76,12 @@ tests:
       - { series: 'dht_node_info{namespace="s",job="dht",instance="b",cluster_id="y"}', values: '1x30' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtRingSplitBrain",alertstate="firing"}) or vector(0)', eval_time: 10m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtRingSplitBrain fires if only one of the clusters is scraped
+    interval: 1m
+    input_series:
+      - { series: 'dht_cluster_health_cause{namespace="s",job="dht",instance="a",cause="split-brain"}', values: '1x30' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRingSplitBrain",alertstate="firing"}) or vector(0)', eval_time: 10m, exp_samples: [{ labels: '{}', value: 1 }] }
   - name: DhtRingSplitBrain does not fire
     interval: 1m
     input_series:

@@ -18,12 +18,13 @@ export interface Machine {
 }
 
 export class MachineCluster {
-  readonly sim = new Simulation({ seed: 3, linesMax: 5000, durationMsMax: 600_000, eventsMax: 5_000_000 });
+  readonly sim = new Simulation({ seed: 3, linesMax: 5000, durationMsMax: 4_000_000, eventsMax: 5_000_000 });
   readonly network = new SimNetwork(
     { clock: this.sim.clock, random: this.sim.random.fork('network') },
     HEALTHY_NETWORK,
   );
   readonly logLines: string[] = [];
+  rules = ALL_RULES;
   #bootCount = 0;
 
   createMachine(host: string, port: number): Machine {
@@ -54,7 +55,7 @@ export class MachineCluster {
         meter: SIM_METER,
         loopDelayMs: () => 0,
         authorizeBootstrap: null,
-        rules: ALL_RULES,
+        rules: this.rules,
       },
       {
         ...BASE_NODE_OPTIONS,

@@ -28,7 +28,7 @@ test.each(environments)(
     ]);
     const outcome = parseSettings([], Object.fromEntries(entries) as Record<string, string>);
     if (outcome.kind !== 'settings') throw new Error(JSON.stringify(outcome));
-    expect(outcome.settings).toMatchObject({ host: name, rootAccessKey: 'root', bootstrapExpect: 1 });
+    expect(outcome.settings).toMatchObject({ host: name, rootAccessKey: 'root', bootstrapExpect: 3 });
     expect(outcome.settings.join.map(({ host }) => host)).toEqual(environments.map(([host]) => host));
     expect(getBindInterfaces(outcome.settings)).toMatchObject({ listen: '::', httpListen: '::' });
   },

@@ -228,7 +228,10 @@ test.each([
   const warn = jest.fn();
   const deps = { getSecretMismatches: () => [], getPeerAddresses: () => [], getAddressProblem: () => null };
   const log = { warn } as unknown as Log;
-  const check = new ConfigurationCheck({ ...deps, log, getLayout: () => layout, getJoinFailure: () => null }, 'n0:1');
+  const check = new ConfigurationCheck(
+    { ...deps, log, getLayout: () => layout, conflicts: { conflict: null }, getJoinFailure: () => null },
+    'n0:1',
+  );
   check.logNewProblems();
   check.logNewProblems();
   expect(warn).toHaveBeenCalledTimes(count);
