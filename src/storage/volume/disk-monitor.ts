@@ -3,7 +3,8 @@
  *
  *   slow     an fsync exceeded `slowMs`; clears after `recoveryMs` without another
  *   stalled  operations are pending and none has completed for `stallMs`
- *   fatal    an fsync exceeded `syncTimeoutMs`, or a stall lasted `stallTimeoutMs`; the process exits
+ *   fatal    an fsync exceeded `syncTimeoutMs`, or a stall lasted `stallTimeoutMs`, or the directory has
+ *            disappeared; the process exits
  *
  * Any completed operation counts as progress, so a long recovery is not mistaken for a stall. Reads have only a share
  * of the threads, which hung files can use up while writes go on, so a stall of all reads is fatal too. One hung read
@@ -22,7 +23,8 @@ import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant
 import { SlotMap } from '../../common/domain/slot-map.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../common/ports/disk.ts';
-import { isTransientDiskError, openIfExists } from '../bodies/disk-errors.ts';
+import { getDiskErrorCode, isTransientDiskError, openIfExists } from '../bodies/disk-errors.ts';
+import { assertDirectoryPresent } from './identity-file.ts';
 
 export interface DiskMonitorDeps {
   readonly disk: Disk;
@@ -103,6 +105,7 @@ export class DiskMonitor {
     this.disk = new TimedDisk(deps.disk, {
       time: (sync) => this.#timeSync(sync),
       track: (path, operation, kind) => this.#trackOperation(path, operation, kind === 'read'),
+      verifyPresence: () => this.#verifyPresence(),
     });
     this.#timer = this.#scheduleNextCheck();
   }
@@ -134,6 +137,15 @@ export class DiskMonitor {
     this.#probe = null;
     await probe?.running;
     await probe?.file?.close();
+  }
+
+  /** Open files outlive an unmount or a rename, so the log would keep working while every body seemed to be lost. */
+  async #verifyPresence(): Promise<void> {
+    if (this.#probe === null) return;
+    await assertDirectoryPresent(this.disk, this.#probe.directory).catch((error: unknown) => {
+      if (getDiskErrorCode(error) === 'DHT_ERR_DISK_FAILED') this.#fail(error);
+      throw error;
+    });
   }
 
   #trackOperation<T>(path: string, operation: () => Promise<T>, isRead: boolean): Promise<T> {
@@ -268,6 +280,8 @@ interface DiskHooks {
   time(sync: () => Promise<void>): Promise<void>;
   /** Tracks an operation as pending until it settles. */
   track<T>(path: string, operation: () => Promise<T>, kind?: 'read'): Promise<T>;
+  /** Rejects if the node's whole directory is missing. */
+  verifyPresence(): Promise<void>;
 }
 
 class TimedDisk implements Disk {
@@ -287,13 +301,23 @@ class TimedDisk implements Disk {
   }
   async open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> {
     const opening = this.#hooks.track(path, () => this.#disk.open(path, mode), mode === 'read' ? mode : undefined);
-    return new TimedFile(path, await opening, this.#hooks);
+    try {
+      return new TimedFile(path, await opening, this.#hooks);
+    } catch (error) {
+      if (mode === 'read' && getDiskErrorCode(error) === 'ENOENT') await this.#hooks.verifyPresence();
+      throw error;
+    }
   }
   rename(from: string, to: string): Promise<void> {
     return this.#hooks.track(to, () => this.#disk.rename(from, to));
   }
-  link(from: string, to: string): Promise<void> {
-    return this.#hooks.track(to, () => this.#disk.link(from, to));
+  async link(from: string, to: string): Promise<void> {
+    try {
+      await this.#hooks.track(to, () => this.#disk.link(from, to));
+    } catch (error) {
+      if (getDiskErrorCode(error) === 'ENOENT') await this.#hooks.verifyPresence();
+      throw error;
+    }
   }
   getFileId(path: string): Promise<string> {
     return this.#hooks.track(path, () => this.#disk.getFileId(path));

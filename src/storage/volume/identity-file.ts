@@ -11,6 +11,7 @@
  * Source: protocol#identities, protocol#log-recovery.
  */
 import { crc32 } from 'node:zlib';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isValidId, type NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { getMinVersion, PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
@@ -114,6 +115,16 @@ export async function readIdentity(disk: Disk, directory: string): Promise<Ident
   if (!(await hasIdentityFile(disk, directory))) return { kind: 'missing' };
   const outcome = parseIdentity((await readIdentityBytes(disk, directory)).toString('utf8'));
   return outcome.kind === 'corrupt' ? { ...outcome, file: getIdentityPath(directory) } : outcome;
+}
+
+/**
+ * Tells a file that is missing from a drive that is. Only the former is evidence of lost data.
+ *
+ * @throws DhtError DHT_ERR_DISK_FAILED if the directory of a running node has neither its identity file nor a log.
+ */
+export async function assertDirectoryPresent(disk: Disk, directory: string): Promise<void> {
+  if ((await disk.list(directory)).some((name) => name === FILE_NAME || LOG_NAME_PATTERN.test(name))) return;
+  throw new DhtError('DHT_ERR_DISK_FAILED', 'it has disappeared. If its drive was unmounted or renamed, put it back');
 }
 
 export function getIdentityPath(directory: string): string {

@@ -7,7 +7,7 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import { readIdentity, type Identity } from './identity-file.ts';
+import { assertDirectoryPresent, readIdentity, type Identity } from './identity-file.ts';
 
 const CHECK_INTERVAL_MS = 5_000;
 
@@ -37,10 +37,12 @@ export class OwnershipMonitor {
    * Verifies that this process still owns the data directory.
    *
    * @throws DHT_ERR_DATA_DIR_IN_USE if another process has opened the directory.
+   * @throws DHT_ERR_DISK_FAILED if the directory has disappeared.
    */
   async verifyOwnership(): Promise<void> {
     // A read error is not evidence of a takeover.
     const stored = await readIdentity(this.#deps.disk, this.#directory).catch(() => null);
+    if (stored?.kind === 'missing') await assertDirectoryPresent(this.#deps.disk, this.#directory);
     if (stored?.kind !== 'identity') return;
     const { nodeId, bootCount } = stored.identity;
     if (nodeId !== this.#identity.nodeId || bootCount !== this.#identity.bootCount)

@@ -168,3 +168,23 @@ describe('DiskMonitor', () => {
     expect([failures, stalls, monitor.stall]).toEqual([[], ['/data/file', null], null]);
   });
 });
+
+describe('a missing file', () => {
+  async function openMissingFile(hasIdentity: boolean): Promise<{ error: unknown; failures: unknown[] }> {
+    const { monitor, failures } = await createFixture();
+    if (hasIdentity) await (await monitor.disk.open('/data/node.json', 'create')).close();
+    monitor.enableProbe('/data');
+    const error = await monitor.disk.open('/data/bodies/body', 'read').catch((caught: unknown) => caught);
+    await monitor.stop();
+    return { error, failures };
+  }
+
+  test('is reported as missing while the directory is present', async () => {
+    expect(await openMissingFile(true)).toMatchObject({ error: { code: 'ENOENT' }, failures: [] });
+  });
+
+  test('fails the node if the whole directory has disappeared', async () => {
+    const error = { code: 'DHT_ERR_DISK_FAILED' };
+    expect(await openMissingFile(false)).toMatchObject({ error, failures: [error] });
+  });
+});

@@ -125,7 +125,7 @@ export class Drive {
     } catch (error) {
       const isMissing = getErrnoCode(error) === 'ENOENT';
       const detail = isMissing
-        ? 'the directory does not exist. Mount the drive or create the directory'
+        ? 'the directory does not exist. Mount the drive, or create the directory if the drive is new'
         : String(error);
       return { directory, kind: 'unreadable', detail };
     }
