@@ -28,6 +28,8 @@ export function buildCodingRow(): Row {
         queries: [
           clusterWide('dht_coding_tolerated_losses', 'losses'),
           clusterWide('dht_coding_tolerated_outages', 'outages'),
+          query(`max by (job, domain) (${selector('dht_cluster_tolerated_losses')})`, '{{job}}: {{domain}} losses'),
+          query(`max by (job, domain) (${selector('dht_cluster_tolerated_outages')})`, '{{job}}: {{domain}} outages'),
         ],
       }),
       timeSeries({

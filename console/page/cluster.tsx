@@ -2,9 +2,9 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { MemberView, NodeView, RingEvent, RingView } from '../../src/node/status/node-service.ts';
-import type { CodingJson } from '../../src/common/domain/api-types.ts';
-import { formatRecoveryNote } from '../../src/common/domain/erasure-code.ts';
+import type { CodingJson, ToleranceJson } from '../../src/common/domain/api-types.ts';
 import { RING_EVENT_KINDS } from '../../src/common/domain/ring-events.ts';
+import { describeTolerance } from '../../src/common/domain/tolerance-text.ts';
 import { GetCluster, GetNode, StreamEvents } from '../../src/common/operations/cluster.ts';
 import { api, PORT_PREFIXES, formatError } from './api.ts';
 import { formatBytes, formatCount, formatPercent, formatDuration } from './formats.ts';
@@ -73,6 +73,7 @@ export function Cluster({ isOperator }: { readonly isOperator: boolean }): JSX.E
           actions={isOperator ? { open: setDialog, remove: setNodeToRemove } : null}
         />
         <Capacity />
+        <ToleranceStatus tolerance={ring.tolerance} />
         {ring.coding !== undefined && <CodingStatus coding={ring.coding} />}
         <RepairStatus ring={ring} />
         <Events events={events} />
@@ -217,6 +218,20 @@ function RepairStatus({ ring: { moves, repair } }: { readonly ring: RingView }):
   );
 }
 
+function ToleranceStatus({ tolerance }: { readonly tolerance: ToleranceJson }): JSX.Element {
+  const { losses, outages } = describeTolerance(tolerance);
+  const rows: FigureRows = [
+    ['Further losses survived', losses],
+    ['Further outages tolerated', outages],
+  ];
+  return (
+    <section class="card" aria-labelledby="tolerance">
+      <h2 id="tolerance">Tolerance</h2>
+      <Figures rows={rows} />
+    </section>
+  );
+}
+
 function CodingStatus({ coding }: { readonly coding: CodingJson }): JSX.Element {
   const { rebuild, recoding } = coding;
   const eta = rebuild.estimatedSeconds === null ? '' : `, ${formatDuration(rebuild.estimatedSeconds)}`;
@@ -224,8 +239,6 @@ function CodingStatus({ coding }: { readonly coding: CodingJson }): JSX.Element 
   const recodingLeft = `${formatBytes(recoding.bytesLeft)} (${formatPercent(recoding.progress)} done)`;
   const rows: FigureRows = [
     ['Code', coding.code],
-    ['Further losses survived', formatCount(coding.toleratedLosses, 'node') + formatRecoveryNote(coding)],
-    ['Further outages tolerated', formatCount(coding.toleratedOutages, 'node')],
     ['Objects with missing shards', String(coding.degradedObjects)],
     ['Left to rebuild', rebuild.shardsLeft === 0 ? '–' : rebuildLeft],
     ['Left to recode', recoding.objectsLeft === 0 ? '–' : recodingLeft],

@@ -27,7 +27,7 @@ const SECTIONS: readonly (readonly [prefix: string, title: string])[] = [
   ['dht_shard_', 'Erasure coding'],
   ['dht_degraded_reads_', 'Erasure coding'],
   ['dht_rebalance_', 'Rebalancing'],
-  ['dht_cluster_health', 'Ring'],
+  ['dht_cluster_', 'Ring'],
   ['dht_ring_', 'Ring'],
   ['dht_node_', 'Node'],
   ['dht_clock_', 'Node'],

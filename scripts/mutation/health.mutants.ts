@@ -10,6 +10,25 @@ export const MUTANTS: readonly Mutant[] = [
     ['known damage is healthy', '  checkFsckResults,\n', ''],
     ['lost hints are ignored', 'loss !== undefined &&', 'false &&'],
   ]),
+  ...createMutants(
+    'src/node/status/tolerance.ts',
+    ['test/unit/node/status/shard-health.test.ts'],
+    [
+      ['known gaps are ignored', 'if (gaps !== undefined) return gaps;', 'if (gaps !== undefined) return [];'],
+      ['missed writes are ignored', 'holders.filter((nodeId) => !behind.has(nodeId))', 'holders'],
+    ],
+  ),
+  ...createMutants(
+    'src/storage/volume/disk-monitor.ts',
+    ['test/unit/storage/disk-monitor.test.ts'],
+    [
+      [
+        'an unmounted drive seems to have lost its files',
+        "mode === 'read' && getDiskErrorCode",
+        'false && getDiskErrorCode',
+      ],
+    ],
+  ),
   ...createMutants('src/kv/repair/repair.ts', TESTS, [['dropped hints are forgotten', "reason !== 'left'", 'false']]),
   ...createMutants('src/node/lifecycle/node-monitor.ts', TESTS, [
     ['repairs keep their backoff after space is freed', 'this.#retryRepairsIfSpaceFreed();', ''],

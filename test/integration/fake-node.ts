@@ -1,4 +1,5 @@
 /** In-memory NodeService for HTTP-layer tests. Records the requests it receives and supports stubbed outcomes. */
+import { NO_TOLERANCE } from '../../src/node/status/tolerance.ts';
 import { assertDefined } from '../../src/common/domain/assert.ts';
 import { DhtError } from '../../src/common/domain/error-catalog.ts';
 import type { NodeId } from '../../src/common/domain/ids.ts';
@@ -179,6 +180,7 @@ export class FakeNode implements NodeService {
       trouble: null,
       disk: 'ok' as const,
       storage: null,
+      isComplete: true,
       isVoter: true,
       ownedShare: 1,
       // `heldShare` is the admin API's field name for the fraction of the ring that a node replicates.
@@ -209,6 +211,7 @@ export class FakeNode implements NodeService {
       health: 'healthy',
       causes: [],
       isSafe: true,
+      tolerance: { ...NO_TOLERANCE, isAvailable: true },
       safety: 'Healthy.',
       isSettled: true,
       usableCapacity: null,

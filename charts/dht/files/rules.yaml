@@ -125,7 +125,7 @@ groups:
           severity: critical
         annotations:
           summary: "Some token ranges are unavailable."
-          description: "{{ $value }} token ranges of {{ $labels.job }} have no quorum or too few live shards. Requests for their keys return 503."
+          description: "{{ $value }} token ranges of {{ $labels.job }} have no quorum, or too few confirmed shards or copies. Requests for their keys may return 503. Keep all disks."
           runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRangesUnavailable.md
       - alert: DhtRangesDegraded
         expr: |

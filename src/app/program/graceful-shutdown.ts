@@ -48,8 +48,7 @@ export class GracefulShutdown {
 
   #chooseShutdownAction(): Promise<ReturnType<typeof decideShutdown>> {
     const { node, installation } = this.#deps;
-    const { ranges, members } = node.ring();
-    const ring = { isEveryRangeAvailable: ranges.total > 0 && ranges.unavailable === 0, memberCount: members.length };
+    const ring = { isEveryRangeAvailable: node.hasLiveReplicas(), memberCount: node.ring().members.length };
     if (installation !== null) return installation.decideShutdownAction(ring);
     const desired = { kind: 'unknown', detail: 'not running in a StatefulSet' } as const;
     const { leavePolicy: policy } = this.#settings;

@@ -3,7 +3,7 @@ import { Option, type Command } from 'commander';
 import { z } from 'zod';
 import { nodeSchema, previewSchema, ringSchema } from '../../common/domain/api-types.ts';
 import type { CodingJson, ExplanationJson, PreviewJson, RingJson } from '../../common/domain/api-types.ts';
-import { formatRecoveryNote } from '../../common/domain/erasure-code.ts';
+import { describeTolerance } from '../../common/domain/tolerance-text.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import {
   ExplainPlacement,
@@ -48,6 +48,7 @@ const statusSchema = ringSchema
     safety: z.string(),
     causes: z.array(z.object({ summary: z.string(), nextStep: z.string() })).optional(),
     usableCapacity: ringSchema.shape.usableCapacity.optional(),
+    tolerance: ringSchema.shape.tolerance.optional(),
     coding: ringSchema.shape.coding,
     removal: z.string().optional(),
     offsiteCopies: ringSchema.shape.offsiteCopies,
@@ -248,6 +249,7 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
     `Token ranges: ${ranges.healthy} of ${ranges.total} healthy, ${ranges.degraded} degraded, ` +
       `${ranges.unavailable} unavailable.`,
     ...formatUsableCapacity(ring.usableCapacity ?? null),
+    ...(ring.tolerance === undefined ? [] : formatTolerance(ring.tolerance)),
     ...(coding === undefined ? [] : formatCoding(coding)),
   ];
   if (moves.ranges > 0) {
@@ -264,13 +266,15 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
   return [...lines, ...ring.warnings.map((warning) => `Warning: ${warning}`)];
 }
 
+function formatTolerance(tolerance: RingJson['tolerance']): string[] {
+  if (!tolerance.isAvailable) return ['Tolerance: none. Keep all nodes running and all disks in place.'];
+  const { losses, outages } = describeTolerance(tolerance);
+  return [`Further losses survived: ${losses}.`, `Further outages tolerated: ${outages}.`];
+}
+
 function formatCoding(coding: CodingJson): string[] {
-  const { code, toleratedLosses, toleratedOutages, degradedObjects, rebuild, recoding, unsweptBytes } = coding;
-  const formatNodes = (count: number): string => `${count} more ${count === 1 ? 'node' : 'nodes'}`;
-  const lines = [
-    `Tolerance: data survives the loss of ${formatNodes(toleratedLosses)}${formatRecoveryNote(coding)}; ` +
-      `${formatNodes(toleratedOutages)} may be down.`,
-  ];
+  const { code, degradedObjects, rebuild, recoding, unsweptBytes } = coding;
+  const lines: string[] = [];
   if (degradedObjects > 0) lines.push(`Missing shards: about ${formatObjectCount(degradedObjects)} affected.`);
   if (rebuild.shardsLeft > 0) {
     const eta = rebuild.estimatedSeconds === null ? '' : `, about ${Math.ceil(rebuild.estimatedSeconds)} s`;

@@ -420,6 +420,7 @@ export const HEALTH_CAUSE_CODES = [
   'maintenance',
   'no-quorum',
   'too-few-shards',
+  'too-few-copies',
   'writes-rejected',
   'split-brain',
   'data-lost',
@@ -458,6 +459,20 @@ const usableCapacity = z
   .object({ totalBytes: int, freeBytes: int, limitedBy: string.describe('The node that fills first.') })
   .nullable()
   .describe('Bytes of objects, counted once, that fit until the first node is full. Null if unknown.');
+
+const spareSchema = z.object({
+  losses: int.describe('How many more can be lost without losing data. Beyond `outages`, this needs "dht recover".'),
+  outages: int.describe('How many more can be down without failing reads.'),
+});
+
+export const toleranceSchema = z.object({
+  isAvailable: boolean.describe('Whether every object is known to be readable, apart from the lost items.'),
+  drives: spareSchema.describe('A node is one drive.'),
+  hosts: spareSchema.describe('A node without a machine label is a host of its own.'),
+  zones: spareSchema,
+  canStopHost: boolean.describe("Whether reads and writes continue if the responding node's host stops."),
+});
+export type ToleranceJson = InferJson<typeof toleranceSchema>;
 
 const codingSchema = z.object({
   code: string.describe('The code for new objects, such as "4+2". "none" from a conversion to copies until its sweep.'),
@@ -502,6 +517,7 @@ export const ringSchema = z.object({
       /** Last reported disk status. */
       disk: z.enum(['ok', 'nearly full', 'slow']),
       storage: memberStorageSchema.nullable().describe('Null if the member did not report.'),
+      isComplete: boolean.describe('Whether the member is known to have all its replicas and shards.'),
       isVoter: boolean,
       /** Fraction of the ring (0 to 1) for which the member is the primary. `heldShare` counts all its replicas. */
       ownedShare: number,
@@ -511,6 +527,7 @@ export const ringSchema = z.object({
   voters: strings,
   isSettled: boolean.describe('False while a rebalance or a change of voters is running or due.'),
   usableCapacity,
+  tolerance: toleranceSchema.describe('What the worst token range can spare. A lower bound.'),
   coding: codingSchema.optional().describe('Absent unless the cluster uses erasure coding.'),
   ranges: z.object({ total: int, healthy: int, degraded: int, unavailable: int }).describe('Token ranges by health.'),
   moves: z.object({ ranges: int, keysLeft: int, bytesLeft: int, estimatedSeconds: number.nullable() }),

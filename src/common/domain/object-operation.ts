@@ -81,7 +81,8 @@ export interface ListRequest {
   readonly includesCorrupt?: boolean;
   /**
    * With `includesCorrupt`, also lists a key whose record is corrupt on every replica that is up. That is no evidence
-   * of a loss, so the caller must only report such a key.
+   * of a loss, so the caller must only report such a key. Likewise for a record that may not be chosen, and that has
+   * too few reachable shards for a write-back.
    */
   readonly includesUnavailable?: boolean;
 }

@@ -142,6 +142,12 @@ export interface Rules {
   readonly keepPrevious: boolean;
   /** R15, C8: a body is kept while a record references a damaged link to the same data. */
   readonly keepLinked: boolean;
+  /** Tolerance: anti-entropy with a quorum shows that a replica is complete, although other peers are down. */
+  readonly syncWithQuorum: boolean;
+  /** Tolerance: the status counts the replicas that are known to be complete, not the nodes that are running. */
+  readonly statusCountsData: boolean;
+  /** A client's listing shows a record whose write-back is impossible for lack of shards. */
+  readonly listWithoutShards: boolean;
 }
 
 export const ALL_RULES: Rules = {
@@ -212,4 +218,7 @@ export const ALL_RULES: Rules = {
   keepDisplaced: true,
   keepPrevious: true,
   keepLinked: true,
+  syncWithQuorum: true,
+  statusCountsData: true,
+  listWithoutShards: true,
 };

@@ -10,7 +10,6 @@ import { parseRequestTarget } from '../../api/http/request-target.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { RingView } from '../../node/status/node-service.ts';
-import { toleratesHostOutage } from './server/storage-class.ts';
 
 /**
  * Compose files and testcontainers start their clients as soon as the liveness check passes, so it fails until the node
@@ -20,10 +19,7 @@ export const LIVENESS_STARTUP_MS = 20_000;
 /** These parameters address an object in a bucket named "minio". Others, such as a cache buster, are ignored. */
 const S3_QUERY = /(?:^|&)(?:X-Amz-Signature|Signature|versionId)=/;
 
-export type ClusterHealth = Pick<RingView, 'health' | 'causes' | 'replicas'> & {
-  readonly members: readonly { readonly machine: string }[];
-  readonly coding?: { readonly parityShards: number } | undefined;
-};
+export type ClusterHealth = Pick<RingView, 'health' | 'causes' | 'tolerance'>;
 
 export interface HealthRoutesDeps {
   readonly clock: Clock;
@@ -78,7 +74,7 @@ export class HealthRoutes {
   async #checkCluster(isAvailable: (cluster: ClusterHealth) => boolean, query: string): Promise<number> {
     const cluster = this.#isReady() ? await this.#fetchClusterHealth() : null;
     if (cluster === null || !isAvailable(cluster)) return 503;
-    return query.split('&').includes('maintenance=true') && !toleratesNodeOutage(cluster) ? 412 : 200;
+    return query.split('&').includes('maintenance=true') && !cluster.tolerance.canStopHost ? 412 : 200;
   }
 }
 
@@ -90,16 +86,8 @@ function isWritable({ health }: ClusterHealth): boolean {
   return health !== 'unavailable';
 }
 
-function isReadable({ causes }: ClusterHealth): boolean {
-  return causes.every(({ health, code }) => health !== 'unavailable' || code === 'writes-rejected');
-}
-
-/** The drives of a host stop together. An unlabeled node counts as a host. */
-function toleratesNodeOutage({ health, replicas, members, coding }: ClusterHealth): boolean {
-  const hosts = Map.groupBy(members, ({ machine }, index) => machine || index);
-  const driveCounts = [...hosts.values()].map(({ length }) => length);
-  const parityShards = coding?.parityShards ?? replicas - 1;
+function isReadable({ causes, tolerance }: ClusterHealth): boolean {
   return (
-    health === 'healthy' && toleratesHostOutage({ dataShards: replicas - parityShards, parityShards }, driveCounts)
+    tolerance.isAvailable && causes.every(({ health, code }) => health !== 'unavailable' || code === 'writes-rejected')
   );
 }

@@ -5,7 +5,8 @@
  *
  * A comparison descends a two-level Merkle tree. The root has 256 children, called pages, and each page has 256 hash
  * buckets. RangeSync then compares the keys in each differing hash bucket. Token ranges that are being rebalanced are
- * skipped, and a new cluster layout restarts the pass.
+ * skipped, except that a precautionary pass of a coded cluster merges them from a quorum. A new cluster layout restarts
+ * the pass.
  *
  * It is safe to pull from a single peer instead of a quorum, because a lagging node has not lost any Paxos state.
  *
@@ -17,15 +18,17 @@ import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import type { TokenRange } from '../../common/domain/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { MAX_DIGEST_PAGES } from '../../rpc/protocol/repair-messages.ts';
 import { findReplicaPeers, findSharedRanges } from '../../cluster/ring/replicated-ranges.ts';
-import { findMember } from '../../cluster/ring/placement.ts';
+import { findMember, getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { BUCKETS_PER_PAGE } from '../../storage/index/hash-tree.ts';
-import { RangeSync, type RangeSyncDeps, type RangeSyncOptions, type SyncOutcome } from './range-sync.ts';
+import { majoritySize } from '../register/joint-quorum.ts';
+import { RangeSync, type RangeSyncDeps, type RangeSyncOptions, type RangeSyncTask } from './range-sync.ts';
+import type { SyncOutcome } from './range-sync.ts';
+import { splitWrappingRange } from './split-wrapping-range.ts';
 import { mapBucketsToRanges } from './bucket-ranges.ts';
 import { findDifferingDigests, computeRootDigest } from './digest-source.ts';
 
@@ -33,7 +36,7 @@ export interface AntiEntropyDeps extends RangeSyncDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** Returns false while the disk is too full to store repaired data, which postpones the comparison. */
+  /** Returns false while the disk is too full to store repaired data, which postpones the repair. */
   readonly hasSpaceForRepair: () => boolean;
   readonly onRun: (result: 'ok' | 'failed', seconds: number) => void;
   readonly onPass: () => void;
@@ -62,6 +65,11 @@ export class AntiEntropy {
   /** True after an outage, while this node may be missing writes. */
   #isRecovering = false;
   #isPrecaution = false;
+  #followsOutage = false;
+  /** Whether this pass has been compared with a quorum of each range. */
+  #hasQuorum = true;
+  /** The moving ranges of a coded layout that this pass has not merged. */
+  #movingRanges: readonly ReplicaSets[] = [];
   #passStartedAt: MonotonicMs | null = null;
   #syncedAt: MonotonicMs | null = null;
   #isStopped = false;
@@ -77,12 +85,17 @@ export class AntiEntropy {
     return this.#isRecovering && this.#pendingPeers.size > 0 ? { peersLeft: this.#pendingPeers.size } : null;
   }
 
-  /** Whether the pass that `progress` reports follows no outage of this node. */
-  get isPrecaution(): boolean {
-    return this.#isPrecaution;
+  /** Whether a pass that `startAfterOutage` began has yet to reach a quorum. Peers that are down need not reply. */
+  get isAwaitingQuorum(): boolean {
+    return this.#isRecovering && !this.#hasQuorum;
   }
 
-  /** Start time of the last completed pass, or null. This replica has every write that was chosen before then. */
+  /** Whether this node has had an outage since `syncedAt`. */
+  get followsOutage(): boolean {
+    return this.#followsOutage;
+  }
+
+  /** Start time of the last pass that reached a quorum, or null. This replica has every write chosen before then. */
   get syncedAt(): MonotonicMs | null {
     return this.#syncedAt;
   }
@@ -92,7 +105,7 @@ export class AntiEntropy {
     if (this.#isStopped || layout.epoch <= this.#epoch) return;
     const isFirst = this.#epoch === 0;
     this.#epoch = layout.epoch;
-    const wasUnfinished = this.#pendingPeers.size > 0;
+    const wasUnfinished = this.#pendingPeers.size > 0 || this.isAwaitingQuorum;
     this.#cancel();
     if (wasUnfinished) this.#startPass(this.#isRecovering);
     else if (isFirst || this.#timer === null) this.#scheduleNextPass();
@@ -106,6 +119,7 @@ export class AntiEntropy {
   startAfterOutage(isPrecaution = false): void {
     if (this.#isStopped) return;
     this.#isPrecaution = isPrecaution;
+    this.#followsOutage ||= !isPrecaution;
     this.#cancel();
     this.#startPass(true);
   }
@@ -134,6 +148,11 @@ export class AntiEntropy {
     this.#isRecovering = isRecovering;
     this.#passStartedAt = this.#deps.clock.monotonicNow();
     this.#retryMs = this.#options.retryMs;
+    this.#hasQuorum = false;
+    this.#movingRanges =
+      view?.layout.code === undefined
+        ? []
+        : getAllReplicaSets(view.layout).filter(({ isMoving, old }) => isMoving && old.includes(view.self));
     this.#pendingPeers.clear();
     for (const nodeId of view === null ? [] : findReplicaPeers(view.layout, view.self)) this.#pendingPeers.add(nodeId);
     this.#comparePendingPeers(this.#passId).catch((error: unknown) => {
@@ -144,17 +163,31 @@ export class AntiEntropy {
 
   async #comparePendingPeers(passId: number): Promise<void> {
     const { clock, random, onRun, onPass, log } = this.#deps;
-    const remainingPeers = [...this.#pendingPeers];
-    while (remainingPeers.length > 0) {
-      const [peer] = remainingPeers.splice(random.intBelow(remainingPeers.length), 1) as [NodeId];
+    if (this.#isPrecaution && this.#movingRanges.length > 0) {
+      const outcome = await this.#syncMovingRanges();
+      if (passId !== this.#passId) return;
+      if (outcome === 'done') this.#movingRanges = [];
+    }
+    const remainingPeers = new Set(this.#pendingPeers);
+    let isPartial = false;
+    while (remainingPeers.size > 0) {
+      const unreachable = this.#deps.views.current()?.unreachable;
+      const reachable = [...remainingPeers].filter((nodeId) => unreachable?.has(nodeId) !== true);
+      if (reachable.length === 0 && !isPartial) this.#checkQuorum();
+      const candidates = reachable.length > 0 ? reachable : [...remainingPeers];
+      const peer = candidates[random.intBelow(candidates.length)] as NodeId;
+      remainingPeers.delete(peer);
       const startedAt = clock.monotonicNow();
       const outcome = await this.#compare(peer);
       if (passId !== this.#passId) return;
+      // After `partial`, the peer has a record that this node cannot store, so that reads may fail to write it back.
+      isPartial ||= outcome === 'partial' || outcome === 'superseded';
       if (outcome === 'superseded') break;
       onRun(outcome === 'done' ? 'ok' : 'failed', elapsedMs(startedAt, clock.monotonicNow()) / 1000);
       if (outcome === 'done') this.#pendingPeers.delete(peer);
     }
-    if (this.#pendingPeers.size > 0) {
+    if (!isPartial) this.#checkQuorum();
+    if (this.#pendingPeers.size > 0 || !this.#hasQuorum) {
       this.#timer = clock.after(this.#retryMs * (1 + random.float() / 4), () => {
         this.#retryPendingPeers();
       });
@@ -163,9 +196,45 @@ export class AntiEntropy {
     }
     if (this.#isRecovering) log.info('Anti-entropy completed with all peers', { epoch: this.#epoch });
     this.#isRecovering = false;
-    this.#syncedAt = this.#passStartedAt;
     onPass();
     this.#scheduleNextPass();
+  }
+
+  /** Every chosen write is on a majority, so this node has it once it forms one with the peers that it has compared. */
+  #checkQuorum(): void {
+    const view = this.#deps.views.current();
+    if (this.#hasQuorum || (this.#isPrecaution && this.#movingRanges.length > 0)) return;
+    const hasQuorum = ({ old, isMoving }: ReplicaSets): boolean =>
+      isMoving ||
+      !old.some((nodeId) => nodeId === view?.self) ||
+      old.filter((nodeId) => !this.#pendingPeers.has(nodeId)).length >= majoritySize(old.length);
+    if (view !== null && !getAllReplicaSets(view.layout).every(hasQuorum)) return;
+    if (this.#pendingPeers.size > 0 && !(this.#deps.rules.syncWithQuorum && this.#isCurrent(this.#epoch))) return;
+    this.#hasQuorum = true;
+    this.#isPrecaution = false;
+    if (this.#movingRanges.length > 0) return;
+    this.#syncedAt = this.#passStartedAt;
+    this.#followsOutage = false;
+  }
+
+  /** Peers exchange no digests of moving ranges, so this reads their keys, as catch-up does. */
+  async #syncMovingRanges(): Promise<SyncOutcome> {
+    const view = this.#deps.views.current();
+    if (view === null) return 'failed';
+    const { layout, self } = view;
+    const tasks = this.#movingRanges.flatMap(({ from, end, old }) =>
+      splitWrappingRange({ from, to: end }, layout.keyBits).map((range) => ({
+        epoch: layout.epoch,
+        isRebalancing: true,
+        range,
+        sources: old.filter((nodeId) => nodeId !== self).map((nodeId) => toTarget(layout, nodeId)),
+        requiredReplies: majoritySize(old.length) - 1,
+      })),
+    );
+    return await this.#syncRanges(tasks).catch((error: unknown) => {
+      if (!(error instanceof DhtError)) throw error;
+      return 'failed';
+    });
   }
 
   #retryPendingPeers(): void {
@@ -178,7 +247,7 @@ export class AntiEntropy {
   async #compare(peer: NodeId): Promise<SyncOutcome> {
     const { views, store } = this.#deps;
     const view = views.current();
-    if (view === null || views.layoutBarrier() !== null || !this.#deps.hasSpaceForRepair()) return 'failed';
+    if (view === null || views.layoutBarrier() !== null) return 'failed';
     const { layout, self } = view;
     const member = findMember(layout, peer);
     const ranges = findSharedRanges(layout, self, peer);
@@ -187,6 +256,8 @@ export class AntiEntropy {
     const localDigests = store.digests(ranges, null);
     const reply = await this.#fetchDigests(target, layout.epoch, computeRootDigest(localDigests), null);
     if (reply === 'equal') return 'done';
+    // A full node must be able to show that it lacks nothing, although it is the peer that differs.
+    if (!this.#deps.hasSpaceForRepair() && !this.#isPrecaution) return 'failed';
     const pages = reply === null ? null : findDifferingDigests([localDigests], reply);
     if (pages === null) return this.#isCurrent(layout.epoch) ? 'failed' : 'superseded';
     const buckets: number[] = [];
@@ -207,7 +278,8 @@ export class AntiEntropy {
           (pageBatch[Math.floor(child / BUCKETS_PER_PAGE)] ?? 0) * BUCKETS_PER_PAGE + (child % BUCKETS_PER_PAGE),
         );
     }
-    return this.#syncRanges(target, layout.epoch, mapBucketsToRanges(buckets, ranges, layout.keyBits));
+    const task = { epoch: layout.epoch, isRebalancing: false, sources: [target], requiredReplies: 1 };
+    return this.#syncRanges(mapBucketsToRanges(buckets, ranges, layout.keyBits).map((range) => ({ ...task, range })));
   }
 
   async #fetchDigests(
@@ -229,18 +301,12 @@ export class AntiEntropy {
     return reply.isEqual ? 'equal' : reply.body;
   }
 
-  async #syncRanges(source: PeerTarget, epoch: Epoch, ranges: readonly TokenRange[]): Promise<SyncOutcome> {
-    const queue = [...ranges];
+  async #syncRanges(tasks: readonly RangeSyncTask[]): Promise<SyncOutcome> {
+    const queue = [...tasks];
     const outcomes: SyncOutcome[] = [];
     const worker = async (): Promise<void> => {
-      for (let range = queue.shift(); range !== undefined; range = queue.shift()) {
-        const outcome = await new RangeSync(this.#deps, this.#options, {
-          epoch,
-          isRebalancing: false,
-          range,
-          sources: [source],
-          requiredReplies: 1,
-        }).run();
+      for (let task = queue.shift(); task !== undefined; task = queue.shift()) {
+        const outcome = await new RangeSync(this.#deps, this.#options, task).run();
         outcomes.push(outcome);
         if (outcome === 'failed' || outcome === 'superseded') return;
       }

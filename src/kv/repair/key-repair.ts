@@ -73,7 +73,7 @@ export class KeyRepair {
     );
   }
 
-  get queue(): Pick<RetryQueue<ObjectKey, RepairCause>, 'size' | 'oldestAgeMs' | 'count' | 'getCause'> {
+  get queue(): Pick<RetryQueue<ObjectKey, RepairCause>, 'size' | 'oldestAgeMs' | 'count' | 'getCause' | 'keys'> {
     return this.#queue;
   }
 

@@ -37,7 +37,7 @@ import type { PageReply, RecordsReply, TransferredRecord } from '../../rpc/proto
 import { decideCatchUp, decideRepair, type CatchUpDecision } from '../register/copy-decision.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicaSets, findReplicasOf } from '../../cluster/ring/placement.ts';
 import { isBodyStored, type RegisterStore } from '../../storage/register-store.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import { matchesBody } from '../bodies/small-body-source.ts';
@@ -380,9 +380,11 @@ export class RangeSync {
     const { key, name, ballot, record, bodyOffset, bodyLength } = transferredRecord;
     if (isCorruptCopy(record)) {
       // A write-back takes the value from another replica or, during a rebalance, moves it as a lost record. Otherwise
-      // the source repairs its own copy, so a failure need not hold up the range.
+      // the source repairs its own copy, so a failure need not hold up the range, unless a replica is down.
       const isResolved = await this.#deps.writeBack(name, merged.promised);
-      return isResolved || !this.#task.isRebalancing ? 'done' : 'partial';
+      const view = this.#deps.views.current();
+      const isOutage = view !== null && findReplicasOf(view.layout, key).all.some((id) => view.unreachable.has(id));
+      return isResolved || !(this.#task.isRebalancing || isOutage) ? 'done' : 'partial';
     }
     const body = record.kind === 'object' ? record.body : null;
     const bytes = (frameBody ?? Buffer.alloc(0)).subarray(bodyOffset, bodyOffset + bodyLength);

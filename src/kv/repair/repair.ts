@@ -123,6 +123,9 @@ export interface UnrepairedKeys {
   readonly lostCount: number;
 }
 
+/** Bounds the work of a status report. */
+const MAX_DAMAGED_KEYS = 1_000;
+
 export class Repair {
   readonly hints: HintStore;
   readonly catchUp: CatchUp;
@@ -288,6 +291,16 @@ export class Repair {
       corruptCount: this.#corruptions.pendingCount,
       lostCount: this.#lostItems.count,
     };
+  }
+
+  /** Lists the keys that are corrupt or lack their body, apart from the lost ones. Null if there are too many. */
+  listDamagedKeys(): readonly ObjectKey[] | null {
+    const { queue } = this.#keys;
+    const scanCount = queue.count('body') === 0 ? 0 : queue.size;
+    if (scanCount + this.#corruptions.pendingCount > MAX_DAMAGED_KEYS) return null;
+    const corrupt = this.#corruptions.pendingCount === 0 ? [] : this.#corruptions.queue.keys();
+    const bodiless = scanCount === 0 ? [] : [...queue.keys()].filter((key) => queue.getCause(key) === 'body');
+    return [...corrupt, ...bodiless].filter((key) => this.#lostItems.get(key) === null);
   }
 
   onAccepted(key: ObjectKey): void {

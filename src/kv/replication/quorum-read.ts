@@ -45,7 +45,10 @@ export interface ReadOptions {
   readonly wantBody: boolean;
   /** See `GetRequest`. */
   readonly readsWhole?: boolean | undefined;
-  /** Returns a `corruptCopy` at once, instead of waiting for a replica that is down. */
+  /**
+   * Does not wait for a replica that is down. Returns a `corruptCopy` at once, and also a record that too few shards
+   * remain to write back, although it may not be chosen.
+   */
   readonly stopsAtCorruption?: boolean | undefined;
 }
 
@@ -367,6 +370,24 @@ export class QuorumRead {
 
   #resolveByWriteBack(round: Round): void {
     this.#endRound(round);
+    const { highest, holders } = round.tally;
+    const record = highest?.record;
+    const { rules, options } = this.#context;
+    const mayLackShards =
+      record?.kind === 'object' && record.body.dataShards !== undefined && round.replies.length < round.sets.all.length;
+    if (!mayLackShards || !this.#stopsAtCorruption || !rules.listWithoutShards) return this.#startWriteBack(round);
+    // A replica must rebuild its shard before it accepts the record (C2).
+    const timeoutMs = Math.max(
+      1,
+      Math.min(options.callTimeoutMs, Math.floor(getRemainingMs(this.#context, this.#deadline) / 4)),
+    );
+    void locateBody(this.#context, this.#name, record, holders, timeoutMs).then((located) => {
+      if (located === null) this.#deliver(round, highest, holders);
+      else this.#startWriteBack(round);
+    });
+  }
+
+  #startWriteBack(round: Round): void {
     this.#writeBack((outcome) => {
       this.#context.repair.onReadRepair(outcome.kind === 'completed');
       if (outcome.kind === 'completed' && outcome.result.kind === 'unchanged')

@@ -437,6 +437,11 @@ export class DhtNode implements NodeService {
     return this.#status.getStartupHealth();
   }
 
+  /** Whether every token range has enough live replicas for this node to hand off its data. Needs no reports. */
+  hasLiveReplicas(): boolean {
+    return this.#status.hasLiveReplicas();
+  }
+
   clusterHealth(): HealthView {
     return this.#status.clusterHealth();
   }

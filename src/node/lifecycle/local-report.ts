@@ -1,17 +1,19 @@
 /** Builds this node's status report, from which every node derives the cluster's health. Source: protocol#health. */
-import { findReplicasOf } from '../../cluster/ring/placement.ts';
+import { findReplicasOf, getAllReplicaSets } from '../../cluster/ring/placement.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import type { FsckResultsJson } from '../../common/domain/api-types.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { AwaitedBody } from '../../kv/bodies/download.ts';
 import type { SystemRecords } from '../../kv/repair/system/system-records.ts';
 import type { PeerClient } from '../../rpc/peer/peer-client.ts';
-import { MAX_REPORT_LIST_LENGTH, type BodyState } from '../../rpc/protocol/health-messages.ts';
+import { MAX_REPORT_LIST_LENGTH, type BodyState, type Gap } from '../../rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
+import { getWholeRingGap, mergeGaps, toGaps } from '../status/gaps.ts';
 import { sampleLostItems } from '../status/lost-item-pages.ts';
 import { sumRebuildShare } from '../status/shard-health.ts';
 import type { ClusterConflicts } from './cluster-conflicts.ts';
@@ -41,6 +43,7 @@ const REBUILD_GRACE_MS = 500;
 /** How long a reply waits for a requested anti-entropy pass or the first read of the fsck results. Both are quick. */
 const REPLY_WAIT_MS = 500;
 const REPLY_POLL_MS = 20;
+const NEVER_MS = 2 ** 48;
 
 export class LocalReporter {
   readonly #clock: Clock;
@@ -48,7 +51,7 @@ export class LocalReporter {
   /** When this node started or last adopted a layout. */
   #layoutAt: MonotonicMs;
   /** When this node started, or a layout may have ended a rebalance. The hints of a removed member are lost with it. */
-  #hintsVoidedAt: MonotonicMs;
+  #hintsVoidedAt: MonotonicMs | null;
   #epoch: Epoch;
   /** When this node adopted the first layout of the current rebalance. Null if it started during the rebalance. */
   #movingSince: MonotonicMs | null = null;
@@ -69,6 +72,8 @@ export class LocalReporter {
     // The successor of a stable layout keeps every member and replica, so it cannot lose a shard or a hint.
     const followsStable = !this.#isMoving && epoch === this.#epoch + 1;
     if (code === undefined || !followsStable) this.#hintsVoidedAt = this.#layoutAt;
+    // A node that joins has never had hints.
+    if (this.#epoch === 0 && phase === 'moving') this.#hintsVoidedAt = null;
     this.#epoch = epoch;
     if (!this.#isMoving) this.#movingSince = this.#layoutAt;
     this.#isMoving = phase === 'moving';
@@ -78,15 +83,21 @@ export class LocalReporter {
     this.#getFsckResults = getResults;
   }
 
-  /** @param startsSync - Starts an anti-entropy pass, unless one is already running after an outage. */
+  /** @param startsSync - Starts an anti-entropy pass, after any that is running but began too early. */
   async report(startsSync: boolean): Promise<MemberReport> {
     const { repair, transfers, dials } = this.#components;
     const undialable = this.#listUndialable();
     for (const peer of undialable) dials?.redial(peer);
-    if (startsSync && repair.antiEntropy.progress() === null) repair.antiEntropy.startAfterOutage(true);
+    const { antiEntropy } = repair;
+    const requestedAt = this.#clock.monotonicNow();
+    const isSyncPending = (): boolean => {
+      const isDue = startsSync && (this.#syncedAt ?? -Infinity) < requestedAt;
+      if (isDue && !antiEntropy.isAwaitingQuorum) antiEntropy.startAfterOutage(true);
+      return isDue;
+    };
     const isPending = (): boolean =>
+      isSyncPending() ||
       undialable.some((peer) => dials?.isRedialing(peer)) ||
-      (startsSync && repair.antiEntropy.progress() !== null) ||
       (this.#isServing && this.#getFsckResults() === null);
     for (let waitedMs = 0; waitedMs < REPLY_WAIT_MS && isPending(); waitedMs += REPLY_POLL_MS)
       await transfers.sleeper.wait(REPLY_POLL_MS);
@@ -99,9 +110,6 @@ export class LocalReporter {
     const view = member.driver.current();
     const { corruptCount, lostCount } = repair.getUnrepaired();
     const fsck = this.#isServing ? this.#getFsckResults() : null;
-    // `syncAgeMs` already shows that a precautionary pass is due, and the tolerance of a code must tell the two apart.
-    const isPrecaution = repair.antiEntropy.isPrecaution && view?.layout.code !== undefined;
-    const isSyncing = repair.antiEntropy.progress() !== null && !isPrecaution;
     const unreachable = [...this.#listUndialable().map(({ nodeId }) => nodeId), ...(view?.unreachable ?? [])];
     return {
       nodeId: store.nodeId,
@@ -113,7 +121,7 @@ export class LocalReporter {
       isIndexFull: store.indexMemory().isFull,
       corruptCount,
       ...this.#describeRepair(),
-      isCatchingUp: isSyncing || systemRecords.isRestorePending() || fsck === null,
+      isCatchingUp: repair.antiEntropy.followsOutage || systemRecords.isRestorePending() || fsck === null,
       fsck: {
         damagedVersions: fsck?.damaged ?? 0,
         finishedAtMs: fsck?.lastRun ? Date.parse(fsck.lastRun.finishedAt) : 0,
@@ -128,6 +136,7 @@ export class LocalReporter {
       lostSample: sampleLostItems(this.#components.lostItems),
       stuckDeliveries: this.#components.countStuckDeliveries?.() ?? 0,
       bodies: this.#describeBodies(view),
+      gaps: view === null ? [] : this.#findGaps(view),
     };
   }
 
@@ -141,6 +150,26 @@ export class LocalReporter {
     );
   }
 
+  #findGaps(view: ClusterView): readonly Gap[] {
+    const { store, repair, lostItems } = this.#components;
+    const { layout, self } = view;
+    const { keyBits } = layout;
+    const damaged = repair.listDamagedKeys();
+    // The repair queues are bounded, and are still filling after a restart.
+    if (damaged === null || store.totals().missingShards > damaged.length + lostItems.count)
+      return [getWholeRingGap(keyBits)];
+    const positions = [...damaged, ...this.#listAwaitedShards(view)]
+      .filter((key) => lostItems.get(key) === null && findReplicasOf(layout, key).old.includes(self))
+      .map((key) => getKeyPosition(key, keyBits));
+    // A majority has the full copies of a gained range, as it has every write.
+    const gained = layout.code === undefined ? new Set() : repair.catchUp.findGainedRanges(self);
+    const ranges = getAllReplicaSets(layout).filter(({ end, old }) => gained.has(end) && old.includes(self));
+    return mergeGaps([
+      ...positions.map((position) => ({ first: position, last: position })),
+      ...ranges.flatMap(({ from, end }) => toGaps({ from, to: end }, keyBits)),
+    ]);
+  }
+
   #describeBodies(view: ClusterView | null): BodyState {
     const { store, repair } = this.#components;
     const { fileBodies, pinnedBytes, missingShards } = store.totals();
@@ -152,7 +181,7 @@ export class LocalReporter {
       pinnedBytes,
       // The counts overlap, for example while a corrupt shard is being rebuilt.
       missingShards: isCoded
-        ? Math.max(missingShards, repair.getUnrepaired().missingBodyCount, this.#countAwaitedShards(view))
+        ? Math.max(missingShards, repair.getUnrepaired().missingBodyCount, this.#listAwaitedShards(view).length)
         : 0,
       rebuildShare: isCoded ? sumRebuildShare(view.layout, view.self, repair.catchUp.findGainedRanges(view.self)) : 0,
       rebuildSeconds: seconds === null ? null : Math.ceil(seconds),
@@ -162,7 +191,7 @@ export class LocalReporter {
   }
 
   /** No other node tracks these: a replica that replies `body-downloading` gets no hint. */
-  #countAwaitedShards({ layout, self }: ClusterView): number {
+  #listAwaitedShards({ layout, self }: ClusterView): readonly ObjectKey[] {
     const { transfers, replication } = this.#components;
     const now = this.#clock.monotonicNow();
     const listOverdue = (bodies: readonly AwaitedBody[], graceMs: number): readonly AwaitedBody[] =>
@@ -173,7 +202,7 @@ export class LocalReporter {
     ];
     // A newcomer's shard is still on its predecessor, or else part of `rebuildShare`.
     const own = overdue.filter(({ key }) => findReplicasOf(layout, key).old.includes(self));
-    return new Set(own.map(({ body }) => body.bodyId)).size;
+    return [...new Set(own.map(({ key }) => key))];
   }
 
   #hasLostRepairs(): boolean {
@@ -183,10 +212,11 @@ export class LocalReporter {
     return this.#isMoving && (isLoss(repair.hintLostAt) || isLoss(repair.getUnrepaired().overflowedAt));
   }
 
-  /** With a code, an overflow of the repair queue voids earlier passes, so that a collector asks for another. */
+  /** An outage voids earlier passes, so that a collector asks for another. With a code, so does a full repair queue. */
   get #syncedAt(): MonotonicMs | null {
     const { member, repair } = this.#components;
-    const { syncedAt } = repair.antiEntropy;
+    const { syncedAt, followsOutage } = repair.antiEntropy;
+    if (followsOutage) return null;
     const overflowedAt =
       member.driver.current()?.layout.code === undefined ? null : repair.getUnrepaired().overflowedAt;
     return syncedAt !== null && overflowedAt !== null && overflowedAt >= syncedAt ? null : syncedAt;
@@ -216,7 +246,9 @@ export class LocalReporter {
         .filter((nodeId) => isBacklog(hints.countForNode(nodeId), wallNow - (hints.getOldestAt(nodeId) ?? wallNow)))
         .slice(0, MAX_REPORT_LIST_LENGTH),
       syncAgeMs: syncedAt === null ? null : getAgeMs(syncedAt),
-      hintLossAgeMs: Math.min(getAgeMs(this.#hintsVoidedAt), getAgeMs(repair.hintLostAt ?? this.#hintsVoidedAt)),
+      hintLossAgeMs: Math.min(
+        ...[this.#hintsVoidedAt, repair.hintLostAt].map((at) => (at === null ? NEVER_MS : getAgeMs(at))),
+      ),
       rebalanceIdleMs: Math.min(getAgeMs(this.#layoutAt), getAgeMs(catchUp.progressedAt ?? this.#layoutAt)),
     };
   }

@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { getMinVersion } from '../../common/domain/protocol-versions.ts';
 import { NO_OVERLOAD, type ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { getEffectiveReplicas, findMember } from '../../cluster/ring/placement.ts';
+import { getAllReplicaSets, getEffectiveReplicas, findMember } from '../../cluster/ring/placement.ts';
 import { computeNeighbors } from '../../cluster/ring/neighbors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getNamePosition, computeNodeKey } from '../../common/domain/hasher.ts';
@@ -9,6 +9,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { MAX_FILES_PAGE_SIZE, OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
 import { getRingSize } from '../../common/domain/ring-position.ts';
 import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-checker.ts';
+import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { toAddressView } from '../status/address-view.ts';
 import { fetchCapacity, buildCapacityView } from '../status/capacity.ts';
 import { planChange, previewChange, type ChangePreviewInput } from '../status/change-preview.ts';
@@ -36,6 +37,7 @@ import { indexReports } from '../status/report-collector.ts';
 import { isLive, buildRingReport } from '../status/ring-report.ts';
 import { checkShards, createScanCache, type ShardQuery } from '../status/shard-check.ts';
 import { buildStorageView } from '../status/storage-view.ts';
+import { findMaxDataShards, isRangeAvailable } from '../status/tolerance.ts';
 import type { NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import { isConfiguredForPeers } from './previous-identity.ts';
@@ -109,6 +111,7 @@ export class StatusReporter {
     const catchUp = this.#components.repair.catchUp.progress();
     const cleanup = this.#components.repair.cleanup.progress();
     const { detail } = this.getStorageView();
+    const reports = [reporter.buildReport(), ...collector.reports];
     return buildRingReport({
       layout,
       keyBits: this.#node.options.ring.keyBits,
@@ -125,12 +128,21 @@ export class StatusReporter {
         estimatedSeconds: catchUp?.estimatedSeconds ?? null,
       },
       repair: this.getRepairView(),
-      reports: indexReports([reporter.buildReport(), ...collector.reports]),
+      reports: indexReports(this.#node.deps.rules.statusCountsData ? reports : reports.map(assumeComplete)),
       maintenanceReason: this.#maintenanceReason,
       conflict: this.#components.conflicts.conflict,
       hasSecretMismatch: configuration.describeSecretMismatch() !== null,
       expectsPeers: this.#components.store.hasHadPeers || isConfiguredForPeers(this.#node.options),
     });
+  }
+
+  /** Whether this node could hand off its data. A restarting replica counts, so that it cannot prevent a scale-down. */
+  hasLiveReplicas(): boolean {
+    const layout = this.#components.member.driver.current()?.layout;
+    if (layout === undefined) return false;
+    const dataShards = findMaxDataShards(layout, indexReports([this.#components.reporter.buildReport()]));
+    const isUp = (nodeId: NodeId): boolean => isLive(this.liveness(nodeId));
+    return getAllReplicaSets(layout).every((sets) => isRangeAvailable(sets, dataShards, isUp));
   }
 
   /** Returns this node's view of under-replicated data and pending repairs. */
@@ -199,8 +211,9 @@ export class StatusReporter {
     const view = this.requireClusterView();
     const capacity = await fetchCapacity(caller, view);
     const hasCode = view.layout.code !== undefined;
-    if (hasCode || setsCode) await collector.refresh();
+    await collector.refresh();
     return {
+      tolerance: this.getRingView().tolerance,
       ...((hasCode || setsCode) && { reports: indexReports(collector.reports) }),
       layout: view.layout,
       isUp: (nodeId) => isLive(this.liveness(nodeId)),
@@ -297,4 +310,9 @@ export class StatusReporter {
   get #components(): NodeComponents {
     return this.#node.getComponents();
   }
+}
+
+/** Simulates a bug for tests (`statusCountsData` disabled): every running member counts as complete. */
+function assumeComplete(report: MemberReport): MemberReport {
+  return { ...report, gaps: [], isCatchingUp: false, overdueKeys: 0, overdueHintTargets: [], syncAgeMs: 0 };
 }

@@ -5,6 +5,7 @@
  *
  * Byte counts are estimates that assume keys are uniformly distributed over the ring.
  */
+import type { ToleranceJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
@@ -23,7 +24,7 @@ import {
 import { getRangeShare, computeRingShares } from '../../cluster/ring/shares.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import type { ChangePreview, MemberCapacity, ChangeRequest } from './node-service.ts';
-import { findMaxDataShards, isRangeAvailable } from './shard-health.ts';
+import { findMaxDataShards, isRangeAvailable } from './tolerance.ts';
 import { sumShares } from './usable-capacity.ts';
 
 /** Assumed streaming rate until one has been measured. Typical of a slow disk or a shared gigabit link. */
@@ -51,6 +52,8 @@ export interface ChangePreviewInput {
   readonly capacity: ReadonlyMap<NodeId, MemberCapacity>;
   /** The status reports of the members that replied. Present only if the cluster has or is to get a code. */
   readonly reports?: ReadonlyMap<NodeId, MemberReport>;
+  /** Of the cluster as it is now. */
+  readonly tolerance?: ToleranceJson;
 }
 
 /** ID of the hypothetical node to be added. */
@@ -227,8 +230,12 @@ function wouldBeFull({ totalBytes, freeBytes }: MemberCapacity, bytes: number): 
 function describeRisks(
   change: RebalanceCause,
   transitionalLayout: Layout,
-  { layout, isUp, reports = new Map() }: ChangePreviewInput,
+  { layout, isUp, reports = new Map(), tolerance }: ChangePreviewInput,
 ): readonly string[] {
+  if (tolerance?.isAvailable === false)
+    return [
+      'Some data is not known to be available. A node that is down may have the rest: restart it, and keep its disk.',
+    ];
   const dataShards = findMaxDataShards(layout, reports);
   const sets = getAllReplicaSets(transitionalLayout);
   const replicas = Math.min(...sets.map(({ old }) => old.filter(isUp).length));
@@ -242,9 +249,10 @@ function describeRisks(
   const isSystemAtRisk =
     countWorstCaseUnavailable([findReplicaSets(transitionalLayout, SYSTEM_POSITION)], 1, isUpDuringChange) > 0;
   const worstCase = isSystemAtRisk ? sets.length : countWorstCaseUnavailable(sets, dataShards, isUpDuringChange);
+  const bestCase = tolerance?.drives.outages === 0 ? 'some data may be unavailable' : 'all data remains available';
   risks.push(
     worstCase === 0
-      ? 'If one more node fails during the rebalance, all data remains available.'
+      ? `If one more node fails during the rebalance, ${bestCase}.`
       : `If one more node fails during the rebalance, up to ${Math.ceil((worstCase / sets.length) * 100)}% of the ` +
           'data is unavailable until it returns.',
   );

@@ -76,7 +76,21 @@ function registerVerdictGauges(meter: Meter): (ring: RingView) => void {
     name: 'dht_lost_items',
     help: 'Lower bound of the objects, parts and records without an intact copy. Cluster-wide; aggregate with max.',
   });
-  return ({ health, causes, lostItems }) => {
+  const lossesGauge = meter.gauge({
+    name: 'dht_cluster_tolerated_losses',
+    help: 'Further drives, hosts or zones that can be lost without losing data. A cluster-wide lower bound.',
+    labelNames: ['domain'],
+  });
+  const outagesGauge = meter.gauge({
+    name: 'dht_cluster_tolerated_outages',
+    help: 'Further drives, hosts or zones that can be down without failing reads. A cluster-wide lower bound.',
+    labelNames: ['domain'],
+  });
+  return ({ health, causes, lostItems, tolerance }) => {
+    for (const domain of ['drive', 'host', 'zone'] as const) {
+      lossesGauge.set(tolerance[`${domain}s`].losses, { domain });
+      outagesGauge.set(tolerance[`${domain}s`].outages, { domain });
+    }
     lostGauge.set(lostItems);
     for (const status of HEALTH_STATUSES) healthGauge.set(Number(status === health), { status });
     for (const cause of HEALTH_CAUSE_CODES)

@@ -3,8 +3,8 @@
  * metrics all show this one result. Source: protocol#health; docs/operations/health.md.
  */
 import { canSpareMember, isMajority } from '../../cluster/layout/next-layout.ts';
-import { findMember, findReplicaSets, getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
-import { isShardRecipient, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicaSets, getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
+import { isRemoved, isShardRecipient } from '../../cluster/ring/placement.ts';
 import type { CodingJson } from '../../common/domain/api-types.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
@@ -14,11 +14,20 @@ import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { describeConflict, type ClusterConflict } from './cluster-conflict.ts';
 import { countLostItems } from './lost-item-pages.ts';
 import type { HealthCause, Liveness, RingView } from './node-service.ts';
-import { buildCodingView, countSpareShards, findMaxDataShards, isRangeAvailable } from './shard-health.ts';
+import { buildCodingView } from './shard-health.ts';
+import {
+  computeTolerance,
+  findMaxDataShards,
+  hasQuorum,
+  isFull,
+  isRangeAvailable,
+  type Tolerance,
+} from './tolerance.ts';
 
 export interface HealthInput {
   /** Null if this node has not joined a cluster. */
   readonly layout: Layout | null;
+  readonly self: NodeId;
   /** Omits the members that did not report. */
   readonly reports: ReadonlyMap<NodeId, MemberReport>;
   /** Consulted only for members that did not report. */
@@ -33,7 +42,10 @@ export interface HealthInput {
   readonly expectsPeers: boolean;
 }
 
-export type HealthVerdict = Pick<RingView, 'health' | 'causes' | 'isSafe' | 'safety' | 'coding'>;
+export interface HealthVerdict extends Pick<RingView, 'health' | 'causes' | 'isSafe' | 'safety' | 'coding'> {
+  /** Null if this node has not joined a cluster. */
+  readonly tolerance: Tolerance | null;
+}
 
 interface Cluster extends HealthInput {
   readonly layout: Layout;
@@ -42,6 +54,7 @@ interface Cluster extends HealthInput {
   readonly behind: ReadonlySet<NodeId>;
   /** The largest k in use. */
   readonly dataShards: number;
+  readonly tolerance: Tolerance;
   readonly coding: CodingJson | null;
 }
 
@@ -59,6 +72,7 @@ const HEALTHY_SUMMARIES = {
     moving: 'a rebalance is in progress. No shard is missing.',
   },
 } as const;
+const KEEP_DISKS = 'Keep their disks, which may hold data that no other node has.';
 const STANDALONE_SUMMARY = 'the node is up. A single node has no redundancy, so keep a backup.';
 
 const NOT_JOINED: HealthCause = {
@@ -75,7 +89,7 @@ export function assessHealth(input: HealthInput): HealthVerdict {
   const cluster = input.layout === null ? null : describeCluster(input, input.layout);
   const causes = cluster === null ? [NOT_JOINED] : CHECKS.flatMap((check) => check(cluster) ?? []);
   const coding = cluster?.coding ?? null;
-  const details = { causes, ...(coding !== null && { coding }) };
+  const details = { causes, tolerance: cluster?.tolerance ?? null, ...(coding !== null && { coding }) };
   const [first] = causes;
   if (first === undefined) {
     const safety = isStandalone(input)
@@ -95,17 +109,14 @@ export function isStandalone({ layout, expectsPeers }: Pick<HealthInput, 'layout
 }
 
 function describeCluster(input: HealthInput, layout: Layout): Cluster {
-  const { reports, liveness } = input;
-  // A member that is alive but silent is not counted as down: a slow reply must not be reported as an outage.
+  const { reports, liveness, self } = input;
+  // A member that is alive but silent is not named as down, although the tolerance does not count it.
   const isUp = (nodeId: NodeId): boolean => reports.get(nodeId)?.isServing ?? liveness(nodeId) === 'alive';
-  const lagging = findLaggingMembers(reports);
-  const behind = new Set([...lagging, ...findUnverifiedMembers(layout, reports).map(({ nodeId }) => nodeId)]);
-  const isComplete = (nodeId: NodeId): boolean => {
-    const report = reports.get(nodeId);
-    return report?.isServing === true && !lagging.has(nodeId) && report.corruptCount === 0 && !lacksShards(report);
-  };
-  const coding = buildCodingView({ layout, reports, isUp, isComplete, isVerified: (nodeId) => !behind.has(nodeId) });
-  return { ...input, layout, isUp, behind, dataShards: findMaxDataShards(layout, reports), coding };
+  const unverified = findUnverifiedMembers(layout, reports).map(({ nodeId }) => nodeId);
+  const behind = new Set([...findLaggingMembers(reports), ...unverified]);
+  const tolerance = computeTolerance({ layout, reports, behind, self });
+  const coding = buildCodingView({ layout, reports, isUp, tolerance });
+  return { ...input, layout, isUp, behind, dataShards: findMaxDataShards(layout, reports), tolerance, coding };
 }
 
 function findLaggingMembers(reports: HealthInput['reports']): ReadonlySet<NodeId> {
@@ -119,18 +130,22 @@ function findLaggingMembers(reports: HealthInput['reports']): ReadonlySet<NodeId
 
 /**
  * Lists the members that may lack a write without any node knowing: their last anti-entropy pass started before some
- * other member may have lost hints. Empty during an outage or a rebalance, because no pass could cover all ranges.
- * A cluster with a code has less redundancy to spare, so it verifies at least the ranges that are not moving.
+ * other member may have lost hints. Empty if no pass could show otherwise, because a range has no quorum, or because
+ * an uncoded cluster is rebalancing.
  */
 export function findUnverifiedMembers(layout: Layout, reports: HealthInput['reports']): readonly LayoutMember[] {
   const { members, phase } = layout;
-  const isConnected = (report?: MemberReport): boolean => report?.isServing === true && report.unreachable.length === 0;
+  const isServing = (nodeId: NodeId): boolean => reports.get(nodeId)?.isServing === true;
   if (phase !== 'stable' && layout.code === undefined) return [];
-  if (!members.every(({ nodeId }) => isConnected(reports.get(nodeId)))) return [];
+  if (!getAllReplicaSets(layout).every((sets) => hasQuorum(sets, isServing))) return [];
+  const isConnected = members.every(({ nodeId }) => isServing(nodeId) && reports.get(nodeId)?.unreachable.length === 0);
   const latestLosses = [...reports.values()].sort((a, b) => a.hintLossAgeMs - b.hintLossAgeMs).slice(0, 2);
   return members.filter(({ nodeId }) => {
-    const loss = latestLosses.find((report) => report.nodeId !== nodeId);
-    return loss !== undefined && (reports.get(nodeId)?.syncAgeMs ?? Infinity) > loss.hintLossAgeMs;
+    const report = reports.get(nodeId);
+    // Release 0.4.0 cannot complete a pass during an outage.
+    if (report?.isServing !== true || (report.gaps === undefined && !isConnected)) return false;
+    const loss = latestLosses.find((other) => other.nodeId !== nodeId);
+    return loss !== undefined && (report.syncAgeMs ?? Infinity) > loss.hintLossAgeMs;
   });
 }
 
@@ -138,7 +153,7 @@ export function findUnverifiedMembers(layout: Layout, reports: HealthInput['repo
 const CHECKS: readonly ((cluster: Cluster) => HealthCause | null)[] = [
   checkMaintenance,
   checkQuorums,
-  checkLiveShards,
+  checkReadability,
   checkWritability,
   checkSplitBrain,
   checkLostItems,
@@ -179,23 +194,30 @@ function checkQuorums(cluster: Cluster): HealthCause | null {
     summary:
       `${describeOutage(cluster)}. ${count} of ${ranges.length} token ranges ${count === 1 ? 'has' : 'have'} no ` +
       `quorum. ${impact}`,
-    nextStep: adviseOnDownNodes(cluster, 'If the data there is permanently lost, run "dht recover".'),
+    nextStep: adviseOnDownNodes(cluster, 'Keep their disks. Only if those are destroyed, run "dht recover".'),
   };
 }
 
-function checkLiveShards(cluster: Cluster): HealthCause | null {
-  const { layout, isUp, dataShards } = cluster;
-  const ranges = getAllReplicaSets(layout);
-  const count = ranges.filter((sets) => hasQuorum(sets, isUp) && countSpareShards(sets, dataShards, isUp) < 0).length;
-  if (count === 0) return null;
+function checkReadability(cluster: Cluster): HealthCause | null {
+  const { layout, reports, isUp, dataShards, tolerance } = cluster;
+  const ranges = [...tolerance.unavailableRanges].filter((sets) => hasQuorum(sets, isUp));
+  if (ranges.length === 0) return null;
+  const replicas = new Set(ranges.flatMap(({ all }) => all));
+  const isDoubtful = (nodeId: NodeId): boolean =>
+    !isUp(nodeId) || !reports.has(nodeId) || tolerance.incomplete.has(nodeId);
+  const isAnyDown = layout.members.some(({ nodeId }) => !isUp(nodeId));
+  const shortage =
+    dataShards === 1 ? 'no current copy is known to be readable' : `fewer than ${dataShards} shards are confirmed`;
   return {
-    code: 'too-few-shards',
+    code: dataShards === 1 ? 'too-few-copies' : 'too-few-shards',
     health: 'unavailable',
-    nodes: listNames(layout, (nodeId) => !isUp(nodeId)),
+    nodes: listNames(layout, (nodeId) => replicas.has(nodeId) && isDoubtful(nodeId)),
     summary:
-      `${describeOutage(cluster)}. ${count} of ${ranges.length} token ranges ${count === 1 ? 'has' : 'have'} fewer ` +
-      `than the ${dataShards} live shards that a read needs. Reads of their large objects fail.`,
-    nextStep: adviseOnDownNodes(cluster, 'Keep their disks, because the other nodes cannot rebuild this data.'),
+      `${isAnyDown ? `${describeOutage(cluster)}. ` : ''}For some objects in ${ranges.length} of ` +
+      `${layout.ranges.length} token ranges, ${shortage}. Their reads may fail.`,
+    nextStep: isAnyDown
+      ? adviseOnDownNodes(cluster, KEEP_DISKS)
+      : 'Keep all nodes running and all disks in place. See the other causes.',
   };
 }
 
@@ -261,10 +283,12 @@ function checkFsckResults({ reports }: Cluster): HealthCause | null {
 }
 
 function checkDownMembers(cluster: Cluster): HealthCause | null {
-  const { layout, isUp, dataShards, coding } = cluster;
+  const { layout, reports, isUp, tolerance, coding } = cluster;
   const nodes = listNames(layout, (nodeId) => !isUp(nodeId));
-  if (nodes.length === 0 || !getAllReplicaSets(layout).every((sets) => isRangeAvailable(sets, dataShards, isUp)))
-    return null;
+  // The advice below gives up their data, so it is safe only if the other nodes have all of it.
+  if (nodes.length === 0 || !tolerance.isAvailable) return null;
+  const isAnyLost = countLostItems(reports) > 0;
+  const subject = isAnyLost ? 'The remaining data' : 'All data';
   const alternative = canSpareMember(layout) ? ', or run "dht leave HOST:PORT"' : '';
   // A node that returns with an empty disk joins under the name of the member that it replaces.
   const running = listNames(layout, isUp);
@@ -273,10 +297,10 @@ function checkDownMembers(cluster: Cluster): HealthCause | null {
     code: 'node-down',
     health: 'degraded',
     nodes,
-    summary: `${describeOutage(cluster)}. All data is available with ${formatLiveReplicas(cluster)}.`,
+    summary: `${describeOutage(cluster)}. ${subject} is available with ${formatLiveReplicas(cluster)}.`,
     nextStep: isBeingRemoved
       ? `Wait until the data of ${formatNames(nodes)} has been ${coding === null ? 're-replicated' : 'rebuilt'}.`
-      : adviseOnDownNodes(cluster, `Replace a permanently lost node${alternative}.`),
+      : adviseOnDownNodes(cluster, isAnyLost ? KEEP_DISKS : `Replace a permanently lost node${alternative}.`),
   };
 }
 
@@ -470,22 +494,15 @@ function adviseOnDownNodes({ layout, reports, isUp, hasSecretMismatch }: Cluster
   if (hasSecretMismatch)
     return "The cluster secrets differ. Restart the node that has the wrong secret with the cluster's secret.";
   // A node that is waiting for a majority to confirm its log is running, and a lost one is being removed.
-  const isLost = (nodeId: NodeId): boolean => findMember(layout, nodeId)?.state === 'lost';
-  const stopped = listNames(layout, (nodeId) => !isUp(nodeId) && !reports.has(nodeId) && !isLost(nodeId));
+  const stopped = listNames(layout, (nodeId) => !isUp(nodeId) && !reports.has(nodeId) && !isRemoved(layout, nodeId));
+  if (stopped.length === 0 && layout.members.every(({ nodeId }) => isUp(nodeId) || !reports.has(nodeId)))
+    return `Wait for the rebalance. If it cannot finish, start the removed nodes with their disks. ${KEEP_DISKS}`;
   if (stopped.length === 0) return 'Wait for the nodes to finish starting.';
   return `Restart or reconnect ${formatNames(stopped)}. ${adviceIfLost}`;
 }
 
 function lacksShards({ bodies }: MemberReport): boolean {
   return bodies.missingShards > 0 || bodies.rebuildShare > 0;
-}
-
-function isFull(report: MemberReport | undefined): boolean {
-  return report !== undefined && (report.isIndexFull || isAtLeast(report.space, 'full'));
-}
-
-function hasQuorum(sets: ReplicaSets, isCounted: (nodeId: NodeId) => boolean): boolean {
-  return isMajority(sets.old, isCounted) && isMajority(sets.new, isCounted);
 }
 
 function describeOutage({ layout, reports, isUp }: Cluster): string {
@@ -497,14 +514,16 @@ function describeOutage({ layout, reports, isUp }: Cluster): string {
   return `${count} of ${countNames(layout.members)} nodes ${count === 1 ? 'is' : 'are'} ${state}`;
 }
 
-/** Describes the replica set with the fewest live members, such as "2 of 3 replicas". */
-function formatLiveReplicas({ layout, isUp, dataShards }: Cluster): string {
+/** Describes the replica set with the fewest complete members, such as "2 of 3 replicas". */
+function formatLiveReplicas({ layout, reports, tolerance, dataShards }: Cluster): string {
+  const isServing = (nodeId: NodeId): boolean => reports.get(nodeId)?.isServing === true;
   const counts = getAllReplicaSets(layout)
     .flatMap((sets) => [sets.old, sets.new])
-    .map((set) => ({ live: set.filter(isUp).length, total: set.length }));
+    .map((set) => ({ live: set.filter(isServing).length, total: set.length }));
   const worst = counts.reduce((min, count) => (count.live < min.live ? count : min));
-  const qualifier = counts.some(({ live }) => live > worst.live) ? 'at least ' : '';
-  return `${qualifier}${worst.live} of ${worst.total} ${dataShards === 1 ? 'replicas' : 'shards'}`;
+  const complete = Math.min(worst.live, dataShards + tolerance.drives.losses);
+  const qualifier = counts.some(({ live }) => live > complete) ? 'at least ' : '';
+  return `${qualifier}${complete} of ${worst.total} ${dataShards === 1 ? 'replicas' : 'shards'}`;
 }
 
 function listNames(layout: Layout, isIncluded: (nodeId: NodeId) => boolean): readonly string[] {

@@ -37,6 +37,7 @@ export function assessRemoval(
   self: NodeId,
   isUp: (nodeId: NodeId) => boolean,
   underReplicatedObjects: number,
+  isAvailable = true,
 ): { readonly isRemovable: boolean; readonly removal: string } {
   const others = layout.members.filter((member) => member.nodeId !== self && member.state === 'member');
   const reject = (reason: string): { isRemovable: boolean; removal: string } => ({
@@ -60,6 +61,7 @@ export function assessRemoval(
       `${downNames.join(', ')} ${downNames.length === 1 ? 'is' : 'are'} not ` +
         `up${keepsQuorum ? '' : ', and some token ranges would lose their quorum'}`,
     );
+  if (!isAvailable) return reject('some data is not known to be available');
   const replicaWarning =
     others.length < layout.replicas
       ? ` Each object will then have only ${others.length === 1 ? 'one replica' : `${others.length} replicas`}.`

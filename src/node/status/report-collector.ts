@@ -50,6 +50,8 @@ export class ReportCollector {
   #polled: (Snapshot & { readonly view: ClusterView }) | null = null;
   #poll: Promise<readonly MemberReport[]> | null = null;
   #lastReplies = new Map<NodeId, { readonly at: MonotonicMs; readonly report: MemberReport }>();
+  /** Since when each member has been unreachable or silent. Its hints may be lost from then on. */
+  #absentSince = new Map<NodeId, MonotonicMs>();
   /** Maps the abort function of each call in flight to its target. */
   readonly #calls = new Map<() => void, NodeId>();
 
@@ -99,8 +101,9 @@ export class ReportCollector {
 
   /** Stops waiting for the members that have become unreachable. */
   onView(): void {
-    const unreachable = this.#deps.views.current()?.unreachable;
-    for (const [abort, nodeId] of this.#calls) if (unreachable?.has(nodeId) === true) abort();
+    const unreachable = this.#deps.views.current()?.unreachable ?? new Set();
+    this.#setAbsent([...unreachable]);
+    for (const [abort, nodeId] of this.#calls) if (unreachable.has(nodeId)) abort();
   }
 
   async #askCollectors(isScrape: boolean): Promise<readonly MemberReport[]> {
@@ -129,10 +132,10 @@ export class ReportCollector {
       }),
     );
     const replied = await Promise.all(members.map((member) => this.#fetchReport(member, false)));
-    // A pass with an unresponsive member could not complete.
-    const unverified = replied.includes(false)
-      ? []
-      : findUnverifiedMembers(view.layout, indexReports(this.#listReports()));
+    this.#setAbsent(view.layout.members.map(({ nodeId }) => nodeId).filter((nodeId) => !this.#lastReplies.has(nodeId)));
+    const responders = new Set(members.filter((_, i) => replied[i]));
+    const reports = indexReports(this.#listReports());
+    const unverified = findUnverifiedMembers(view.layout, reports).filter((member) => responders.has(member));
     await Promise.all(unverified.map((member) => this.#fetchReport(member, true)));
     let warningCount = 0;
     return this.#listReports().map((report) =>
@@ -142,13 +145,23 @@ export class ReportCollector {
     );
   }
 
-  /** Advances the ages in each report to the present, so that those of different members are comparable. */
+  #setAbsent(nodeIds: readonly NodeId[]): void {
+    const now = this.#deps.clock.monotonicNow();
+    this.#absentSince = new Map(nodeIds.map((nodeId) => [nodeId, this.#absentSince.get(nodeId) ?? now]));
+  }
+
+  /**
+   * Advances the ages in each report to the present, so that those of different members are comparable. A member that
+   * is absent cannot report the loss of its hints, so the reports of the others do.
+   */
   #listReports(): readonly MemberReport[] {
+    // Rounding must not make a later pass seem older.
+    const absentMs = Math.min(...[...this.#absentSince.values()].map((at) => Math.ceil(this.#getAgeMs({ at })) + 1));
     return [...this.#lastReplies.values()].map((reply) => {
       const { report } = reply;
       const ageMs = Math.round(this.#getAgeMs(reply));
       const syncAgeMs = report.syncAgeMs === null ? null : report.syncAgeMs + ageMs;
-      return { ...report, syncAgeMs, hintLossAgeMs: report.hintLossAgeMs + ageMs };
+      return { ...report, syncAgeMs, hintLossAgeMs: Math.min(report.hintLossAgeMs + ageMs, absentMs) };
     });
   }
 

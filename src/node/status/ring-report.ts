@@ -6,7 +6,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { isSettled } from '../../cluster/layout/next-layout.ts';
 import type { Overload } from '../../cluster/ring/cluster-view.ts';
-import { getAllReplicaSets, getEffectiveReplicas, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
 import { computeRingShares } from '../../cluster/ring/shares.ts';
 import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
@@ -16,12 +16,11 @@ import { listFailureDomainWarnings } from '../../cluster/ring/single-points-of-f
 import { countLostItems } from './lost-item-pages.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
 import type { Liveness, MemberView, RepairView, RingView } from './node-service.ts';
-import { findMaxDataShards, isRangeAvailable } from './shard-health.ts';
+import { NO_TOLERANCE, type Tolerance } from './tolerance.ts';
 import { computeUsableCapacity, listWeightWarnings } from './usable-capacity.ts';
 
 export interface RingReportInput extends HealthInput {
   readonly keyBits: number;
-  readonly self: NodeId;
   readonly down: DownMembers;
   readonly fork: ClusterFork | null;
   readonly overload: Overload;
@@ -30,8 +29,6 @@ export interface RingReportInput extends HealthInput {
   readonly moves: RingView['moves'];
   readonly repair: RepairView;
 }
-
-export type TokenRangeHealth = 'healthy' | 'degraded' | 'unavailable';
 
 export function buildRingReport({
   layout,
@@ -50,22 +47,13 @@ export function buildRingReport({
   expectsPeers,
   conflict = null,
 }: RingReportInput): RingView {
-  const verdict = assessHealth({
-    layout,
-    reports,
-    liveness,
-    maintenanceReason,
-    hasSecretMismatch,
-    expectsPeers,
-    conflict,
-  });
-  if (layout === null) return buildEmptyReport(keyBits, moves, repair, verdict);
-  const isUp = (nodeId: NodeId): boolean => isLive(liveness(nodeId));
+  const input = { layout, self, reports, liveness, maintenanceReason, hasSecretMismatch, expectsPeers, conflict };
+  const { tolerance, ...verdict } = assessHealth(input);
+  if (layout === null || tolerance === null) return buildEmptyReport(keyBits, moves, repair, verdict);
   const isRunning = (nodeId: NodeId): boolean => liveness(nodeId) === 'alive';
-  const dataShards = findMaxDataShards(layout, reports);
-  const ranges = countRangesByHealth(layout, dataShards, isUp, isRunning);
+  const { unavailableRanges, incomplete, ...figures } = tolerance;
   const incompleteObjects = Math.max(repair.underReplicatedObjects, verdict.coding?.rebuild.shardsLeft ?? 0);
-  const { isRemovable, removal } = assessRemoval(layout, self, isRunning, incompleteObjects);
+  const { isRemovable, removal } = assessRemoval(layout, self, isRunning, incompleteObjects, figures.isAvailable);
   return {
     clusterId: layout.clusterId,
     epoch: layout.epoch,
@@ -73,11 +61,12 @@ export function buildRingReport({
     M: layout.keyBits,
     replicas: layout.replicas,
     replicationFactor: getEffectiveReplicas(layout),
-    members: buildMemberViews({ layout, liveness, down: downMembers, overload, reports }),
+    members: buildMemberViews({ layout, liveness, down: downMembers, overload, reports, incomplete }),
     voters: layout.members.filter((m) => layout.voters.includes(m.nodeId)).map((m) => m.name),
     isSettled: isSettled(layout),
     usableCapacity: computeUsableCapacity(layout, reports),
-    ranges,
+    tolerance: figures,
+    ranges: countRangesByHealth(layout, unavailableRanges, isRunning),
     moves,
     repair,
     lostItems: countLostItems(reports),
@@ -105,7 +94,7 @@ function buildEmptyReport(
   keyBits: number,
   moves: RingView['moves'],
   repair: RepairView,
-  verdict: HealthVerdict,
+  verdict: Omit<HealthVerdict, 'tolerance'>,
 ): RingView {
   return {
     clusterId: null,
@@ -118,6 +107,7 @@ function buildEmptyReport(
     voters: [],
     isSettled: false,
     usableCapacity: null,
+    tolerance: NO_TOLERANCE,
     ranges: { total: 0, healthy: 0, degraded: 0, unavailable: 0 },
     moves,
     repair,
@@ -136,8 +126,10 @@ function buildMemberViews({
   down,
   overload,
   reports,
+  incomplete,
 }: Pick<RingReportInput, 'liveness' | 'down' | 'overload' | 'reports'> & {
   readonly layout: Layout;
+  readonly incomplete: Tolerance['incomplete'];
 }): RingView['members'] {
   const share = computeRingShares(layout);
   return layout.members.map((m) => {
@@ -157,6 +149,7 @@ function buildMemberViews({
       trouble: downMember === undefined ? null : describeDownMember(downMember),
       disk: overload.full.has(m.nodeId) ? 'nearly full' : overload.slow.has(m.nodeId) ? 'slow' : 'ok',
       storage: toStorageView(reports.get(m.nodeId)),
+      isComplete: reports.get(m.nodeId)?.isServing === true && !incomplete.has(m.nodeId),
       isVoter: layout.voters.includes(m.nodeId),
       ownedShare: share.get(m.nodeId)?.ownedShare ?? 0,
       heldShare: share.get(m.nodeId)?.heldShare ?? 0,
@@ -175,32 +168,16 @@ export function isLive(liveness: Liveness): boolean {
   return liveness === 'alive' || liveness === 'restarting';
 }
 
-/**
- * A token range is healthy if all replicas are running, degraded if it has its quorums and k live replicas, and
- * otherwise unavailable. A restarting replica counts as live, so that it cannot prevent a scale-down.
- */
-function classifyRangeHealth(
-  sets: ReplicaSets,
-  dataShards: number,
-  isUp: (nodeId: NodeId) => boolean,
-  isRunning: (nodeId: NodeId) => boolean,
-): TokenRangeHealth {
-  if (sets.all.every(isRunning)) return 'healthy';
-  return isRangeAvailable(sets, dataShards, isUp) ? 'degraded' : 'unavailable';
-}
-
+/** An available token range is healthy if all its replicas are running, and otherwise degraded. */
 function countRangesByHealth(
   layout: Layout,
-  dataShards: number,
-  isUp: (nodeId: NodeId) => boolean,
+  unavailable: Tolerance['unavailableRanges'],
   isRunning: (nodeId: NodeId) => boolean,
 ): RingView['ranges'] {
-  const count = { total: 0, healthy: 0, degraded: 0, unavailable: 0 };
-  for (const sets of getAllReplicaSets(layout)) {
-    count.total += 1;
-    count[classifyRangeHealth(sets, dataShards, isUp, isRunning)] += 1;
-  }
-  return count;
+  const ranges = getAllReplicaSets(layout);
+  const healthy = ranges.filter((sets) => !unavailable.has(sets) && sets.all.every(isRunning)).length;
+  const degraded = ranges.length - healthy - unavailable.size;
+  return { total: ranges.length, healthy, degraded, unavailable: unavailable.size };
 }
 
 function listReplicationWarnings(layout: Layout, isCoded: boolean): string[] {

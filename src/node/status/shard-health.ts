@@ -2,15 +2,16 @@
  * Derives the state of erasure-coded data from the layout and the members' reports. Counts and sizes are estimates that
  * assume a uniform distribution of keys. Source: docs/internals/erasure-coding.md#status.
  */
-import { getAllReplicaSets, getEffectiveReplicas, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { getAllReplicaSets, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { computeRingShares, getRangeShare } from '../../cluster/ring/shares.ts';
-import type { CodingJson } from '../../common/domain/api-types.ts';
+import type { CodingJson, ToleranceJson } from '../../common/domain/api-types.ts';
 import { formatCode } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { BodyCount } from '../../rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
+import { findMaxDataShards } from './tolerance.ts';
 
 type Reports = ReadonlyMap<NodeId, MemberReport>;
 type NodeFilter = (nodeId: NodeId) => boolean;
@@ -19,34 +20,7 @@ export interface CodingInput {
   readonly layout: Layout;
   readonly reports: Reports;
   readonly isUp: NodeFilter;
-  /** Whether the member has reported and nothing shows that it lacks a shard. */
-  readonly isComplete: NodeFilter;
-  /** Whether anti-entropy has ruled out that the member missed a write unnoticed. */
-  readonly isVerified: NodeFilter;
-}
-
-/** Returns the largest k of any stored or new body. It is 1 if all bodies are full copies. */
-export function findMaxDataShards(layout: Layout, reports: Reports): number {
-  if (layout.code === undefined) return 1;
-  const { dataShards, parityShards } = layout.code;
-  const stored = [...reports.values()].flatMap((report) => listBodies(report).map((bodies) => bodies.dataShards));
-  return Math.max(1, Math.min(dataShards, getEffectiveReplicas(layout) - parityShards), ...stored);
-}
-
-/** Returns how many of the counted replicas a range can do without and still decode. Negative if it cannot. */
-export function countSpareShards({ old }: ReplicaSets, dataShards: number, isCounted: NodeFilter): number {
-  // A recovery can leave fewer than k replicas. Those bodies are lost, which does not make the range unavailable.
-  return old.filter(isCounted).length - Math.min(dataShards, old.length);
-}
-
-/** Returns how many of the counted replicas a range can do without and keep its quorums. Negative if it has none. */
-export function countSpareVotes(sets: ReplicaSets, isCounted: NodeFilter): number {
-  return Math.min(...[sets.old, sets.new].map((set) => set.filter(isCounted).length - Math.floor(set.length / 2) - 1));
-}
-
-/** Whether the counted replicas can serve every request for the range. */
-export function isRangeAvailable(sets: ReplicaSets, dataShards: number, isCounted: NodeFilter): boolean {
-  return countSpareVotes(sets, isCounted) >= 0 && countSpareShards(sets, dataShards, isCounted) >= 0;
+  readonly tolerance: ToleranceJson;
 }
 
 /**
@@ -61,21 +35,18 @@ export function sumRebuildShare(layout: Layout, self: NodeId, gainedEnds: Readon
 
 /** Returns null unless the cluster writes or stores coded bodies, or has yet to sweep their shards. */
 export function buildCodingView(input: CodingInput): CodingJson | null {
-  const { layout, reports, isUp } = input;
+  const { layout, reports, tolerance } = input;
   const maxDataShards = findMaxDataShards(layout, reports);
   const { code } = layout;
   const unsweptBytes = sum(reports.values(), ({ bodies }) => bodies.pinnedBytes);
   if (code === undefined || (Math.max(code.dataShards, maxDataShards) === 1 && unsweptBytes === 0)) return null;
-  const ranges = getAllReplicaSets(layout);
-  const spareShards = Math.min(...ranges.map((sets) => countToleratedLosses(input, sets, maxDataShards)));
-  const spareVotes = Math.min(...ranges.map((sets) => countSpareVotes(sets, isUp)));
   const all = estimateBodies(input, () => true);
   const pending = estimateBodies(input, ({ dataShards }) => dataShards !== code.dataShards);
   return {
     code: code.dataShards === 1 ? 'none' : formatCode(code),
     ...code,
-    toleratedLosses: Math.max(0, spareShards),
-    toleratedOutages: Math.max(0, Math.min(spareShards, spareVotes)),
+    toleratedLosses: tolerance.drives.losses,
+    toleratedOutages: tolerance.drives.outages,
     ...estimateMissingShards(input),
     recoding: {
       objectsLeft: pending.count,
@@ -84,12 +55,6 @@ export function buildCodingView(input: CodingInput): CodingJson | null {
     },
     unsweptBytes,
   };
-}
-
-/** However many replicas have missed a write, it had a spare shard when it was acknowledged (C1). */
-function countToleratedLosses({ isComplete, isVerified }: CodingInput, sets: ReplicaSets, dataShards: number): number {
-  const verified = countSpareShards(sets, dataShards, (nodeId) => isComplete(nodeId) && isVerified(nodeId));
-  return Math.max(verified, Number(sets.old.length > dataShards && sets.old.every(isComplete)));
 }
 
 function estimateMissingShards(input: CodingInput): Pick<CodingJson, 'degradedObjects' | 'rebuild'> {

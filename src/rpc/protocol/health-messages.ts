@@ -3,6 +3,7 @@
  * bulk transfers do not make a member look unresponsive. Source: protocol#health.
  */
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
 import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
 import { MAX_REPLICATION_FACTOR } from '../../common/domain/topology.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
@@ -38,7 +39,7 @@ const reportHead = field.struct({
   overdueHintTargets: nodeIds,
   /** The members that this node cannot reach, or to which it cannot open another connection. */
   unreachable: nodeIds,
-  /** Time since the start of the last completed anti-entropy pass. Null if there was none. */
+  /** Time since the start of the last anti-entropy pass that reached a quorum. Null if there was none. */
   syncAgeMs: field.optional(field.u64),
   /** Time since the last event after which a missed write may have no hint: a restart, a dropped hint, a new layout. */
   hintLossAgeMs: field.u64,
@@ -91,7 +92,30 @@ const reportTail = field.struct({
   bodies: bodyState,
 });
 
-export type MemberReport = field.ValueOf<typeof reportHead> & field.ValueOf<typeof reportTail>;
+export const MAX_GAPS = 12;
+
+/** Six bytes, because the tail has little space. */
+const shortPosition: field.Codec<Position> = {
+  write: (writer, value) => {
+    field.u16.write(writer, Math.floor(value / 2 ** 32));
+    field.u32.write(writer, value % 2 ** 32);
+  },
+  read: (reader) => (field.u16.read(reader) * 2 ** 32 + field.u32.read(reader)) as Position,
+};
+
+/** An inclusive interval of ring positions, which does not wrap around. */
+const gap = field.struct({ first: shortPosition, last: shortPosition });
+export type Gap = field.ValueOf<typeof gap>;
+const gaps = field.list(gap, MAX_GAPS, 12);
+
+export type MemberReport = field.ValueOf<typeof reportHead> &
+  field.ValueOf<typeof reportTail> & {
+    /**
+     * Covers the data that this node knows it lacks, apart from lost items and missed writes. Follows the tail. Absent
+     * if release 0.4.0 has sent or relayed the report.
+     */
+    readonly gaps?: readonly Gap[];
+  };
 
 const MIN_REPORT_BYTES = 64;
 /** With this much per member, the reports of the largest cluster still fit in one frame. */
@@ -100,11 +124,13 @@ const MAX_TAIL_BYTES = 600;
 function writeTail(writer: BinaryWriter, value: MemberReport): void {
   const tail = new BinaryWriter(MIN_REPORT_BYTES);
   reportTail.write(tail, value);
+  if (value.gaps !== undefined) gaps.write(tail, value.gaps);
   writer.bytes(tail.finish());
 }
 
 function readTail(reader: BinaryReader, head: field.ValueOf<typeof reportHead>): MemberReport {
-  return { ...head, ...reportTail.read(new BinaryReader(reader.bytes(MAX_TAIL_BYTES))) };
+  const tail = new BinaryReader(reader.bytes(MAX_TAIL_BYTES));
+  return { ...head, ...reportTail.read(tail), ...(tail.remaining > 0 && { gaps: gaps.read(tail) }) };
 }
 
 const report: field.Codec<MemberReport> = {

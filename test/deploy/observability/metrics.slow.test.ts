@@ -18,6 +18,7 @@ const ALLOWED_LABELS = new Set([
   'cluster_id',
   'code',
   'direction',
+  'domain',
   'drive',
   'kind',
   'mechanism',

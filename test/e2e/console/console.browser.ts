@@ -383,18 +383,20 @@ describeWithBrowser('console', () => {
 
   test('says when surviving a loss needs a recovery', async () => {
     const page = await fixture.openSignedIn();
-    const tolerance = { code: '2+2', toleratedLosses: 2, toleratedOutages: 1 };
-    const coding = {
-      ...{ ...tolerance, dataShards: 2, parityShards: 2, degradedObjects: 0, unsweptBytes: 0 },
-      rebuild: { shardsLeft: 0, bytesLeft: 0, estimatedSeconds: null },
-      recoding: { objectsLeft: 0, bytesLeft: 0, progress: 1 },
+    const spare = { losses: 2, outages: 1 };
+    const tolerance = {
+      isAvailable: true,
+      drives: spare,
+      hosts: spare,
+      zones: { losses: 0, outages: 0 },
+      canStopHost: true,
     };
     await page.route('**/v1/ring', async (route) => {
       const response = await route.fetch();
-      await route.fulfill({ response, json: { ...((await response.json()) as object), coding } });
+      await route.fulfill({ response, json: { ...((await response.json()) as object), tolerance } });
     });
     await page.getByRole('link', { name: 'Cluster' }).click();
-    await page.getByText('2 nodes, after "dht recover"').waitFor({ timeout: 5_000 });
+    await page.getByText('2 drives or 2 hosts, after "dht recover"').waitFor({ timeout: 5_000 });
     await page.unrouteAll({ behavior: 'ignoreErrors' });
     await page.context().close();
   });

@@ -19,7 +19,7 @@ export interface AdminServices {
   readonly version: string;
   /** Of this node. */
   readonly getUptimeSeconds: () => number;
-  readonly fetchCluster: () => Promise<Pick<RingView, 'clusterId' | 'members' | 'coding'>>;
+  readonly fetchCluster: () => Promise<Pick<RingView, 'clusterId' | 'members' | 'coding' | 'tolerance'>>;
 }
 
 export interface CallRequest<Query = unknown> {

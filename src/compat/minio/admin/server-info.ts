@@ -49,7 +49,7 @@ async function describeServer(request: CallRequest): Promise<object> {
   const { fetchCluster, region, version, getUptimeSeconds } = request.services;
   const caller = { principal: request.caller, conditionValues: request.conditionValues };
   const mayCountBuckets = findDeniedEffect(caller, ['s3:ListAllMyBuckets'], ALL_BUCKETS) === null;
-  const [{ clusterId, members, coding }, usage] = await Promise.all([
+  const [{ clusterId, members, coding, tolerance }, usage] = await Promise.all([
     fetchCluster(),
     mayCountBuckets ? describeUsage(request).catch(() => null) : null,
   ]);
@@ -58,7 +58,7 @@ async function describeServer(request: CallRequest): Promise<object> {
   const code = coding !== undefined && coding.dataShards > 1 ? coding : null;
   const error = usage === null ? 'Usage is unavailable.' : undefined;
   return {
-    mode: 'online',
+    mode: tolerance.isAvailable ? 'online' : 'offline',
     region,
     deploymentID: clusterId,
     buckets: { count: usage?.bucketsCount, error },
@@ -100,12 +100,13 @@ function toState({ liveness }: Member): string {
   return liveness === 'alive' ? 'online' : 'offline';
 }
 
-function describeDrive({ name, storage }: Member): object {
+function describeDrive({ name, storage, isComplete }: Member): object {
   if (storage === null) return { endpoint: name, state: 'offline' };
   const { totalBytes, freeBytes } = storage;
   return {
     endpoint: name,
     state: 'ok',
+    ...(!isComplete && { healing: true }),
     totalspace: totalBytes,
     usedspace: totalBytes - freeBytes,
     availspace: freeBytes,

@@ -9,7 +9,8 @@ test('a node keeps running while it leaves, and stops once its leave is canceled
   const sim = new Simulation({ seed: 1, durationMsMax: 60_000, eventsMax: 1_000, linesMax: 10 });
   let state = 'leaving';
   const node = {
-    ring: () => ({ ranges: { total: 1, unavailable: 0 }, members: ['a', 'b', 'c', 'd'] }),
+    hasLiveReplicas: () => true,
+    ring: () => ({ members: ['a', 'b', 'c', 'd'] }),
     remove: () => Promise.resolve({ kind: 'leaving' }),
     summary: () => ({ state }),
     stop: () => (state = 'stopped'),

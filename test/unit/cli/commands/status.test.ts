@@ -1,4 +1,5 @@
 import { beforeEach, expect, test } from '@jest/globals';
+import { NO_TOLERANCE } from '../../../../src/node/status/tolerance.ts';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
 import { FakeAdapters, jsonResponse, PROGRAM_OPTIONS, type FakeResponse } from './fake-adapters.ts';
@@ -56,11 +57,13 @@ test('dht status shows the code, the tolerance and the pending shard work', asyn
     recoding: { objectsLeft: 3, bytesLeft: 300, progress: 0.25 },
     unsweptBytes: 100,
   };
-  adapters.responses = [jsonResponse(200, { ...describeRing([]), coding })];
+  const tolerance = { ...NO_TOLERANCE, isAvailable: true, drives: { losses: 1, outages: 0 } };
+  adapters.responses = [jsonResponse(200, { ...describeRing([]), coding, tolerance })];
   expect(await run('status')).toBe(EXIT.OK);
   expect(adapters.stdout).toContain('erasure code 4+2, 32 key bits.');
   expect(adapters.stdout).toContain(
-    'Tolerance: data survives the loss of 1 more node, after "dht recover"; 0 more nodes may be down.\n' +
+    'Further losses survived: 1 drive or 0 hosts, after "dht recover".\n' +
+      'Further outages tolerated: 0 drives or 0 hosts.\n' +
       'Missing shards: about 7 objects affected.\n' +
       'Rebuilding: 5 shards and 500 B remaining, about 9 s.\n' +
       'Recoding to 4+2: 25.0% done, 3 objects and 300 B remaining.\n' +

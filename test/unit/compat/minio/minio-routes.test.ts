@@ -6,12 +6,12 @@ import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import { findConsoleLocation } from '../../../../src/compat/minio/console-redirect.ts';
 import { LIVENESS_STARTUP_MS, type ClusterHealth } from '../../../../src/compat/minio/health-routes.ts';
 import { MinioRoutes, type MinioRoutesDeps } from '../../../../src/compat/minio/minio-routes.ts';
+import { NO_TOLERANCE } from '../../../../src/node/status/tolerance.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { createFakeRequest } from '../../../support/fake-request.ts';
 
-const toMembers = (...machines: string[]): ClusterHealth['members'] => machines.map((machine) => ({ machine }));
-const HEALTHY: ClusterHealth = { health: 'healthy', causes: [], replicas: 3, members: toMembers('', '', '') };
-const CODED = { ...HEALTHY, replicas: 6, coding: { parityShards: 2 } };
+const AVAILABLE = { ...NO_TOLERANCE, isAvailable: true };
+const HEALTHY: ClusterHealth = { health: 'healthy', causes: [], tolerance: { ...AVAILABLE, canStopHost: true } };
 const CHECKS = ['live', 'ready', 'cluster', 'cluster/read', 'cluster?maintenance=true'];
 
 function createRoutes(overrides: Partial<MinioRoutesDeps> = {}): MinioRoutes {
@@ -48,13 +48,11 @@ function withCause(health: 'degraded' | 'unavailable', code: ClusterHealth['caus
 
 test.each([
   ['a healthy cluster', HEALTHY, [200, 200, 200, 200, 200]],
-  ['two nodes', { ...HEALTHY, members: toMembers('', '') }, [200, 200, 200, 200, 412]],
-  ['two hosts', { ...HEALTHY, members: toMembers('a', 'a', 'b', 'b') }, [200, 200, 200, 200, 412]],
-  ['4+2 on even hosts', { ...CODED, members: toMembers('a', 'a', 'b', 'b', 'c', 'c') }, [200, 200, 200, 200, 200]],
-  ['4+2 on uneven hosts', { ...CODED, members: toMembers('a', 'a', 'a', 'b', 'b', 'c') }, [200, 200, 200, 200, 412]],
-  ['a degraded cluster', withCause('degraded', 'maintenance'), [200, 200, 200, 200, 412]],
+  ['a host that is needed', { ...HEALTHY, tolerance: AVAILABLE }, [200, 200, 200, 200, 412]],
+  ['lost objects', withCause('degraded', 'data-lost'), [200, 200, 200, 200, 200]],
+  ['a restore', withCause('unavailable', 'maintenance'), [200, 200, 503, 503, 503]],
   ['full nodes', withCause('unavailable', 'writes-rejected'), [200, 200, 503, 200, 503]],
-  ['a lost quorum', withCause('unavailable', 'no-quorum'), [200, 200, 503, 503, 503]],
+  ['a lost quorum', { ...withCause('unavailable', 'no-quorum'), tolerance: NO_TOLERANCE }, [200, 200, 503, 503, 503]],
 ])('the health checks report %s', async (_, cluster, statuses) => {
   expect(await runChecks(createRoutes({ fetchClusterHealth: () => Promise.resolve(cluster) }))).toEqual(statuses);
 });

@@ -159,6 +159,7 @@ describe('anti-entropy after an outage', () => {
       const fixture = createFixture();
       fixture.isPartitioned = fault === 'partitioned';
       fixture.hasSpace = fault !== 'full';
+      fixture.cluster.injectFault = (_from, to) => (to === fixture.cluster.node(2).id ? 'lose-request' : undefined);
       await put(fixture.cluster, 'one');
       fixture.antiEntropy.startAfterOutage();
       await flushMicrotasks();

@@ -1,4 +1,5 @@
 import { expect, test } from '@jest/globals';
+import { NO_TOLERANCE } from '../../../../src/node/status/tolerance.ts';
 import { PromMeter } from '../../../../src/platform/metrics/prom-meter.ts';
 import type { RingView } from '../../../../src/node/status/node-service.ts';
 import {
@@ -14,6 +15,7 @@ const buildSnapshot = (ring: Partial<RingView>, nodeId = 'n1'): ClusterHealthSna
     health: 'healthy',
     causes: [],
     isSafe: true,
+    tolerance: NO_TOLERANCE,
     lostItems: 0,
     isRemovable: false,
     // `moves` is the API's field name for rebalance progress.

@@ -18,6 +18,7 @@ const IDLE = { rebalanceIdleMs: REBALANCE_STUCK_MS };
 function assess(reports: Reports, input: Partial<HealthInput> = {}): ReturnType<typeof assessHealth> {
   return assessHealth({
     layout: LAYOUT,
+    self: C,
     reports: indexReports(
       NAMES.flatMap((name, i) => (reports[i] === null ? [] : [buildMemberReport(toHashedNodeId(name), reports[i])])),
     ),
@@ -34,7 +35,8 @@ test.each<[string, Reports, Partial<HealthInput>, string]>([
   ['little free space', [{ space: 'low' }], {}, 'healthy'],
   ['no cluster', [], { layout: null }, 'unavailable not-joined'],
   ['a restore', [], { maintenanceReason: 'restoring' }, 'unavailable maintenance'],
-  ['two silent members', [{}, null, null], {}, 'degraded node-not-reporting:b:1,c:1'],
+  ['a silent member', [{}, null], {}, 'degraded node-not-reporting:b:1'],
+  ['two silent members', [{}, null, null], {}, 'unavailable too-few-copies:b:1,c:1 node-not-reporting:b:1,c:1'],
   ['a restarting member', [{}, null], { liveness: () => 'restarting' }, 'degraded node-down:b:1'],
   ['an unconfirmed log', [{ isServing: false }], {}, 'degraded node-down:a:1'],
   ['a broken link', [{ unreachable: [C] }], { liveness: () => 'down' }, 'degraded partial-partition:a:1,c:1'],

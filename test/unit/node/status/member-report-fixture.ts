@@ -30,6 +30,7 @@ export function buildMemberReport(nodeId: NodeId, overrides: Partial<MemberRepor
     lostSample: [],
     stuckDeliveries: 0,
     bodies: buildBodyState(),
+    gaps: [],
     ...overrides,
   };
 }

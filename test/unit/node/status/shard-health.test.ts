@@ -5,17 +5,22 @@ import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { Log } from '../../../../src/common/ports/log.ts';
 import { ConfigurationCheck } from '../../../../src/node/lifecycle/configuration-check.ts';
+import { getWholeRingGap, mergeGaps } from '../../../../src/node/status/gaps.ts';
 import type { RingView } from '../../../../src/node/status/node-service.ts';
 import { indexReports } from '../../../../src/node/status/report-collector.ts';
 import { buildRingReport } from '../../../../src/node/status/ring-report.ts';
 import { sumRebuildShare } from '../../../../src/node/status/shard-health.ts';
-import type { BodyState } from '../../../../src/rpc/protocol/health-messages.ts';
+import { MAX_GAPS, type BodyState, type Gap } from '../../../../src/rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../../../src/rpc/protocol/message.ts';
 import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
 import { buildBodyState, buildMemberReport } from './member-report-fixture.ts';
 
 /** A member's deviations from a report without problems. Null means that it is down. */
 type Deviation = (Omit<Partial<MemberReport>, 'bodies'> & { readonly bodies?: Partial<BodyState> }) | null;
+
+const RING = getWholeRingGap(48);
+const REBUILDING = { gaps: [RING], bodies: { rebuildShare: 1 } };
+const lack = (position: number): Deviation => ({ gaps: [{ first: position, last: position } as Gap], corruptCount: 1 });
 
 const getId = (index: number): NodeId => toHashedNodeId(`n${index}:1`);
 
@@ -91,15 +96,57 @@ describe('verdict and tolerated losses/outages', () => {
     ['2+2', 'one node down', [null], 'degraded node-down 1/0'],
     ['4+2', 'two nodes down', [null, null], 'degraded node-down 0/0'],
     ['4+1', 'a quorum but three shards', [null, null], 'unavailable too-few-shards 0/0'],
-    ['4+2', 'a missing shard', [{ bodies: { missingShards: 1 } }], 'degraded shards-missing 1/1'],
-    ['4+2', 'ranges to rebuild', [{ bodies: { rebuildShare: 0.001 } }], 'degraded shards-missing 1/1'],
+    [
+      '4+2',
+      'a missing shard',
+      [{ ...lack(7), corruptCount: 0, bodies: { missingShards: 1 } }],
+      'degraded shards-missing 1/1',
+    ],
+    ['4+2', 'ranges to rebuild', [REBUILDING], 'degraded shards-missing 1/1'],
+    [
+      '4+2',
+      'a host to rebuild and a node down',
+      [REBUILDING, REBUILDING, {}, null],
+      'unavailable too-few-shards shards-missing 0/0',
+    ],
+    ['4+2', 'damage to three objects', [lack(7), lack(8), lack(9)], 'degraded corrupt-replicas 1/1'],
+    [
+      '4+2',
+      'damage to three shards of one',
+      [lack(7), lack(7), lack(7)],
+      'unavailable too-few-shards corrupt-replicas 0/0',
+    ],
+    [
+      '4+2',
+      'a lost object',
+      [1, 2, 3].map(() => ({ lostCount: 1, bodies: { missingShards: 1 } })),
+      'degraded data-lost shards-missing 2/2',
+    ],
+    [
+      '4+2',
+      'missed writes and two nodes down',
+      [{ overdueKeys: 1 }, null, {}, null],
+      'unavailable too-few-shards catching-up 0/0',
+    ],
+    [
+      '4+2',
+      'two nodes down since the last pass',
+      [{ hintLossAgeMs: 500 }, null, {}, null],
+      'unavailable too-few-shards catching-up 0/0',
+    ],
+    [
+      '2+2',
+      'a full node that missed writes, and one down',
+      [{ space: 'full', overdueKeys: 1 }, null],
+      'unavailable too-few-shards writes-rejected node-full catching-up 0/0',
+    ],
     ['4+2', 'a restarted node and one down', [{ isCatchingUp: true }, null], 'degraded node-down catching-up 0/0'],
     ['4+2', 'overdue hints', [{ overdueHintTargets: [getId(1)] }], 'degraded catching-up 1/1'],
     ['2+1', 'lost hints', [{ hintLossAgeMs: 500 }], 'degraded catching-up 1/1'],
     [
       '2+1',
       'lost hints and a missing shard',
-      [{ hintLossAgeMs: 500, bodies: { missingShards: 1 } }],
+      [{ hintLossAgeMs: 500, gaps: [RING], bodies: { missingShards: 1 } }],
       'degraded shards-missing catching-up 0/0',
     ],
     ['4+2', 'unswept shards', [{ bodies: { pinnedBytes: 9 } }], 'healthy 2/2'],
@@ -146,6 +193,39 @@ describe('verdict and tolerated losses/outages', () => {
     expect(summarize(getStatus(layout, [{ hintLossAgeMs: 500 }]))).toBe('degraded catching-up 1/1');
     expect(getStatus(layout, [{ bodies: { hasLostRepairs: true } }]).causes[0]?.code).toBe('shards-unverified');
   });
+});
+
+describe('tolerance by host', () => {
+  const layout = buildLayout('4+2', (index) => `host${index >> 1}`);
+
+  test.each<[string, readonly Deviation[], number, boolean]>([
+    ['no problem', [], 1, true],
+    ['a drive of another host down', [null], 0, false],
+    ['the other drive of this host down', [{}, {}, {}, null], 0, true],
+    ['writes that no pass has verified', [{ hintLossAgeMs: 500 }], 0, false],
+    ['a lost object', [{ lostCount: 1 }], 1, true],
+  ])('with %s', (_, deviations, count, canStopHost) => {
+    expect(getStatus(layout, deviations).tolerance).toMatchObject({
+      hosts: { losses: count, outages: count },
+      canStopHost,
+    });
+  });
+
+  test('advises keeping a drive that may have the last shards', () => {
+    const { causes } = getStatus(layout, [REBUILDING, REBUILDING, {}, null]);
+    expect(causes[0]?.nextStep).toBe(
+      'Restart or reconnect n3:1. Keep their disks, which may hold data that no other node has.',
+    );
+  });
+});
+
+test('is available with fewer than k nodes if no body is coded', () => {
+  expect(getStatus(buildLayout('4+1'), [null, null], { byCode: [] }).tolerance.isAvailable).toBe(true);
+});
+
+test('joins the closest gaps if there are too many', () => {
+  const gaps = Array.from({ length: MAX_GAPS + 1 }, (_, i) => ({ first: 10 * i * i, last: 10 * i * i + 1 }) as Gap);
+  expect(mergeGaps(gaps.toReversed())).toEqual([{ first: 0, last: 11 }, ...gaps.slice(2)]);
 });
 
 test('counts every object of a down node as degraded, with nothing to rebuild yet', () => {

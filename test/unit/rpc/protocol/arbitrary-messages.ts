@@ -84,6 +84,7 @@ const report = fc.record({
   lostSample: list(count),
   stuckDeliveries: count,
   bodies: bodyState,
+  gaps: list(fc.record({ first: position, last: position })),
 });
 const gossip = list(
   fc.record({

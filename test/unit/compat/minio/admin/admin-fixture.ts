@@ -1,4 +1,5 @@
 /** Serves the MinIO admin API on a socket, next to an in-memory gateway that shares its users and buckets. */
+import { NO_TOLERANCE } from '../../../../../src/node/status/tolerance.ts';
 import { hash } from 'node:crypto';
 import { crc32, deflateRawSync } from 'node:zlib';
 import { AuditLog } from '../../../../../src/api/http/audit-log.ts';
@@ -53,7 +54,8 @@ export async function startAdminApi() {
     findKey: async (id) => (id === TEMPORARY_KEY.id ? temporaryKey : await identities.findKey(id)),
     wallNow: () => clock.wallNow(),
   });
-  const fetchCluster = () => Promise.resolve({ clusterId: 'cluster', members: [] });
+  const tolerance = { ...NO_TOLERANCE, isAvailable: true };
+  const fetchCluster = () => Promise.resolve({ clusterId: 'cluster', members: [], tolerance });
   const services = {
     identities,
     store,

@@ -1,0 +1,31 @@
+/** Summarizes where on the ring a node lacks data, within the size of a report. Source: protocol#tolerance. */
+import { getRingSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
+import { MAX_GAPS, type Gap } from '../../rpc/protocol/health-messages.ts';
+
+export function getWholeRingGap(keyBits: number): Gap {
+  return { first: 0 as Position, last: (getRingSize(keyBits) - 1) as Position };
+}
+
+/** Returns two gaps for a range that wraps around. */
+export function toGaps({ from, to }: TokenRange, keyBits: number): readonly Gap[] {
+  const ring = getWholeRingGap(keyBits);
+  const first = (from + 1) as Position;
+  if (from < to) return [{ first, last: to }];
+  return [{ ...ring, last: to }, ...(first > ring.last ? [] : [{ ...ring, first }])];
+}
+
+/** Covers the gaps with at most MAX_GAPS, in ring order, by joining those that are closest to each other. */
+export function mergeGaps(gaps: readonly Gap[]): Gap[] {
+  const disjoint: Gap[] = [];
+  for (const gap of gaps.toSorted((a, b) => a.first - b.first)) {
+    const previous = disjoint.at(-1);
+    if (previous === undefined || gap.first > previous.last + 1) disjoint.push(gap);
+    else if (gap.last > previous.last) disjoint.splice(-1, 1, { ...previous, last: gap.last });
+  }
+  const starts = disjoint
+    .map(({ first }, index) => ({ first, index, distance: first - (disjoint[index - 1]?.last ?? -Infinity) }))
+    .sort((a, b) => b.distance - a.distance)
+    .slice(0, MAX_GAPS)
+    .sort((a, b) => a.index - b.index);
+  return starts.map(({ first }, i) => ({ first, last: disjoint.at((starts[i + 1]?.index ?? 0) - 1)?.last ?? first }));
+}

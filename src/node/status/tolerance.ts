@@ -1,0 +1,204 @@
+/**
+ * Computes how many more drives, hosts and zones the cluster can spare, from its complete shards or copies and its
+ * quorums. The verdict, the advice, the metrics and the cluster probes all derive from this figure. It is a lower
+ * bound: what is unknown does not count. Source: protocol#tolerance.
+ */
+import { getMachineKey } from '../../cluster/ring/failure-domains.ts';
+import { findMember, findReplicaSets, getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
+import type { ReplicaSets } from '../../cluster/ring/placement.ts';
+import type { ToleranceJson } from '../../common/domain/api-types.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
+import { getRingSize, type Position } from '../../common/domain/ring-position.ts';
+import { isAtLeast } from '../../common/domain/space-level.ts';
+import type { Gap } from '../../rpc/protocol/health-messages.ts';
+import type { MemberReport } from '../../rpc/protocol/message.ts';
+import { getWholeRingGap } from './gaps.ts';
+
+type Reports = ReadonlyMap<NodeId, MemberReport>;
+type NodeFilter = (nodeId: NodeId) => boolean;
+
+export interface ToleranceInput {
+  readonly layout: Layout;
+  /** Omits the members that did not report. */
+  readonly reports: Reports;
+  /** The members that may have missed writes. */
+  readonly behind: ReadonlySet<NodeId>;
+  /** The node whose host `canStopHost` describes. */
+  readonly self: NodeId;
+}
+
+export interface Tolerance extends ToleranceJson {
+  /** The token ranges in which some object is not known to be readable. */
+  readonly unavailableRanges: ReadonlySet<ReplicaSets>;
+  /** The reporting members that may lack any data. */
+  readonly incomplete: ReadonlySet<NodeId>;
+}
+
+/** A condition that holds as long as at most `spare` of the members are lost. It has failed if `spare` is negative. */
+interface Margin {
+  readonly members: readonly NodeId[];
+  readonly spare: number;
+}
+
+/** The state of the keys at one ring position. Each list of margins holds if any of its margins does. */
+interface Sample {
+  readonly sets: ReplicaSets;
+  readonly data: readonly Margin[];
+  readonly quorums: readonly (readonly Margin[])[];
+}
+
+export const NO_TOLERANCE: ToleranceJson = {
+  isAvailable: false,
+  drives: { losses: 0, outages: 0 },
+  hosts: { losses: 0, outages: 0 },
+  zones: { losses: 0, outages: 0 },
+  canStopHost: false,
+};
+
+export function computeTolerance(input: ToleranceInput): Tolerance {
+  const { layout, reports, behind, self } = input;
+  const gaps = new Map([...reports].map(([nodeId, report]) => [nodeId, listGaps(layout, report)]));
+  const samples = takeSamples(input, gaps);
+  const unavailableRanges = new Set(samples.filter((sample) => !survives(sample, () => false)).map(({ sets }) => sets));
+  const count = (getDomain: (member: LayoutMember) => string): ToleranceJson['drives'] =>
+    countSpareDomains(samples, new Map(layout.members.map((member) => [member.nodeId, getDomain(member)])));
+  const host = new Set(listHostMembers(layout, self));
+  const isWritable = (nodeId: NodeId): boolean =>
+    !host.has(nodeId) && reports.get(nodeId)?.isServing === true && !isFull(reports.get(nodeId));
+  return {
+    isAvailable: unavailableRanges.size === 0,
+    drives: count(({ nodeId }) => nodeId),
+    hosts: count(getMachineKey),
+    zones: count(({ zone }) => zone),
+    canStopHost: samples.every((it) => survives(it, (nodeId) => host.has(nodeId)) && hasQuorum(it.sets, isWritable)),
+    unavailableRanges,
+    incomplete: new Set([...behind, ...[...gaps].flatMap(([nodeId, { length }]) => (length > 0 ? [nodeId] : []))]),
+  };
+}
+
+/** Returns the largest k of any stored or new body. It is 1 if all bodies are full copies. */
+export function findMaxDataShards(layout: Layout, reports: Reports): number {
+  return Math.max(getNewDataShards(layout), ...listStoredDataShards(layout, reports));
+}
+
+/** Whether the counted replicas could serve every request for the range, if they were complete. */
+export function isRangeAvailable(sets: ReplicaSets, dataShards: number, isCounted: NodeFilter): boolean {
+  // A recovery can leave fewer than k replicas. Those bodies are lost, which does not make the range unavailable.
+  return hasQuorum(sets, isCounted) && sets.old.filter(isCounted).length >= Math.min(dataShards, sets.old.length);
+}
+
+export function hasQuorum(sets: ReplicaSets, isCounted: NodeFilter): boolean {
+  return [sets.old, sets.new].every((set) => set.filter(isCounted).length >= countMajority(set.length));
+}
+
+export function isFull(report: MemberReport | undefined): boolean {
+  return report !== undefined && (report.isIndexFull || isAtLeast(report.space, 'full'));
+}
+
+/** Release 0.4.0 reports only that it lacks something. What it receives in a rebalance, no `old` set relies on. */
+function listGaps(layout: Layout, { gaps, corruptCount, lostCount, bodies }: MemberReport): readonly Gap[] {
+  if (gaps !== undefined) return gaps;
+  const isRebuilding = bodies.rebuildShare > 0 && layout.phase === 'stable';
+  return corruptCount > 0 || bodies.missingShards > lostCount || isRebuilding ? [getWholeRingGap(layout.keyBits)] : [];
+}
+
+/** Replicas disappear only at the start of a range or a gap, so the worst position is among those. */
+function takeSamples(input: ToleranceInput, gaps: ReadonlyMap<NodeId, readonly Gap[]>): readonly Sample[] {
+  const { layout, reports } = input;
+  const stored = [1, ...listStoredDataShards(layout, reports)];
+  const positions = new Set([
+    ...getAllReplicaSets(layout).map(({ from }) => ((from + 1) % getRingSize(layout.keyBits)) as Position),
+    ...[...gaps.values()].flat().map(({ first }) => first),
+  ]);
+  return [...positions].map((position) => {
+    const sets = findReplicaSets(layout, position);
+    const isIntact = (nodeId: NodeId): boolean =>
+      reports.get(nodeId)?.isServing === true &&
+      gaps.get(nodeId)?.some(({ first, last }) => first <= position && position <= last) === false;
+    const isSystemRange = sets.end === SYSTEM_POSITION && position === SYSTEM_POSITION;
+    // A body that needs more shards than a recovery has left replicas is reported as lost.
+    const storedShards = isSystemRange ? 1 : Math.max(...stored.filter((k) => k === 1 || k <= sets.old.length));
+    const newShards = isSystemRange ? 1 : getNewDataShards(layout);
+    const holders = sets.old.filter(isIntact);
+    // The margin must hold for the next body too, but only a stored one can be unreadable.
+    const data = listDataMargins(input, sets, holders, Math.max(storedShards, newShards));
+    if (listDataMargins(input, sets, holders, storedShards).some(({ spare }) => spare >= 0))
+      data.push({ members: holders, spare: 0 });
+    const quorums = (sets.isMoving ? [sets.old, sets.new] : [sets.old]).map((set) => listVoteMargins(input, set));
+    return { sets, data, quorums };
+  });
+}
+
+/** A body is on every holder that has missed no write, and was on enough replicas when it was acknowledged (C1). */
+function listDataMargins(
+  { layout, reports, behind }: ToleranceInput,
+  { old }: ReplicaSets,
+  holders: readonly NodeId[],
+  dataShards: number,
+): Margin[] {
+  // Nothing compares the replicas of an uncoded cluster during a rebalance.
+  const isCompared = layout.phase === 'stable' || layout.code !== undefined;
+  const complete = isCompared ? holders.filter((nodeId) => !behind.has(nodeId)) : [];
+  // A restart forgets which ranges a node had yet to rebuild, and a rebalance may end with only k shards (C5).
+  const hasSpareShard = dataShards > 1 && !holders.some((nodeId) => reports.get(nodeId)?.isCatchingUp);
+  const acknowledged = Math.min(old.length, Math.max(countMajority(old.length), dataShards + Number(hasSpareShard)));
+  return [
+    { members: complete, spare: complete.length - dataShards },
+    { members: holders, spare: acknowledged - (old.length - holders.length) - dataShards },
+  ];
+}
+
+/** A full replica cannot accept the write-back of a record that it has missed. A majority has not missed it. */
+function listVoteMargins({ reports, behind }: ToleranceInput, set: readonly NodeId[]): readonly Margin[] {
+  const serving = set.filter((nodeId) => reports.get(nodeId)?.isServing === true);
+  const voters = serving.filter((nodeId) => !behind.has(nodeId) || !isFull(reports.get(nodeId)));
+  return [
+    { members: voters, spare: voters.length - countMajority(set.length) },
+    { members: serving, spare: serving.length - set.length },
+  ];
+}
+
+function survives({ data, quorums }: Sample, isLost: NodeFilter): boolean {
+  const holds = ({ members, spare }: Margin): boolean => members.filter(isLost).length <= spare;
+  return [data, ...quorums].every((margins) => margins.some(holds));
+}
+
+function countSpareDomains(samples: readonly Sample[], domains: ReadonlyMap<NodeId, string>): ToleranceJson['drives'] {
+  const count = (margins: readonly Margin[]): number => Math.max(...margins.map((it) => countLosses(it, domains)));
+  let [losses, outages] = [Infinity, Infinity];
+  for (const { data, quorums } of samples) {
+    losses = Math.min(losses, count(data));
+    outages = Math.min(outages, losses, ...quorums.map(count));
+  }
+  return { losses, outages };
+}
+
+/** The worst case loses the largest domains first. */
+function countLosses({ members, spare }: Margin, domains: ReadonlyMap<NodeId, string>): number {
+  if (spare <= 0) return 0;
+  const groups = [...Map.groupBy(members, (nodeId) => domains.get(nodeId)).values()];
+  let lost = 0;
+  return groups.sort((a, b) => b.length - a.length).filter(({ length }) => (lost += length) <= spare).length;
+}
+
+function listHostMembers(layout: Layout, self: NodeId): readonly NodeId[] {
+  const member = findMember(layout, self);
+  const host = member && getMachineKey(member);
+  return layout.members.filter((other) => getMachineKey(other) === host).map(({ nodeId }) => nodeId);
+}
+
+function getNewDataShards(layout: Layout): number {
+  const { dataShards = 1, parityShards = 0 } = layout.code ?? {};
+  return Math.max(1, Math.min(dataShards, getEffectiveReplicas(layout) - parityShards));
+}
+
+function listStoredDataShards({ code }: Layout, reports: Reports): readonly number[] {
+  if (code === undefined) return [];
+  return [...new Set([...reports.values()].flatMap(({ bodies }) => bodies.byCode.map(({ dataShards }) => dataShards)))];
+}
+
+function countMajority(size: number): number {
+  return Math.floor(size / 2) + 1;
+}
