@@ -222,6 +222,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   yauzl: ['minio', 'commands'],
   zod: [
     'documents',
+    'lifecycle',
     'declaration',
     'domain',
     'operations',
