@@ -43,8 +43,6 @@ export class RemotePeer {
   readonly #closingConnections = new Set<ClientConnection>();
   #dialFailureCount = 0;
   #dialNotBefore: MonotonicMs | null = null;
-  /** Whether a failed control connection started the backoff. Other channels must not cause missed pings. */
-  #isControlBackoff = false;
   #lastFailure = '';
   readonly #onEmpty: () => void;
 
@@ -154,7 +152,8 @@ export class RemotePeer {
   }
 
   #mayDial(channel: Channel): boolean {
-    if (channel === 'control' && !this.#isControlBackoff) return true;
+    // Failures of other channels alone must not cause a missed ping.
+    if (channel === 'control' && !this.#deps.failedDials.listChannels(this.#advertise).includes(channel)) return true;
     return this.#dialNotBefore === null || elapsedMs(this.#deps.clock.monotonicNow(), this.#dialNotBefore) <= 0;
   }
 
@@ -183,7 +182,7 @@ export class RemotePeer {
         pool.connections.delete(connection);
         this.#closingConnections.add(connection);
         if (!wasReady) {
-          this.#backOff(pool.channel, reason);
+          this.#backOff(reason);
           failedDials.add(this.#advertise, pool.channel);
           if (connection.hasConnected) dialer.invalidate(address);
         }
@@ -199,8 +198,7 @@ export class RemotePeer {
     return true;
   }
 
-  #backOff(channel: Channel, reason: CloseReason): void {
-    this.#isControlBackoff = channel === 'control' || !this.#mayDial('control');
+  #backOff(reason: CloseReason): void {
     const { dialBackoffMinMs, dialBackoffMaxMs } = this.#options;
     const { clock, random } = this.#deps;
     const backoffMs =

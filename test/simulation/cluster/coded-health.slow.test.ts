@@ -93,8 +93,11 @@ test('is degraded from a crash until the node has rebuilt what it missed, but no
     expect(coding).toMatchObject({ code: '3+2', toleratedLosses: 1, degradedObjects: NAMES.length });
     await putAll(scenario, first, 'missed');
     const hold = holdRebuilds(scenario, victim);
+    // An upload that is still retrying would deliver the shards.
+    const uploads = scenario.hold(({ kind }, _from, to) => kind === 'stage' && to === victim.name);
     victim.start();
     expect(listCauses(await expectDegraded(scenario, first, 8))).not.toContain('node-down');
+    uploads.drop();
     hold.drop();
     await expectRecovery(scenario, first);
     expect((await scenario.getStatus(first)).coding?.recoding.objectsLeft).toBe(NAMES.length);
