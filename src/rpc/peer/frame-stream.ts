@@ -394,7 +394,7 @@ export class FrameStream {
   #handleClose(reason: CloseReason): void {
     if (this.#state === 'closed' || this.#state === 'released') return;
     this.#state = 'closed';
-    if (reason.code === 'DHT_ERR_CLUSTER_FOREIGN' && this.#options.dialed !== undefined)
+    if (reason.code === 'DHT_ERR_CLUSTER_FOREIGN' && this.#options.dialed !== undefined && !this.#options.isStale)
       this.#deps.local.foreignClusters?.onForeignRejection(this.#options.dialed);
     this.#events.onClosed(reason);
   }

@@ -50,8 +50,12 @@ test('another node at a stale address gets no request, and is not recorded as a 
 test('another cluster at a stale address counts only as a failed dial', () =>
   run(async (fixture) => {
     fixture.other.self.clusterId = 'd'.repeat(32) as ClusterId;
+    const observer = { expectsMemberAt: () => true, onForeignHello: jest.fn(), onForeignRejection: jest.fn() };
+    for (const { local } of [fixture.caller, fixture.other]) Object.assign(local, { foreignClusters: observer });
     await reassignDuringOutage(fixture);
     expect(await fixture.call()).toBe('not-sent');
+    expect(observer.onForeignRejection).not.toHaveBeenCalled();
+    expect(observer.onForeignHello.mock.calls).toMatchObject([[{ features: 0 }]]);
     expect(fixture.caller.client.hasFailedDial(fixture.target)).toBe(true);
   }));
 
