@@ -283,6 +283,13 @@ export class WriteOperation {
     return { kind: 'retry', conflictingBallot: this.#conflictingBallot };
   }
 
+  /** Whether the value could be chosen within one domain, and has yet to reach a replica outside it like this one. */
+  needsAcceptFrom(nodeId: NodeId): boolean {
+    return this.#listExposedDomains(this.#accepts).some(
+      ({ inside, outside }) => inside.length > outside.length && outside.includes(nodeId),
+    );
+  }
+
   /** Returns the domains that contain all voters. Empty unless this operation may have changed the value. */
   #listExposedDomains({ voters }: JointQuorum): readonly FailureDomain[] {
     if (!this.hasProposed) return [];

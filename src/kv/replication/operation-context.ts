@@ -89,7 +89,7 @@ export interface OperationContext {
   readonly rules: Rules;
   readonly ballots: HybridClock;
   readonly acceptedBallots: AcceptedBallots;
-  /** Replicas whose last ACCEPT got no reply, and no PREPARE since. They may still answer pings. */
+  /** Replicas that a write has waited for in vain, until they answer a PREPARE. They may still answer pings. */
   readonly stalledReplicas: Set<NodeId>;
   readonly timers: OperationTimers;
   readonly largeBodies: LargeBodies;

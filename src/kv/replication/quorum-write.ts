@@ -113,6 +113,9 @@ interface Round {
   outOfSpaceReplicas: { readonly id: NodeId; readonly rejection: WriteRejection }[] | null;
 }
 
+/** A slow disk can take several call timeouts to sync a promise and then the record. */
+const MAX_ACCEPT_ATTEMPTS = 3;
+
 export class QuorumWrite {
   readonly #context: OperationContext;
   readonly #name: string;
@@ -239,7 +242,7 @@ export class QuorumWrite {
     });
   }
 
-  #accept(round: Round, id: NodeId, request: AcceptRequest): void {
+  #accept(round: Round, id: NodeId, request: AcceptRequest, attempt = 1): void {
     const target = toTarget(round.view.layout, id);
     const onFailure = (): void => {
       this.#executeStep(round, this.#operation.onAcceptFailure(id));
@@ -248,7 +251,7 @@ export class QuorumWrite {
     void this.#context.caller.call<'accept'>(target, request, this.#getCallTimeoutMs()).then((outcome) => {
       const reply = getReply(outcome);
       round.acceptsInFlight--;
-      if (outcome.kind === 'no-reply') this.#context.stalledReplicas.add(id);
+      if (outcome.kind === 'no-reply' && this.#resendAccept(round, id, request, attempt)) return;
       if (reply?.kind === 'accept-reply' && reply.state === 'accepted') round.ackCount++;
       if (round.isChosen) this.#recordWriteMetric(round);
       if (reply?.kind === 'accept-reply' && reply.state === 'body-missing') this.#onBodyMissing(round, id);
@@ -285,6 +288,17 @@ export class QuorumWrite {
         );
       else onFailure();
     });
+  }
+
+  /** Repeats an unanswered ACCEPT that a host or zone depends on (C1). Returns false if the replica is given up. */
+  #resendAccept(round: Round, id: NodeId, request: AcceptRequest, attempt: number): boolean {
+    const { views, stalledReplicas } = this.#context;
+    if (round !== this.#round || !this.#operation.needsAcceptFrom(id)) return false;
+    if (attempt === MAX_ACCEPT_ATTEMPTS) stalledReplicas.add(id);
+    if (stalledReplicas.has(id) || views.current()?.unreachable.has(id) === true) return false;
+    if (getRemainingMs(this.#context, this.#deadline) === 0) return false;
+    this.#accept(round, id, request, attempt + 1);
+    return true;
   }
 
   #executeStep(round: Round, step: WriteStep): void {

@@ -113,7 +113,8 @@ async function link(cast: Cast, inject: () => void): Promise<number> {
 }
 
 async function writeWithLateAccept(cast: Cast): Promise<string> {
-  delay(cast, ['accept'], 1_000);
+  // Longer than one call timeout.
+  delay(cast, ['accept'], 3_000);
   await put(cast);
   isolateFirst(cast);
   return await readWithoutFirst(cast);
