@@ -89,7 +89,8 @@ export function assessHealth(input: HealthInput): HealthVerdict {
   const cluster = input.layout === null ? null : describeCluster(input, input.layout);
   const causes = cluster === null ? [NOT_JOINED] : CHECKS.flatMap((check) => check(cluster) ?? []);
   const coding = cluster?.coding ?? null;
-  const details = { causes, tolerance: cluster?.tolerance ?? null, ...(coding !== null && { coding }) };
+  const tolerance = cluster && { ...cluster.tolerance, isAvailable: isAvailableHere(cluster) };
+  const details = { causes, tolerance, ...(coding !== null && { coding }) };
   const [first] = causes;
   if (first === undefined) {
     const safety = isStandalone(input)
@@ -117,6 +118,15 @@ function describeCluster(input: HealthInput, layout: Layout): Cluster {
   const tolerance = computeTolerance({ layout, reports, behind, self });
   const coding = buildCodingView({ layout, reports, isUp, tolerance });
   return { ...input, layout, isUp, behind, dataShards: findMaxDataShards(layout, reports), tolerance, coding };
+}
+
+/** Whether this node can read all data without the running members that it cannot connect to. */
+function isAvailableHere(cluster: Cluster): boolean {
+  const { reports, self, tolerance } = cluster;
+  const lostPeers = reports.get(self)?.unreachable.filter((peer) => reports.has(peer)) ?? [];
+  if (!tolerance.isAvailable || lostPeers.length === 0) return tolerance.isAvailable;
+  const reached = new Map([...reports].filter(([nodeId]) => !lostPeers.includes(nodeId)));
+  return computeTolerance({ ...cluster, reports: reached }).isAvailable;
 }
 
 function findLaggingMembers(reports: HealthInput['reports']): ReadonlySet<NodeId> {

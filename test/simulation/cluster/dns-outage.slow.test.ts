@@ -87,6 +87,7 @@ describe('with established connections, but no new ones', () => {
         expect(causes.map(({ code }) => code)).toContain('partial-partition');
         expect(members.map(({ liveness }) => liveness)).toEqual(['alive', 'alive', 'alive']);
       }
+      expect((await scenario.getStatus(nodes[0])).tolerance.isAvailable).toBe(false);
       scenario.network.setLookupFault(null);
       await scenario.waitUntilHealthy(nodes[1]);
     });
