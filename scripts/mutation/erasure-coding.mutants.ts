@@ -56,7 +56,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['C4 a damaged local record releases pins', 'await this.#isDamaged(candidate)', 'false'],
     ['C4 a damaged chosen record releases pins', ' || isLostRecord(record)', ''],
     ['C4 a shard that may be proposed again is deleted', "wasAccepted ? 'delete' : 'unpin'", "'delete'"],
-    ['C4 a previous replica unpins during a rebalance', "view.layout.phase === 'stable'", 'true'],
     ['C4 a previous replica deletes its shards', "candidate.pins, 'retain'", 'candidate.pins'],
   ]),
   ...createMutants('src/kv/replication/shard-sweeper.ts', SWEEPING, [

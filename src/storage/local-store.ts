@@ -867,8 +867,12 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     };
   }
 
-  /** Returns the accepted records, readable or not, that reference these bodies or a damaged link to one. */
-  findReferences(bodies: readonly UnreferencedBody[]): Promise<readonly BodyReference[]> {
+  /** Returns the accepted records, readable or not, that reference these bodies or a link to one. */
+  findReferences(
+    bodies: readonly UnreferencedBody[],
+    links: 'damaged' | 'any' = 'damaged',
+  ): Promise<readonly BodyReference[]> {
+    if (links === 'any') return findReferences(this.#state.index, bodies, this.#deps.clock, () => true);
     const isWanted = this.#mayNeedRemains() ? (link: BodyReference): boolean => this.#needsRemains(link) : undefined;
     return findReferences(this.#state.index, bodies, this.#deps.clock, isWanted);
   }

@@ -22,6 +22,14 @@ export interface Rules {
   readonly inheritSlot: boolean;
   /** C5: a coded range needs its new replicas to be up, and to catch up before the rebalance completes. */
   readonly awaitNewcomer: boolean;
+  /** L15: while a member is full, a rebalance hands over each range that has caught up. */
+  readonly commitRanges: boolean;
+  /** L11: a member is removed automatically only if its data fits on the others. */
+  readonly removalChecksSpace: boolean;
+  /** C8, R15: unneeded data is also deleted during a rebalance, and by a node that is low on space during an outage. */
+  readonly sweepUnsettled: boolean;
+  /** R10: a full replica still copies the records that free space. */
+  readonly repairWhenFull: boolean;
   /** L9: a leaving node exits only after a majority of the voters has persisted its latest layout. */
   readonly leavingNodeAwaitsQuorum: boolean;
   /** A peer whose name does not resolve is dialed at its last known address. */
@@ -158,6 +166,10 @@ export const ALL_RULES: Rules = {
   abortsWithoutMajority: true,
   inheritSlot: true,
   awaitNewcomer: true,
+  commitRanges: true,
+  removalChecksSpace: true,
+  sweepUnsettled: true,
+  repairWhenFull: true,
   leavingNodeAwaitsQuorum: true,
   keepLastAddress: true,
   reportFailedDials: true,

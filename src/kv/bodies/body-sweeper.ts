@@ -5,10 +5,13 @@
  * The sweeper asks every member for its *claims*. A member claims a body that it may still propose (body-holds.ts), or
  * that its index references, even through a corrupt record. A body is deleted after two consecutive passes without a
  * claim. One is not enough: a replica can reply before an ACCEPT arrives, and the coordinator after it has finished.
- * If any member does not reply, nothing is deleted.
+ * If any member that is asked does not reply, nothing is deleted.
  *
  * A version gets a new body ID whenever it moves between the head and a row. A member therefore also claims a damaged
  * *link* to the same data, for which the body is kept and offered to repair.
+ *
+ * During a rebalance, or without some member, damage may be unknown as yet. Such an *unsettled* pass asks for intact
+ * links too, and keeps the body unless no record references its data, or every replica stores that data.
  *
  * A displaced shard is also deleted as soon as it is spare (erasure-coding.md#c8), even during a rebalance, which may
  * need its space.
@@ -16,15 +19,19 @@
  * Cost: one request per member and batch, and none while there are no candidates. Checkpoints and orphans do not name
  * their register, so each member scans its index for those. Source: protocol#sweeping, R7.
  */
+import { isRecoveryLayout } from '../../cluster/layout/lineage.ts';
+import { isMajority } from '../../cluster/layout/next-layout.ts';
 import { findReplicasOf, isRemoved } from '../../cluster/ring/placement.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { listProtectedDomains, survivesLoss } from '../../common/domain/domain-survival.ts';
 import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
-import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import { getLinkPrefix, type BodyId, type Epoch, type NodeId } from '../../common/domain/ids.ts';
+import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import type { SpaceLevel } from '../../common/domain/space-level.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { fetchChunks } from '../../rpc/peer/chunk-fetches.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
@@ -35,7 +42,9 @@ import type { LocalStore } from '../../storage/local-store.ts';
 import type { UnreferencedBody } from '../../storage/register-store.ts';
 import type { BodyHolds } from './body-holds.ts';
 
-export type SweeperRequest = RequestOf<'claims' | 'unused-space'>;
+type ClaimsKind = 'claims' | 'link-claims';
+
+export type SweeperRequest = RequestOf<ClaimsKind | 'unused-space'>;
 
 export interface BodySweeperDeps {
   readonly store: Pick<
@@ -50,7 +59,8 @@ export interface BodySweeperDeps {
     | 'listDisplacedShards'
     | 'dropDisplacedShards'
     | 'shareRemains'
-  >;
+  > & { spaceView(): { readonly level: SpaceLevel } };
+  readonly rules: Pick<Rules, 'sweepUnsettled'>;
   readonly holds: BodyHolds;
   readonly caller: PeerCaller;
   readonly views: ViewSource;
@@ -77,11 +87,18 @@ interface Claim {
 
 type Claims = ReadonlyMap<BodyId, readonly Claim[]>;
 
+/** The members that a pass asks for their claims, and how. */
+interface Poll {
+  readonly kind: ClaimsKind;
+  readonly epoch: Epoch;
+  readonly members: readonly LayoutMember[];
+}
+
 /** What the last pass found out about a candidate. */
 interface Finding {
   readonly key: ObjectKey | null;
   readonly isGarbage: boolean;
-  /** The register of a damaged link. It stands in for an unknown key, so that the members need no scan. */
+  /** The register of a link that needs the body. It stands in for an unknown key, so that the members need no scan. */
   readonly linkKey: ObjectKey | undefined;
 }
 
@@ -111,12 +128,12 @@ export class BodySweeper {
   }
 
   async handle(request: SweeperRequest): Promise<PeerReply> {
-    if (request.kind === 'claims') return await this.#listClaims(request);
+    if (request.kind !== 'unused-space') return await this.#listClaims(request);
     return { kind: 'unused-space-reply', ...(await this.#deps.store.measureUnusedSpace()) };
   }
 
   /** @throws DhtError DHT_ERR_NOT_READY if this node's index may lack records, or its layout is not the sender's. */
-  async #listClaims({ epoch, body: bodies }: RequestOf<'claims'>): Promise<ReplyOf<'claims'>> {
+  async #listClaims({ kind, epoch, body: bodies }: RequestOf<ClaimsKind>): Promise<ReplyOf<'claims'>> {
     const { store, holds } = this.#deps;
     const layout = this.#getSettledView()?.layout;
     if (layout?.epoch !== epoch) throw new DhtError('DHT_ERR_NOT_READY', 'this node is not settled in that epoch');
@@ -124,7 +141,7 @@ export class BodySweeper {
       const name = holds.findName(bodyId);
       return name === null ? [] : [{ bodyId, key: objectKey(name, layout.keyBits), isStored: false }];
     });
-    const references = await store.findReferences(bodies);
+    const references = await store.findReferences(bodies, kind === 'claims' ? 'damaged' : 'any');
     const referenced = references.map((body) => ({ ...body, isStored: isFullyStored(store, layout, body) }));
     return { kind: 'claims-reply', body: [...held, ...referenced] };
   }
@@ -139,7 +156,7 @@ export class BodySweeper {
     bodies: readonly BodyReference[],
   ): Promise<ReadonlySet<BodyId> | null> {
     const members = layout.members.filter(({ nodeId }) => replicas.includes(nodeId));
-    const claims = await this.#fetchClaims({ ...layout, members }, bodies);
+    const claims = await this.#fetchClaims({ kind: 'claims', epoch: layout.epoch, members }, bodies);
     return claims && new Set((await this.#shareRemains(bodies, claims)).keys());
   }
 
@@ -161,11 +178,12 @@ export class BodySweeper {
     return kept;
   }
 
-  /** Returns null while records are moving or being restored, or may have been lost in a restart (R16). */
+  /** Returns null while records are being recovered or restored, or may have been lost in a restart (R16). */
   #getSettledView(): ClusterView | null {
     const { views, isRestoring, sleeper } = this.#deps;
     const view = views.current();
-    if (view?.layout.phase !== 'stable' || views.layoutBarrier() !== null) return null;
+    if (view === null || views.layoutBarrier() !== null) return null;
+    if (view.layout.phase === 'moving' && isRecoveryLayout(view.layout)) return null;
     return isRestoring() || sleeper.isStopped ? null : view;
   }
 
@@ -209,6 +227,22 @@ export class BodySweeper {
     await store.dropDisplacedShards(bodyId, spare).catch(() => undefined);
   }
 
+  /** Returns null if the members that are up cannot show that a body is garbage. */
+  #planPoll({ layout, self, unreachable }: ClusterView): Poll | null {
+    const { store, rules } = this.#deps;
+    const { epoch } = layout;
+    const isUp = (nodeId: NodeId): boolean => !unreachable.has(nodeId);
+    const members = layout.members.filter(({ nodeId }) => isUp(nodeId));
+    // A node that is no longer a member keeps everything, because a forced recovery may have left it the last copy.
+    if (!members.some(({ nodeId }) => nodeId === self)) return null;
+    if (members.length === layout.members.length && layout.phase === 'stable')
+      return { kind: 'claims', epoch, members };
+    // An unreachable member may be coordinating an upload, which is worth failing only if space is short.
+    const hasOutage = layout.members.some(({ nodeId }) => !isUp(nodeId) && !isRemoved(layout, nodeId));
+    if (!rules.sweepUnsettled || (hasOutage && store.spaceView().level === 'ample')) return null;
+    return layout.ranges.every(({ old }) => isMajority(old, isUp)) ? { kind: 'link-claims', epoch, members } : null;
+  }
+
   /** Returns false if a member failed to reply. */
   async #sweep(): Promise<boolean> {
     const { store } = this.#deps;
@@ -216,21 +250,23 @@ export class BodySweeper {
     const previous = this.#findings;
     this.#findings = new Map();
     const view = this.#getSettledView();
-    if (view === null || !canAskAllMembers(view)) return true;
+    const poll = view && this.#planPoll(view);
+    if (view === null || poll === null) return true;
     const candidates = store
       .listUnreferenced(intervalMs)
       .map(({ bodyId, key }) => ({ bodyId, key: key ?? previous.get(bodyId)?.key ?? null }));
     // An empty request spares the members their scans while one of them cannot reply.
-    if (candidates.some(({ key }) => key === null) && (await this.#fetchClaims(view.layout, [])) === null) return false;
+    if (candidates.some(({ key }) => key === null) && (await this.#fetchClaims(poll, [])) === null) return false;
     for (let start = 0; start < candidates.length; start += MAX_CLAIM_BODIES) {
       const batch = candidates.slice(start, start + MAX_CLAIM_BODIES);
       const queries = batch.map(({ bodyId, key }) => ({ bodyId, key: key ?? previous.get(bodyId)?.linkKey ?? null }));
-      const claims = await this.#fetchClaims(view.layout, queries);
+      const claims = await this.#fetchClaims(poll, queries);
       const linked = claims && (await this.#shareRemains(batch, claims));
       if (claims === null || this.#getSettledView()?.layout.epoch !== view.layout.epoch) return false;
+      const incomplete = poll.kind === 'link-claims' ? findIncompleteData(view.layout, claims) : null;
       const garbage = batch.filter(({ bodyId, key }) => {
         const bodyClaims = claims.get(bodyId) ?? [];
-        const linkKey = linked?.get(bodyId);
+        const linkKey = linked?.get(bodyId) ?? incomplete?.get(getLinkPrefix(bodyId));
         // A query with the link's key proves nothing about the body's own register.
         const isLinked = (linkKey ?? previous.get(bodyId)?.linkKey) !== undefined;
         const finding = {
@@ -248,11 +284,11 @@ export class BodySweeper {
   }
 
   /** Returns null unless every member replies. */
-  async #fetchClaims(layout: Layout, body: readonly UnreferencedBody[]): Promise<Claims | null> {
-    const request = { kind: 'claims', epoch: layout.epoch, body } as const;
+  async #fetchClaims({ kind, epoch, members }: Poll, body: readonly UnreferencedBody[]): Promise<Claims | null> {
+    const request = { kind, epoch, body };
     const outcomes = await Promise.all(
-      layout.members.map(({ nodeId, advertise }) =>
-        this.#deps.caller.call<'claims'>({ nodeId, advertise }, request, this.#options.callTimeoutMs),
+      members.map(({ nodeId, advertise }) =>
+        this.#deps.caller.call<ClaimsKind>({ nodeId, advertise }, request, this.#options.callTimeoutMs),
       ),
     );
     const claims = new Map<BodyId, Claim[]>();
@@ -265,9 +301,16 @@ export class BodySweeper {
   }
 }
 
-/** A node that is no longer a member keeps everything, because a forced recovery may have left it the last copy. */
-function canAskAllMembers({ layout: { members }, self, unreachable }: ClusterView): boolean {
-  return members.some(({ nodeId }) => nodeId === self) && members.every(({ nodeId }) => !unreachable.has(nodeId));
+/** Maps the link prefix of each claimed body that some old or new replica does not store to the body's register. */
+function findIncompleteData(layout: Layout, claims: Claims): ReadonlyMap<string, ObjectKey> {
+  const incomplete = new Map<string, ObjectKey>();
+  for (const [bodyId, list] of claims) {
+    const key = list[0]?.key;
+    const isStoredOn = (replica: NodeId): boolean => list.some((claim) => claim.nodeId === replica && claim.isStored);
+    if (key !== undefined && !findReplicasOf(layout, key).all.every(isStoredOn))
+      incomplete.set(getLinkPrefix(bodyId), key);
+  }
+  return incomplete;
 }
 
 /** A claimed body is still garbage on a node that does not replicate its key, once every replica stores it (R15). */

@@ -36,8 +36,6 @@ export interface AntiEntropyDeps extends RangeSyncDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** Returns false while the disk is too full to store repaired data, which postpones the repair. */
-  readonly hasSpaceForRepair: () => boolean;
   readonly onRun: (result: 'ok' | 'failed', seconds: number) => void;
   readonly onPass: () => void;
 }
@@ -256,8 +254,6 @@ export class AntiEntropy {
     const localDigests = store.digests(ranges, null);
     const reply = await this.#fetchDigests(target, layout.epoch, computeRootDigest(localDigests), null);
     if (reply === 'equal') return 'done';
-    // A full node must be able to show that it lacks nothing, although it is the peer that differs.
-    if (!this.#deps.hasSpaceForRepair() && !this.#isPrecaution) return 'failed';
     const pages = reply === null ? null : findDifferingDigests([localDigests], reply);
     if (pages === null) return this.#isCurrent(layout.epoch) ? 'failed' : 'superseded';
     const buckets: number[] = [];

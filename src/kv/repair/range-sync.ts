@@ -6,7 +6,8 @@
  * promise, a write-back re-proposes the current value in a full round instead (register/copy-decision.ts).
  *
  * Up-to-date keys are only compared, so an interrupted sync resumes cheaply without a stored cursor. A key that cannot
- * be copied, or does not fit in the index, is skipped, and the sync is reported as partial.
+ * be copied, or does not fit in the index, is skipped, and the sync is reported as partial. A full volume
+ * still takes the records that replace a larger body, because nothing else would free its space.
  *
  * A crash can lose recent promises. `store.recoveredPromiseCeiling` is an upper bound on the lost ballots, so it is
  * treated as a promise for every key. A record stored on a majority is copied despite that bound, because any later
@@ -106,6 +107,8 @@ export interface MergedEntry {
   readonly accepted: Ballot;
   readonly promised: Ballot;
   readonly source: PeerTarget | null;
+  /** The size of that record's body. */
+  readonly size: number;
   /** Number of sources that hold this exact record. */
   readonly holderCount: number;
 }
@@ -237,7 +240,7 @@ export class RangeSync {
   #mergePages(pages: readonly SourcePage[], end: ObjectKey | null): MergedEntry[] {
     const merged = new Map<ObjectKey, MergedEntry>();
     for (const { source, page } of pages) {
-      for (const { key, accepted, promised } of page.entries) {
+      for (const { key, accepted, promised, size } of page.entries) {
         if (end !== null && key > end) break;
         const existing = merged.get(key);
         const order = existing === undefined ? 1 : compareBallots(accepted, existing.accepted);
@@ -247,6 +250,7 @@ export class RangeSync {
             accepted,
             promised: maxBallot(promised, existing?.promised ?? ZERO_BALLOT),
             source,
+            size,
             holderCount: 1,
           });
         else
@@ -284,7 +288,11 @@ export class RangeSync {
       // The record kind is unknown until the record is fetched, so assume an object.
       const decision = this.#decideAction(entry, entry.accepted, 'object');
       if (decision.kind === 'already-higher' || decision.kind === 'skip') continue;
-      if (this.#deps.store.checkCapacity(entry.key, 'replica')?.code === 'DHT_ERR_INDEX_FULL') {
+      const shortage = this.#deps.store.checkCapacity(entry.key, 'replica')?.code;
+      const isDiskFull = shortage === 'DHT_ERR_DISK_FULL';
+      if (isDiskFull && !this.#deps.rules.repairWhenFull) return 'failed';
+      const needsSpace = isDiskFull && decision.kind !== 'promise' && this.#isUnstoredObject(entry);
+      if (shortage === 'DHT_ERR_INDEX_FULL' || needsSpace) {
         this.#isPartial = true;
         continue;
       }
@@ -325,6 +333,16 @@ export class RangeSync {
       }
     }
     return pendingWrite;
+  }
+
+  /** Whether the key has a body on the source but none here, so that copying it can only take space. */
+  #isUnstoredObject({ key, size }: MergedEntry): boolean {
+    return size > 0 && this.#getStoredBytes(key) === 0;
+  }
+
+  #getStoredBytes(key: ObjectKey): number {
+    const summary = this.#deps.store.getSummary(key);
+    return summary?.kind === 'object' ? getShardSize(summary.size, summary.dataShards) : 0;
   }
 
   async #copyReply(
@@ -389,6 +407,7 @@ export class RangeSync {
     const body = record.kind === 'object' ? record.body : null;
     const bytes = (frameBody ?? Buffer.alloc(0)).subarray(bodyOffset, bodyOffset + bodyLength);
     const isInFrame = body?.where === 'inline' && matchesBody(body, bytes);
+    const freesSpace = body !== null && getShardSize(body.size, body.dataShards) < this.#getStoredBytes(key);
     for (;;) {
       const decision = this.#decideAction(merged, ballot, record.kind);
       if (decision.kind === 'write-back')
@@ -396,10 +415,9 @@ export class RangeSync {
       if (decision.kind !== 'copy') return 'done';
       if (body === null || isInFrame || !rules.repairRespectsPromise) break;
       if (isBodyStored(store, key, body) || lostBodies.canAcceptWithout(key, body.bodyId)) break;
-      const task = { key, name, body, holders: this.#listHolders(source), isBackground: true };
+      const task = { key, name, body, holders: this.#listHolders(source), isBackground: true, freesSpace };
       const result = await lostBodies.download(task);
-      // A full disk would fail every other key too.
-      if (result === 'failed') return store.checkCapacity(key, 'replica') === null ? 'partial' : 'failed';
+      if (result === 'failed') return 'partial';
       this.#deps.onDownloaded?.(getShardSize(body.size, body.dataShards));
       // The epoch and the key's Paxos state may have changed during the download.
       if (!this.#isEpochCurrent()) return 'superseded';
@@ -407,7 +425,7 @@ export class RangeSync {
     const bodyWrites: Promise<void>[] = [];
     if (isInFrame && !isBodyStored(store, key, body)) {
       this.#deps.onBytes(bytes.length);
-      bodyWrites.push(store.stage(key, body.bodyId, bytes));
+      bodyWrites.push(store.stage(key, body.bodyId, bytes, freesSpace ? 'frees-space' : 'replica'));
     }
     // A nearly full volume rejects the body but would accept the record, which would leave a record without a body
     // (R6). `stage` updates `hasBody` synchronously, so the rejection can be detected here.
@@ -417,8 +435,8 @@ export class RangeSync {
     } catch (error) {
       // Nothing was changed, and these conditions may clear before the next attempt.
       const code = error instanceof DhtError ? error.code : null;
-      if (code === 'DHT_ERR_INDEX_FULL') return 'partial';
-      if (code === 'DHT_ERR_DISK_FULL' || code === 'DHT_ERR_OVERLOADED') return 'failed';
+      if (code === 'DHT_ERR_INDEX_FULL' || code === 'DHT_ERR_DISK_FULL') return 'partial';
+      if (code === 'DHT_ERR_OVERLOADED') return 'failed';
       throw error;
     }
     lostBodies.refresh(key, name);

@@ -159,8 +159,9 @@ export class Recoder {
     const code = view?.layout.code;
     if (view === null || code?.dataShards !== dataShards || this.#deps.sleeper.isStopped) return false;
     const sets = findReplicaSets(view.layout, position);
-    // A rebalance goes first, unless it drops replicas: it then waits for any body that still needs them.
-    if (view.layout.phase === 'moving' && sets.new.length >= sets.old.length) return false;
+    // A rebalance goes first, unless it waits for the recode: to drop replicas, or for space on a full one.
+    const hasFullReplica = sets.all.some((id) => view.overload.full.has(id));
+    if (view.layout.phase === 'moving' && sets.new.length >= sets.old.length && !hasFullReplica) return false;
     const unusable = [view.unreachable, view.overload.slow];
     return sets.new.length >= getCodeWidth(code) && !sets.new.some((id) => unusable.some((nodes) => nodes.has(id)));
   }

@@ -196,7 +196,7 @@ export class Repair {
       onPass,
     };
     this.antiEntropy = new AntiEntropy(
-      { ...syncDeps, ...antiEntropyCallbacks, hasSpaceForRepair, log, random: random.fork('anti-entropy') },
+      { ...syncDeps, ...antiEntropyCallbacks, log, random: random.fork('anti-entropy') },
       { ...pageOptions, ...options.antiEntropy, rangeConcurrency },
     );
     this.cleanup = new ReplicaCleanup(

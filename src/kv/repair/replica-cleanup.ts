@@ -3,6 +3,8 @@
  * only after all current replicas acknowledge that they durably hold its record or a newer one, with the body.
  * Otherwise the key is retried later, so an incomplete cleanup wastes space but never loses data.
  *
+ * During a rebalance, the same applies to the ranges that are not moving, because the rebalance may need the space.
+ *
  * A replica may instead report that tombstone GC purged the key (R13). If the local record is a tombstone, that report
  * counts as an acknowledgment. For a live object, all replicas must report the purge, because purges are tracked per
  * hash bucket and a single report may refer to another key.
@@ -26,6 +28,7 @@ import type { Rules } from '../../common/domain/rules.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
+import { isRecoveryLayout } from '../../cluster/layout/lineage.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
 import { getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
@@ -97,7 +100,7 @@ export class ReplicaCleanup {
     this.#options = options;
   }
 
-  /** Whether a full pass in the current layout left nothing to clean up. */
+  /** Whether a full pass in the current, stable layout left nothing to clean up. */
   get isDone(): boolean {
     return this.#isDone;
   }
@@ -111,7 +114,8 @@ export class ReplicaCleanup {
   onLayout(layout: Layout): void {
     this.stop();
     this.#isDone = false;
-    if (layout.phase === 'stable') this.#startPass(this.#passId, layout);
+    if (layout.phase === 'stable' || (this.#deps.rules.sweepUnsettled && !isRecoveryLayout(layout)))
+      this.#startPass(this.#passId, layout);
   }
 
   stop(): void {
@@ -142,7 +146,7 @@ export class ReplicaCleanup {
     let released = 0;
     this.#hasLinkedBodies = false;
     for (const range of getAllReplicaSets(layout)) {
-      if (self === undefined || range.new.includes(self)) continue;
+      if (self === undefined || range.isMoving || range.new.includes(self)) continue;
       for (const subrange of splitWrappingRange({ from: range.from, to: range.end }, layout.keyBits)) {
         const counts = await this.#cleanUpRange(passId, layout, range, subrange);
         if (counts === null) return;
@@ -161,10 +165,9 @@ export class ReplicaCleanup {
         keysLeft,
         epoch: layout.epoch,
       });
-    this.#isDone = keysLeft === 0;
-    if (!this.#isDone) return this.#scheduleRetry(passId, layout);
-    if (this.#hasLinkedBodies) this.#scheduleRetry(passId, layout);
-    this.#deps.onDone();
+    this.#isDone = keysLeft === 0 && layout.phase === 'stable';
+    if (keysLeft > 0 || this.#hasLinkedBodies) this.#scheduleRetry(passId, layout);
+    if (this.#isDone) this.#deps.onDone();
   }
 
   /** Resolves to null if a newer layout superseded the pass. */

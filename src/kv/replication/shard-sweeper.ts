@@ -225,7 +225,8 @@ export class ShardSweeper {
     const { view, sets } = candidate;
     // The shards of a previous replica no longer count, but may complete a lost body. The body sweeper decides (C8).
     if (!sets.all.includes(view.self)) {
-      if (view.layout.phase === 'stable') this.#release(candidate, candidate.pins, 'retain');
+      if (view.layout.phase === 'stable' || this.#deps.rules.sweepUnsettled)
+        this.#release(candidate, candidate.pins, 'retain');
       return 'done';
     }
     if (new JointQuorum(sets).isImpossible(view.unreachable)) return 'done';

@@ -144,7 +144,15 @@ export async function assembleNode(
   const { replication, repair } = core;
   const { holds } = replication.coordinator;
   const sweeper: BodySweeper = new BodySweeper(
-    { store, holds, caller, views: core.member.driver, sleeper: core.transfers.sleeper, isRestoring },
+    {
+      store,
+      holds,
+      caller,
+      views: core.member.driver,
+      sleeper: core.transfers.sleeper,
+      isRestoring,
+      rules: deps.rules,
+    },
     options.tuning.bodySweeper,
   );
   const file = new SystemCopyFile({ disk: diskMonitor.disk, log: deps.log }, directory);

@@ -183,6 +183,7 @@ export class RequestRouter implements RequestHandler {
       case 'time':
         return this.#deps.clockMonitor.buildReply();
       case 'claims':
+      case 'link-claims':
       case 'unused-space':
         return (
           this.#deps.getSweeper?.().handle(request) ?? {

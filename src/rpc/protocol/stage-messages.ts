@@ -23,6 +23,15 @@ const shard = field.struct({
 /** Bodies per `claims` request. */
 export const MAX_CLAIM_BODIES = 8192;
 
+const CLAIMS = {
+  channel: 'data',
+  replies: ['claims-reply'],
+  fields: {
+    epoch: field.u64,
+    body: field.bodyList(field.struct({ bodyId: field.bodyId, key: field.optional(field.key) }), MAX_CLAIM_BODIES, 17),
+  },
+} as const;
+
 export const STAGE_MESSAGES = defineMessages({
   /** One chunk of a large body. An upload starts at offset 0 or resumes where an earlier attempt ended. */
   stage: { type: 0x60, ...CHUNK },
@@ -90,19 +99,9 @@ export const STAGE_MESSAGES = defineMessages({
   /** `isStored` is true once the link is durable, and false if the replica lacks the source. */
   'link-reply': { type: 0x6b, fields: { isStored: field.bool } },
   /** Asks which of these bodies the member holds or references. `key` is null if the sender does not know it. */
-  claims: {
-    type: 0xe6,
-    channel: 'data',
-    replies: ['claims-reply'],
-    fields: {
-      epoch: field.u64,
-      body: field.bodyList(
-        field.struct({ bodyId: field.bodyId, key: field.optional(field.key) }),
-        MAX_CLAIM_BODIES,
-        17,
-      ),
-    },
-  },
+  claims: { type: 0xe6, ...CLAIMS },
+  /** Like `claims`, but the reply also lists a link to each body's data that is intact. */
+  'link-claims': { type: 0xdc, minVersion: 11, ...CLAIMS },
   /** Asks whether the member may be reading the parts of a multipart upload. */
   'download-lease': {
     type: 0xd8,

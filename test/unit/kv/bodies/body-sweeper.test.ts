@@ -3,6 +3,7 @@ import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
 import { deriveLinkId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { BodyHolds } from '../../../../src/kv/bodies/body-holds.ts';
 import { BodySweeper, type BodySweeperDeps } from '../../../../src/kv/bodies/body-sweeper.ts';
@@ -18,12 +19,14 @@ const LINK = { bodyId: deriveLinkId(BODY.bodyId, 'f'.repeat(16)), key: buildKeyA
 const MEMBERS = [1, 2, 3].map((n) => buildMember(node(n), `node:${n}`, [n]));
 /** Nodes 2 and 3 replicate every key. The sweeper runs on node 1. */
 const RANGE = { end: 1 as Position, old: [node(2), node(3)], new: [node(2), node(3)], replicaStartEpochs: new Map() };
+const RECOVERY = { epoch: 1, fromEpoch: 0, atMs: 0, by: 'node:1', lost: [] };
 
 type Reply = 'none' | 'stored' | 'damaged' | 'silent' | 'damaged link' | 'stored link';
 
 interface Conditions {
   readonly layout?: Partial<Layout>;
   readonly isRestoring?: boolean;
+  readonly unreachable?: readonly number[];
   readonly isUnconfirmed?: boolean;
   readonly store?: Partial<BodySweeperDeps['store']>;
   /** Replies to `chunk-fetch`. */
@@ -38,6 +41,8 @@ function createSweeper(getReply: (member: number) => Reply, conditions: Conditio
     if (kind === 'chunk-fetch') return Promise.resolve({ kind: 'reply', reply: conditions.probe?.(Number(nodeId)) });
     const reply = getReply(Number(nodeId));
     if (reply === 'silent') return Promise.resolve({ kind: 'no-reply' });
+    if (reply === 'stored link' && kind !== 'link-claims')
+      return Promise.resolve({ kind: 'reply', from: nodeId, reply: { kind: 'claims-reply', body: [] } });
     const claimed = reply.endsWith('link') ? LINK : BODY;
     const body = reply === 'none' ? [] : [{ ...claimed, isStored: reply.startsWith('stored') }];
     return Promise.resolve({ kind: 'reply', from: nodeId, reply: { kind: 'claims-reply', body } });
@@ -49,6 +54,7 @@ function createSweeper(getReply: (member: number) => Reply, conditions: Conditio
         dropUnreferenced: (bodies) => Promise.resolve(void dropped.push(...bodies)),
         findReferences: () => Promise.resolve([]),
         hasBody: () => true,
+        spaceView: () => ({ level: 'ample' }),
         getSummary: () => null,
         findDisplacedBodies: () => Promise.resolve([]),
         listDisplacedShards: () => [],
@@ -57,10 +63,16 @@ function createSweeper(getReply: (member: number) => Reply, conditions: Conditio
         measureUnusedSpace: () => Promise.resolve({ unreferencedBytes: 0, setAsideBytes: 0 }),
         ...conditions.store,
       },
+      rules: ALL_RULES,
       holds: new BodyHolds(clock),
       caller: { call } as PeerCaller,
       views: {
-        current: () => ({ self: node(1), layout, unreachable: new Set(), overload: NO_OVERLOAD }),
+        current: () => ({
+          self: node(1),
+          layout,
+          unreachable: new Set(conditions.unreachable?.map(node)),
+          overload: NO_OVERLOAD,
+        }),
         layoutBarrier: () => (conditions.isUnconfirmed === true ? Promise.resolve() : null),
         adopt: () => Promise.resolve(),
       },
@@ -107,7 +119,8 @@ describe('BodySweeper', () => {
   });
 
   test.each<[string, Conditions]>([
-    ['during a rebalance', { layout: { phase: 'moving' } }],
+    ['during a forced recovery', { layout: { phase: 'moving', recoveries: [RECOVERY] } }],
+    ['during a restore that interrupts a rebalance', { layout: { phase: 'moving' }, isRestoring: true }],
     ['during a restore', { isRestoring: true }],
     ['before its log is confirmed', { isUnconfirmed: true }],
   ])('neither deletes nor reports claims %s', async (_, conditions) => {
@@ -124,6 +137,48 @@ describe('BodySweeper', () => {
   test('deletes nothing on a node that was removed from the cluster', async () => {
     const { runPasses } = createSweeper(() => 'none', { layout: { members: MEMBERS.slice(1) } });
     expect(await runPasses(4)).toBe(false);
+  });
+});
+
+describe('BodySweeper in an unsettled cluster', () => {
+  const ALL = [1, 2, 3].map(node);
+  const LOW_SPACE: Conditions['store'] = { spaceView: () => ({ level: 'low' }) };
+
+  test.each<[Reply[], boolean]>([
+    [['none', 'none', 'none'], true],
+    [['none', 'none', 'silent'], false],
+    [['none', 'stored', 'none'], false],
+    [['none', 'stored', 'stored'], true],
+    [['none', 'stored link', 'none'], false],
+    [['none', 'stored link', 'damaged link'], false],
+    [['none', 'stored link', 'stored link'], true],
+  ])('during a rebalance, with the replies %j, deletes the body: %s', async (replies, isDeleted) => {
+    const { runPasses } = createSweeper((member) => replies[member - 1] ?? 'silent', { layout: { phase: 'moving' } });
+    expect(await runPasses(4)).toBe(isDeleted);
+  });
+
+  test('keeps the source of a link until the new replicas store that too', async () => {
+    const layout = { phase: 'moving', ranges: [{ ...RANGE, new: [node(1), node(2)] }] } as const;
+    const { runPasses } = createSweeper((member) => (member === 1 ? 'none' : 'stored link'), { layout });
+    expect(await runPasses(4)).toBe(false);
+  });
+
+  test.each<[string, Conditions, Reply, boolean]>([
+    ['with ample space', { unreachable: [3] }, 'none', false],
+    ['with little space', { unreachable: [3], store: LOW_SPACE }, 'none', true],
+    ['if a link remains', { unreachable: [3], store: LOW_SPACE }, 'stored link', false],
+    ['without a majority', { unreachable: [2, 3], store: LOW_SPACE }, 'none', false],
+  ])('while a member is down, %s', async (_, conditions, reply, isDeleted) => {
+    const layout = { ranges: [{ ...RANGE, old: ALL, new: ALL }] };
+    const { runPasses } = createSweeper((member) => (member === 2 ? reply : 'none'), { ...conditions, layout });
+    expect(await runPasses(4)).toBe(isDeleted);
+  });
+
+  test('does not wait for a member that is being removed', async () => {
+    const members = MEMBERS.map((member, i) => (i === 2 ? { ...member, state: 'lost' as const } : member));
+    const layout = { phase: 'moving', members, ranges: [{ ...RANGE, old: ALL, new: ALL.slice(0, 2) }] } as const;
+    const { runPasses } = createSweeper((member) => (member === 3 ? 'silent' : 'none'), { layout, unreachable: [3] });
+    expect(await runPasses(4)).toBe(true);
   });
 });
 

@@ -17,7 +17,6 @@ interface Fixture {
   readonly requestKinds: PeerRequest['kind'][];
   readonly results: string[];
   isPartitioned: boolean;
-  hasSpace: boolean;
   passes: number;
 }
 
@@ -45,7 +44,6 @@ function createFixture(): Fixture {
       writeBack: (name, minBallot) => node.coordinator.writeBack(name, minBallot),
       random: new SimRandom('anti-entropy'),
       log: silentLog,
-      hasSpaceForRepair: () => fixture.hasSpace,
       onRun: (result) => {
         fixture.results.push(result);
       },
@@ -69,7 +67,6 @@ function createFixture(): Fixture {
     requestKinds: [],
     results: [],
     isPartitioned: false,
-    hasSpace: true,
     passes: 0,
   };
   return fixture;
@@ -154,18 +151,14 @@ describe('anti-entropy after an outage', () => {
     fixture.antiEntropy.stop();
   });
 
-  test('does not complete while peers are unreachable or the disk is full', async () => {
-    for (const fault of ['partitioned', 'full']) {
-      const fixture = createFixture();
-      fixture.isPartitioned = fault === 'partitioned';
-      fixture.hasSpace = fault !== 'full';
-      fixture.cluster.injectFault = (_from, to) => (to === fixture.cluster.node(2).id ? 'lose-request' : undefined);
-      await put(fixture.cluster, 'one');
-      fixture.antiEntropy.startAfterOutage();
-      await flushMicrotasks();
-      expect([fixture.antiEntropy.progress(), fixture.passes]).toEqual([{ peersLeft: 2 }, 0]);
-      fixture.antiEntropy.stop();
-      expect(fixture.cluster.clock.timerCount).toBe(0);
-    }
+  test('does not complete while peers are unreachable', async () => {
+    const fixture = createFixture();
+    fixture.isPartitioned = true;
+    await put(fixture.cluster, 'one');
+    fixture.antiEntropy.startAfterOutage();
+    await flushMicrotasks();
+    expect([fixture.antiEntropy.progress(), fixture.passes]).toEqual([{ peersLeft: 2 }, 0]);
+    fixture.antiEntropy.stop();
+    expect(fixture.cluster.clock.timerCount).toBe(0);
   });
 });

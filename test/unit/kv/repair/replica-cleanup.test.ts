@@ -123,6 +123,17 @@ describe('cleanup on a previous replica', () => {
     expect(cleanup.isDone).toBe(false);
   });
 
+  test.each([
+    [true, 'kept'],
+    [false, 'deleted'],
+  ])('during a rebalance, if the range is moving (%s), its record is %s', async (isMoving, expected) => {
+    const { cleanup, previousReplica } = fixture;
+    const { layout } = previousReplica.views.view;
+    const ranges = layout.ranges.map((range) => ({ ...range, old: isMoving ? [previousReplica.id] : range.old }));
+    expect(await fixture.runPass({ ...layout, phase: 'moving', ranges })).toBe(expected);
+    expect(cleanup.isDone).toBe(false);
+  });
+
   test('keeps a record until the last current replica has received it', async () => {
     const [replica] = fixture.replicas;
     if (replica === undefined) throw new Error('no replica');
@@ -163,11 +174,10 @@ describe('cleanup on a previous replica', () => {
     expect(await fixture.runPass()).toBe('kept');
   });
 
-  test('keeps a record during a rebalance', async () => {
-    const ids = fixture.cluster.nodes.map(({ id }) => id);
-    expect(await fixture.runPass(createSingleRangeLayout(EPOCH, ids, ids.slice(0, 3), [...ids.slice(0, 3)]))).toBe(
-      'kept',
-    );
+  test('keeps a record during a forced recovery', async () => {
+    const recoveries = [{ epoch: EPOCH, fromEpoch: 0, atMs: 0, by: 'node:0', lost: [] }];
+    const { layout } = fixture.previousReplica.views.view;
+    expect(await fixture.runPass({ ...layout, phase: 'moving', recoveries })).toBe('kept');
   });
 
   test.each<readonly [string, RecordKind, number, 'kept' | 'deleted']>([

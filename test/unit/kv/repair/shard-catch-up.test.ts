@@ -21,7 +21,14 @@ const RECORD = buildCodedRecord(1, ID);
 const CHOSEN = { ballot: ballot(5, EPOCH), record: RECORD };
 const SOURCES = [1, 2].map((n) => ({ nodeId: node(n), advertise: '' }));
 /** Both sources have accepted the record, in the previous epoch. */
-const ENTRY: MergedEntry = { key: KEY, accepted: ballot(1), promised: ballot(1), source: null, holderCount: 2 };
+const ENTRY: MergedEntry = {
+  key: KEY,
+  accepted: ballot(1),
+  promised: ballot(1),
+  source: null,
+  size: 0,
+  holderCount: 2,
+};
 
 /** Node 4 has the slot of node 3. */
 function buildSets(next: readonly number[]): ReplicaSets {

@@ -261,7 +261,7 @@ describe('the shard sweeper', () => {
     expect([await f.wait(40), await f.wait(0, OTHER_KEY, bodyId(2))]).toEqual(['pinned', 'pinned']);
   });
 
-  test('unpins the shards of a previous replica only on a member, and in a stable layout', async () => {
+  test('unpins the shards of a previous replica only on a member, even during a rebalance', async () => {
     const f = await new Fixture().start();
     await f.replace();
     f.replicas = [node(2), node(3), node(4)];
@@ -269,8 +269,6 @@ describe('the shard sweeper', () => {
     expect(await f.wait(25)).toBe('pinned');
     f.isMember = true;
     f.layoutChanges = { phase: 'moving' };
-    expect(await f.wait(5)).toBe('pinned');
-    f.layoutChanges = {};
     expect([await f.wait(1), f.writeBacks]).toEqual(['stored', []]);
   });
 });

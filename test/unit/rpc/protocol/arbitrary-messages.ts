@@ -458,6 +458,11 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     state: fc.constantFrom('stored' as const, 'mismatch' as const, 'rejected' as const),
   }),
   'stage-abort': fc.record({ kind: literal('stage-abort'), name, bodyId }),
+  'link-claims': fc.record({
+    kind: literal('link-claims'),
+    epoch,
+    body: fc.array(fc.record({ bodyId, key: orNull(key) })),
+  }),
   claims: fc.record({ kind: literal('claims'), epoch, body: fc.array(fc.record({ bodyId, key: orNull(key) })) }),
   'claims-reply': fc.record({
     kind: literal('claims-reply'),
