@@ -10,6 +10,7 @@
  *   minimum to 2.
  * - With an erasure code, no token range has more than m replicas down, because its shards could not be rebuilt.
  * - The member's zone is not entirely down, which also suggests an outage.
+ * - Its data fits on the other members. That needs their replies, so membership/removal-space-check.ts checks it last.
  *
  * The decision uses one node's local view and may be wrong. It is only a proposal that needs a majority of the voters,
  * and a member removed by mistake rejoins. A mistake costs data transfer but never loses data.
@@ -59,6 +60,7 @@ export type RemovalGuard =
       readonly unit: 'members' | 'machines';
     }
   | { readonly kind: 'too-few-shards' }
+  | { readonly kind: 'no-space'; readonly names: readonly string[] }
   | { readonly kind: 'whole-zone'; readonly zone: string };
 
 /** Returns a removal decision for each down member. */
@@ -164,6 +166,8 @@ export function describeRemovalGuard(guard: RemovalGuard): string {
     }
     case 'too-few-shards':
       return 'too few shards are available to rebuild its data';
+    case 'no-space':
+      return `its data would fill ${guard.names.join(', ')}. Add a node, expand the volumes or delete objects`;
     case 'whole-zone':
       return `${describeZone(guard.zone)} is entirely down, which is treated as an outage`;
     default:

@@ -65,6 +65,19 @@ export function computeStableRanges(
   return buildRanges(current, listRangeEnds(current), getSets, persistedEpochs);
 }
 
+/** Computes the ranges of a transitional layout in which the ranges with these ends have finished moving (L15). */
+export function computeCommittedRanges(
+  current: Layout,
+  committed: ReadonlySet<Position>,
+  persistedEpochs: ReadonlyMap<NodeId, Epoch>,
+): LayoutRange[] {
+  const getSets = (end: Position): Pick<LayoutRange, 'old' | 'new'> => {
+    const sets = findReplicaSets(current, end);
+    return { old: committed.has(end) ? sets.new : sets.old, new: sets.new };
+  };
+  return buildRanges(current, listRangeEnds(current), getSets, persistedEpochs);
+}
+
 /** The layout leader checks the placement on every tick. */
 const placementCache = new WeakMap<Layout, boolean>();
 

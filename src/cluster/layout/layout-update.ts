@@ -40,6 +40,13 @@ export function isSameLocation(a: MemberLocation, b: MemberLocation): boolean {
   return a.advertise === b.advertise && a.zone === b.zone && a.machine === b.machine;
 }
 
+/** Whether the update changes weights and nothing else. Only such an update may interrupt a rebalance (L15). */
+export function isWeightUpdate({ replicas, code, minVersion, weights, locations }: LayoutUpdate): boolean {
+  return (
+    replicas === null && code === undefined && minVersion === undefined && locations.length === 0 && weights.length > 0
+  );
+}
+
 /** Combines two updates. Where both set a value, `later` wins. */
 export function mergeUpdates(earlier: LayoutUpdate, later: LayoutUpdate): LayoutUpdate {
   const keepLatest = <T extends { readonly nodeId: NodeId }>(entries: readonly T[]): T[] => [

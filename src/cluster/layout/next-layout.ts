@@ -24,7 +24,8 @@
  * (layout-update.ts). Source: protocol L3, L4, L5, L6, L11, L13.
  *
  * In a coded layout, a majority of `new` is not enough; see `canTakeOver`. A full member can therefore block a
- * rebalance, which a pending join then aborts; see `waitsForSpace`.
+ * rebalance, which a pending join then aborts; see `waitsForSpace`. While any member is full, the ranges that have
+ * caught up are handed over early, so that it can delete them; see `planCommit`.
  */
 import { getDataShardsFor, listRequiredDomains, survivesLoss } from '../../common/domain/domain-survival.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -44,7 +45,12 @@ import { allocateTokens, isWeighted } from '../ring/token-allocation.ts';
 import { balanceTokens } from '../ring/token-balancing.ts';
 import { isRecoveryLayout } from './lineage.ts';
 import { compareByNodeId, type JoiningNode } from './initial-layout.ts';
-import { computeStableRanges, computeTransitionalRanges, isPlacedAsWanted } from './layout-ranges.ts';
+import {
+  computeCommittedRanges,
+  computeStableRanges,
+  computeTransitionalRanges,
+  isPlacedAsWanted,
+} from './layout-ranges.ts';
 import { applyUpdate, type LayoutUpdate } from './layout-update.ts';
 import { chooseVoters, hasWantedVoters } from './voter-selection.ts';
 
@@ -179,18 +185,23 @@ export function canTakeOver(
 }
 
 /**
- * Whether a coded rebalance needs a full member to receive shards, and should give way to a join. One that adds members
- * does so only if it has a leave that can be deferred, because two joins would otherwise abort each other forever.
+ * Whether a rebalance needs a full member to receive data, and should give way to a join. One that adds members does so
+ * only if it has a leave that can be deferred, because two joins would otherwise abort each other forever.
  */
 export function waitsForSpace(layout: Layout, input: Pick<LayoutPlanInput, 'live' | 'caughtUp' | 'full'>): boolean {
-  const { live, caughtUp, full = new Set() } = input;
-  if (layout.code === undefined || full.size === 0) return false;
   const joining = layout.members.filter(({ state }) => state === 'joining').map(({ name }) => name);
   const hasLeave = layout.members.some(({ state, name }) => state === 'leaving' && !joining.includes(name));
-  if (joining.length > 0 && !hasLeave) return false;
+  return (joining.length === 0 || hasLeave) && needsFullMember(layout, input);
+}
+
+/** Whether some range cannot finish moving unless a full member receives data. */
+function needsFullMember(layout: Layout, input: Pick<LayoutPlanInput, 'live' | 'caughtUp' | 'full'>): boolean {
+  const { live, caughtUp, full = new Set() } = input;
+  if (full.size === 0) return false;
   return getMovingRanges(layout).some((sets) => {
+    const isRecipient = (nodeId: NodeId): boolean => !sets.old.includes(nodeId) || isShardRecipient(sets, nodeId);
     const lacksSpace = (nodeId: NodeId): boolean =>
-      full.has(nodeId) && isShardRecipient(sets, nodeId) && caughtUp.get(nodeId)?.has(sets.end) !== true;
+      full.has(nodeId) && isRecipient(nodeId) && caughtUp.get(nodeId)?.has(sets.end) !== true;
     return sets.new.some(lacksSpace) && !canTakeOver(layout, sets, (nodeId) => live.has(nodeId) && !lacksSpace(nodeId));
   });
 }
@@ -198,6 +209,18 @@ export function waitsForSpace(layout: Layout, input: Pick<LayoutPlanInput, 'live
 /** Whether more than half of the nodes satisfy the condition. */
 export function isMajority(nodeIds: readonly NodeId[], condition: (nodeId: NodeId) => boolean): boolean {
   return nodeIds.filter(condition).length > nodeIds.length / 2;
+}
+
+/** Returns the transitional layout that would remove these members, after the abort of any running rebalance. */
+export function previewRemoval(layout: Layout, removals: readonly NodeId[]): Layout | null {
+  const reportedEpochs = new Map<NodeId, Epoch>();
+  const stable = layout.phase === 'stable' ? layout : abort(layout, reportedEpochs);
+  return buildTransitionalLayout(
+    stable,
+    { joins: [], leaves: [], removals },
+    { live: new Set(), reportedEpochs },
+    ALL_RULES,
+  );
 }
 
 // ----------------------------------------------------------------------------------------------- stable -> stable
@@ -275,7 +298,7 @@ function countRemainingMembers({ members }: Layout): number {
 function buildTransitionalLayout(
   layout: Layout,
   changes: Changes,
-  { live, reportedEpochs }: LayoutPlanInput,
+  { live, reportedEpochs }: Pick<LayoutPlanInput, 'live' | 'reportedEpochs'>,
   rules: Rules,
 ): Layout | null {
   const joining: LayoutMember[] = [];
@@ -364,12 +387,81 @@ function planRebalanceEnd(
     if (voters !== null)
       return buildStableLayout(layout, after, voters, computeStableRanges(layout, 'new', input.reportedEpochs));
   }
+  const suspended = input.update && hasJoined ? suspendForWeights(layout, input) : null;
+  const updated = suspended && input.update && applyUpdate(suspended, input.update);
+  if (updated) return updated;
   // A disaster recovery cannot be aborted, because the previous layout has no quorum.
   if (input.layoutAgeMs < options.abortAfterMs || isRecoveryLayout(layout)) return null;
-  const yieldsToJoin = input.joins.length > 0 && waitsForSpace(layout, input);
-  if (!yieldsToJoin && !isBlocked(layout, input.live, rules) && !isMemberGone(layout, input)) return null;
+  if (isBlocked(layout, input.live, rules) || isMemberGone(layout, input)) return abort(layout, input.reportedEpochs);
+  const committed = rules.commitRanges && hasJoined && progress === 'waiting' ? planCommit(layout, input, rules) : null;
+  if (committed !== null) return committed;
+  // A removed member that has returned brings space back, like a join.
+  const hasReturned = layout.members.some(({ nodeId, state }) => state === 'lost' && input.live.has(nodeId));
+  return (input.joins.length > 0 || hasReturned) && waitsForSpace(layout, input)
+    ? abort(layout, input.reportedEpochs)
+    : null;
+}
+
+/**
+ * If the rebalance needs a full member, returns the stable layout to which new weights apply instead. It has the same
+ * epoch and the old replica sets. The joining nodes are members, because their own weights may be the cause.
+ */
+export function suspendForWeights(
+  layout: Layout,
+  { live, full }: Pick<LayoutPlanInput, 'live' | 'full'>,
+): Layout | null {
+  if (isRecoveryLayout(layout) || !needsFullMember(layout, { live, caughtUp: new Map(), ...(full && { full }) }))
+    return null;
+  return { ...abort({ ...layout, members: admitJoining(layout) }, new Map()), epoch: layout.epoch };
+}
+
+function abort(layout: Layout, reportedEpochs: ReadonlyMap<NodeId, Epoch>): Layout {
   const before = layout.members.filter((member) => member.state !== 'joining');
-  return buildStableLayout(layout, before, layout.voters, computeStableRanges(layout, 'old', input.reportedEpochs));
+  return buildStableLayout(layout, before, layout.voters, computeStableRanges(layout, 'old', reportedEpochs));
+}
+
+/**
+ * Hands over the ranges that have caught up, if a full member could then delete some of them (L15). The other ranges
+ * keep moving. The joining nodes become members, because an abort must not drop them any more. That also lets the
+ * rebalance give way to a further join, without the two aborting each other forever.
+ *
+ * A replacement shares its name with a member, and a change of the replication factor must apply to all ranges at once,
+ * so neither is handed over early.
+ */
+function planCommit(layout: Layout, input: LayoutPlanInput, rules: Rules): Layout | null {
+  const { caughtUp, full = new Set() } = input;
+  const moving = getMovingRanges(layout);
+  if (full.size === 0 || moving.some((sets) => sets.end !== SYSTEM_POSITION && sets.old.length !== sets.new.length))
+    return null;
+  const members = admitJoining(layout);
+  const joining = members.filter(({ state }) => state === 'joining');
+  const ready = moving.filter(
+    (sets) =>
+      sets.new.length >= sets.old.length &&
+      !joining.some(({ nodeId }) => sets.new.includes(nodeId)) &&
+      canTakeOver(layout, sets, (nodeId) => caughtUp.get(nodeId)?.has(sets.end) === true, rules) &&
+      !(rules.countDomains && awaitsDomain(layout, sets, input)),
+  );
+  // The fifth member comes with more replicas of the system records.
+  if (moving.some((sets) => sets.new.length > sets.old.length && !ready.includes(sets))) return null;
+  const freesSpace = ready.some((sets) => [...full].some((id) => findMember(layout, id) && !sets.new.includes(id)));
+  const admitsJoin =
+    input.joins.length > 0 &&
+    members.some((member, i) => member !== layout.members[i]) &&
+    !waitsForSpace(layout, input) &&
+    needsFullMember(layout, input);
+  if (!freesSpace && !admitsJoin) return null;
+  const ranges = computeCommittedRanges(layout, new Set(ready.map(({ end }) => end)), input.reportedEpochs);
+  return { ...layout, epoch: layout.epoch + 1, members, ranges };
+}
+
+/** Returns the members, with each joining node admitted unless it is a replacement. */
+function admitJoining({ members }: Layout): LayoutMember[] {
+  return members.map((member) =>
+    member.state === 'joining' && !members.some((other) => other !== member && other.name === member.name)
+      ? withState(member, 'member')
+      : member,
+  );
 }
 
 function isBlocked(layout: Layout, live: ReadonlySet<NodeId>, rules: Rules): boolean {

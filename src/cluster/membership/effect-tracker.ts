@@ -11,9 +11,9 @@ import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import { isReplyTo, type PeerReply, type ReplyByRequest } from '../../rpc/protocol/message.ts';
 import type { MembershipEffect } from './membership-effect.ts';
-import type { CallFailureKind, MembershipKind, MembershipRequest } from './membership-event.ts';
+import type { CallFailureKind, OutgoingRequest } from './membership-event.ts';
 
-export type RequestResult<K extends MembershipKind> =
+export type RequestResult<K extends OutgoingRequest['kind']> =
   { readonly kind: 'reply'; readonly from: NodeId; readonly reply: ReplyByRequest[K] } | RequestFailure;
 
 export interface RequestFailure {
@@ -49,14 +49,14 @@ export class EffectTracker {
     return effects;
   }
 
-  request<K extends MembershipKind>(
+  request<K extends OutgoingRequest['kind']>(
     target: PeerTarget,
-    request: Extract<MembershipRequest, { readonly kind: K }>,
+    request: Extract<OutgoingRequest, { readonly kind: K }>,
     timeoutMs: number,
     callback: (result: RequestResult<K>, now: MonotonicMs) => void,
   ): void {
     const effectId = this.#nextEffectId++;
-    const message: MembershipRequest = request;
+    const message: OutgoingRequest = request;
     this.#pendingRequests.set(effectId, (result, now) => {
       if (result.kind === 'none') {
         callback(result, now);

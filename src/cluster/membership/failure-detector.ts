@@ -165,7 +165,7 @@ export class FailureDetector {
       this.#gossip.reportFailure(nodeId, 'Member marked down');
   }
 
-  /** A rebalance may wait for a full member (C1, C5), so the voters must hear of it even if they are not neighbors. */
+  /** A rebalance may wait for a full member (C1, L15), so the voters must hear of it even if they are not neighbors. */
   #reportFullDisk(now: MonotonicMs): void {
     const { layoutState, self, times } = this.#deps;
     const { layout } = layoutState;

@@ -23,7 +23,13 @@ import {
   type RemovalInput,
   type RemovalDecision,
 } from '../layout/automatic-removal.ts';
-import { EMPTY_UPDATE, findUnappliedUpdate, mergeUpdates, type LayoutUpdate } from '../layout/layout-update.ts';
+import {
+  EMPTY_UPDATE,
+  findUnappliedUpdate,
+  isWeightUpdate,
+  mergeUpdates,
+  type LayoutUpdate,
+} from '../layout/layout-update.ts';
 import {
   canSpareMember,
   getRebalanceProgress,
@@ -48,6 +54,7 @@ import type { EffectTracker } from './effect-tracker.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
+import { RemovalSpaceCheck } from './removal-space-check.ts';
 
 /** Join requests beyond this limit are not queued, and their senders retry. */
 const MAX_PENDING_JOINS = 100;
@@ -83,6 +90,7 @@ interface PendingJoin {
 
 export class LayoutLeader {
   readonly #deps: LayoutLeaderDeps;
+  readonly #spaceCheck: RemovalSpaceCheck;
   readonly #joins = new Map<NodeId, PendingJoin>();
   /** Time of the latest request for each forced leave. */
   readonly #leaves = new Map<NodeId, MonotonicMs>();
@@ -107,6 +115,7 @@ export class LayoutLeader {
 
   constructor(deps: LayoutLeaderDeps, caughtUp: ReadonlySet<Position>) {
     this.#deps = deps;
+    this.#spaceCheck = new RemovalSpaceCheck(deps);
     this.#minVersion = getMinVersion(deps.layoutState.layout);
     if (caughtUp.size > 0) this.#caughtUpRangeEnds.set(deps.self.nodeId, new Set(caughtUp));
   }
@@ -129,7 +138,11 @@ export class LayoutLeader {
   /** The automatic removal decision for each down member. */
   get removalDecisions(): ReadonlyMap<NodeId, RemovalDecision> {
     const { layout } = this.#deps.layoutState;
-    return layout === null ? new Map() : decideRemovals(layout, this.#buildRemovalInput(layout), this.#deps.times);
+    if (layout === null) return new Map();
+    const decisions = new Map(decideRemovals(layout, this.#buildRemovalInput(layout), this.#deps.times));
+    for (const [nodeId, { kind }] of decisions)
+      if (kind === 'due' && this.#deps.rules.removalChecksSpace) decisions.set(nodeId, this.#spaceCheck.decide(nodeId));
+    return decisions;
   }
 
   // --------------------------------------------------------------------------------------- join and leave requests
@@ -230,11 +243,11 @@ export class LayoutLeader {
 
   // ------------------------------------------------------------------------------------------------------- updates
 
-  /** Asks the voters to update the stable layout of this epoch. Call this repeatedly until the epoch changes. */
+  /** Asks the voters to update the layout of this epoch. Call this repeatedly until the epoch changes. */
   requestUpdate(epoch: Epoch, update: LayoutUpdate, now: MonotonicMs): void {
     const { effectTracker, layoutState, times } = this.#deps;
     const { layout } = layoutState;
-    if (layout?.epoch !== epoch || layout.phase !== 'stable') return;
+    if (layout?.epoch !== epoch || (layout.phase !== 'stable' && !isWeightUpdate(update))) return;
     this.serveUpdate(epoch, update, now);
     const request = buildUpdateRequest(epoch, update);
     for (const voter of this.#getOtherVoters(layout))
@@ -247,7 +260,7 @@ export class LayoutLeader {
    */
   serveUpdate(epoch: Epoch, update: LayoutUpdate, now: MonotonicMs): void {
     const { layout } = this.#deps.layoutState;
-    if (layout?.epoch !== epoch || layout.phase !== 'stable') return;
+    if (layout?.epoch !== epoch || (layout.phase !== 'stable' && !isWeightUpdate(update))) return;
     if (!this.#checkSupport(layout, getMinVersion(update), now)) return;
     const value = findUnappliedUpdate(layout, mergeUpdates(this.#update?.value ?? EMPTY_UPDATE, update));
     this.#update = value === null ? null : { value, lastRequestAt: now };
@@ -366,6 +379,10 @@ export class LayoutLeader {
   }
 
   tick(now: MonotonicMs): void {
+    const { layoutState, rules } = this.#deps;
+    const { layout } = layoutState;
+    if (layout !== null && rules.removalChecksSpace)
+      this.#spaceCheck.tick(layout, [...this.#findRemovalCandidates(layout)], now);
     this.#expirePending(now);
     if (this.#nextReportAt === null || isAtOrAfter(now, this.#nextReportAt)) this.#sendCatchUpReport(now);
     this.maybePropose(now);
@@ -444,6 +461,13 @@ export class LayoutLeader {
 
   /** Returns the members that are due for automatic removal. */
   #findDueRemovals(layout: Layout): ReadonlySet<NodeId> {
+    const candidates = this.#findRemovalCandidates(layout);
+    if (candidates.size === 0 || !this.#deps.rules.removalChecksSpace) return candidates;
+    return new Set([...candidates].filter((nodeId) => this.#spaceCheck.decide(nodeId).kind === 'due'));
+  }
+
+  /** Returns the members that are due for automatic removal if their data fits. */
+  #findRemovalCandidates(layout: Layout): ReadonlySet<NodeId> {
     if (!this.#deps.table.hasDownMembers) return NO_NODES;
     return findMembersDueForRemoval(layout, this.#buildRemovalInput(layout), this.#deps.times);
   }

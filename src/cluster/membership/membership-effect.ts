@@ -10,7 +10,7 @@ import type { TokenRange } from '../../common/domain/ring-position.ts';
 import type { LogFields } from '../../common/ports/log.ts';
 import type { PeerReply } from '../../rpc/protocol/message.ts';
 import type { LayoutSlot } from '../layout/layout-paxos-acceptor.ts';
-import type { MembershipRequest } from './membership-event.ts';
+import type { OutgoingRequest } from './membership-event.ts';
 
 export type MembershipEffect =
   /** Sends an RPC, possibly to this node. Completed by one `reply` or `no-reply` event. */
@@ -18,7 +18,7 @@ export type MembershipEffect =
       readonly kind: 'send';
       readonly effectId: number;
       readonly target: PeerTarget;
-      readonly request: MembershipRequest;
+      readonly request: OutgoingRequest;
       readonly timeoutMs: number;
     }
   | { readonly kind: 'reply'; readonly id: number; readonly reply: PeerReply }

@@ -37,6 +37,8 @@ export const MEMBERSHIP_KINDS = [
 
 export type MembershipKind = (typeof MEMBERSHIP_KINDS)[number];
 export type MembershipRequest = Extract<PeerRequest, { kind: MembershipKind }>;
+/** The state machine also sends `capacity`, which the node serves. */
+export type OutgoingRequest = MembershipRequest | Extract<PeerRequest, { kind: 'capacity' }>;
 
 /**
  * `not-sent`: the request was never sent. `no-reply`: it may have been delivered. `wrong-node`: the address belongs to

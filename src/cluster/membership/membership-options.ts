@@ -92,8 +92,8 @@ export interface MembershipTimes {
   /** How long a rebalance that is ready to complete waits for the remaining live replicas to finish streaming. */
   readonly catchUpWaitMs: number;
   /**
-   * How long the layout stays stable before leaves resume after a coded rebalance that lacked space. Only a stable
-   * layout lets the full member delete the shards that it has handed to a new one.
+   * How long the layout stays stable before leaves resume after a rebalance that lacked space. Meanwhile the full
+   * member deletes the data that it has handed to a new one.
    */
   readonly cleanupWaitMs: number;
 }

@@ -35,3 +35,11 @@ export function computeRingShares(layout: Layout): ReadonlyMap<NodeId, RingShare
 export function getRangeShare(sets: Pick<ReplicaSets, 'from' | 'end'>, keyBits: number): number {
   return sets.from === sets.end ? 1 : clockwiseDistance(sets.from, sets.end, keyBits) / getRingSize(keyBits);
 }
+
+/** Returns the fraction of the ring that each member replicates before (`old`) or after (`new`) the rebalance. */
+export function sumShares(layout: Layout, set: 'old' | 'new'): ReadonlyMap<NodeId, number> {
+  const shares = new Map<NodeId, number>();
+  for (const sets of getAllReplicaSets(layout))
+    for (const nodeId of sets[set]) shares.set(nodeId, (shares.get(nodeId) ?? 0) + getRangeShare(sets, layout.keyBits));
+  return shares;
+}

@@ -12,20 +12,19 @@ import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import { isAtLeast, computeSpaceLevel } from '../../common/domain/space-level.ts';
 import type { JoiningNode } from '../../cluster/layout/initial-layout.ts';
 import { planNextLayout, type LayoutPlanInput } from '../../cluster/layout/next-layout.ts';
+import { estimateReplicaBytes, findOverfilledMembers } from '../../cluster/layout/rebalance-space.ts';
 import {
   findReplicaSets,
   getAllReplicaSets,
   getEffectiveReplicas,
   type ReplicaSets,
 } from '../../cluster/ring/placement.ts';
-import { getRangeShare, computeRingShares } from '../../cluster/ring/shares.ts';
+import { getRangeShare } from '../../cluster/ring/shares.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import type { ChangePreview, MemberCapacity, ChangeRequest } from './node-service.ts';
 import { findMaxDataShards, isRangeAvailable } from './tolerance.ts';
-import { sumShares } from './usable-capacity.ts';
 
 /** Assumed streaming rate until one has been measured. Typical of a slow disk or a shared gigabit link. */
 export const DEFAULT_STREAM_BYTES_PER_SECOND = 20 * 2 ** 20;
@@ -112,14 +111,8 @@ export function previewRebalance(change: RebalanceCause, input: ChangePreviewInp
     return reject('Too many replicas are down for some token ranges. Restart those nodes first.');
 
   const { capacity } = input;
-  const { rangeCount, receivers } = computeReceivers(transitionalLayout, estimateReplicaBytes(input));
-  const [before, after] = [sumShares(transitionalLayout, 'old'), sumShares(transitionalLayout, 'new')];
-  const fullNodeNames = receivers.flatMap(({ nodeId, name: receiver, bytes }) => {
-    // Lowering the weight of a full node is the remedy, even if the node receives a range in exchange.
-    if ((after.get(nodeId) ?? 0) < (before.get(nodeId) ?? 0)) return [];
-    const volume = capacity.get(nodeId);
-    return volume !== undefined && wouldBeFull(volume, bytes) ? [receiver] : [];
-  });
+  const { rangeCount, receivers } = computeReceivers(transitionalLayout, estimateReplicaBytes(input.layout, capacity));
+  const fullNodeNames = findOverfilledMembers(transitionalLayout, capacity);
   if (fullNodeNames.length > 0)
     return reject(`${fullNodeNames.join(', ')} would run out of space. Expand the volume or add a node first.`);
 
@@ -179,18 +172,6 @@ function planTransitionalLayout(change: RebalanceCause, { layout, isUp }: Change
   return next?.phase === 'moving' ? next : null;
 }
 
-/** Returns the bytes that one replica of the whole ring stores: with a code, one shard of each large body. */
-function estimateReplicaBytes({ layout, capacity }: ChangePreviewInput): number {
-  const sharesByNode = computeRingShares(layout);
-  let bytes = 0;
-  let replicas = 0;
-  for (const [nodeId, { bodyBytes }] of capacity) {
-    bytes += bodyBytes;
-    replicas += sharesByNode.get(nodeId)?.heldShare ?? 0;
-  }
-  return replicas === 0 ? 0 : bytes / replicas;
-}
-
 interface Receiver {
   readonly nodeId: NodeId;
   readonly name: string;
@@ -217,14 +198,6 @@ function computeReceivers(
     }
   }
   return { rangeCount, receivers: [...receivers.values()] };
-}
-
-/** Whether the volume would reject client writes after receiving `bytes` more. */
-function wouldBeFull({ totalBytes, freeBytes }: MemberCapacity, bytes: number): boolean {
-  return (
-    totalBytes > 0 &&
-    isAtLeast(computeSpaceLevel('bytes', { total: totalBytes, free: freeBytes - bytes }, 'ample'), 'full')
-  );
 }
 
 function describeRisks(

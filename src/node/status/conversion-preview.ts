@@ -6,6 +6,7 @@
 import { computeInitialRanges } from '../../cluster/layout/layout-ranges.ts';
 import { applyUpdate, EMPTY_UPDATE } from '../../cluster/layout/layout-update.ts';
 import { listShardDomainWarnings } from '../../cluster/ring/single-points-of-failure.ts';
+import { sumShares } from '../../cluster/ring/shares.ts';
 import type { ConversionJson } from '../../common/domain/api-types.ts';
 import { formatCode, getCodeWidth, getLayoutCode, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -13,7 +14,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import { computeSpaceLevel, isAtLeast } from '../../common/domain/space-level.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { INDEX_FULL_RATIO } from '../../storage/index/index-budget.ts';
-import { sumShares, type VolumeUsage } from './usable-capacity.ts';
+import type { VolumeUsage } from './usable-capacity.ts';
 
 type Reports = ReadonlyMap<NodeId, MemberReport>;
 

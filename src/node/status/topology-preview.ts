@@ -4,8 +4,12 @@ import {
   applyUpdate,
   describeUpdateRefusal,
   EMPTY_UPDATE,
+  isWeightUpdate,
   type LayoutUpdate,
 } from '../../cluster/layout/layout-update.ts';
+import { suspendForWeights } from '../../cluster/layout/next-layout.ts';
+import { estimateReplicaBytes, isVolumeFull } from '../../cluster/layout/rebalance-space.ts';
+import { sumShares } from '../../cluster/ring/shares.ts';
 import type { TopologyChangeJson } from '../../common/domain/api-types.ts';
 import { formatCode, getCodeWidth, parseCode, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -16,7 +20,7 @@ import { encodeLayouts } from '../../rpc/protocol/message-fields.ts';
 import { EMPTY_PREVIEW, previewRebalance, type ChangePreviewInput } from './change-preview.ts';
 import { previewConversion } from './conversion-preview.ts';
 import type { TopologyRequest } from './node-service.ts';
-import { computeUsableCapacity, sumShares } from './usable-capacity.ts';
+import { computeUsableCapacity } from './usable-capacity.ts';
 
 export type TopologyPreview = Omit<TopologyChangeJson, 'outcome' | 'epoch'>;
 
@@ -57,7 +61,7 @@ function resolveCode({ code, replicationFactor }: TopologyRequest, layout: Layou
 
 export function previewUpdate(update: LayoutUpdate, input: ChangePreviewInput): TopologyPreview {
   const { code } = update;
-  if (code === undefined) return previewPlacement(update, input);
+  if (code === undefined) return previewPlacement(update, isWeightUpdate(update) ? suspendIfFull(input) : input);
   const { layout, reports = new Map() } = input;
   const placement = previewPlacement(update, input);
   const updated = applyUpdate(layout, update);
@@ -76,6 +80,20 @@ export function previewUpdate(update: LayoutUpdate, input: ChangePreviewInput): 
     seconds: placement.seconds + conversion.bytesToRewrite / layout.members.length / placement.bytesPerSecond,
     risks: [...risks, ...placement.risks],
   };
+}
+
+/** New weights may interrupt a rebalance that needs a full member (L15). What that has received then counts as free. */
+function suspendIfFull(input: ChangePreviewInput): ChangePreviewInput {
+  const volumes = [...input.capacity];
+  const full = new Set(volumes.flatMap(([nodeId, volume]) => (isVolumeFull(volume) ? [nodeId] : [])));
+  const layout = suspendForWeights(input.layout, { live: new Set(input.capacity.keys()), full });
+  if (layout === null) return input;
+  const [shares, replicaBytes] = [sumShares(layout, 'old'), estimateReplicaBytes(layout, input.capacity)];
+  const capacity = volumes.map(([nodeId, volume]) => {
+    const bodyBytes = Math.min(volume.bodyBytes, (shares.get(nodeId) ?? 0) * replicaBytes);
+    return [nodeId, { ...volume, bodyBytes, freeBytes: volume.freeBytes + volume.bodyBytes - bodyBytes }] as const;
+  });
+  return { ...input, layout, capacity: new Map(capacity) };
 }
 
 function validateCode(code: ErasureCode, { layout: { members }, reports, isUp }: ChangePreviewInput): string | null {

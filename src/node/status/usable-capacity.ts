@@ -1,6 +1,5 @@
 /** Estimates how much object data fits in the cluster, assuming that keys are uniformly distributed over the ring. */
-import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
-import { getRangeShare } from '../../cluster/ring/shares.ts';
+import { sumShares } from '../../cluster/ring/shares.ts';
 import type { RingJson } from '../../common/domain/api-types.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -59,12 +58,4 @@ export function listWeightWarnings(layout: Layout, volumes: ReadonlyMap<NodeId, 
   });
   if (Math.max(...ratios) < MAX_SIZE_TO_WEIGHT_SPREAD * Math.min(...ratios)) return [];
   return ['The node weights do not match the volume sizes. Run "dht topology weights --auto --dry-run".'];
-}
-
-/** Returns the fraction of the ring that each member replicates before (`old`) or after (`new`) the rebalance. */
-export function sumShares(layout: Layout, set: 'old' | 'new'): ReadonlyMap<NodeId, number> {
-  const shares = new Map<NodeId, number>();
-  for (const sets of getAllReplicaSets(layout))
-    for (const nodeId of sets[set]) shares.set(nodeId, (shares.get(nodeId) ?? 0) + getRangeShare(sets, layout.keyBits));
-  return shares;
 }

@@ -346,7 +346,11 @@ export class MembershipCluster {
             complete({ kind: 'reply', effectId, from: peerSeenEvent.peer.nodeId, reply });
           });
         });
-        this.#step(receiver, { kind: 'request', id, from: from.identity, epoch: from.epoch, request });
+        // These nodes have no volumes.
+        if (request.kind === 'capacity') {
+          this.#replies.get(id)?.({ kind: 'fault', code: 'DHT_ERR_NOT_READY', detail: 'no volume' });
+          this.#replies.delete(id);
+        } else this.#step(receiver, { kind: 'request', id, from: from.identity, epoch: from.epoch, request });
       });
     }
   }

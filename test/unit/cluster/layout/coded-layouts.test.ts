@@ -54,6 +54,45 @@ function finish(layout: Layout, behind: ReadonlySet<NodeId> = new Set()): Layout
 const rebalance = (...args: Parameters<typeof plan>): Layout =>
   assertDefined(finish(start(...args)), 'a stable layout');
 
+describe('a rebalance with a full member (L15)', () => {
+  const joins = [buildJoiningNode(toName(3))];
+  const moving = start(createLayout(3, '2+1'), { joins });
+  const ready = getAllReplicaSets(moving).find(({ new: next }) => !next.includes(toId(0)))?.end ?? position(0);
+  const input = (...nodeIds: NodeId[]): Partial<LayoutPlanInput> => ({
+    full: toIds(0),
+    layoutAgeMs: OPTIONS.abortAfterMs,
+    caughtUp: new Map(nodeIds.map((nodeId) => [nodeId, new Set([ready])])),
+  });
+
+  test('hands over only the range that has caught up', () => {
+    const next = start(moving, input(toId(1), toId(2), toId(3)));
+    const gained = moving.ranges.filter(({ end }) => findReplicaSets(next, end).old.includes(toId(3)));
+    expect(gained.map(({ end }) => end)).toEqual([ready]);
+  });
+
+  test('keeps the new member and its range after an abort', () => {
+    const next = start(moving, input(toId(1), toId(2), toId(3)));
+    const aborted = start(next, { layoutAgeMs: OPTIONS.abortAfterMs }, toIds(3));
+    expect([aborted.phase, aborted.members.length]).toEqual(['stable', 4]);
+    expect(findReplicaSets(aborted, ready).old).toContain(toId(3));
+  });
+
+  test('hands over no range without its new replica', () => {
+    expect(plan(moving, input(toId(1), toId(2)))).toBeNull();
+  });
+
+  test('hands over nothing early while no member is full', () => {
+    expect(plan(moving, { ...input(toId(1), toId(2), toId(3)), full: new Set() })).toBeNull();
+  });
+
+  test('gives way to a removed member that has returned', () => {
+    const removing = start(createLayout(5, '2+1'), { leaves: toIds(3, 4) }, toIds(4));
+    const stalled = { full: toIds(0, 1, 2), layoutAgeMs: OPTIONS.abortAfterMs };
+    expect(plan(removing, stalled, toIds(4))).toBeNull();
+    expect(plan(removing, stalled)?.phase).toBe('stable');
+  });
+});
+
 function update(layout: Layout, change: Partial<LayoutUpdate>): Layout {
   return assertDefined(applyUpdate(layout, { ...EMPTY_UPDATE, ...change }), 'an updated layout');
 }

@@ -1,11 +1,11 @@
 import { expect, test } from '@jest/globals';
 import { applyUpdate, EMPTY_UPDATE } from '../../../../src/cluster/layout/layout-update.ts';
 import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
+import { sumShares } from '../../../../src/cluster/ring/shares.ts';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { parseCode } from '../../../../src/common/domain/erasure-code.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { previewConversion, type ConversionPreview } from '../../../../src/node/status/conversion-preview.ts';
-import { sumShares } from '../../../../src/node/status/usable-capacity.ts';
 import type { MemberReport } from '../../../../src/rpc/protocol/message.ts';
 import { buildInitialLayout, buildJoiningNode } from '../../cluster/ring/ring-fixture.ts';
 

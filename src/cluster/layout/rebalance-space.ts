@@ -1,0 +1,49 @@
+/** Estimates whether the data of a rebalance fits, assuming that keys are uniformly distributed over the ring. */
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { computeSpaceLevel, isAtLeast } from '../../common/domain/space-level.ts';
+import { sumShares } from '../ring/shares.ts';
+
+export interface MemberVolume {
+  /** 0 if the size is unknown. */
+  readonly totalBytes: number;
+  readonly freeBytes: number;
+  /** Total size of the replicas and shards on the volume. */
+  readonly bodyBytes: number;
+}
+
+/** Returns the bytes that one replica of the whole ring stores: with a code, one shard of each large body. */
+export function estimateReplicaBytes(layout: Layout, volumes: ReadonlyMap<NodeId, MemberVolume>): number {
+  const shares = sumShares(layout, 'old');
+  let bytes = 0;
+  let replicas = 0;
+  for (const [nodeId, { bodyBytes }] of volumes) {
+    bytes += bodyBytes;
+    replicas += shares.get(nodeId) ?? 0;
+  }
+  return replicas === 0 ? 0 : bytes / replicas;
+}
+
+/**
+ * Returns the names of the members that gain data in this transitional layout, and would then reject client writes.
+ * Only the net gain counts, because a full member deletes each range that it has handed over (L15).
+ *
+ * @param volumes - A member without an entry is assumed to have space.
+ */
+export function findOverfilledMembers(layout: Layout, volumes: ReadonlyMap<NodeId, MemberVolume>): string[] {
+  const replicaBytes = estimateReplicaBytes(layout, volumes);
+  const [before, after] = [sumShares(layout, 'old'), sumShares(layout, 'new')];
+  return layout.members.flatMap(({ nodeId, name }) => {
+    const gainedBytes = Math.round(((after.get(nodeId) ?? 0) - (before.get(nodeId) ?? 0)) * replicaBytes);
+    const volume = volumes.get(nodeId);
+    return volume !== undefined && gainedBytes > 0 && isVolumeFull(volume, gainedBytes) ? [name] : [];
+  });
+}
+
+/** Whether the volume would reject client writes after receiving `addedBytes` more. */
+export function isVolumeFull({ totalBytes, freeBytes }: MemberVolume, addedBytes = 0): boolean {
+  return (
+    totalBytes > 0 &&
+    isAtLeast(computeSpaceLevel('bytes', { total: totalBytes, free: freeBytes - addedBytes }, 'ample'), 'full')
+  );
+}
