@@ -70,7 +70,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
     },
     commands: [
       [...JEST, 'swarm/full-node.slow', 'swarm/layouts.slow', 'every-crash-point', 'objects/listing-costs'],
-      [...JEST, 'observability/rules.slow', 'node-loss.slow', 'memory-attacks.slow'],
+      [...JEST, 'observability/rules.slow', 'node-loss.slow', 'memory-attacks.slow', 'full-cluster.slow'],
       [...JEST, 'cluster/authentication.slow', 'histories/real-processes.slow', 'slot-map.slow'],
       [...JEST, 'must-fail/domain-rules.slow'],
       [...JEST, 'misconfigured-node.release', 'tool-arguments.release'],

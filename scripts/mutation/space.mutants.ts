@@ -20,11 +20,41 @@ export const MUTANTS: readonly Mutant[] = [
       ['a spare copy of a damaged body is swept', 'nodeId === self || !isStored', 'nodeId === self'],
       ["this node's own record is ignored", 'nodeId === self || !isStored', '!isStored'],
       ['one replica makes a copy redundant', 'replicas.every(', 'replicas.some('],
-      ['sweeps during a rebalance', "view?.layout.phase !== 'stable'", 'view === null'],
+      ['sweeps during a recovery', '&& isRecoveryLayout(view.layout)', '&& false'],
+      ['a rebalance needs no claims on intact links', "&& layout.phase === 'stable'", ''],
+      ['an outage needs no claims on intact links', 'members.length === layout.members.length &&', ''],
+      ['a minority of a range suffices', 'isMajority(old, isUp)', 'old.some(isUp)'],
+      ['sweeps during an outage with ample space', "hasOutage && store.spaceView().level === 'ample'", 'false'],
+      ['an intact link on one replica suffices', '.all.every(isStoredOn)', '.all.some(isStoredOn)'],
+      ['the new replicas need no link', '.all.every(isStoredOn)', '.old.every(isStoredOn)'],
       ['sweeps with an unconfirmed log', '|| views.layoutBarrier() !== null', ''],
       ['sweeps during a restore', 'isRestoring() || sleeper.isStopped', 'sleeper.isStopped'],
-      ['a removed node sweeps', 'members.some(({ nodeId }) => nodeId === self) &&', ''],
+      ['a removed node sweeps', '!members.some(({ nodeId }) => nodeId === self)', 'false'],
       ['claims ignore the epoch', 'layout?.epoch !== epoch)', 'layout === undefined)'],
+    ],
+  ),
+  ...createMutants(
+    'src/cluster/layout/next-layout.ts',
+    ['test/unit/cluster/layout/coded-layouts.test.ts'],
+    [
+      [
+        'L15 a range is handed over before it has caught up',
+        '(nodeId) => caughtUp.get(nodeId)?.has(sets.end) === true',
+        '() => true',
+      ],
+      [
+        'L15 a node that has taken over a range is still joining',
+        'const members = admitJoining(layout);',
+        'const members = [...layout.members];',
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/kv/repair/replica-cleanup.ts',
+    ['test/unit/kv/repair/replica-cleanup.test.ts'],
+    [
+      ['R15 a moving range is cleaned up', ' || range.isMoving', ''],
+      ['R15 a recovery cleans up', ' && !isRecoveryLayout(layout)', ''],
     ],
   ),
   ...createMutants(

@@ -24,6 +24,9 @@ export interface CodedScenarioOptions {
   readonly nodeCount?: number;
   /** The cluster has no code, and stores as many full copies as the code has shards. */
   readonly isReplicated?: boolean;
+  /** Defaults to 1. */
+  readonly tokensPerNode?: number;
+  readonly outAfterMs?: number;
 }
 
 /** Returns a body that is large enough to be coded. The default size gives 2+1 a full stripe and a padded one. */
@@ -39,10 +42,16 @@ export class CodedScenario extends Scenario {
   readonly #filter = new MessageFilter(this.network);
 
   /** @param codeText - For example `4+2`. */
-  constructor(codeText: string, { rules, tuning, nodeCount, isReplicated = false }: CodedScenarioOptions = {}) {
+  constructor(codeText: string, options: CodedScenarioOptions = {}) {
+    const { rules, tuning, nodeCount, isReplicated = false, tokensPerNode = 1, outAfterMs } = options;
     const code = assertDefined(parseCode(codeText), 'a valid code');
     const ring = isReplicated ? { replicas: getCodeWidth(code) } : toRingOptions(code);
-    super({ ...ALL_RULES, ...rules }, { bodies: SIM_BODIES, ...FAST_SWEEPERS, ...tuning }, ring);
+    super(
+      { ...ALL_RULES, ...rules },
+      { bodies: SIM_BODIES, ...FAST_SWEEPERS, ...tuning },
+      { ...ring, tokensPerNode, candidatesPerToken: tokensPerNode },
+      outAfterMs,
+    );
     this.code = code;
     this.#nodeCount = nodeCount ?? getCodeWidth(code);
     this.wrapNetwork = (endpoint, name) => this.#filter.wrap(endpoint, name);

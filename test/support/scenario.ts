@@ -50,7 +50,7 @@ export class Scenario {
   readonly #history = new History();
   #operationCount = 0;
 
-  constructor(rules: Rules, tuning: Partial<NodeTuning> = {}, ring: Partial<RingOptions> = {}) {
+  constructor(rules: Rules, tuning: Partial<NodeTuning> = {}, ring: Partial<RingOptions> = {}, outAfterMs = 600_000) {
     this.sim = new Simulation({ seed: 1, durationMsMax: 600_000, eventsMax: 5_000_000, linesMax: 10_000 });
     const transit = { latencyMinMs: NETWORK_LATENCY_MS, latencyMaxMs: NETWORK_LATENCY_MS };
     this.network = new SimNetwork(
@@ -69,7 +69,7 @@ export class Scenario {
         },
         ...tuning,
       },
-      outAfterMs: 600_000,
+      outAfterMs,
       getVersions: (name) => ({ ...PROTOCOL_VERSIONS, max: this.protocolMax.get(name) ?? PROTOCOL_VERSIONS.max }),
       getLocation: (name) => this.locations.get(name),
       rules,

@@ -1,28 +1,19 @@
 /** Coded clusters that fill up, and the changes that move shards to relieve them. */
-import { expect, jest, test } from '@jest/globals';
+import { expect, test } from '@jest/globals';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
+import { limitVolume } from '../../support/limit-volume.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { runOnNodes, runOnThreeNodes } from './run-scenario.ts';
 
 const VOLUME_BYTES = 4 * 2 ** 20;
-
-/** Reports each byte as a KiB, so that the store's fixed reserve is negligible. */
-function limitVolume({ disk }: SimNode, volumeBytes = VOLUME_BYTES): void {
-  const measure = disk.space.bind(disk);
-  jest.spyOn(disk, 'space').mockImplementation(() => {
-    const space = measure();
-    const freeBytes = Math.max(0, volumeBytes - (space.totalBytes - space.freeBytes));
-    return { ...space, totalBytes: 1024 * volumeBytes, freeBytes: 1024 * freeBytes };
-  });
-}
 
 test('a 2+1 cluster holds about twice a volume, and once full frees deleted shards without delay', async () => {
   const scenario = new CodedScenario('2+1', { tuning: { shardSweeper: NODE_TUNING.shardSweeper } });
   const text = generateText('body', 200_000);
   await runOnThreeNodes(async (_, nodes) => {
     const [node] = nodes;
-    for (const each of nodes) limitVolume(each);
+    for (const each of nodes) limitVolume(each, VOLUME_BYTES);
     let count = 0;
     for (; (await scenario.put(node, `file ${count}`, text)) === 'stored'; count++) await scenario.sleep(1_000);
     expect(count * text.length).toBeGreaterThan(1.7 * VOLUME_BYTES);

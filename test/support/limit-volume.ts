@@ -1,0 +1,16 @@
+import { jest } from '@jest/globals';
+import type { SimNode } from '../simulation/harness/sim-node.ts';
+
+/**
+ * Makes the node see a volume of this size.
+ *
+ * @param scale - Each byte is reported as this many, so that the store's fixed reserve is negligible.
+ */
+export function limitVolume({ disk }: SimNode, volumeBytes: number, scale = 1024): void {
+  jest.spyOn(disk, 'space').mockImplementation(() => ({
+    totalBytes: scale * volumeBytes,
+    freeBytes: scale * Math.max(0, volumeBytes - disk.usedBytes()),
+    totalInodes: 0,
+    freeInodes: 0,
+  }));
+}
