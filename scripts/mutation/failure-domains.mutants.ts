@@ -13,6 +13,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/cluster/layout/next-layout.ts',
     ['test/unit/cluster/layout/domain-catch-up.test.ts'],
-    [['a rebalance ends with its data on one host', 'awaitsDomain(layout, sets, input)', 'false']],
+    [['a rebalance ends with its data on one host', '(sets) => awaitsDomain(layout, sets, input)', '() => false']],
   ),
 ];

@@ -8,7 +8,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/cluster/layout/next-layout.ts',
     ['test/unit/cluster/layout/next-layout.test.ts'],
-    [['a rebalance waits for a member that is gone', '&& !isMemberGone(layout, input)', '']],
+    [['a rebalance waits for a member that is gone', '|| isMemberGone(layout, input)', '']],
   ),
   ...createMutants(
     'src/kv/bodies/lost-bodies.ts',
@@ -35,7 +35,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/kv/repair/range-sync.ts',
     ['test/simulation/cluster/damage-isolation.slow.test.ts'],
-    [['one unavailable body stops a range', "=== null ? 'partial' : 'failed';", "=== null ? 'failed' : 'failed';"]],
+    [['one unavailable body stops a range', "'failed') return 'partial';", "'failed') return 'failed';"]],
   ),
   ...createMutants(
     'src/kv/repair/replica-cleanup.ts',

@@ -9,7 +9,8 @@ import type { SimNode } from '../simulation/harness/sim-node.ts';
 export function limitVolume({ disk }: SimNode, volumeBytes: number, scale = 1024): void {
   jest.spyOn(disk, 'space').mockImplementation(() => ({
     totalBytes: scale * volumeBytes,
-    freeBytes: scale * Math.max(0, volumeBytes - disk.usedBytes()),
+    // The reserve would have kept this much for the log.
+    freeBytes: scale * Math.max(1, volumeBytes - disk.usedBytes()),
     totalInodes: 0,
     freeInodes: 0,
   }));
