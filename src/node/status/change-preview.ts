@@ -138,7 +138,8 @@ function validateAdd({ name }: JoiningNode, { layout }: ChangePreviewInput): str
   return layout.phase === 'moving' ? 'A rebalance is in progress. A new node cannot join until it finishes.' : null;
 }
 
-function validateRemove(leavingMember: LayoutMember, { layout, isUp }: ChangePreviewInput): string | null {
+function validateRemove(leavingMember: LayoutMember, input: ChangePreviewInput): string | null {
+  const { layout, isUp } = input;
   const others = layout.members.filter(({ nodeId }) => nodeId !== leavingMember.nodeId);
   if (layout.phase === 'moving') return 'A rebalance is in progress. Wait for it to finish.';
   if (others.length < layout.replicas && (layout.code?.dataShards ?? 1) > 1)
@@ -150,8 +151,15 @@ function validateRemove(leavingMember: LayoutMember, { layout, isUp }: ChangePre
     );
   const down = others.filter(({ nodeId }) => !isUp(nodeId)).map(({ name }) => name);
   return down.length > 0 && isUp(leavingMember.nodeId)
-    ? `${down.join(', ')} ${down.length === 1 ? 'is' : 'are'} down. Restart or remove the down nodes first.`
+    ? `${down.join(', ')} ${down.length === 1 ? 'is' : 'are'} down. ${adviseBeforeChange(input)}`
     : null;
+}
+
+/** Suggests giving up the nodes that are down only if the others have all the data. */
+export function adviseBeforeChange({ tolerance }: ChangePreviewInput): string {
+  return tolerance?.isAvailable === false
+    ? 'Restart the down nodes first, and keep their disks.'
+    : 'Restart or remove the down nodes first.';
 }
 
 /** Returns the layout that would apply during the rebalance, or null if the change cannot proceed. */

@@ -17,7 +17,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import { getVolumeWeight } from '../../common/domain/topology.ts';
 import { encodeLayouts } from '../../rpc/protocol/message-fields.ts';
-import { EMPTY_PREVIEW, previewRebalance, type ChangePreviewInput } from './change-preview.ts';
+import { adviseBeforeChange, EMPTY_PREVIEW, previewRebalance, type ChangePreviewInput } from './change-preview.ts';
 import { previewConversion } from './conversion-preview.ts';
 import type { TopologyRequest } from './node-service.ts';
 import { computeUsableCapacity } from './usable-capacity.ts';
@@ -96,7 +96,9 @@ function suspendIfFull(input: ChangePreviewInput): ChangePreviewInput {
   return { ...input, layout, capacity: new Map(capacity) };
 }
 
-function validateCode(code: ErasureCode, { layout: { members }, reports, isUp }: ChangePreviewInput): string | null {
+function validateCode(code: ErasureCode, input: ChangePreviewInput): string | null {
+  const { reports, isUp } = input;
+  const { members } = input.layout;
   const width = getCodeWidth(code);
   if (code.dataShards > 1 && width > members.length)
     return `${formatCode(code)} needs ${width} nodes, but the cluster has ${members.length}. Add nodes first.`;
@@ -104,7 +106,7 @@ function validateCode(code: ErasureCode, { layout: { members }, reports, isUp }:
   if (silent.length > 0)
     return (
       `${silent.map(({ name }) => name).join(', ')} did not respond. ` +
-      'A conversion needs every member; restart or replace the down nodes first.'
+      `A conversion needs every member. ${adviseBeforeChange(input)}`
     );
   return null;
 }
@@ -130,7 +132,8 @@ function previewPlacement(update: LayoutUpdate, input: ChangePreviewInput): Topo
   return { ...preview, ...describeResult(transitionalLayout, input), risks: [...preview.risks, ...risks] };
 }
 
-function validateUpdate(updated: Layout, { layout, isUp, isRestarting }: ChangePreviewInput): string | null {
+function validateUpdate(updated: Layout, input: ChangePreviewInput): string | null {
+  const { layout, isUp, isRestarting } = input;
   if (layout.phase === 'moving') return 'A rebalance is in progress. Wait for it to finish.';
   const { length } = layout.members;
   if (updated.replicas > Math.max(length, layout.replicas))
@@ -143,7 +146,7 @@ function validateUpdate(updated: Layout, { layout, isUp, isRestarting }: ChangeP
     .filter(({ nodeId }) => !isUp(nodeId) || isRestarting?.(nodeId) === true)
     .map(({ name }) => name);
   return down.length > 0 && updated.replicas <= layout.replicas
-    ? `${down.join(', ')} ${down.length === 1 ? 'is' : 'are'} down. Restart or remove the down nodes first.`
+    ? `${down.join(', ')} ${down.length === 1 ? 'is' : 'are'} down. ${adviseBeforeChange(input)}`
     : null;
 }
 

@@ -5,6 +5,7 @@ import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { Log } from '../../../../src/common/ports/log.ts';
 import { ConfigurationCheck } from '../../../../src/node/lifecycle/configuration-check.ts';
+import { adviseBeforeChange } from '../../../../src/node/status/change-preview.ts';
 import { getWholeRingGap, mergeGaps } from '../../../../src/node/status/gaps.ts';
 import type { RingView } from '../../../../src/node/status/node-service.ts';
 import { indexReports } from '../../../../src/node/status/report-collector.ts';
@@ -323,4 +324,13 @@ test('warns of a machine with more than m slots', () => {
   expect(getStatus(buildLayout('6+1', getMachine)).warnings).toEqual([
     expect.stringContaining('Losing machine a would lose data: 6+1 does not survive the loss of more than 1 shard.'),
   ]);
+});
+
+test.each<[string, readonly Deviation[], RegExp]>([
+  ['the others have all the data', [null], /or remove/],
+  ['a node that is down may have the last shards', [REBUILDING, REBUILDING, {}, null], /keep their disks/],
+])('a preview advises accordingly if %s', (_, deviations, expected) => {
+  const layout = buildLayout('4+2');
+  const { tolerance } = getStatus(layout, deviations);
+  expect(adviseBeforeChange({ layout, tolerance, isUp: () => true, capacity: new Map() })).toMatch(expected);
 });
