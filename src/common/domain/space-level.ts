@@ -8,8 +8,8 @@
  * tombstones, cluster layouts and metadata for data that is already stored.
  *
  * Each threshold is capped by an absolute amount (`freeMax`), because 15% free on a 20 TB volume is no cause for an
- * alert. Leaving a level requires one seventh more free space, which prevents flapping. Inodes have watermarks too,
- * because each large object uses a file.
+ * alert. Leaving a level requires one seventh more free space, which prevents flapping; space-guard.ts limits how
+ * long that rejects writes. Inodes have watermarks too, because each large object uses a file.
  *
  * The ballast file (space reserved for the write-ahead log) always counts as used, even after it is released.
  * Source: protocol#overload; [Elasticsearch] "Disk-based shard allocation settings".

@@ -95,6 +95,8 @@ const MIN_SEGMENT_BYTES = 256 * 1024;
 const PAGE_BYTES = 4096;
 /** The deletes that relieved the pressure may still be running, and their space should come back too. */
 const PRESSURE_LINGER_MS = 60_000;
+/** Hysteresis rejects writes only this long, or a brief peak would leave a volume full although its data fits. */
+const FULL_HOLD_MS = 20_000;
 const REJECTION_REPORT_TTL_MS = 600_000;
 /** After this many intervals without a write, an ample volume is sampled only once in as many. */
 const IDLE_INTERVALS = 5;
@@ -122,6 +124,8 @@ export class SpaceGuard {
   readonly #options: SpaceGuardOptions;
   #space: DiskSpace = { totalBytes: 0, freeBytes: 0, totalInodes: 0, freeInodes: 0 };
   #levels: Readonly<Record<VolumeResource, SpaceLevel>> = { bytes: 'ample', inodes: 'ample' };
+  /** The last sample whose free bytes were below the threshold of the level, as opposed to within its hysteresis. */
+  #belowThresholdAt: MonotonicMs | null = null;
   /** Whether the log has hit ENOSPC since the last sample. */
   #isLogOutOfSpace = false;
   #lastRejection: { readonly detail: string; readonly at: MonotonicMs } | null = null;
@@ -357,11 +361,7 @@ export class SpaceGuard {
     const reservedBytes =
       missingBallastBytes + Math.max(0, headroomBytes - getFullThresholdBytes(space.totalBytes) / 2);
     this.#levels = {
-      bytes: computeSpaceLevel(
-        'bytes',
-        { total: space.totalBytes, free: Math.max(0, space.freeBytes - reservedBytes) },
-        this.#levels.bytes,
-      ),
+      bytes: this.#computeByteLevel({ total: space.totalBytes, free: Math.max(0, space.freeBytes - reservedBytes) }),
       inodes: computeSpaceLevel('inodes', { total: space.totalInodes, free: space.freeInodes }, this.#levels.inodes),
     };
     this.#isLogOutOfSpace = this.isStalled;
@@ -373,6 +373,14 @@ export class SpaceGuard {
     if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${formatFreeSpace(this.view())}`, fields);
     else if (level === 'low') log.warn(`The volume is low on space: ${formatFreeSpace(this.view())}`, fields);
     else log.info('The volume has enough free space again', fields);
+  }
+
+  #computeByteLevel(bytes: { readonly total: number; readonly free: number }): SpaceLevel {
+    const now = this.#deps.clock.monotonicNow();
+    const held = computeSpaceLevel('bytes', bytes, this.#levels.bytes);
+    const actual = computeSpaceLevel('bytes', bytes, 'ample');
+    if (held === actual) this.#belowThresholdAt = now;
+    return isAtLeast(held, 'full') && elapsedMs(this.#belowThresholdAt ?? now, now) >= FULL_HOLD_MS ? actual : held;
   }
 
   #updatePressure(level: SpaceLevel): void {

@@ -194,6 +194,20 @@ describe('a node that returns with stale data', () => {
 });
 
 describe('a full cluster', () => {
+  test('accepts writes again after a brief peak, although the data only just fits', async () => {
+    const cluster = new FullCluster('coded', {}, 3);
+    await cluster.check(async (nodes) => {
+      await cluster.write('file', 4);
+      for (const freeBytes of [0.05e12, 0.085e12]) {
+        const usage = { totalBytes: 1e12, freeBytes, totalInodes: 0, freeInodes: 0 };
+        for (const { disk } of nodes) jest.spyOn(disk, 'space').mockReturnValue(usage);
+        await cluster.sleep(1_000);
+      }
+      expect(cluster.isFull(nodes[0])).toBe(true);
+      expect(await cluster.heals(3)).toBe(true);
+    });
+  });
+
   longTest.each(listCases({ commitRanges: false, sweepUnsettled: false }))(
     'applies automatic weights (%s, %j): %s',
     async (kind, rules, heals) => {
