@@ -4,10 +4,11 @@
  *
  * `registers` is per-key Paxos and `layouts` is cluster reconfiguration. `s3-ring` is the S3 layer on a simulated
  * cluster, and `restore` restores such a cluster from volume snapshots. `damage` corrupts the bodies, records and
- * logs of full nodes.
+ * logs of full nodes, and `hosts` runs full nodes as the drives of several hosts.
  */
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runDamageSimulation } from './damage-run.ts';
+import { runHostSimulation } from './hosts/host-run.ts';
 import { runMembershipStress } from './membership/membership-stress.ts';
 import { runLayouts } from './memory/layout-run.ts';
 import { runRegisters } from './memory/register-run.ts';
@@ -26,6 +27,7 @@ export const COMPONENTS = [
   's3',
   's3-ring',
   'damage',
+  'hosts',
   'restore',
   'notifications',
   'offsite',
@@ -68,6 +70,8 @@ export async function runComponent(component: Component, seed: number, code?: st
       return runSessionSimulation(seed, undefined, selectCode(code, seed));
     case 'damage':
       return runDamageSimulation(seed, selectCode(code, seed));
+    case 'hosts':
+      return runHostSimulation(seed);
     case 's3-ring':
       return runS3Cluster(seed, {}, selectCode(code, seed), changesCode(code, seed));
     case 'restore':

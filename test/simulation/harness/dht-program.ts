@@ -17,6 +17,8 @@ export interface DhtInstanceOptions {
   readonly getVersions: (name: string, random: Random) => VersionSpan;
   /** Returns the failure domains of the named node. Called on each process start. The default is no labels. */
   readonly getLocation?: (name: string) => Pick<NodeOptions, 'zone' | 'machine'> | undefined;
+  /** Only a label, because the simulated network has no TLS. The default is `plaintext`. */
+  readonly transport?: NodeOptions['transport'];
   /** Protocol rule flags. All are enabled, except in tests that inject a bug by disabling one. */
   readonly rules: Rules;
 }
@@ -42,7 +44,7 @@ export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
         weight: 1,
         outAfterMs: options.outAfterMs,
         metricsPerPeer: true,
-        transport: 'plaintext',
+        transport: options.transport ?? 'plaintext',
         versions: options.getVersions(`${nodeConfig.host}:${nodeConfig.port}`, ports.random),
         tuning: options.tuning,
       },

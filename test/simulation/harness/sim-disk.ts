@@ -76,6 +76,9 @@ interface ProcessState {
 /** File name suffix of log segments. */
 export const SEGMENT_SUFFIX = '.seg';
 
+/** The files that hold object data. */
+const BODY_PATH = /\/(staging|bodies|repair)\//;
+
 export class SimDisk {
   readonly #deps: SimDiskDeps;
   readonly #options: SimDiskOptions;
@@ -90,6 +93,12 @@ export class SimDisk {
   #capacityBytes: number;
   /** Maximum number of files and directories; 0 means unlimited. */
   totalInodes = 0;
+  /** The space that each byte of a body file uses, so that a few small bodies can fill a volume of realistic size. */
+  bodyScale = 1;
+  /** The space that other programs use. */
+  foreignBytes = 0;
+  /** Added to the latency of each write to a body file. The log stays fast. */
+  bodyWriteDelayMs = 0;
   /** Increases whenever the contents are wiped or replaced. */
   generation = 0;
   #faultCount = 0;
@@ -180,9 +189,17 @@ export class SimDisk {
   }
 
   usedBytes(): number {
-    let bytes = 0;
-    for (const file of new Set(this.#entries.values())) bytes += file.size;
+    let bytes = this.foreignBytes;
+    const counted = new Set<SimFile>();
+    for (const [path, file] of this.#entries) {
+      if (!counted.has(file)) bytes += file.size * this.#getScale(path);
+      counted.add(file);
+    }
     return bytes;
+  }
+
+  #getScale(path: string): number {
+    return this.bodyScale !== 1 && BODY_PATH.test(path) ? this.bodyScale : 1;
   }
 
   /** Returns all files with their sizes, sorted by path. */
@@ -300,7 +317,8 @@ export class SimDisk {
         }
         this.#notifyWatcher(operation, path);
       };
-      const delayMs = this.#sampleLatencyMs(operation);
+      const isDelayed = this.bodyWriteDelayMs > 0 && operation === 'write' && BODY_PATH.test(path);
+      const delayMs = this.#sampleLatencyMs(operation) + (isDelayed ? this.bodyWriteDelayMs : 0);
       if (delayMs === 0) {
         finish();
         return;
@@ -388,8 +406,8 @@ export class SimDisk {
     };
   }
 
-  write(file: SimFile, position: number, bytes: Buffer): void {
-    const growthBytes = position + bytes.length - file.size;
+  write(file: SimFile, position: number, bytes: Buffer, path = ''): void {
+    const growthBytes = (position + bytes.length - file.size) * this.#getScale(path);
     if (growthBytes > 0 && growthBytes > this.space().freeBytes) {
       this.#faultCount++;
       throw createDiskError('ENOSPC', 'write');
@@ -557,7 +575,7 @@ class FileHandle implements DiskFile {
   /** Reads the caller's buffers only on completion, as a real disk may, to expose premature buffer reuse. */
   write(position: number, chunks: readonly Uint8Array[]): Promise<void> {
     return this.#run('write', () => {
-      this.#disk.write(this.#file, position, Buffer.concat(chunks));
+      this.#disk.write(this.#file, position, Buffer.concat(chunks), this.#path);
     });
   }
 

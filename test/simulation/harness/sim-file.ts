@@ -54,6 +54,10 @@ export class SimFile {
     return this.#size;
   }
 
+  get isSynced(): boolean {
+    return this.#unsynced.length === 0;
+  }
+
   get changeCount(): number {
     return this.#changeCount;
   }

@@ -28,6 +28,7 @@ const SEEDS_PER_PROGRESS_LINE = 25;
 const MAX_FAILED_SEEDS = 10;
 /** Number of seeds between progress lines when a single component is simulated. */
 const COMPONENT_BATCH_SIZE = 1_000;
+const HOSTS_BATCH_SIZE = 50;
 /** Above the seeds that development and CI have already run. */
 const RANDOM_SEED_MIN = 1_000_000;
 const RANDOM_SEED_MAX = 1_000_000_000;
@@ -72,11 +73,12 @@ async function runSeeds(from: number, seeds: number, rerunInterval: number): Pro
 
 async function runComponentBatch(component: Component, from: number, seeds: number): Promise<BatchResult> {
   let totals = NO_COMPONENT_TOTALS;
-  for (let done = 0; done < seeds && totals.failed < MAX_FAILED_SEEDS; done += COMPONENT_BATCH_SIZE) {
+  const batchSize = component === 'hosts' ? HOSTS_BATCH_SIZE : COMPONENT_BATCH_SIZE;
+  for (let done = 0; done < seeds && totals.failed < MAX_FAILED_SEEDS; done += batchSize) {
     const chunk = await runComponentSeeds(
       component,
       from + done,
-      Math.min(COMPONENT_BATCH_SIZE, seeds - done),
+      Math.min(batchSize, seeds - done),
       MAX_FAILED_SEEDS,
       (seed, violation) => {
         const replay = [`npm run sim:swarm -- --part ${component} --from ${seed} --seeds 1`, ...codeArgs].join(' ');
