@@ -99,7 +99,10 @@ export class RecoveryCoordinator {
     }
     if (layout.recoveries.length >= MAX_RECOVERIES)
       return this.#reject(`this cluster has reached the limit of ${MAX_RECOVERIES} recoveries; create a new cluster`);
-    if (!acceptDataLoss) return this.#reject(`acceptDataLoss is missing. ${describeRecoveryCost(layout, lostIds)}`);
+    if (!acceptDataLoss) {
+      const cost = describeRecoveryCost(layout, lostIds);
+      return this.#reject(`nothing was changed, because --accept-data-loss (acceptDataLoss) is missing. ${cost}`);
+    }
     const others = layout.members.filter((member) => !lostIds.has(member.nodeId) && member.nodeId !== self.nodeId);
     this.#lastRound += 1;
     const ballot: Ballot = {

@@ -2,7 +2,7 @@
  * Decides the cluster's health from the layout and the members' reports. The status API, the CLI, the console and the
  * metrics all show this one result. Source: protocol#health; docs/operations/health.md.
  */
-import { canSpareMember, isMajority } from '../../cluster/layout/next-layout.ts';
+import { isMajority } from '../../cluster/layout/next-layout.ts';
 import { findReplicaSets, getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
 import { isRemoved, isShardRecipient } from '../../cluster/ring/placement.ts';
 import type { CodingJson } from '../../common/domain/api-types.ts';
@@ -299,7 +299,7 @@ function checkDownMembers(cluster: Cluster): HealthCause | null {
   if (nodes.length === 0 || !tolerance.isAvailable) return null;
   const isAnyLost = countLostItems(reports) > 0;
   const subject = isAnyLost ? 'The remaining data' : 'All data';
-  const alternative = canSpareMember(layout) ? ', or run "dht leave HOST:PORT"' : '';
+  const alternative = layout.members.length > layout.replicas ? ', or run "dht leave HOST:PORT"' : '';
   // A node that returns with an empty disk joins under the name of the member that it replaces.
   const running = listNames(layout, isUp);
   const isBeingRemoved = layout.members.every(({ name, state }) => running.includes(name) || state === 'lost');

@@ -163,7 +163,9 @@ export class Enrollment {
     this.#lastReport = { detail, atMs };
     this.#deps.log.warn('Waiting for other hosts', {
       detail,
-      advice: 'a new cluster needs all hosts, and an existing one a quorum, with the same root credentials',
+      advice:
+        'a new cluster needs all hosts, and an existing one a quorum, with the same root credentials; ' +
+        'if hosts were lost, run "dht status" on a surviving one',
     });
   }
 

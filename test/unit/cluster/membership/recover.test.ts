@@ -65,6 +65,7 @@ describe('recovery is rejected', () => {
     cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
     const epoch = getLayout(cluster, a)?.epoch;
     const rejection = recover(cluster, a, { kind: 'recover', acceptDataLoss: false, atMs: 1 }) ?? '';
+    expect(rejection).toContain('nothing was changed, because --accept-data-loss');
     expect(rejection).toContain(`Members to remove permanently: ${b}, ${c}.`);
     expect(rejection).toContain('Only a minority of replicas survives for 100.0 % of the key space');
     expect(rejection).toMatch(/To avoid data loss, start localhost:740[12] with its disk/);

@@ -87,6 +87,19 @@ test('does not suggest a recovery if the members only seem down because the secr
   expect(listSteps(true)).not.toContain('recover');
 });
 
+test.each([
+  [3, false],
+  [4, true],
+])('suggests removing a down member of %i only if the leave would be accepted', (count, expected) => {
+  const names = [...NAMES, 'd:1'].slice(0, count);
+  const { causes } = assess([], {
+    layout: buildInitialLayout(names.map((name) => buildJoiningNode(name))),
+    reports: indexReports(names.slice(1).map((name) => buildMemberReport(toHashedNodeId(name)))),
+    liveness: () => 'down',
+  });
+  expect(causes[0]?.nextStep.includes('dht leave')).toBe(expected);
+});
+
 test('does not suggest another recovery while the survivor of one is starting', () => {
   const members = LAYOUT.members.map((m) => (m.name === 'a:1' ? m : { ...m, state: 'lost' as const }));
   const { causes } = assess([{ isServing: false }, null, null], {
