@@ -10,6 +10,10 @@ export interface MemberVolume {
   readonly freeBytes: number;
   /** Total size of the replicas and shards on the volume. */
   readonly bodyBytes: number;
+  /** Token ranges still to be received. */
+  readonly rangesLeft: number;
+  /** Bytes still to be received or cleaned up. */
+  readonly bytesLeft: number;
 }
 
 /** Returns the bytes that one replica of the whole ring stores: with a code, one shard of each large body. */
@@ -28,9 +32,13 @@ export function estimateReplicaBytes(layout: Layout, volumes: ReadonlyMap<NodeId
  * Returns the names of the members that gain data in this transitional layout, and would then reject client writes.
  * Only the net gain counts, because a full member deletes each range that it has handed over (L15).
  *
- * @param volumes - A member without an entry is assumed to have space.
+ * @param reported - A member without an entry is assumed to have space.
  */
-export function findOverfilledMembers(layout: Layout, volumes: ReadonlyMap<NodeId, MemberVolume>): string[] {
+export function findOverfilledMembers(layout: Layout, reported: ReadonlyMap<NodeId, MemberVolume>): string[] {
+  // Cleanup waits for a member that is down (R15), so its removal must not wait for the space that cleanup frees.
+  const volumes = layout.members.some(({ state }) => state === 'lost')
+    ? new Map([...reported].map(([nodeId, volume]) => [nodeId, estimateAfterCleanup(volume)]))
+    : reported;
   const replicaBytes = estimateReplicaBytes(layout, volumes);
   const [before, after] = [sumShares(layout, 'old'), sumShares(layout, 'new')];
   return layout.members.flatMap(({ nodeId, name }) => {
@@ -38,6 +46,11 @@ export function findOverfilledMembers(layout: Layout, volumes: ReadonlyMap<NodeI
     const volume = volumes.get(nodeId);
     return volume !== undefined && gainedBytes > 0 && isVolumeFull(volume, gainedBytes) ? [name] : [];
   });
+}
+
+function estimateAfterCleanup(volume: MemberVolume): MemberVolume {
+  const freedBytes = volume.rangesLeft === 0 ? Math.min(volume.bytesLeft, volume.bodyBytes) : 0;
+  return { ...volume, freeBytes: volume.freeBytes + freedBytes, bodyBytes: volume.bodyBytes - freedBytes };
 }
 
 /** Whether the volume would reject client writes after receiving `addedBytes` more. */

@@ -1,6 +1,7 @@
 /** Clusters whose live data fits, but whose volumes are full of data that is stale or in the wrong place. */
 import { describe, expect, jest, test } from '@jest/globals';
 import type { Rules } from '../../../src/common/domain/rules.ts';
+import { ReplicaCleanup } from '../../../src/kv/repair/replica-cleanup.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { limitVolume } from '../../support/limit-volume.ts';
@@ -61,6 +62,13 @@ class FullCluster extends CodedScenario {
   /** Resizes the volume so that this fraction is used. */
   fill(node: SimNode, fraction: number): void {
     limitVolume(node, Math.round(node.disk.usedBytes() / fraction), SCALE);
+  }
+
+  /** Estimates compare the size of the objects with the free space, so both need the same scale. */
+  scaleObjects(node: SimNode): void {
+    const { store } = this.getInstance(node);
+    const totals = store.totals.bind(store);
+    jest.spyOn(store, 'totals').mockImplementation(() => ({ ...totals(), bodyBytes: SCALE * totals().bodyBytes }));
   }
 
   hasAmpleSpace(node: SimNode): boolean {
@@ -269,12 +277,7 @@ describe('a join that waits for a node that is too small', () => {
     const cluster = new FullCluster('coded', {}, 3);
     await cluster.check(async (nodes) => {
       await stallJoin(cluster, nodes);
-      // The preview compares the size of the objects with the free space, so both need the same scale.
-      for (const node of cluster.cluster.nodes()) {
-        const { store } = cluster.getInstance(node);
-        const totals = store.totals.bind(store);
-        jest.spyOn(store, 'totals').mockImplementation(() => ({ ...totals(), bodyBytes: SCALE * totals().bodyBytes }));
-      }
+      for (const node of cluster.cluster.nodes()) cluster.scaleObjects(node);
       const weights = { 'node:4': 0.1 };
       expect((await cluster.getInstance(nodes[0]).service.changeTopology({ weights })).outcome).toBe('applied');
       expect(await cluster.heals(4)).toBe(true);
@@ -292,6 +295,50 @@ describe('a join that waits for a node that is too small', () => {
 });
 
 describe('automatic removal', () => {
+  const additions: [kind: Kind, usedFraction: number, addedCount: number][] = [
+    ['coded', 0.93, 4],
+    ['replicated', 0.93, 4],
+  ];
+
+  test.each(IS_LONG_RUN ? additions : additions.slice(0, 1))(
+    'proceeds once new nodes make the data fit, although cleanup waits for the dead one (%s, %d, %d)',
+    async (kind, usedFraction, addedCount) => {
+      const { progress } = ReplicaCleanup.prototype as {
+        progress: (this: unknown) => ReturnType<ReplicaCleanup['progress']>;
+      };
+      const spy = jest.spyOn(ReplicaCleanup.prototype, 'progress').mockImplementation(function (this: unknown) {
+        const left = progress.call(this);
+        return left && { ...left, bytesLeft: SCALE * left.bytesLeft };
+      });
+      const cluster = new FullCluster(kind);
+      await cluster
+        .check(async (nodes) => {
+          await cluster.write('file', 2 * COUNT);
+          for (const node of nodes) {
+            cluster.fill(node, usedFraction);
+            cluster.scaleObjects(node);
+          }
+          nodes[3].crash();
+          await cluster.sleep(10_000);
+          expect(cluster.isIn('stable', 4)).toBe(true);
+          for (let i = 0; i < addedCount; i++) {
+            const added = cluster.join(`node:${5 + i}`);
+            limitVolume(added, 4 * nodes[0].disk.usedBytes(), SCALE);
+            await cluster.eventually(() => added.instance() !== null);
+            cluster.scaleObjects(added);
+          }
+          const isDeadRemoved = (): boolean =>
+            nodes[0]
+              .instance()
+              ?.layout()
+              ?.members.some(({ name }) => name === nodes[3].name) === false;
+          expect(await cluster.eventually(isDeadRemoved, 50_000)).toBe(true);
+          expect(await cluster.heals(3 + addedCount)).toBe(true);
+        })
+        .finally(() => spy.mockRestore());
+    },
+  );
+
   test.each(listCases({ removalChecksSpace: false }))(
     'waits until the data fits (%s, %j): %s',
     async (kind, rules, waits) => {
