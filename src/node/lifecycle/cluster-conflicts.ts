@@ -42,7 +42,7 @@ export interface ClusterConflictsDeps {
 
 export interface ClusterConflictsOptions {
   readonly advertise: string;
-  /** False if peers need no secret, in which case anyone could forge a claim. */
+  /** False on Kubernetes, and if peers need no secret, in which case anyone could forge a claim. */
   readonly mayFence: boolean;
   readonly pollsRemovedMembers: boolean;
 }

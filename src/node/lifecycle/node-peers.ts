@@ -89,14 +89,15 @@ export function createNodePeers(
   const caller = new PeerClient({ ...shared, random: random.fork('peer') }, tuning.peer);
   const discovery = new AddressDiscovery({ clock, caller, book: addressBook, getLayout }, tuning.membership);
   const anonymousCaller = createAnonymousCaller(deps, options, handler);
-  const isAuthenticated = options.transport === 'tls-psk';
+  // On Kubernetes, the installation already denies a second bootstrap. A claim there comes from a pod of a previous
+  // installation that is terminating, and so would never be withdrawn.
+  const isGuarded = options.transport === 'tls-psk' && options.hasPlannedPeers === undefined;
   const conflicts: ClusterConflicts = new ClusterConflicts(
     { clock, log, files, getLayout, caller, anonymousCaller, onFenced },
     {
       advertise: names.advertise,
-      mayFence: isAuthenticated && rules.fenceSecondCluster,
-      // On Kubernetes, the installation already denies a second bootstrap.
-      pollsRemovedMembers: isAuthenticated && options.hasPlannedPeers === undefined,
+      mayFence: isGuarded && rules.fenceSecondCluster,
+      pollsRemovedMembers: isGuarded,
     },
   );
   const server = new PeerServer({ ...shared, log, handler: rejectJoinsIfFenced(handler, conflicts) }, tuning.peer);

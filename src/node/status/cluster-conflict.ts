@@ -30,7 +30,9 @@ export function describeConflict({
       summary:
         `${address} has bootstrapped a new cluster, but the cluster of ${peer} expects a member there. ` +
         'Writes are rejected.',
-      nextStep: `Delete nothing. To rejoin that cluster, ${rejoin}`,
+      nextStep:
+        `Delete nothing. To rejoin that cluster, ${rejoin} If the new cluster is intended, or the other one is gone, ` +
+        'stop the node, move the file HOST_PORT/cluster-conflicts out of each data directory, and start it again.',
     };
   return {
     health: 'degraded',

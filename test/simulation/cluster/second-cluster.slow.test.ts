@@ -196,6 +196,24 @@ describe('a node keeps accepting writes', () => {
     expect(await write(second)).toBe('stored');
   });
 
+  scenario('if it has joined an established single node from the address', async (cluster) => {
+    await cluster.form();
+    await cluster.stop('b', 'c');
+    await cluster.run('x');
+    await cluster.settle(['x']);
+    await cluster.wipe('a');
+    for (const host of ['b', 'c']) await cluster.run(host);
+    await cluster.run('a', ['x']);
+    await cluster.sim.clock.sleep(10_000);
+    expect(await write(cluster.node('a'))).toBe('stored');
+  });
+
+  scenario('on Kubernetes, where a pod of the previous installation may still be terminating', async (cluster) => {
+    cluster.options = { ...cluster.options, hasPlannedPeers: false };
+    await cluster.form();
+    expect(await write(await cluster.replaceFirstDisk())).toBe('stored');
+  });
+
   for (const max of [10, 11])
     scenario(`if a node of another cluster joins it, with protocol version ${max}`, async (cluster) => {
       await cluster.run('a');
