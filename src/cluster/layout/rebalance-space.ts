@@ -49,7 +49,9 @@ export function findOverfilledMembers(layout: Layout, reported: ReadonlyMap<Node
 }
 
 function estimateAfterCleanup(volume: MemberVolume): MemberVolume {
-  const freedBytes = volume.rangesLeft === 0 ? Math.min(volume.bytesLeft, volume.bodyBytes) : 0;
+  // `bytesLeft` includes incoming data. A full volume receives none, and may not finish its ranges before the cleanup.
+  const isReceiving = volume.rangesLeft > 0 && !isVolumeFull(volume);
+  const freedBytes = isReceiving ? 0 : Math.min(volume.bytesLeft, volume.bodyBytes);
   return { ...volume, freeBytes: volume.freeBytes + freedBytes, bodyBytes: volume.bodyBytes - freedBytes };
 }
 
