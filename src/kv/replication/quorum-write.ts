@@ -71,6 +71,8 @@ export interface WriteTask {
   readonly onConflict: (() => Promise<void>) | null;
   /** Called when the key's owner reports that other nodes are taking turns. */
   readonly onContended: () => void;
+  /** Whether the writes that are queued behind this one would fail if each waited for a slow replica. */
+  readonly isBacklogged: () => boolean;
 }
 
 export type QuorumWriteResult =
@@ -205,7 +207,9 @@ export class QuorumWrite {
     // Like its upload, a recode does not depend on departing replicas.
     const needed = file?.isRecode === true ? { ...sets, old: sets.new } : sets;
     const domains = file?.skipsDomains === true ? [] : listWriteDomains(view, needed, position, rules);
-    this.#operation.protect({ domains, stalled: stalledReplicas });
+    // The last write of a backlog waits again, and so protects the key's final value.
+    const stalled = this.#task.isBacklogged() ? new Set(sets.all) : stalledReplicas;
+    this.#operation.protect({ domains, stalled });
   }
 
   #prepare(round: Round, id: NodeId, request: PrepareRequest): void {

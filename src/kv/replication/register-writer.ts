@@ -109,6 +109,7 @@ export class RegisterWriter {
       isClientWaiting: CLIENT_ALWAYS_WAITING,
       onConflict: null,
       onContended: () => undefined,
+      isBacklogged: () => false,
     };
     if (!this.#enqueue(task, minBallot, done)) done({ kind: 'aborted', isProposed: false, reason: 'no-quorum' });
   }
@@ -168,6 +169,7 @@ export class RegisterWriter {
       isClientWaiting,
       onConflict,
       onContended: () => this.#scheduler.markContended(name),
+      isBacklogged: () => this.#scheduler.isBacklogged(name),
     };
     return new Promise((resolve) => {
       const isQueued = this.#enqueue(task, above, (result) => resolve(this.#toOutcome(name, intent, result)));

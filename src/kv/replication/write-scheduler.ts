@@ -11,6 +11,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { findPartitionKey } from '../../common/domain/partition.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
 import { toTarget } from '../../cluster/ring/placement.ts';
@@ -22,6 +23,8 @@ const CONTENTION_TTL_MS = 1_000;
 const MAX_CONTENDED_KEYS = 1_024;
 /** Leaves a change most of its time if the owner's queue does not advance. */
 const MAX_TURN_WAIT_FRACTION = 1 / 3;
+/** A queue is backlogged once its first change has used this much of its time. */
+const BACKLOG_FRACTION = 1 / 3;
 
 interface Turn {
   readonly owner: PeerTarget;
@@ -34,8 +37,8 @@ interface Turn {
 
 /** The state of a key that has a change in progress on this node. */
 interface KeyState {
-  /** Starts each queued change. */
-  readonly waiters: (() => void)[];
+  /** The queued changes, oldest first. */
+  readonly waiters: { readonly start: () => void; readonly deadline: MonotonicMs }[];
   /** The current change, plus the updates that run as its steps. */
   runningCount: number;
   isMultiStep: boolean;
@@ -91,6 +94,15 @@ export class WriteScheduler {
     if (this.#contendedUntil.size > MAX_CONTENDED_KEYS) this.#contendedUntil.delete(oldest);
   }
 
+  /** Whether the changes that are queued for the key, or for the key that owns this row, may miss their deadlines. */
+  isBacklogged(name: string): boolean {
+    const minRemainingMs = (1 - BACKLOG_FRACTION) * this.#context.options.operationTimeoutMs;
+    return [name, findPartitionKey(name) ?? name].some((key) => {
+      const oldest = this.#keys.get(key)?.waiters[0];
+      return oldest !== undefined && getRemainingMs(this.#context, oldest.deadline) < minRemainingMs;
+    });
+  }
+
   #isContended(name: string): boolean {
     const until = this.#contendedUntil.get(name);
     return until !== undefined && until > this.#context.clock.monotonicNow();
@@ -101,7 +113,7 @@ export class WriteScheduler {
       return Promise.reject(new DhtError('DHT_ERR_OVERLOADED', 'too many queued writes for this key'));
     return new Promise((resolve, reject) => {
       const timer = this.#context.timers.after(getRemainingMs(this.#context, deadline), () => {
-        key.waiters.splice(key.waiters.indexOf(start), 1);
+        key.waiters.splice(key.waiters.indexOf(waiter), 1);
         reject(new DhtError('DHT_ERR_NO_QUORUM', 'earlier writes to this key did not finish before the deadline'));
       });
       const start = (): void => {
@@ -109,7 +121,8 @@ export class WriteScheduler {
         key.runningCount++;
         resolve();
       };
-      key.waiters.push(start);
+      const waiter = { start, deadline };
+      key.waiters.push(waiter);
     });
   }
 
@@ -120,9 +133,9 @@ export class WriteScheduler {
       void caller.call<'turn-release'>(owner, { kind: 'turn-release', name, nodeId: self }, options.callTimeoutMs);
       key.turn = null;
     }
-    const start = key.waiters.shift();
-    if (start === undefined) this.#keys.delete(name);
-    else start();
+    const next = key.waiters.shift();
+    if (next === undefined) this.#keys.delete(name);
+    else next.start();
   }
 
   /** All steps of a change share one turn. A failed request is not repeated until a turn would have expired. */

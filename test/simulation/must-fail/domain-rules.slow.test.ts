@@ -8,8 +8,17 @@ import type { Registers } from '../../../src/common/domain/register-update.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { IS_LONG_RUN } from '../../support/long-run.ts';
+import { authorizeOwner } from '../../support/object-model-factory.ts';
 import { KEY_BITS } from '../../support/scenario.ts';
-import { commitBody, copyToRow, getRowName, readText, requireStaged } from '../../support/staged-writes.ts';
+import {
+  commitBody,
+  copyToRow,
+  createModel,
+  getRowName,
+  readText,
+  requireStaged,
+} from '../../support/staged-writes.ts';
+import { BUCKET, buildPut } from '../../support/store-fixture.ts';
 import type { ShardFile } from '../harness/shard-files.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 
@@ -167,6 +176,40 @@ describe('with two copies on one host', () => {
       const startedMs = scenario.sim.clock.nowMs();
       expect(await scenario.remove(entry, 'x')).toBe('deleted');
       expect(scenario.sim.clock.nowMs() - startedMs).toBeLessThan(100);
+    }));
+
+  test.each([
+    [1, 400],
+    [3, 1_200],
+  ])('a hot key with %i coordinators fails no write if the third disk takes %i ms', (count, latencyMs) =>
+    run(COPIES, {}, async ({ scenario, nodes, last }) => {
+      last.setDiskLatency(latencyMs);
+      const writers = Array.from({ length: 60 }, (_, i) => assertDefined(nodes[i % count], 'a node'));
+      const outcomes = await Promise.all(writers.map((node, i) => scenario.put(node, 'x', `value ${i}`)));
+      last.setDiskLatency(null);
+      expect(new Set(outcomes)).toEqual(new Set(['stored']));
+    }),
+  );
+
+  test('a hot key of a versioned bucket fails no write if the third disk is slow', () =>
+    run(COPIES, {}, async (cast) => {
+      const { buckets, objects } = createModel(cast.scenario, cast.entry);
+      await buckets.create(BUCKET, { owner: 'anna', versioning: 'enabled' }, true);
+      await makeSlow(cast);
+      const write = (): Promise<unknown> => objects.put(authorizeOwner(BUCKET, 'x'), buildPut('small'));
+      const outcomes = await Promise.allSettled(Array.from({ length: 40 }, write));
+      cast.last.setDiskLatency(null);
+      expect(outcomes.filter(({ status }) => status === 'rejected')).toHaveLength(0);
+    }));
+
+  test('a short queue of writes still waits for a slow third disk', () =>
+    run(COPIES, {}, async (cast) => {
+      const { scenario, entry, last } = cast;
+      await makeSlow(cast);
+      const [first, second] = ['first', 'second'].map((text) => scenario.put(entry, 'x', text));
+      await Promise.race([first, second]);
+      expect(scenario.getSummary(last, 'x')?.kind).toBe('object');
+      await Promise.all([first, second]);
     }));
 });
 
