@@ -3,7 +3,12 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
 import { rejectNestedVolume, rejectServerVolume } from '../../compat/minio/server/server-volume.ts';
 import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
-import { listNodeDirectories, MANIFEST_FILE, readManifestText } from '../../platform/runtime/drive-files.ts';
+import {
+  listNodeDirectories,
+  MANIFEST_FILE,
+  readManifestText,
+  readVolumeDrive,
+} from '../../platform/runtime/drive-files.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeDisk } from '../../platform/runtime/node-disk.ts';
 import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
@@ -33,6 +38,27 @@ export async function rejectForeignVolumes(settings: NodeSettings, isSupervisor:
       await rejectTokenVolume(new NodeDisk(), getNodeDirectory(directory, settings));
   };
   await Promise.all(listDataDirectories(settings.dataDir).map(check));
+}
+
+/**
+ * A node exits when its drive is unmounted. Restarted on the bare mount point, it would replace its own member, or
+ * bootstrap an empty cluster. A supervisor checks its drives itself.
+ *
+ * @throws DhtError DHT_ERR_DISK_FAILED if the node has no data, and /etc/fstab lists a mount that is missing.
+ */
+export async function rejectUnmountedVolume(
+  settings: NodeSettings,
+  readTable?: (file: string) => Promise<string>,
+): Promise<void> {
+  const directory = getNodeDirectory(settings.dataDir, settings);
+  const check = async (): Promise<boolean> =>
+    !(await hasIdentityFile(new NodeDisk(), directory)) && (await readVolumeDrive(directory, readTable)).isUnmounted;
+  // The node itself reports an unusable directory.
+  if (!(await withFileTimeout(check(), new NodeClock(), DRIVE_TIMEOUT_MS, directory).catch(() => false))) return;
+  throw new DhtError(
+    'DHT_ERR_DISK_FAILED',
+    `${settings.dataDir} holds no data, and its file system in /etc/fstab is not mounted. Mount the drive`,
+  );
 }
 
 /** Nodes may share an ordinary data directory, but one with a manifest belongs to a single node. */

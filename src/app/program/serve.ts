@@ -14,18 +14,19 @@ import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { needsClusterKey } from '../../iam/identity/auth-mode.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { NodeTermination } from '../../node/lifecycle/node-options.ts';
+import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
 import { rejectChangedHostName } from '../../node/lifecycle/previous-identity.ts';
 import type { BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { checkPortIsFree } from '../../platform/runtime/bind-server.ts';
 import { deriveAdminToken, type ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import type { ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
-import { DriveDisk, markDecommissioned } from '../../platform/runtime/drive-files.ts';
+import { DriveDisk, markDecommissioned, SingleDriveDisk } from '../../platform/runtime/drive-files.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
 import { LoopDelayMonitor } from '../../platform/runtime/loop-delay-monitor.ts';
 import { countLookups, resolveHost } from '../../platform/runtime/name-resolver.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
-import { NodeDisk } from '../../platform/runtime/node-disk.ts';
+import type { NodeDisk } from '../../platform/runtime/node-disk.ts';
 import { NodeNetwork } from '../../platform/runtime/node-network.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
 import { onStopSignal } from '../../platform/runtime/process-signals.ts';
@@ -41,6 +42,7 @@ import {
 } from './credentials.ts';
 import type { SupervisorLink } from './drives/supervisor-link.ts';
 import { loadInstallation, loadInstallationRootKey, monitorInstallation, resolveZone } from './installation.ts';
+import { rejectUnmountedVolume } from './foreign-volume.ts';
 import { createInitialBuckets } from './initial-buckets.ts';
 import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
@@ -81,6 +83,7 @@ export async function serve(
   supervisor: SupervisorLink | null,
   options: ServerOptions = DEFAULT_SERVER_OPTIONS,
 ): Promise<void> {
+  if (supervisor === null) await rejectUnmountedVolume(parsedSettings);
   const version = readProgramVersion();
   const clock = new NodeClock();
   // The supervisor needs heartbeats during the shutdown too. Everything else ends with the node.
@@ -152,7 +155,10 @@ export async function serve(
     onLookup: countLookups(meter),
     handshakesMax: connections.handshakes,
   });
-  const disk = supervisor === null ? new NodeDisk() : new DriveDisk(settings.dataDir, supervisor.directoryId);
+  const disk =
+    supervisor === null
+      ? new SingleDriveDisk(getNodeDirectory(settings.dataDir, settings))
+      : new DriveDisk(settings.dataDir, supervisor.directoryId);
   const { promise: whenRefused, resolve: refuse } = Promise.withResolvers<RefusalError>();
   const node = await startNode(
     { ...settings, bootstrapExpect },

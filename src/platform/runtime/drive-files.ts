@@ -161,6 +161,27 @@ export class DriveDisk extends NodeDisk {
   }
 }
 
+/**
+ * The disk of a node without a supervisor. It creates the node's directory only once, so that an upload after an
+ * unmount leaves nothing on the mount point. Unlike `DriveDisk`, it does not need stable inode numbers.
+ */
+export class SingleDriveDisk extends NodeDisk {
+  readonly #nodeDirectory: string;
+  #isCreated = false;
+
+  constructor(nodeDirectory: string) {
+    super();
+    this.#nodeDirectory = nodeDirectory;
+  }
+
+  /** @throws Error with the code ENOENT if the node's directory has disappeared. */
+  override async makeDirectory(directory: string): Promise<void> {
+    if (this.#isCreated) await retryOnResourceShortage(() => fs.stat(this.#nodeDirectory));
+    await super.makeDirectory(directory);
+    this.#isCreated ||= directory === this.#nodeDirectory;
+  }
+}
+
 async function readDirectoryId(directory: string): Promise<string> {
   const { dev, ino } = await retryOnResourceShortage(() => fs.stat(directory, { bigint: true }));
   return `${dev}:${ino}`;

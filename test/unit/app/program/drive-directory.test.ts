@@ -5,6 +5,7 @@ import {
   readDrive,
   readVolumeDrive,
   setUpDrive,
+  SingleDriveDisk,
   writeDrive,
 } from '../../../../src/platform/runtime/drive-files.ts';
 import { directory } from '../../../support/program.ts';
@@ -25,6 +26,16 @@ test.each([
   await expect(disk.makeDirectory(`${drive}/localhost_7400/log`)).rejects.toMatchObject({ code });
   await expect(writeDrive(drive, directoryId, '{}', 'secret')).rejects.toMatchObject({ code });
   expect(fs.readdirSync(directory, { recursive: true })).toEqual(before);
+});
+
+test('a node without a supervisor does not recreate its directory after an unmount', async () => {
+  const nodeDirectory = `${directory}/a/localhost_7400`;
+  const disk = new SingleDriveDisk(nodeDirectory);
+  await disk.makeDirectory(nodeDirectory);
+  await disk.makeDirectory(`${nodeDirectory}/bodies`);
+  fs.renameSync(`${directory}/a`, `${directory}/unmounted`);
+  await expect(disk.makeDirectory(`${nodeDirectory}/bodies/00`)).rejects.toMatchObject({ code: 'ENOENT' });
+  expect(fs.readdirSync(directory)).toEqual(['unmounted']);
 });
 
 test('dht server creates its directory only on the file system that it inspected', async () => {

@@ -1,7 +1,7 @@
 import * as fs from 'node:fs';
 import { expect, test } from '@jest/globals';
 import { DEFAULT_SETTINGS } from '../../../../src/app/config/settings.ts';
-import { rejectForeignVolumes } from '../../../../src/app/program/foreign-volume.ts';
+import { rejectForeignVolumes, rejectUnmountedVolume } from '../../../../src/app/program/foreign-volume.ts';
 import { directory } from '../../../support/program.ts';
 
 const check = (dataDir: string): Promise<void> => rejectForeignVolumes({ ...DEFAULT_SETTINGS, dataDir }, true);
@@ -20,6 +20,18 @@ test.each([
 
   fs.mkdirSync(`${volume}/localhost_7400`);
   await expect(check(volume)).resolves.toBeUndefined();
+});
+
+test('a node does not start empty on the mount point of an unmounted drive', async () => {
+  const dataDir = `${fs.realpathSync(directory)}/drive`;
+  const fstab = `/dev/sdb ${dataDir} xfs nofail`;
+  const start = (mounts: string): Promise<void> =>
+    rejectUnmountedVolume({ ...DEFAULT_SETTINGS, dataDir }, (file) =>
+      Promise.resolve(file === '/etc/fstab' ? fstab : mounts),
+    );
+  fs.mkdirSync(dataDir);
+  await expect(start('/dev/sda / xfs rw')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
+  await expect(start(`/dev/sda / xfs rw\n${fstab}`)).resolves.toBeUndefined();
 });
 
 test('a new node does not start inside a drive of MinIO', async () => {
