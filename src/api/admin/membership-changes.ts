@@ -53,9 +53,9 @@ export function implementMembershipChanges({
       throwIfFailed(await (force ? node().leave() : node().remove()));
       return node().view();
     }),
-    implement(operations.RemoveMember, async ({ body: { member } }, { audit }) => {
-      audit?.set({ member });
-      await removeMember(platform, node(), member);
+    implement(operations.RemoveMember, async ({ body }, { audit }) => {
+      audit?.set({ member: body.member });
+      await removeMember(platform, node(), body);
       return await fetchCluster();
     }),
     implement(operations.ChangeTopology, ({ body }, { audit }) => {
@@ -83,14 +83,18 @@ async function previewChange(
   return { ...preview, command: null, ...platform.describeRemoval(remove, members) };
 }
 
-async function removeMember(platform: DeploymentPlatform, node: NodeService, member: string): Promise<void> {
+async function removeMember(
+  platform: DeploymentPlatform,
+  node: NodeService,
+  { member, acceptDataLoss }: ValidInput<typeof operations.RemoveMember>['body'],
+): Promise<void> {
   const members = node.ring().members.map(({ name }) => name);
   const removal = platform.describeRemoval(member, members);
   if (removal !== null) {
     const detail = 'refusal' in removal ? removal.refusal : `To remove this member, run: ${removal.command}`;
     throw new DhtError('DHT_ERR_CONFLICT', detail);
   }
-  throwIfFailed(await node.remove(member));
+  throwIfFailed(await node.remove(member, acceptDataLoss));
 }
 
 function throwIfFailed(outcome: JoinOutcome | LeaveOutcome | RecoverOutcome): void {

@@ -91,8 +91,13 @@ export function registerClusterCommands(program: Command, context: CommandContex
     .description('decommission the node, or the member at HOST:PORT')
     .option('--dry-run', 'only estimate the data movement, duration and risks')
     .addOption(new Option('--force', 'skip the safety checks, such as the minimum number of nodes').conflicts('dryRun'))
-    .action((member: string | undefined, { dryRun, force = false }: { dryRun?: boolean; force?: boolean }) =>
-      dryRun ? previewLeave(context, member) : leave(context, member, force),
+    .addOption(
+      new Option('--accept-data-loss', 'remove a down member that may have the last copies or shards').conflicts(
+        'dryRun',
+      ),
+    )
+    .action((member: string | undefined, { dryRun, ...options }: LeaveOptions & { dryRun?: boolean }) =>
+      dryRun ? previewLeave(context, member) : leave(context, member, options),
     );
   program
     .command('recover')
@@ -159,7 +164,13 @@ async function waitUntilHealthy(
   }
 }
 
-async function leave(context: CommandContext, member: string | undefined, isForced: boolean): Promise<void> {
+interface LeaveOptions {
+  readonly force?: boolean;
+  readonly acceptDataLoss?: boolean;
+}
+
+async function leave(context: CommandContext, member: string | undefined, options: LeaveOptions): Promise<void> {
+  const { force: isForced = false, acceptDataLoss } = options;
   if (isForced && member !== undefined)
     throw createUsageError('--force applies only to the addressed node; omit the member');
   const client = new NodeClient(context);
@@ -167,7 +178,9 @@ async function leave(context: CommandContext, member: string | undefined, isForc
     const node = await client.callFor(nodeStateSchema, LeaveCluster, { force: isForced });
     return printResult(context, node, [formatRemoval(formatAddress(node), false)]);
   }
-  const ring = await client.callFor(statusSchema.pick({ members: true }), RemoveMember, { body: { member } });
+  // Release 0.4.0 rejects the field, so it is sent only if it is set.
+  const body = { member, ...(acceptDataLoss === true && { acceptDataLoss }) };
+  const ring = await client.callFor(statusSchema.pick({ members: true }), RemoveMember, { body });
   const isDown = ring.members.some(({ name, liveness }) => name === member && liveness === 'down');
   printResult(context, ring, [formatRemoval(member, isDown)]);
 }

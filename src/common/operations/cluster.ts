@@ -104,7 +104,13 @@ export const RemoveMember = defineOperation({
   summary: 'Start to decommission a live member, or to remove one that is down',
   ...MANAGEMENT,
   credentials: AUTHENTICATED,
-  body: z.strictObject({ member: z.string().min(1).describe('host:port') }),
+  body: z.strictObject({
+    member: z.string().min(1).describe('host:port'),
+    acceptDataLoss: z
+      .boolean()
+      .optional()
+      .describe('Remove a member that is down even if it may have the last copies or shards.'),
+  }),
   maxBodyBytes: MAX_MEMBER_BYTES,
   output: api.ringSchema,
   status: 202,

@@ -458,8 +458,8 @@ export class DhtNode implements NodeService {
     return this.#commands.changeTopology(request);
   }
 
-  remove(name?: string): Promise<LeaveOutcome> {
-    return this.#commands.remove(name);
+  remove(name?: string, acceptDataLoss?: boolean): Promise<LeaveOutcome> {
+    return this.#commands.remove(name, acceptDataLoss);
   }
 
   recover(acceptDataLoss: boolean, acceptSystemRecordLoss = false): Promise<RecoverOutcome> {

@@ -146,7 +146,7 @@ export class MembershipCommands {
     return { kind: 'leaving' };
   }
 
-  async remove(name?: string): Promise<LeaveOutcome> {
+  async remove(name?: string, acceptDataLoss = false): Promise<LeaveOutcome> {
     const { layout } = this.#status.requireClusterView();
     const { nodeId: self } = this.#components.store;
     const member = name === undefined ? findMember(layout, self) : layout.members.find((other) => other.name === name);
@@ -156,7 +156,7 @@ export class MembershipCommands {
     }
     // This node would rejoin after being lost, so it must not report that it is leaving.
     if (member.state === 'leaving' || (member.state === 'lost' && member.nodeId !== self)) return { kind: 'leaving' };
-    const { refusal } = await this.#status.preview({ kind: 'remove', name: member.name });
+    const { refusal } = await this.#status.preview({ kind: 'remove', name: member.name, acceptDataLoss });
     if (refusal !== null) return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: refusal };
     this.#node.deps.log.info('Removing member', { member: member.name });
     return await requestRemoval(this.#getLayoutChangeDeps(), member.nodeId, layout.epoch);

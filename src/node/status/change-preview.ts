@@ -31,7 +31,7 @@ export const DEFAULT_STREAM_BYTES_PER_SECOND = 20 * 2 ** 20;
 
 export type PlannedChange =
   | { readonly kind: 'add'; readonly joiningNode: JoiningNode }
-  | { readonly kind: 'remove'; readonly member: LayoutMember };
+  | { readonly kind: 'remove'; readonly member: LayoutMember; readonly acceptDataLoss?: boolean };
 
 /** `update`: the layout is already updated, and only its replica sets are still to change. */
 type RebalanceCause = PlannedChange | { readonly kind: 'update' };
@@ -69,7 +69,7 @@ export const EMPTY_PREVIEW: Omit<ChangePreview, 'name' | 'refusal'> = {
 };
 
 /** @throws DhtError if the address to add is invalid or the member to remove does not exist. */
-export function planChange({ kind, name }: ChangeRequest, { members }: Layout): PlannedChange {
+export function planChange({ kind, name, ...options }: ChangeRequest, { members }: Layout): PlannedChange {
   if (kind === 'add') {
     if ((parseAddress(name)?.port ?? 0) === 0)
       throw new DhtError('DHT_ERR_REQUEST_INVALID', `Invalid node address "${name}"; expected host:port.`);
@@ -87,7 +87,7 @@ export function planChange({ kind, name }: ChangeRequest, { members }: Layout): 
   }
   const member = members.find((candidate) => candidate.name === name);
   if (member === undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', `Unknown member "${name}".`);
-  return { kind, member };
+  return { kind, member, ...options };
 }
 
 export function previewChange(change: PlannedChange, cluster: ChangePreviewInput): ChangePreview {
@@ -98,7 +98,18 @@ export function previewChange(change: PlannedChange, cluster: ChangePreviewInput
   const rejection =
     change.kind === 'add' ? validateAdd(change.joiningNode, input) : validateRemove(change.member, input);
   if (rejection !== null) return { ...EMPTY_PREVIEW, name, refusal: rejection };
-  return { name, ...previewRebalance(change, input).preview };
+  const { preview } = previewRebalance(change, input);
+  if (preview.refusal !== null || !mayAbandonData(change, input)) return { name, ...preview };
+  const refusal =
+    `Some data is not known to be available, and ${name} may have the rest. Restart it, and keep its disk. ` +
+    `Only if that disk is destroyed, run "dht leave ${name} --accept-data-loss".`;
+  return { ...EMPTY_PREVIEW, name, refusal };
+}
+
+/** A member that is down hands nothing off, so the others must have all the data. */
+function mayAbandonData(change: PlannedChange, { isUp, tolerance }: ChangePreviewInput): boolean {
+  if (change.kind !== 'remove' || change.acceptDataLoss === true) return false;
+  return !isUp(change.member.nodeId) && tolerance?.isAvailable === false;
 }
 
 export function previewRebalance(change: RebalanceCause, input: ChangePreviewInput): RebalancePreview {

@@ -59,6 +59,8 @@ export type RecoverOutcome =
 export interface ChangeRequest {
   readonly kind: 'add' | 'remove';
   readonly name: string;
+  /** Allows the removal of a member that is down, although it may have the last copies or shards of some data. */
+  readonly acceptDataLoss?: boolean;
 }
 
 /** The predicted effect of a membership change. */
@@ -160,7 +162,7 @@ export interface NodeService extends ReplicaChecker {
    * Starts the permanent removal of a member, by default this node, if `previewChange` does not reject it. Resolves
    * when the voters have decided. A live member hands off its data first.
    */
-  remove(name?: string): Promise<LeaveOutcome>;
+  remove(name?: string, acceptDataLoss?: boolean): Promise<LeaveOutcome>;
   /**
    * Starts handing off this node's data, even if fewer members than the replication factor remain. `view().state`
    * reports the progress. The process exits after the handoff.

@@ -194,7 +194,7 @@ test('the removal of a member that is down does not wait for its copy of a corru
       const { objects } = scenario.getInstance(first).service;
       for (const name of names) void objects.update({ name, opId: null, change: () => encodeRow({}) });
       await scenario.sleep(5_000);
-      expect(await scenario.getInstance(first).service.remove(dead.name)).toEqual({ kind: 'leaving' });
+      expect(await scenario.getInstance(first).service.remove(dead.name, true)).toEqual({ kind: 'leaving' });
       await scenario.waitUntil(() => first.instance()?.layout()?.members.length === 3, 'the member is removed');
       for (const name of names) expect(await readOrFail(scenario, first, name)).toBe(LOST);
     },
@@ -253,7 +253,7 @@ test('a listing that opts in continues past records that are corrupt on every re
   }, createDamageScenario());
 });
 
-test('a dead node can be removed although a record is corrupt on all the others', async () => {
+test('removing a dead node that has the last intact record requires accepting data loss', async () => {
   await runOnNodes(
     4,
     async (scenario, nodes) => {
@@ -266,7 +266,10 @@ test('a dead node can be removed although a record is corrupt on all the others'
       for (const node of others) corruptRecord(node, 'k');
       await scenario.sleep(REPAIR_MS);
       expect(await readOrFail(scenario, survivor, 'k')).toBe('DHT_ERR_NO_QUORUM');
-      await scenario.getInstance(survivor).service.remove(dead?.name ?? '');
+      const { service } = scenario.getInstance(survivor);
+      const refusal = { kind: 'failed', detail: expect.stringContaining('--accept-data-loss') };
+      expect(await service.remove(dead?.name ?? '')).toMatchObject(refusal);
+      await service.remove(dead?.name ?? '', true);
       await scenario.waitUntil(() => scenario.getInstance(survivor).layout()?.members.length === 3, 'it is removed');
       expect(await readOrFail(scenario, survivor, 'k')).toBe(LOST);
     },
@@ -291,7 +294,7 @@ test.each([
       removed.crash();
       for (const name of names) for (const node of nodes.slice(0, 3)) corruptRecord(node, name);
       await scenario.sleep(REPAIR_MS);
-      await scenario.getInstance(survivor).service.remove(removed.name);
+      await scenario.getInstance(survivor).service.remove(removed.name, true);
       await scenario.waitUntil(() => scenario.getInstance(survivor).layout()?.members.length === 3, 'it is removed');
       expect(await readAll()).toEqual(names.map(() => LOST));
       await scenario.sleep(REPAIR_MS);

@@ -259,7 +259,7 @@ describe('an old volume does not bring deleted objects back', () => {
       const { service } = scenario.getInstance(up[0]);
       const countDown = (): number => service.ring().members.filter(({ liveness }) => liveness === 'down').length;
       await waitUntil(scenario.sim, () => countDown() === 2);
-      await service.remove(removed.name);
+      await service.remove(removed.name, true);
       await waitUntil(scenario.sim, () => isStable(up, 5));
       await purge(scenario, up[0]);
 

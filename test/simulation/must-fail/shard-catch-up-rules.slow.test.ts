@@ -159,7 +159,7 @@ test('a removal waits while a body of the previous code needs the removed member
     await scenario.sleep(10_000);
     const isMember = (): boolean =>
       scenario.cluster.newestLayout()?.members.some(({ name }) => name === removed.name) === true;
-    expect(await service.remove(removed.name)).toEqual({ kind: 'leaving' });
+    expect(await service.remove(removed.name, true)).toEqual({ kind: 'leaving' });
     expect(await scenario.sim.waitUntil(() => !isMember(), 8_000, 500)).toBe(false);
     down.start();
     await scenario.waitUntil(() => !isMember(), 'the removal is complete');

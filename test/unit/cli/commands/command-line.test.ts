@@ -325,6 +325,15 @@ describe('cluster commands', () => {
     expect(await run(['leave', 'b:2', '--force'])).toBe(EXIT.USAGE);
   });
 
+  test.each([
+    [[], '{"member":"b:2"}'],
+    [['--accept-data-loss'], '{"member":"b:2","acceptDataLoss":true}'],
+  ])('leave with the flags %j sends %s', async (flags, body) => {
+    adapters.responses = [jsonResponse(202, { members: [] })];
+    await run(['leave', 'b:2', ...flags]);
+    expect(adapters.requests[0]?.body?.toString()).toBe(body);
+  });
+
   test('leave accepts a member name and supports --dry-run', async () => {
     const preview = {
       name: 'b:2',
