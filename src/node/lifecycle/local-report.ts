@@ -217,8 +217,10 @@ export class LocalReporter {
     const { member, repair } = this.#components;
     const { syncedAt, followsOutage } = repair.antiEntropy;
     if (followsOutage) return null;
-    const overflowedAt =
-      member.driver.current()?.layout.code === undefined ? null : repair.getUnrepaired().overflowedAt;
+    // A pass skips moving ranges, and one on a node that learns late of a rebalance's end would seem to follow it.
+    if (member.driver.current()?.layout.code === undefined)
+      return this.#isMoving || (syncedAt ?? -Infinity) < this.#layoutAt ? null : syncedAt;
+    const { overflowedAt } = repair.getUnrepaired();
     return syncedAt !== null && overflowedAt !== null && overflowedAt >= syncedAt ? null : syncedAt;
   }
 
