@@ -24,12 +24,22 @@ test.each(HOST_FAULTS.map((fault, seed) => [fault, seed] as const))(
   TIMEOUT_MS,
 );
 
+test(
+  'a new replica that learns late of the end of a rebalance does not count as complete, seed 51',
+  async () => {
+    expect((await runHostSimulation(51)).violation).toBeNull();
+  },
+  TIMEOUT_MS,
+);
+
 test.each<[keyof Rules, number, RegExp]>([
   ['countDomains', 15, /^I35: .* would not survive/],
   ['relieveSlowDisk', 19, /^I36: the slow drive gets more than its share/],
   ['statusCountsData', 22, /^I37: the status claims/],
+  ['listWithoutShards', 22, /^I37: a listing fails/],
   ['syncWithQuorum', 7, /^I38: .* the status counts the losses to spare/],
-  ['sweepUnsettled', 107, /^I38: .* the layout is stable/],
+  ['sweepUnsettled', 135, /^I38: .* the layout is stable/],
+  ['repairWhenFull', 37, /^I38: .* the cluster is healthy/],
   ['removalChecksSpace', 11, /^I38: .* has filled up/],
   ['fenceSecondCluster', 13, /^I39: a second cluster acknowledges a write/],
   ['keepLastAddress', 12, /^I36: .* fails/],

@@ -43,6 +43,8 @@ const ROOM_BYTES = 3 * BODIES.chunkBytes;
 const SLOW_DETECTION_MS = 5_000;
 const REMOVAL_MS = 14_000;
 const CONFLICT_DETECTION_MS = 4_000;
+/** Allows for a write-back that waits for a rebuild, but not for the operation's deadline. */
+const LISTING_MS = 25_000;
 
 export async function runHostSimulation(seed: number, options: HostRunOptions = {}): Promise<SeedReport> {
   const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: 3_000_000 });
@@ -220,8 +222,9 @@ class HostRun {
     await this.#sim.waitUntil(isReplaced, between(this.#random, 1_000, 20_000), 100);
     const pulled = this.#pickDrive(rebuilt);
     this.#stop(pulled, 'more');
+    this.#restoreSpeed();
+    if (hosts.hasQuorums() && isReplaced()) await this.#checkListing();
     await this.#sleep(3_000, 6_000);
-    if (hosts.hasQuorums() && hosts.layout.phase === 'stable') await this.#checkListing();
     pulled.start();
   }
 
@@ -234,10 +237,12 @@ class HostRun {
       includesCorrupt: true,
       includesUnavailable: true,
     };
+    const { clock } = this.#sim;
+    const deadlineMs = clock.nowMs() + LISTING_MS;
     const page = await this.#hosts.call(this.#hosts.pickGateway(), ({ objects }) => objects.list(request));
     this.#count('listings');
-    if (page !== null && page.kind !== 'page')
-      this.#sim.fail(`I37: a listing fails despite its quorums: ${page.detail}`);
+    if (page !== null && (page.kind !== 'page' || clock.nowMs() > deadlineMs))
+      this.#sim.fail('I37: a listing fails or times out, although every record has a quorum');
   }
 
   /** The objects are replaced while the drive is removed, so it returns nearly full of shards that are not needed. */
@@ -246,6 +251,7 @@ class HostRun {
     const drive = this.#pickDrive();
     const fillers = await this.#fill([drive], () => drive.disk.usedBytes() > 0.7 * VOLUME_BYTES);
     this.#stop(drive, 'one drive');
+    if (chance(this.#random, 0.25)) return await this.#returnFull(drive, fillers);
     // Automatic removal spares a host or zone that is entirely down.
     await hosts.waitUntil('the drive is removed', async () => {
       const isMember = hosts.layout.members.some(({ name }) => name === drive.name);
@@ -263,6 +269,16 @@ class HostRun {
     drive.setDiskLatency(pick(this.#random, [null, 200, 400]));
     drive.start();
     await this.#waitUntilStable();
+  }
+
+  /** The drive returns before its removal, too full for repairs, and must learn that most objects are deleted. */
+  async #returnFull(drive: SimNode, fillers: readonly string[]): Promise<void> {
+    this.#oracle.areDomainsUp = false;
+    for (const name of fillers) await this.#workload.delete(name);
+    for (let i = 0; i < 4; i++) await this.#workload.put(`new filler ${i}`, FILLER_BYTES);
+    drive.disk.bodyScale = Math.floor((drive.disk.bodyScale * 0.98 * VOLUME_BYTES) / drive.disk.usedBytes());
+    this.#hosts.noteFault('the full drive returns', 'one drive');
+    drive.start();
   }
 
   /** The hosts gain drives, or one drive grows and gets a higher weight. */
