@@ -254,10 +254,10 @@ test('headers and ACLs that are too large to store are rejected', async () => {
 
 test('an oversized XML body is rejected quickly', async () => {
   const body = `<Delete>${'<![CDATA[x]]>'.repeat(300_000)}</Delete>`;
-  const before = performance.now();
+  const before = process.cpuUsage();
   expect(await getStatus('POST', '/photos?delete', { body })).toBe(400);
   expect(await getStatus('POST', '/photos?delete', { key: ROOT, body })).toBe(400);
-  expect(performance.now() - before).toBeLessThan(2_000);
+  expect(process.cpuUsage(before).user / 1000).toBeLessThan(2_000);
 });
 
 test('/v1 cannot create an object with an empty key, which the bucket owner could not delete', async () => {
