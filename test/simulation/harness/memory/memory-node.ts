@@ -2,6 +2,7 @@
  * Runs the production node core on a MemoryStore and a MemoryNetwork. The log survives a crash; timers and in-flight
  * replies do not.
  */
+import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
@@ -137,7 +138,7 @@ export class MemoryNode implements ShardNode {
           collect: () => Promise.resolve([]),
         },
         capacity: () => {
-          throw new Error('the simulated store does not report capacity');
+          throw new DhtError('DHT_ERR_NOT_READY', 'the simulated store does not report capacity');
         },
       },
       { ...this.#options, versions: PROTOCOL_VERSIONS },
