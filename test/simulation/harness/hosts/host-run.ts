@@ -45,6 +45,8 @@ const REMOVAL_MS = 14_000;
 const CONFLICT_DETECTION_MS = 4_000;
 /** Allows for a write-back that waits for a rebuild, but not for the operation's deadline. */
 const LISTING_MS = 25_000;
+/** A drive whose fsyncs take 400 ms needs about two seconds for each shard that it copies. */
+const SLOW_JOIN_MS = 120_000;
 
 export async function runHostSimulation(seed: number, options: HostRunOptions = {}): Promise<SeedReport> {
   const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: 3_000_000 });
@@ -268,7 +270,7 @@ class HostRun {
     // With a realistic amount of data, the join starts long before the drive has deleted what it no longer replicates.
     drive.setDiskLatency(pick(this.#random, [null, 200, 400]));
     drive.start();
-    await this.#waitUntilStable();
+    await this.#waitUntilStable(SLOW_JOIN_MS);
   }
 
   /** The drive returns before its removal, too full for repairs, and must learn that most objects are deleted. */
@@ -391,11 +393,12 @@ class HostRun {
     await this.#oracle.checkStatus();
   }
 
-  async #waitUntilStable(): Promise<void> {
-    await this.#hosts.waitUntil('the layout is stable', () => {
+  async #waitUntilStable(timeoutMs?: number): Promise<void> {
+    const describePending = (): string | null => {
       this.#expandOverfilledDrives();
       return this.#hosts.cluster.describeInstability();
-    });
+    };
+    await this.#hosts.waitUntil('the layout is stable', describePending, timeoutMs);
   }
 
   /** The cluster must heal only if the live data fits, so a drive grows if the layout assigns it too much. */
