@@ -123,8 +123,6 @@ function listCases(disabled: Partial<Rules>): Case[] {
   return IS_LONG_RUN ? cases : cases.slice(0, 2);
 }
 
-const longTest = IS_LONG_RUN ? test : test.skip;
-
 describe('a node that returns with stale data', () => {
   test.each(listCases({ sweepUnsettled: false }))(
     'after its removal rejoins (%s, %j): %s',
@@ -143,22 +141,23 @@ describe('a node that returns with stale data', () => {
     },
   );
 
-  longTest.each<Kind>(['coded', 'replicated'])('before its removal has completed rejoins (%s)', async (kind) => {
-    const cluster = new FullCluster(kind);
-    await cluster.check(async ([, , , away]) => {
-      await cluster.write('old');
-      cluster.fill(away, 0.7);
-      const hold = cluster.hold(({ kind: request }) => request === 'caught');
-      away.crash();
-      expect(await cluster.eventually(() => cluster.isIn('moving', 4))).toBe(true);
-      await cluster.delete('old');
-      await cluster.write('new');
-      away.start();
-      await cluster.sleep(3_000);
-      hold.drop();
-      expect(await cluster.heals(4)).toBe(true);
+  if (IS_LONG_RUN)
+    test.each<Kind>(['coded', 'replicated'])('before its removal has completed rejoins (%s)', async (kind) => {
+      const cluster = new FullCluster(kind);
+      await cluster.check(async ([, , , away]) => {
+        await cluster.write('old');
+        cluster.fill(away, 0.7);
+        const hold = cluster.hold(({ kind: request }) => request === 'caught');
+        away.crash();
+        expect(await cluster.eventually(() => cluster.isIn('moving', 4))).toBe(true);
+        await cluster.delete('old');
+        await cluster.write('new');
+        away.start();
+        await cluster.sleep(3_000);
+        hold.drop();
+        expect(await cluster.heals(4)).toBe(true);
+      });
     });
-  });
 
   test.each(listCases({ repairWhenFull: false }))(
     'to a full volume, without a removal, catches up (%s, %j): %s',
@@ -216,20 +215,21 @@ describe('a full cluster', () => {
     });
   });
 
-  longTest.each(listCases({ commitRanges: false, sweepUnsettled: false }))(
-    'applies automatic weights (%s, %j): %s',
-    async (kind, rules, heals) => {
-      const cluster = new FullCluster(kind, rules, 6);
-      await cluster.check(async (nodes) => {
-        await cluster.write('file', 2 * COUNT);
-        for (const [i, node] of nodes.entries()) cluster.fill(node, i < 4 ? 0.975 : 0.3);
-        await cluster.sleep(1_000);
-        const weights = Object.fromEntries(nodes.map(({ name }) => [name, 'auto' as const]));
-        await cluster.getInstance(nodes[0]).service.changeTopology({ weights });
-        expect(await cluster.heals(6)).toBe(heals);
-      });
-    },
-  );
+  if (IS_LONG_RUN)
+    test.each(listCases({ commitRanges: false, sweepUnsettled: false }))(
+      'applies automatic weights (%s, %j): %s',
+      async (kind, rules, heals) => {
+        const cluster = new FullCluster(kind, rules, 6);
+        await cluster.check(async (nodes) => {
+          await cluster.write('file', 2 * COUNT);
+          for (const [i, node] of nodes.entries()) cluster.fill(node, i < 4 ? 0.975 : 0.3);
+          await cluster.sleep(1_000);
+          const weights = Object.fromEntries(nodes.map(({ name }) => [name, 'auto' as const]));
+          await cluster.getInstance(nodes[0]).service.changeTopology({ weights });
+          expect(await cluster.heals(6)).toBe(heals);
+        });
+      },
+    );
 
   test.each(listCases({ commitRanges: false }))(
     'accepts writes before the rebalance to new nodes ends (%s, %j): %s',
@@ -284,14 +284,15 @@ describe('a join that waits for a node that is too small', () => {
     });
   });
 
-  longTest('gives way to further joins', async () => {
-    const cluster = new FullCluster('coded', {}, 3);
-    await cluster.check(async (nodes) => {
-      await stallJoin(cluster, nodes);
-      cluster.join('node:5');
-      expect(await cluster.eventually(() => cluster.isIn('moving', 5), 15_000)).toBe(true);
+  if (IS_LONG_RUN)
+    test('gives way to further joins', async () => {
+      const cluster = new FullCluster('coded', {}, 3);
+      await cluster.check(async (nodes) => {
+        await stallJoin(cluster, nodes);
+        cluster.join('node:5');
+        expect(await cluster.eventually(() => cluster.isIn('moving', 5), 15_000)).toBe(true);
+      });
     });
-  });
 });
 
 describe('automatic removal', () => {
