@@ -33,7 +33,8 @@ describe('the cluster layout simulation detects the injected bug:', () => {
   test.each(cases)(
     '%s',
     async (_title, rule, expectedViolation) => {
-      const rules = { ...ALL_RULES, [rule]: false };
+      // These stores have no capacity. Polling for it staggers the proposers, which then rarely compete.
+      const rules = { ...ALL_RULES, removalChecksSpace: false, [rule]: false };
       const failure = await findFirstViolation(runLayouts, rules, MAX_SEEDS, KNOWN_SEEDS[rule]);
       console.log(`${rule} disabled: caught by seed ${failure?.seed}: ${failure?.violation?.slice(0, 100)}`);
       expect(failure?.violation).toMatch(expectedViolation);
