@@ -115,7 +115,10 @@ function describeCluster(input: HealthInput, layout: Layout): Cluster {
   const isUp = (nodeId: NodeId): boolean => reports.get(nodeId)?.isServing ?? liveness(nodeId) === 'alive';
   const unverified = findUnverifiedMembers(layout, reports).map(({ nodeId }) => nodeId);
   const behind = new Set([...findLaggingMembers(reports), ...unverified]);
-  const tolerance = computeTolerance({ layout, reports, behind, self });
+  const newcomers = new Set(
+    layout.members.flatMap(({ nodeId, state }) => (state === 'joining' && liveness(nodeId) === 'alive' ? nodeId : [])),
+  );
+  const tolerance = computeTolerance({ layout, reports, behind, newcomers, self });
   const coding = buildCodingView({ layout, reports, isUp, tolerance });
   return { ...input, layout, isUp, behind, dataShards: findMaxDataShards(layout, reports), tolerance, coding };
 }
@@ -126,7 +129,7 @@ function isAvailableHere(cluster: Cluster): boolean {
   const lostPeers = reports.get(self)?.unreachable.filter((peer) => reports.has(peer)) ?? [];
   if (!tolerance.isAvailable || lostPeers.length === 0) return tolerance.isAvailable;
   const reached = new Map([...reports].filter(([nodeId]) => !lostPeers.includes(nodeId)));
-  return computeTolerance({ ...cluster, reports: reached }).isAvailable;
+  return computeTolerance({ ...cluster, reports: reached, newcomers: new Set() }).isAvailable;
 }
 
 function findLaggingMembers(reports: HealthInput['reports']): ReadonlySet<NodeId> {

@@ -25,6 +25,8 @@ export interface ToleranceInput {
   readonly reports: Reports;
   /** The members that may have missed writes. */
   readonly behind: ReadonlySet<NodeId>;
+  /** The joining members that are alive. No data depends on them, so their votes count before their first report. */
+  readonly newcomers: ReadonlySet<NodeId>;
   /** The node whose host `canStopHost` describes. */
   readonly self: NodeId;
 }
@@ -151,8 +153,8 @@ function listDataMargins(
 }
 
 /** A full replica cannot accept the write-back of a record that it has missed. A majority has not missed it. */
-function listVoteMargins({ reports, behind }: ToleranceInput, set: readonly NodeId[]): readonly Margin[] {
-  const serving = set.filter((nodeId) => reports.get(nodeId)?.isServing === true);
+function listVoteMargins({ reports, behind, newcomers }: ToleranceInput, set: readonly NodeId[]): readonly Margin[] {
+  const serving = set.filter((nodeId) => reports.get(nodeId)?.isServing === true || newcomers.has(nodeId));
   const voters = serving.filter((nodeId) => !behind.has(nodeId) || !isFull(reports.get(nodeId)));
   return [
     { members: voters, spare: voters.length - countMajority(set.length) },

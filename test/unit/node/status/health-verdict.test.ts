@@ -71,6 +71,22 @@ test.each<[string, Reports, Partial<HealthInput>, string]>([
   expect(isSafe).toBe(health === 'healthy');
 });
 
+test.each([
+  ['alive', true],
+  ['down', false],
+] as const)(
+  'two joining members that are %s and have yet to report leave the data available: %s',
+  (state, expected) => {
+    const joining = LAYOUT.members.slice(0, 2).map((member, i) => {
+      const name = `new${i}:1`;
+      return { ...member, name, nodeId: toHashedNodeId(name), state: 'joining' as const };
+    });
+    const ranges = LAYOUT.ranges.map((range) => ({ ...range, new: [C, ...joining.map(({ nodeId }) => nodeId)] }));
+    const layout = { ...MOVING, members: [...LAYOUT.members, ...joining], ranges };
+    expect(assess([], { layout, liveness: () => state }).tolerance?.isAvailable).toBe(expected);
+  },
+);
+
 test('names the node whose broken links cost it a quorum', () => {
   const [a, b] = [toHashedNodeId('a:1'), toHashedNodeId('b:1')];
   expect(assess([{ unreachable: [C] }, {}, { unreachable: [a] }]).safety).not.toContain('503');
