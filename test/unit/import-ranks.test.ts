@@ -263,6 +263,9 @@ const API_MODULES: ReadonlySet<string> = new Set(['node:http', 'node:stream', 'n
 
 /** The simulator may also import these Node modules and test support files. */
 const SIMULATOR_EXCEPTIONS = [
+  // A pure function, which gives the simulated hosts the default code of `dht server`.
+  /\/host-plan\.ts .*\/minio\/server\/storage-class\.ts$/,
+  /\/host-run\.ts .*\/support\/builders\.ts$/,
   /\/swarm-main\.ts node:child_process$/,
   /\/main\.ts node:fs$/,
   /\/s3\/history\.ts node:async_hooks$/,
