@@ -89,7 +89,7 @@ export interface OperationContext {
   readonly rules: Rules;
   readonly ballots: HybridClock;
   readonly acceptedBallots: AcceptedBallots;
-  /** Replicas that a write has waited for in vain, until they answer a PREPARE. They may still answer pings. */
+  /** Replicas that a write has waited for in vain, until they reply to a PREPARE. They may still reply to pings. */
   readonly stalledReplicas: Set<NodeId>;
   readonly timers: OperationTimers;
   readonly largeBodies: LargeBodies;
