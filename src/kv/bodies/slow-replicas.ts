@@ -11,14 +11,19 @@ import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
 
-/** Returns the slow replicas of a coded range if the others are healthy and can do without them, and otherwise none. */
+/**
+ * Returns the slow replicas of a coded range if the others are healthy and can do without them, and otherwise none.
+ *
+ * @param hasTimedOut - Replicas that count as slow without a report, which in a large cluster reaches only neighbors.
+ */
 export function listDispensableSlowReplicas(
   { layout, unreachable, overload }: ClusterView,
   { all, isMoving }: ReplicaSets,
+  hasTimedOut: (nodeId: NodeId) => boolean = () => false,
 ): readonly NodeId[] {
-  if (layout.code === undefined || overload.slow.size === 0 || isMoving) return [];
+  if (layout.code === undefined || isMoving) return [];
   if (all.some((id) => unreachable.has(id) || overload.full.has(id))) return [];
-  const slow = all.filter((id) => overload.slow.has(id));
+  const slow = all.filter((id) => overload.slow.has(id) || hasTimedOut(id));
   return slow.length <= Math.min(layout.code.parityShards, all.length - majoritySize(all.length)) ? slow : [];
 }
 

@@ -292,7 +292,7 @@ function planShards(
     Math.min(plan.maxDataShards, chooseDataShards(code, needed, isCounted, domains));
   if (isRecode || !rules.relieveSlowDisk) return { ...defaults, dataShards: choose(isUsable) };
   // Slow replicas lower k only if the write would otherwise wait for them, and they are then left out.
-  const slow = listDispensableSlowReplicas(view, sets);
+  const slow = listDispensableSlowReplicas(view, sets, plan.isExcluded);
   const dataShards = choose(canStore);
   if (sets.all.some((id) => !canStore(id) && !slow.includes(id))) return { ...defaults, dataShards };
   const quorum = createShardQuorum(sets, dataShards, rules, domains);

@@ -294,6 +294,22 @@ describe('a slow disk', () => {
       await cast.scenario.waitUntilComplete('x');
     }));
 
+  test.each([THREE_HOSTS, { code: '2+1', domains: 'abc' }])(
+    'that is not reported is left out of a restage with $code',
+    (shape) =>
+      run(shape, {}, async (cast) => {
+        const bodyIds = new Set<string>();
+        cast.scenario.hold((message, _, to) => {
+          if (message.kind !== 'stage' || to !== cast.last.name) return false;
+          bodyIds.add(message.bodyId);
+          return true;
+        });
+        await put(cast, TEXT.slice(0, 20_000));
+        expect((await readText(cast.registers, 'x')).dataShards).toBe(cast.scenario.code.dataShards - 1);
+        expect(bodyIds.size).toBe(1);
+      }),
+  );
+
   test('that is left out costs no protection', async () => {
     const text = await run(TWO_HOSTS, {}, async (cast) => {
       await makeSlow(cast);
