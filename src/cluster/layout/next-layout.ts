@@ -194,11 +194,15 @@ export function waitsForSpace(layout: Layout, input: Pick<LayoutPlanInput, 'live
   return (joining.length === 0 || hasLeave) && needsFullMember(layout, input);
 }
 
-/** Whether some range cannot finish moving unless a full member receives data. */
-function needsFullMember(layout: Layout, input: Pick<LayoutPlanInput, 'live' | 'caughtUp' | 'full'>): boolean {
+/** Whether one of the ranges cannot finish moving unless a full member receives data. */
+function needsFullMember(
+  layout: Layout,
+  input: Pick<LayoutPlanInput, 'live' | 'caughtUp' | 'full'>,
+  ranges: readonly ReplicaSets[] = getMovingRanges(layout),
+): boolean {
   const { live, caughtUp, full = new Set() } = input;
   if (full.size === 0) return false;
-  return getMovingRanges(layout).some((sets) => {
+  return ranges.some((sets) => {
     const isRecipient = (nodeId: NodeId): boolean => !sets.old.includes(nodeId) || isShardRecipient(sets, nodeId);
     const lacksSpace = (nodeId: NodeId): boolean =>
       full.has(nodeId) && isRecipient(nodeId) && caughtUp.get(nodeId)?.has(sets.end) !== true;
@@ -387,7 +391,7 @@ function planRebalanceEnd(
     if (voters !== null)
       return buildStableLayout(layout, after, voters, computeStableRanges(layout, 'new', input.reportedEpochs));
   }
-  const suspended = input.update && hasJoined ? suspendForWeights(layout, input) : null;
+  const suspended = input.update && hasJoined ? suspendForWeights(layout, input, rules) : null;
   const updated = suspended && input.update && applyUpdate(suspended, input.update);
   if (updated) return updated;
   // A disaster recovery cannot be aborted, because the previous layout has no quorum.
@@ -405,14 +409,41 @@ function planRebalanceEnd(
 /**
  * If the rebalance needs a full member, returns the stable layout to which new weights apply instead. It has the same
  * epoch and the old replica sets. The joining nodes are members, because their own weights may be the cause.
+ *
+ * The fifth member comes with more replicas of the system records, so their range is handed over with it. Until that
+ * range has caught up, the result is null. If it cannot be handed over, the joining nodes have to join again.
  */
 export function suspendForWeights(
   layout: Layout,
-  { live, full }: Pick<LayoutPlanInput, 'live' | 'full'>,
+  input: Pick<LayoutPlanInput, 'live' | 'caughtUp' | 'full'>,
+  rules: Rules = ALL_RULES,
 ): Layout | null {
-  if (isRecoveryLayout(layout) || !needsFullMember(layout, { live, caughtUp: new Map(), ...(full && { full }) }))
-    return null;
-  return { ...abort({ ...layout, members: admitJoining(layout) }, new Map()), epoch: layout.epoch };
+  if (isRecoveryLayout(layout) || !needsFullMember(layout, { ...input, caughtUp: new Map() })) return null;
+  const suspend = (moving: Layout): Layout => ({ ...abort(moving, new Map()), epoch: layout.epoch });
+  const admitted = { ...layout, members: admitJoining(layout) };
+  const system = findReplicaSets(layout, SYSTEM_POSITION);
+  const hasJoin = admitted.members.some((member, i) => member !== layout.members[i]);
+  if (!hasJoin || system.new.length <= Math.max(system.old.length, layout.replicas)) return suspend(admitted);
+  if (hasJoiningReplica(admitted.members, system) || needsFullMember(layout, input, [system])) return suspend(layout);
+  if (!canHandOver(layout, system, input, rules)) return null;
+  return suspend({ ...admitted, ranges: computeCommittedRanges(layout, new Set([system.end]), new Map()) });
+}
+
+/** Whether the range has caught up, so that its rebalance can end before that of the others. */
+function canHandOver(
+  layout: Layout,
+  sets: ReplicaSets,
+  input: Pick<LayoutPlanInput, 'live' | 'caughtUp' | 'full'>,
+  rules: Rules,
+): boolean {
+  return (
+    canTakeOver(layout, sets, (nodeId) => input.caughtUp.get(nodeId)?.has(sets.end) === true, rules) &&
+    !(rules.countDomains && awaitsDomain(layout, sets, input))
+  );
+}
+
+function hasJoiningReplica(members: readonly LayoutMember[], sets: ReplicaSets): boolean {
+  return members.some(({ nodeId, state }) => state === 'joining' && sets.new.includes(nodeId));
 }
 
 function abort(layout: Layout, reportedEpochs: ReadonlyMap<NodeId, Epoch>): Layout {
@@ -429,18 +460,16 @@ function abort(layout: Layout, reportedEpochs: ReadonlyMap<NodeId, Epoch>): Layo
  * so neither is handed over early.
  */
 function planCommit(layout: Layout, input: LayoutPlanInput, rules: Rules): Layout | null {
-  const { caughtUp, full = new Set() } = input;
+  const { full = new Set() } = input;
   const moving = getMovingRanges(layout);
   if (full.size === 0 || moving.some((sets) => sets.end !== SYSTEM_POSITION && sets.old.length !== sets.new.length))
     return null;
   const members = admitJoining(layout);
-  const joining = members.filter(({ state }) => state === 'joining');
   const ready = moving.filter(
     (sets) =>
       sets.new.length >= sets.old.length &&
-      !joining.some(({ nodeId }) => sets.new.includes(nodeId)) &&
-      canTakeOver(layout, sets, (nodeId) => caughtUp.get(nodeId)?.has(sets.end) === true, rules) &&
-      !(rules.countDomains && awaitsDomain(layout, sets, input)),
+      !hasJoiningReplica(members, sets) &&
+      canHandOver(layout, sets, input, rules),
   );
   // The fifth member comes with more replicas of the system records.
   if (moving.some((sets) => sets.new.length > sets.old.length && !ready.includes(sets))) return null;

@@ -15,6 +15,7 @@ import { formatCode, getCodeWidth, parseCode, type ErasureCode } from '../../com
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { getVolumeWeight } from '../../common/domain/topology.ts';
 import { encodeLayouts } from '../../rpc/protocol/message-fields.ts';
 import { adviseBeforeChange, EMPTY_PREVIEW, previewRebalance, type ChangePreviewInput } from './change-preview.ts';
@@ -86,7 +87,9 @@ export function previewUpdate(update: LayoutUpdate, input: ChangePreviewInput): 
 function suspendIfFull(input: ChangePreviewInput): ChangePreviewInput {
   const volumes = [...input.capacity];
   const full = new Set(volumes.flatMap(([nodeId, volume]) => (isVolumeFull(volume) ? [nodeId] : [])));
-  const layout = suspendForWeights(input.layout, { live: new Set(input.capacity.keys()), full });
+  // The system records are small and are streamed first.
+  const caughtUp = new Map(volumes.map(([nodeId]) => [nodeId, new Set([SYSTEM_POSITION])]));
+  const layout = suspendForWeights(input.layout, { live: new Set(input.capacity.keys()), caughtUp, full });
   if (layout === null) return input;
   const [shares, replicaBytes] = [sumShares(layout, 'old'), estimateReplicaBytes(layout, input.capacity)];
   const capacity = volumes.map(([nodeId, volume]) => {

@@ -267,20 +267,21 @@ describe('a join that waits for a node that is too small', () => {
     await cluster.write('file');
     const volumeBytes = 2 * nodes[0].disk.usedBytes();
     for (const node of nodes) limitVolume(node, volumeBytes, SCALE);
-    const small = cluster.join('node:4');
+    const small = cluster.join(`node:${nodes.length + 1}`);
     limitVolume(small, Math.round(volumeBytes / 4), SCALE);
     await cluster.sleep(10_000);
-    expect([cluster.isIn('moving', 4), cluster.isFull(small)]).toEqual([true, true]);
+    expect([cluster.isIn('moving', nodes.length + 1), cluster.isFull(small)]).toEqual([true, true]);
   }
 
-  test('gives way to new weights', async () => {
-    const cluster = new FullCluster('coded', {}, 3);
+  // The fifth member comes with more replicas of the system records.
+  test.each(IS_LONG_RUN ? [4, 5] : [5])('gives way to new weights for node %i', async (count) => {
+    const cluster = new FullCluster('coded', {}, count - 1);
     await cluster.check(async (nodes) => {
       await stallJoin(cluster, nodes);
       for (const node of cluster.cluster.nodes()) cluster.scaleObjects(node);
-      const weights = { 'node:4': 0.1 };
+      const weights = { [`node:${count}`]: 0.1 };
       expect((await cluster.getInstance(nodes[0]).service.changeTopology({ weights })).outcome).toBe('applied');
-      expect(await cluster.heals(4)).toBe(true);
+      expect(await cluster.heals(count)).toBe(true);
     });
   });
 

@@ -91,6 +91,31 @@ describe('a rebalance with a full member (L15)', () => {
     expect(plan(removing, stalled, toIds(4))).toBeNull();
     expect(plan(removing, stalled)?.phase).toBe('stable');
   });
+
+  describe('new weights during the join of the fifth node', () => {
+    const fifth = start(createLayout(4, '2+1'), { joins: [buildJoiningNode(toName(4))] });
+    const { old } = findReplicaSets(fifth, position(0));
+    const reweigh = (ready: readonly NodeId[], full: Set<NodeId>): number[] | null => {
+      const next = plan(fifth, {
+        full,
+        update: { ...EMPTY_UPDATE, weights: [{ nodeId: toId(0), weight: 2 }] },
+        caughtUp: new Map(ready.map((nodeId) => [nodeId, new Set([position(0)])])),
+      });
+      return next && [next.members.length, findReplicaSets(next, position(0)).old.length];
+    };
+
+    test('wait for the system records', () => {
+      expect(reweigh(old, toIds(4))).toBeNull();
+    });
+
+    test('admit it with five replicas of the system records', () => {
+      expect(reweigh([...old, toId(4)], toIds(4))).toEqual([5, 5]);
+    });
+
+    test('abort the join if there is no space for those replicas', () => {
+      expect(reweigh(old, toIds(0, 1, 2, 3, 4))).toEqual([4, 3]);
+    });
+  });
 });
 
 function update(layout: Layout, change: Partial<LayoutUpdate>): Layout {
