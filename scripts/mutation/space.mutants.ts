@@ -34,14 +34,20 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
+    'src/storage/bodies/body-references.ts',
+    ['test/unit/storage/large-index.test.ts'],
+    [['one link hides the others', "if (links !== 'all') prefixes", 'prefixes']],
+  ),
+  ...createMutants(
     'src/cluster/layout/next-layout.ts',
     ['test/unit/cluster/layout/coded-layouts.test.ts'],
     [
       [
         'L15 a range is handed over before it has caught up',
-        '(nodeId) => caughtUp.get(nodeId)?.has(sets.end) === true',
+        '(nodeId) => input.caughtUp.get(nodeId)?.has(sets.end) === true',
         '() => true',
       ],
+      ['L15 new weights hand over the system records early', '!canHandOver(layout, system, input, rules)', 'false'],
       [
         'L15 a node that has taken over a range is still joining',
         'const members = admitJoining(layout);',

@@ -872,7 +872,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     bodies: readonly UnreferencedBody[],
     links: 'damaged' | 'any' = 'damaged',
   ): Promise<readonly BodyReference[]> {
-    if (links === 'any') return findReferences(this.#state.index, bodies, this.#deps.clock, () => true);
+    if (links === 'any') return findReferences(this.#state.index, bodies, this.#deps.clock, 'all');
     const isWanted = this.#mayNeedRemains() ? (link: BodyReference): boolean => this.#needsRemains(link) : undefined;
     return findReferences(this.#state.index, bodies, this.#deps.clock, isWanted);
   }

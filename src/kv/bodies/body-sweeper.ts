@@ -36,7 +36,7 @@ import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { fetchChunks } from '../../rpc/peer/chunk-fetches.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PeerReply, ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
-import { MAX_CLAIM_BODIES } from '../../rpc/protocol/stage-messages.ts';
+import { MAX_CLAIM_BODIES, MAX_CLAIMS } from '../../rpc/protocol/stage-messages.ts';
 import { isFullyStored, type BodyReference } from '../../storage/bodies/body-references.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import type { UnreferencedBody } from '../../storage/register-store.ts';
@@ -142,6 +142,8 @@ export class BodySweeper {
       return name === null ? [] : [{ bodyId, key: objectKey(name, layout.keyBits), isStored: false }];
     });
     const references = await store.findReferences(bodies, kind === 'claims' ? 'damaged' : 'any');
+    // A partial list could hide the one link that still needs a body.
+    if (held.length + references.length > MAX_CLAIMS) throw new DhtError('DHT_ERR_NOT_READY', 'too many links to list');
     const referenced = references.map((body) => ({ ...body, isStored: isFullyStored(store, layout, body) }));
     return { kind: 'claims-reply', body: [...held, ...referenced] };
   }

@@ -22,6 +22,8 @@ const shard = field.struct({
 
 /** Bodies per `claims` request. */
 export const MAX_CLAIM_BODIES = 8192;
+/** Entries per reply: enough for a hold, a record and a link of each body. */
+export const MAX_CLAIMS = 3 * MAX_CLAIM_BODIES;
 
 const CLAIMS = {
   channel: 'data',
@@ -124,7 +126,7 @@ export const STAGE_MESSAGES = defineMessages({
     fields: {
       body: field.bodyList(
         field.struct({ bodyId: field.bodyId, key: field.key, isStored: field.bool }),
-        3 * MAX_CLAIM_BODIES,
+        MAX_CLAIMS,
         37,
       ),
     },

@@ -40,14 +40,14 @@ export function listPartitionBodies(index: KeyIndex, key: ObjectKey): BodyRefere
 }
 
 /**
- * Returns the reference to each body, and for each link prefix at most one to a link that `isWanted` accepts.
+ * Returns the reference to each body, and for each link prefix at most one to a link that `links` accepts, or to all.
  * Scans the whole index if any of the bodies has no key.
  */
 export async function findReferences(
   index: KeyIndex,
   bodies: readonly UnreferencedBody[],
   clock: Clock,
-  isWanted?: (link: BodyReference) => boolean,
+  links?: 'all' | ((link: BodyReference) => boolean),
 ): Promise<readonly BodyReference[]> {
   const references: BodyReference[] = [];
   const keyless = new Set<BodyId>();
@@ -55,13 +55,13 @@ export async function findReferences(
   for (const { bodyId, key } of bodies) {
     if (key === null) keyless.add(bodyId);
     else if (index.find(key)?.bodyId === bodyId) references.push({ bodyId, key });
-    if (key !== null && isWanted !== undefined) partitions.set(getKeyPosition(key, MAX_KEY_BITS), key);
+    if (key !== null && links !== undefined) partitions.set(getKeyPosition(key, MAX_KEY_BITS), key);
   }
-  const prefixes = new Set(isWanted && bodies.map(({ bodyId }) => getLinkPrefix(bodyId)));
+  const prefixes = new Set(links && bodies.map(({ bodyId }) => getLinkPrefix(bodyId)));
   const addIfWanted = (link: BodyReference): void => {
     const prefix = getLinkPrefix(link.bodyId);
-    if (!prefixes.has(prefix) || isWanted?.(link) !== true) return;
-    prefixes.delete(prefix);
+    if (!prefixes.has(prefix) || (links !== 'all' && links?.(link) !== true)) return;
+    if (links !== 'all') prefixes.delete(prefix);
     references.push(link);
   };
   for (const key of partitions.values()) listPartitionBodies(index, key).forEach(addIfWanted);
@@ -83,5 +83,5 @@ export async function findReferences(
       clock.after(0, resolve);
     });
   }
-  return references;
+  return [...new Map(references.map((reference) => [reference.key, reference])).values()];
 }

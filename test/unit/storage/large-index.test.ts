@@ -113,6 +113,18 @@ describe('a large index', () => {
     expect(inline.map(({ key }) => key)).toEqual([makeKey(0, 0), makeKey(7, 7)]);
   });
 
+  test.each([[makeKey(1)], [null]])('lists every link of a body with the key %s', async (key) => {
+    const store = await openStoreOrThrow(createTestDisk('links').boot());
+    const links = [1, 2].map((n) => ({
+      key: makeKey(1, n),
+      bodyId: deriveLinkId(makeBodyId(1), String(n).repeat(16)),
+    }));
+    for (const link of links)
+      await store.accept(link.key, 'name', ballot(1), buildLiveRecord(ballot(1), link.bodyId, 5));
+    expect(await store.findReferences([{ key, bodyId: makeBodyId(1) }], 'any')).toEqual(links);
+    await store.close();
+  });
+
   test('needs no scan for missing bodies until one is missing or coded', async () => {
     const store = await openStoreOrThrow(createTestDisk('bodies').boot(), SHARD_OPTIONS);
     const key = makeKey(1);
