@@ -234,6 +234,11 @@ function getDefaultPeerInterface(settings: NodeSettings): string {
   return getDefaultInterface(port === settings.port ? host : settings.host);
 }
 
+/** Returns the name under which peers reach this node, and the interface on which it listens for them. */
+export function getOwnHost(settings: NodeSettings): { readonly name: string; readonly listenHost: string } {
+  return { name: getAdvertisedAddress(settings).host, listenHost: getBindInterfaces(settings).listen };
+}
+
 /** Returns the address that peers connect to. The node replaces port 0 with the port that it binds. */
 export function getAdvertisedAddress(settings: NodeSettings): NodeAddress {
   return settings.advertise ?? { host: settings.host, port: settings.port };

@@ -2,7 +2,7 @@
 import { EXIT } from '../../cli/commands/exit-code.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../config/settings.ts';
-import { getBindInterfaces } from '../config/parse-settings.ts';
+import { getBindInterfaces, getOwnHost } from '../config/parse-settings.ts';
 import { formatAddress, isLoopback } from '../../common/domain/node-address.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
@@ -152,6 +152,7 @@ export async function serve(
 
   const network = new NodeNetwork({
     secret: settings.insecureTransport ? null : secret,
+    ownHost: getOwnHost(settings),
     onLookup: countLookups(meter),
     handshakesMax: connections.handshakes,
   });

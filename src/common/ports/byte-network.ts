@@ -50,6 +50,11 @@ export interface RejectedConnection {
   readonly error: DhtError;
 }
 
+/** Returns an error like those of getaddrinfo. `code` is ENOTFOUND or EAI_AGAIN, for example. */
+export function createLookupError(code: string, host: string): Error {
+  return Object.assign(new Error(`getaddrinfo ${code} ${host}`), { code });
+}
+
 export interface ByteNetwork {
   /** Returns an IP address for a host name. Has no cache or timeout. Rejects with the resolver's error in `code`. */
   lookup(host: string): Promise<string>;

@@ -8,6 +8,8 @@
 import { lookup, Resolver } from 'node:dns/promises';
 import { readFileSync, statSync } from 'node:fs';
 import { isIP, type LookupFunction } from 'node:net';
+import { isLoopback, isSameAddress, isWildcardHost } from '../../common/domain/node-address.ts';
+import { createLookupError } from '../../common/ports/byte-network.ts';
 import { declareLabels, type Meter } from '../../common/ports/meter.ts';
 import { getErrnoCode } from './error-code.ts';
 import { POOL_THREADS } from './read-limit.ts';
@@ -113,6 +115,22 @@ export async function resolveHost(host: string): Promise<string> {
   return host === 'localhost' ? '127.0.0.1' : (await systemResolver.resolve(host, false))[0];
 }
 
+/** The name that this process advertises, and the interface on which it listens for peers. */
+export interface OwnHost {
+  readonly name: string;
+  readonly listenHost: string;
+}
+
+/**
+ * Like `resolveHost`, for a peer. Debian's hosts file maps the machine's own name to 127.0.1.1. The other drives of
+ * the machine advertise that name too, but listen where this one does.
+ */
+export async function resolvePeer(host: string, own?: OwnHost, resolve = resolveHost): Promise<string> {
+  const address = await resolve(host);
+  if (own === undefined || isWildcardHost(own.listenHost) || isLoopback(host) || !isLoopback(address)) return address;
+  return isSameAddress(`${host}:0`, `${own.name}:0`) ? await resolve(own.listenHost) : address;
+}
+
 /** Returns all IP addresses of the host. @throws Error as `NameResolver.resolve` does. */
 export function resolveAllAddresses(host: string): Promise<Addresses> {
   return systemResolver.resolve(host, true);
@@ -144,10 +162,6 @@ export function countLookups(meter: Meter): (result: LookupResult) => void {
 export function classifyLookupError(error: unknown): LookupResult {
   const code = getErrnoCode(error);
   return code === 'ENOTFOUND' ? 'nxdomain' : code === 'EAI_AGAIN' ? 'timeout' : 'error';
-}
-
-function createLookupError(code: string, host: string): Error {
-  return Object.assign(new Error(`getaddrinfo ${code} ${host}`), { code });
 }
 
 /** The words of each line, in lowercase and without comments. */

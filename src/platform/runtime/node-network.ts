@@ -16,7 +16,7 @@ import type { ByteNetwork, ByteStream, Listener, RejectedConnection } from '../.
 import { bindServer } from './bind-server.ts';
 import { ConnectionSlots, getConnectionKey, type ConnectionSlot } from './connection-slots.ts';
 import { deriveTransportKey, type ClusterSecret, type TransportKey, type TransportKeys } from './cluster-secret.ts';
-import { classifyLookupError, lookupForSocket, resolveHost, type LookupResult } from './name-resolver.ts';
+import { classifyLookupError, resolvePeer, type LookupResult, type OwnHost } from './name-resolver.ts';
 import { NodeStream } from './node-stream.ts';
 
 const TLS_OPTIONS = {
@@ -31,6 +31,7 @@ export interface NodeNetworkOptions {
   readonly secret: ClusterSecret | null;
   /** Used in place of `secret`. */
   readonly keys?: TransportKeys;
+  readonly ownHost?: OwnHost;
   /** Called after each DNS lookup. */
   readonly onLookup?: (result: LookupResult) => void;
   /** Maximum concurrent incoming TLS handshakes (see connection-slots.ts). Unlimited by default. */
@@ -39,6 +40,7 @@ export interface NodeNetworkOptions {
 
 export class NodeNetwork implements ByteNetwork {
   readonly #onLookup: NodeNetworkOptions['onLookup'];
+  readonly #ownHost: OwnHost | undefined;
   /** The key for outgoing connections, or null for plain TCP. */
   readonly #activeKey: TransportKey | null;
   readonly #acceptedKeys: Map<string, Buffer>;
@@ -49,6 +51,7 @@ export class NodeNetwork implements ByteNetwork {
     const { secret, keys, onLookup, handshakesMax = Infinity } = options;
     this.#handshakesMax = handshakesMax;
     this.#onLookup = onLookup;
+    this.#ownHost = options.ownHost;
     this.#activeKey = keys?.outgoing ?? (secret === null ? null : deriveTransportKey(secret.active));
     this.#findKey = keys?.findIncoming ?? ((identity) => this.#acceptedKeys.get(identity) ?? null);
     this.#acceptedKeys = new Map(
@@ -68,7 +71,7 @@ export class NodeNetwork implements ByteNetwork {
   async lookup(host: string): Promise<string> {
     const onLookup = host === 'localhost' ? undefined : this.#onLookup;
     try {
-      const address = await resolveHost(host);
+      const address = await resolvePeer(host, this.#ownHost);
       onLookup?.('ok');
       return address;
     } catch (error) {
@@ -82,7 +85,13 @@ export class NodeNetwork implements ByteNetwork {
     return new Promise((resolve, reject) => {
       let stream: NodeStream | null = null;
       const onread = NodeStream.createReader(() => stream);
-      const options = { host, port, lookup: lookupForSocket, autoSelectFamily: false, onread };
+      const lookup: net.LookupFunction = (name, _, callback) => {
+        resolvePeer(name, this.#ownHost).then(
+          (address) => callback(null, address, net.isIP(address)),
+          (error: Error) => callback(error, ''),
+        );
+      };
+      const options = { host, port, lookup, autoSelectFamily: false, onread };
       const socket =
         key === null
           ? net.connect(options)

@@ -9,7 +9,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { isIpAddress, parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { ByteNetwork, ByteStream } from '../../common/ports/byte-network.ts';
+import { createLookupError, type ByteNetwork, type ByteStream } from '../../common/ports/byte-network.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 
 export interface DialerDeps {
@@ -66,7 +66,8 @@ export class Dialer {
     const host = this.#getHost(name);
     if (!this.#isFresh(host) || host.hasFailed) await this.#awaitLookup(name, host, timeoutMs);
     const ip = this.#selectIp(host, port);
-    if (ip === null) return { stream: null, isStale: false, error: host.lookupError ?? createTimeoutError(name) };
+    if (ip === null)
+      return { stream: null, isStale: false, error: host.lookupError ?? createLookupError('EAI_AGAIN', name) };
     const remainingMs = timeoutMs - elapsedMs(startedAt, clock.monotonicNow());
     const result = await this.#connect({ host: ip, port }, remainingMs, !this.#isFresh(host));
     if (result.stream === null) this.#markFailed(host, ip, port);
@@ -177,8 +178,4 @@ export class Dialer {
     if (oldest !== undefined && this.#hosts.size > MAX_HOSTS) this.#hosts.delete(oldest);
     return host;
   }
-}
-
-function createTimeoutError(name: string): Error {
-  return Object.assign(new Error(`getaddrinfo EAI_AGAIN ${name}`), { code: 'EAI_AGAIN' });
 }

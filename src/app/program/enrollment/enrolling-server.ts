@@ -29,7 +29,7 @@ import { NodeRandom } from '../../../platform/runtime/node-random.ts';
 import { onStopSignal } from '../../../platform/runtime/process-signals.ts';
 import type { TransportKeys } from '../../../platform/runtime/cluster-secret.ts';
 import type { TlsIdentity } from '../../../platform/runtime/tls-identity.ts';
-import { getBindInterfaces, LOOPBACK } from '../../config/parse-settings.ts';
+import { getBindInterfaces, getOwnHost, LOOPBACK } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { openAudit } from '../audit.ts';
 import { createSettingFiles, loadRootKey, watchGatewayTls } from '../credentials.ts';
@@ -90,7 +90,8 @@ export async function prepareEnrollment(
     random,
     audit: openAudit(settings, clock, log, hostList.self.name)?.log ?? null,
     deriveArgon2Key: deriveArgon2Key ?? rejectSetting('drive URLs need Node.js 24.7 or later'),
-    createNetwork: (keys: TransportKeys) => new NodeNetwork({ secret: null, keys, handshakesMax: MAX_HANDSHAKES }),
+    createNetwork: (keys: TransportKeys) =>
+      new NodeNetwork({ secret: null, keys, ownHost: getOwnHost(settings), handshakesMax: MAX_HANDSHAKES }),
   };
   const options = { ...hostList, rootKey, listenHost: getBindInterfaces(settings).listen };
   const waitingScope = new TaskScope(clock, log);

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
-import { countLookups, NameResolver } from '../../../../src/platform/runtime/name-resolver.ts';
+import { countLookups, NameResolver, resolvePeer } from '../../../../src/platform/runtime/name-resolver.ts';
 import { NodeNetwork } from '../../../../src/platform/runtime/node-network.ts';
 import { RecordingMeter } from '../../../support/recording-meter.ts';
 
@@ -37,6 +37,18 @@ function createResolver(hosts: string, resolvConf: string, records: Readonly<Rec
 test('the hosts file precedes DNS, and IPv4 precedes IPv6', async () => {
   const { resolve } = createResolver('fd00::1 a\n# 10.0.0.9 a\n10.0.0.1\tother A # b\n', '', { a: '10.0.0.2' });
   expect(await resolve('a.')).toEqual(['10.0.0.1', 'fd00::1']);
+});
+
+test.each([
+  ['myhost', 'MyHost', '10.0.0.5', '10.0.0.5'],
+  ['myhost', 'myhost', 'lan', '10.0.0.1'],
+  ['myhost', 'myhost', '::', '127.0.1.1'],
+  ['myhost', 'other', '10.0.0.5', '127.0.1.1'],
+  ['lan', 'lan', '10.0.0.5', '10.0.0.1'],
+  ['localhost', 'localhost', '10.0.0.5', '127.0.0.1'],
+])('the peer %s of %s, which listens on %s, is at %s', async (peer, name, listenHost, address) => {
+  const { resolve } = createResolver('127.0.1.1 myhost\n10.0.0.1 lan', '', {});
+  expect(await resolvePeer(peer, { name, listenHost }, async (host) => (await resolve(host))[0])).toBe(address);
 });
 
 test('a change to the hosts file takes effect at once', async () => {
