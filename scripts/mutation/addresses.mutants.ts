@@ -23,6 +23,7 @@ export const MUTANTS: readonly Mutant[] = [
     [
       ['an established cluster is fenced', 'return ageMs < NEW_CLUSTER_MS', 'return true'],
       ['a restart lifts the fence', 'this.#state = saved', 'this.#state = { ...saved, fence: null }'],
+      ['a damaged file lifts the fence', " ?? parseConflictState(copy ?? '')", ''],
       ['silence lifts the fence', "!== 'unlisted'", "=== 'listed'"],
       ['any rejected peer fences', "result === 'listed'", 'true'],
     ],
@@ -32,7 +33,10 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/rpc/peer/frame-stream.ts', STALE_ADDRESS_TESTS, [
     ['any node is accepted at a stale address', 'isStale && !isSameAddress(', 'false && !isSameAddress('],
-    ['a node introduces itself at a stale address', 'isStale ? null : dialed', 'dialed'],
+  ]),
+  ...createMutants('src/rpc/peer/local-node.ts', STALE_ADDRESS_TESTS, [
+    ['a node introduces itself at a stale address', ' && !isStale && ', ' && '],
+    ['any cluster at a stale address gets a claim', '(!isStale || ', '(true || '],
   ]),
   ...createMutants('src/rpc/peer/dial-backs.ts', DIAL_BACK_TESTS, [
     ['a dial-back token can be used twice', 'this.#pending.delete(token);', ''],

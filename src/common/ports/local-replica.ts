@@ -32,7 +32,14 @@ export interface LocalPage {
 }
 
 export type StateFile =
-  'scan-cursor' | 'scan-counts' | 'auth-state' | 'auth-mode' | 'token-state' | 'lost-keys' | 'cluster-conflicts';
+  | 'scan-cursor'
+  | 'scan-counts'
+  | 'auth-state'
+  | 'auth-mode'
+  | 'token-state'
+  | 'lost-keys'
+  | 'cluster-conflicts'
+  | 'cluster-conflicts-copy';
 
 export interface LocalReplica {
   /** Returns null unless the node is a member of a cluster. */

@@ -28,6 +28,8 @@ const POLL_MS = { min: 1_000, perMember: 200, max: 5_000 };
 const CALL_TIMEOUT_MS = 3_000;
 /** Up to this protocol version, a HELLO may lack EXPECTS_MEMBER_FEATURE although it applies. */
 const LAST_VERSION_WITHOUT_CLAIMS = 10;
+/** Written one after the other, so that a torn write or a bad sector leaves one intact. */
+const STATE_FILES = ['cluster-conflicts', 'cluster-conflicts-copy'] as const;
 
 export interface ClusterConflictsDeps {
   readonly clock: Clock;
@@ -76,15 +78,16 @@ export class ClusterConflicts implements ForeignClusterObserver {
 
   /** Call before serving peers or clients. */
   async load(): Promise<void> {
-    const { files, getLayout, clock } = this.#deps;
-    const layout = getLayout();
-    if (layout === null) return;
-    const text = await files.readState('cluster-conflicts').catch(() => '');
+    const { files, getLayout, clock, log } = this.#deps;
+    if (getLayout() === null) return;
+    const [text = null, copy] = await Promise.all(STATE_FILES.map((name) => files.readState(name).catch(() => '')));
+    // The operator lifts a fence by deleting the first file.
     if (text === null) return;
-    const saved = parseConflictState(text);
-    // A damaged file may have held a fence, so let the next claim restore it.
-    if (saved === null) this.#update({ bootstrap: describeBootstrap(layout, clock.wallNow()) });
+    const saved = parseConflictState(text) ?? parseConflictState(copy ?? '');
+    // A cluster of unknown age counts as established, because a wrong fence would stop its writes indefinitely.
+    if (saved === null) log.warn('The state of cluster conflicts is damaged; a conflict will not stop writes');
     else if (saved.advertise === this.#options.advertise) this.#state = saved;
+    this.#isDirty = saved !== null && text !== copy;
     const { fence } = this.#state;
     if (fence !== null) this.#claims = { first: fence, latest: fence, at: clock.monotonicNow() };
   }
@@ -114,8 +117,7 @@ export class ClusterConflicts implements ForeignClusterObserver {
     if (fence !== null && this.isFenced) return { kind: 'fenced', address: advertise, peer: fence.peer };
     if (this.#claims !== null && this.#isRecent(this.#claims.at))
       return { kind: 'claimed', address: advertise, peer: this.#claims.first.peer };
-    const taken = [...this.#takenAt].filter(([address, at]) => this.#isRecent(at) && this.expectsMemberAt(address));
-    const [address] = taken.map(([takenAddress]) => takenAddress).sort();
+    const [address] = [...this.#takenAt.keys()].filter((it) => this.isTaken(it) && this.expectsMemberAt(it)).sort();
     return address === undefined ? null : { kind: 'taken', address, peer: advertise };
   }
 
@@ -140,6 +142,11 @@ export class ClusterConflicts implements ForeignClusterObserver {
       this.#deps.getLayout()?.members.some(({ advertise }) => advertise === address) === true ||
       this.#state.removed.some((member) => member.address === address)
     );
+  }
+
+  isTaken(address: string): boolean {
+    const at = this.#takenAt.get(address);
+    return at !== undefined && this.#isRecent(at);
   }
 
   onForeignHello({ clusterId, identity, features, versionMax }: Hello): void {
@@ -270,7 +277,8 @@ export class ClusterConflicts implements ForeignClusterObserver {
     try {
       while (this.#isDirty) {
         this.#isDirty = false;
-        await this.#deps.files.writeState('cluster-conflicts', JSON.stringify(this.#state));
+        const text = JSON.stringify(this.#state);
+        for (const name of STATE_FILES) await this.#deps.files.writeState(name, text);
       }
     } catch (error) {
       this.#isDirty = true;

@@ -24,6 +24,7 @@ import {
   encodeRejection,
   isHandshakeType,
   negotiateHello,
+  IDENTIFY_FEATURE,
   type Hello,
   type HelloRejection,
 } from '../protocol/hello.ts';
@@ -269,9 +270,7 @@ export class FrameStream {
   }
 
   #sendHello(): void {
-    const { dialed, isStale = false } = this.#options;
-    // The process at a stale address could be a copy of a member, to which this node must not introduce itself.
-    const hello = buildHello(this.#deps.local, this.channel, isStale ? null : dialed);
+    const hello = buildHello(this.#deps.local, this.channel, this.#options.dialed, this.#options.isStale);
     this.#announcedClusterId = hello.clusterId;
     const bytes = encodeHello(hello);
     this.#write([bytes], bytes.length);
@@ -361,8 +360,7 @@ export class FrameStream {
     }
     const result = negotiateHello(buildHello(local, this.channel), remote);
     if (result.kind === 'rejected') {
-      if (result.rejection.code === 'DHT_ERR_CLUSTER_FOREIGN' && this.#options.side === 'inbound')
-        local.foreignClusters?.onForeignHello(remote);
+      if (result.rejection.code === 'DHT_ERR_CLUSTER_FOREIGN') this.#reportForeignHello(remote);
       this.#reject(result.rejection);
       return;
     }
@@ -380,6 +378,16 @@ export class FrameStream {
     if (this.#options.side === 'inbound') this.#sendHello();
     this.#state = 'ready';
     this.#events.onReady();
+  }
+
+  /** A rejection names no address, so at a stale one only a HELLO shows that another cluster has the dialed name. */
+  #reportForeignHello(remote: Hello): void {
+    const { side, dialed, isStale = false } = this.#options;
+    const { foreignClusters } = this.#deps.local;
+    if (side === 'inbound') {
+      foreignClusters?.onForeignHello(remote);
+      if ((remote.features & IDENTIFY_FEATURE) !== 0) this.#sendHello();
+    } else if (isStale && dialed !== undefined) foreignClusters?.onForeignRejection(dialed);
   }
 
   /** Sends the reason for the rejection, then closes gracefully. */

@@ -4,13 +4,15 @@
 import type { ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { VersionSpan } from '../../common/domain/protocol-versions.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
-import { EXPECTS_MEMBER_FEATURE, INTRODUCTION_FEATURE, type Hello } from '../protocol/hello.ts';
+import { EXPECTS_MEMBER_FEATURE, IDENTIFY_FEATURE, INTRODUCTION_FEATURE, type Hello } from '../protocol/hello.ts';
 import type { BootPosition, Channel } from '../protocol/message.ts';
 import type { AddressBook } from './address-book.ts';
 
 /** Learns of the handshakes that fail because the cluster IDs differ. */
 export interface ForeignClusterObserver {
   expectsMemberAt(address: string): boolean;
+  /** Whether `onForeignRejection` has recently been called for this address. */
+  isTaken(address: string): boolean;
   /** This node has rejected an inbound connection. */
   onForeignHello(hello: Hello): void;
   /** Either side has rejected an outbound connection. */
@@ -42,14 +44,22 @@ export interface LocalNode {
   onPeerSeen(peer: PeerIdentity, epoch: Epoch, position: BootPosition): void;
 }
 
-/** @param dialed - The address that this node dialed, or null on an inbound connection. */
-export function buildHello(local: LocalNode, channel: Channel, dialed: string | null = null): Hello {
-  const isTrusted = dialed !== null && local.addressBook?.isTrusted(dialed) === true;
+/**
+ * @param dialed - The address that this node dialed, or null on an inbound connection.
+ * @param isStale - Whether any process could be at that address (dialer.ts). It could be a copy of a member, to which
+ * this node must not introduce itself, or an unrelated cluster, which a claim must not fence.
+ */
+export function buildHello(local: LocalNode, channel: Channel, dialed: string | null = null, isStale = false): Hello {
+  const isTrusted = dialed !== null && !isStale && local.addressBook?.isTrusted(dialed) === true;
   const expectsMember = dialed !== null && local.foreignClusters?.expectsMemberAt(dialed) === true;
+  const isClaim = expectsMember && (!isStale || local.foreignClusters.isTaken(dialed));
   return {
     versionMin: local.versions.min,
     versionMax: local.versions.max,
-    features: (isTrusted ? INTRODUCTION_FEATURE : 0) | (expectsMember ? EXPECTS_MEMBER_FEATURE : 0),
+    features:
+      (isTrusted ? INTRODUCTION_FEATURE : 0) |
+      (isClaim ? EXPECTS_MEMBER_FEATURE : 0) |
+      (expectsMember && isStale ? IDENTIFY_FEATURE : 0),
     clusterId: local.clusterId(),
     identity: local.identity(),
     position: local.bootPosition(),

@@ -30,6 +30,8 @@ export const DIAL_BACK_TYPE = 3;
 export const INTRODUCTION_FEATURE = 1;
 /** Set by a client that expects a member of its own cluster at the dialed address (protocol#cluster-conflicts). */
 export const EXPECTS_MEMBER_FEATURE = 2;
+/** Set by a client that expects a member at a stale address. Another cluster sends its HELLO before the rejection. */
+export const IDENTIFY_FEATURE = 4;
 export const HELLO_LIMITS: FrameLimits = { metadataBytesMax: 4096, bodyBytesMax: 0 };
 
 const channel = field.oneOf<Channel>(['control', 'data', 'body']);

@@ -11,6 +11,7 @@
  *   auth-state       revoked root keys (see iam/identity/auth-requirement.ts)
  *   auth-mode        the cluster that the node has seen to be open (see iam/identity/auth-mode.ts)
  *   cluster-conflicts the bootstrap time, any fence and the removed members (see node/lifecycle/conflict-state.ts)
+ *   cluster-conflicts-copy   the same, read if the first is damaged
  *   lost-keys        the registers that were last known to be lost (see node/lifecycle/lost-keys.ts)
  *   token-state      the gateway tokens of release 0.3.0; read, but no longer written
  *   salvaged/        damaged bytes that were set aside (see salvage-writer.ts); never deleted

@@ -2,6 +2,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import type { StateFile } from '../../../src/common/ports/local-replica.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import type { NodeOptions } from '../../../src/node/lifecycle/node-options.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
@@ -57,6 +58,18 @@ class TestCluster extends MachineCluster {
   async wipe(host: string): Promise<void> {
     await this.stop(host);
     this.#machines.delete(host);
+  }
+
+  /** Restarts `a` with these state files damaged. */
+  async damageState(...names: StateFile[]): Promise<DhtNode> {
+    await this.stop('a');
+    const disk = assertDefined(this.#machines.get('a'), 'machine').disk.boot();
+    for (const name of names) {
+      const file = await disk.open(`/data/a_7400/${name}`, 'update');
+      await file.writeDurably(0, [Buffer.from('damage')]);
+      await file.close();
+    }
+    return this.run('a');
   }
 
   /** Returns the restarted `a`, after the time within which it must have been fenced. */
@@ -118,6 +131,27 @@ describe('a new cluster at the address of a member', () => {
     expect(await write(second)).toBe('not-applied');
     await cluster.sim.clock.sleep(60_000);
     expect(await write(second)).toBe('not-applied');
+  });
+
+  scenario('stays fenced if one state file is damaged, and later the other', async (cluster) => {
+    await cluster.form();
+    await cluster.replaceFirstDisk();
+    await cluster.stop('b', 'c');
+    for (const name of ['cluster-conflicts', 'cluster-conflicts-copy', 'cluster-conflicts'] as const) {
+      await cluster.damageState(name);
+      await cluster.sim.clock.sleep(1_000);
+      expect(await write(cluster.node('a'))).toBe('not-applied');
+    }
+  });
+
+  scenario('is fenced and reported while DNS is down', async (cluster) => {
+    await cluster.form();
+    cluster.network.setLookupFault('servfail');
+    await cluster.sim.clock.sleep(6_000);
+    const second = await cluster.replaceFirstDisk();
+    await cluster.sim.clock.sleep(2_000);
+    expect(await write(second)).toBe('not-applied');
+    expect(listCauses(cluster.node('b'))).toContain('split-brain');
   });
 
   scenario('is fenced when the others return, even after a restart', async (cluster) => {
@@ -186,14 +220,19 @@ describe('a node keeps accepting writes', () => {
     expect(await write(moved)).toBe('stored');
   });
 
-  scenario('if its cluster is more than an hour old', async (cluster) => {
+  scenario('if its cluster is more than an hour old, even with damaged state files', async (cluster) => {
+    const expectWrites = async (node: DhtNode): Promise<void> => {
+      await cluster.waitUntil('it reports the conflict', () => listCauses(node).includes('split-brain'));
+      expect(await write(node)).toBe('stored');
+    };
     await cluster.form();
     await cluster.stop('b', 'c');
     const second = await cluster.replaceFirstDisk();
     await cluster.sim.clock.sleep(3_600_000);
     await cluster.run('b');
-    await cluster.waitUntil('it reports the conflict', () => listCauses(second).includes('split-brain'));
-    expect(await write(second)).toBe('stored');
+    await expectWrites(second);
+    await expectWrites(await cluster.damageState('cluster-conflicts'));
+    await expectWrites(await cluster.damageState('cluster-conflicts', 'cluster-conflicts-copy'));
   });
 
   scenario('if it has joined an established single node from the address', async (cluster) => {

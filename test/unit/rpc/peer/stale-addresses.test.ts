@@ -5,6 +5,7 @@ import type { PeerTarget } from '../../../../src/common/domain/peer-identity.ts'
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { AddressBook } from '../../../../src/rpc/peer/address-book.ts';
 import { Dialer } from '../../../../src/rpc/peer/dialer.ts';
+import { IDENTIFY_FEATURE } from '../../../../src/rpc/protocol/hello.ts';
 import { runPeerSimulation, type PeerNode, type PeerSimulation } from './peer-simulation.ts';
 
 /** Exceeds the lifetime of an address and the dial backoff. */
@@ -50,12 +51,17 @@ test('another node at a stale address gets no request, and is not recorded as a 
 test('another cluster at a stale address counts only as a failed dial', () =>
   run(async (fixture) => {
     fixture.other.self.clusterId = 'd'.repeat(32) as ClusterId;
-    const observer = { expectsMemberAt: () => true, onForeignHello: jest.fn(), onForeignRejection: jest.fn() };
+    const observer = {
+      expectsMemberAt: () => true,
+      isTaken: () => false,
+      onForeignHello: jest.fn(),
+      onForeignRejection: jest.fn(),
+    };
     for (const { local } of [fixture.caller, fixture.other]) Object.assign(local, { foreignClusters: observer });
     await reassignDuringOutage(fixture);
     expect(await fixture.call()).toBe('not-sent');
     expect(observer.onForeignRejection).not.toHaveBeenCalled();
-    expect(observer.onForeignHello.mock.calls).toMatchObject([[{ features: 0 }]]);
+    expect(observer.onForeignHello.mock.calls).toMatchObject([[{ features: IDENTIFY_FEATURE }]]);
     expect(fixture.caller.client.hasFailedDial(fixture.target)).toBe(true);
   }));
 
