@@ -8,7 +8,7 @@ const SEEDS = ['test/simulation/must-fail/time-rules.slow.test.ts'];
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/cluster/ring/clock-quorum.ts', UNIT, [
     ['the fastest clock confirms the time', 'lows.at(-majority)', 'lows.at(-1)'],
-    ['half of the clocks are a majority', 'Math.floor(witnessCount / 2) + 1', 'Math.ceil(witnessCount / 2)'],
+    ['half of the clocks are a majority', 'majoritySize(witnessCount)', 'Math.ceil(witnessCount / 2)'],
   ]),
   ...createMutants('src/cluster/ring/clock-quorum.ts', CLUSTER, [
     ['the nodes of one host outvote the other hosts', 'hosts.length === 1', 'true'],

@@ -33,6 +33,7 @@ import type { Layout, LayoutMember, LayoutRange, MemberState } from '../../commo
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
+import { isMajority } from '../../common/domain/quorum.ts';
 import {
   findMember,
   findReplicaSets,
@@ -208,11 +209,6 @@ function needsFullMember(
       full.has(nodeId) && isRecipient(nodeId) && caughtUp.get(nodeId)?.has(sets.end) !== true;
     return sets.new.some(lacksSpace) && !canTakeOver(layout, sets, (nodeId) => live.has(nodeId) && !lacksSpace(nodeId));
   });
-}
-
-/** Whether more than half of the nodes satisfy the condition. */
-export function isMajority(nodeIds: readonly NodeId[], condition: (nodeId: NodeId) => boolean): boolean {
-  return nodeIds.filter(condition).length > nodeIds.length / 2;
 }
 
 /** Returns the transitional layout that would remove these members, after the abort of any running rebalance. */

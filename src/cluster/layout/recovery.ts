@@ -27,9 +27,10 @@ import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
 import { getAllReplicaSets, findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../ring/placement.ts';
 import { getRingSize } from '../../common/domain/ring-position.ts';
+import { isMajority } from '../../common/domain/quorum.ts';
 import { isRecoveryLayout } from './lineage.ts';
 import { computeRecoveryRanges } from './layout-ranges.ts';
-import { canTakeOver, isMajority } from './next-layout.ts';
+import { canTakeOver } from './next-layout.ts';
 import { chooseInitialVoters } from './voter-selection.ts';
 
 /**

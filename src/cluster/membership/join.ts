@@ -22,7 +22,7 @@ import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/insta
 import type { Layout } from '../../common/domain/layout.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import { isMajority } from '../layout/next-layout.ts';
+import { isMajority } from '../../common/domain/quorum.ts';
 import type { NodeRef, WhoAreYouReply } from '../../rpc/protocol/message.ts';
 import { computeNodeKey } from '../../common/domain/hasher.ts';
 import { findMember } from '../ring/placement.ts';

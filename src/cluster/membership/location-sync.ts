@@ -11,7 +11,7 @@ import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/insta
 import type { Layout } from '../../common/domain/layout.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import { EMPTY_UPDATE, isSameLocation, type LayoutUpdate, type MemberLocation } from '../layout/layout-update.ts';
-import { isMajority } from '../layout/next-layout.ts';
+import { isMajority } from '../../common/domain/quorum.ts';
 import { findMember } from '../ring/placement.ts';
 import type { LayoutLeader } from './layout-leader.ts';
 import type { LayoutState } from './layout-state.ts';

@@ -2,6 +2,7 @@
 import type { LayoutMember } from '../../common/domain/layout.ts';
 import { MAX_CLOCK_ERROR_MS } from '../../common/domain/limits.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
+import { majoritySize } from '../../common/domain/quorum.ts';
 import type { ClusterView } from './cluster-view.ts';
 
 /** Bounds on a wall clock minus the local monotonic clock, in milliseconds. They differ by the round-trip time. */
@@ -40,7 +41,7 @@ export function selectWitnesses({ layout, self, unreachable }: ClusterView, roun
 
 /** Returns null unless a majority of the witnesses has replied. */
 export function judgeClocks(offsets: readonly ClockOffset[], witnessCount: number): ClockVerdict | null {
-  const majority = Math.floor(witnessCount / 2) + 1;
+  const majority = majoritySize(witnessCount);
   const lows = offsets.map(({ low }) => low).sort((a, b) => a - b);
   const highs = offsets.map(({ high }) => high).sort((a, b) => a - b);
   const [earliest, low, high] = [lows.at(-majority), lows[majority - 1], highs[majority - 1]];

@@ -20,7 +20,7 @@
  * their register, so each member scans its index for those. Source: protocol#sweeping, R7.
  */
 import { isRecoveryLayout } from '../../cluster/layout/lineage.ts';
-import { isMajority } from '../../cluster/layout/next-layout.ts';
+import { isMajority } from '../../common/domain/quorum.ts';
 import { findReplicasOf, isRemoved } from '../../cluster/ring/placement.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { listProtectedDomains, survivesLoss } from '../../common/domain/domain-survival.ts';

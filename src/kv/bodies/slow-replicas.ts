@@ -9,7 +9,7 @@ import { getDataShardsFor } from '../../common/domain/domain-survival.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
-import { majoritySize } from '../register/joint-quorum.ts';
+import { majoritySize } from '../../common/domain/quorum.ts';
 
 /**
  * Returns the slow replicas of a coded range if the others are healthy and can do without them, and otherwise none.

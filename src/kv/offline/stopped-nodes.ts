@@ -12,7 +12,7 @@ import type { RingCoverage } from '../../common/ports/offline-export.ts';
 import { formatDiskError, getDiskErrorCode } from '../../storage/bodies/disk-errors.ts';
 import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
 import { describeUnmigrated, hasIdentityFile, listLogs } from '../../storage/volume/identity-file.ts';
-import { majoritySize } from '../register/joint-quorum.ts';
+import { majoritySize } from '../../common/domain/quorum.ts';
 import { findSoleLayout } from './salvaged-layout.ts';
 
 export interface StoppedNodesDeps extends ReadOnlyStoreDeps {

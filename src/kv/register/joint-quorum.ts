@@ -8,16 +8,13 @@
 import { survivesLoss, type FailureDomain } from '../../common/domain/domain-survival.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
+import { majoritySize } from '../../common/domain/quorum.ts';
 
 /** A key's replicas before (`old`) and after (`new`) a rebalance. Unless `isMoving` is true, only `old` votes. */
 export interface ReplicaSets {
   readonly old: readonly NodeId[];
   readonly new: readonly NodeId[];
   readonly isMoving: boolean;
-}
-
-export function majoritySize(count: number): number {
-  return Math.floor(count / 2) + 1;
 }
 
 /** Returns the union of both replica sets, with the members of `old` first. */

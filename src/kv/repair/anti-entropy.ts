@@ -25,7 +25,7 @@ import { MAX_DIGEST_PAGES } from '../../rpc/protocol/repair-messages.ts';
 import { findReplicaPeers, findSharedRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { findMember, getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { BUCKETS_PER_PAGE } from '../../storage/index/hash-tree.ts';
-import { majoritySize } from '../register/joint-quorum.ts';
+import { majoritySize } from '../../common/domain/quorum.ts';
 import { RangeSync, type RangeSyncDeps, type RangeSyncOptions, type RangeSyncTask } from './range-sync.ts';
 import type { SyncOutcome } from './range-sync.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';

@@ -16,6 +16,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import { isInTokenRange, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
+import { majoritySize } from '../../common/domain/quorum.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { NodeStateStore } from '../../storage/register-store.ts';
@@ -173,7 +174,7 @@ export class CatchUp {
         end: range.end,
         subranges: splitWrappingRange({ from: range.from, to: range.end }, layout.keyBits),
         sources: toTargets(range.old),
-        requiredReplies: Math.floor(range.old.length / 2) + 1 - (range.old.includes(self) ? 1 : 0),
+        requiredReplies: majoritySize(range.old.length) - (range.old.includes(self) ? 1 : 0),
         isRangeMoving,
         isLayoutMoving: layout.phase === 'moving',
         shards:

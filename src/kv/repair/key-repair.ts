@@ -24,7 +24,7 @@ import {
 } from '../../common/domain/ring-position.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { HintsReply, HintsRequest } from '../../rpc/protocol/message.ts';
-import { majoritySize } from '../register/joint-quorum.ts';
+import { majoritySize } from '../../common/domain/quorum.ts';
 import { findReplicaSets, findReplicasOf, toTarget } from '../../cluster/ring/placement.ts';
 import { RetryQueue, type RetryQueueOptions } from '../../common/pacing/retry-queue.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';

@@ -36,7 +36,7 @@ import type { Rules } from '../../common/domain/rules.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PageReply, RecordsReply, TransferredRecord } from '../../rpc/protocol/message.ts';
 import { decideCatchUp, decideRepair, type CatchUpDecision } from '../register/copy-decision.ts';
-import { majoritySize } from '../register/joint-quorum.ts';
+import { majoritySize } from '../../common/domain/quorum.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, findReplicasOf } from '../../cluster/ring/placement.ts';
 import { isBodyStored, type RegisterStore } from '../../storage/register-store.ts';

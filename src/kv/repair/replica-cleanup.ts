@@ -30,7 +30,7 @@ import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { isRecoveryLayout } from '../../cluster/layout/lineage.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { majoritySize } from '../register/joint-quorum.ts';
+import { majoritySize } from '../../common/domain/quorum.ts';
 import { getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
 import type { BodySweeper } from '../bodies/body-sweeper.ts';

@@ -21,7 +21,7 @@ import type { LocalStore } from '../../storage/local-store.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
 import { serveChunkFetch } from '../bodies/chunk-server.ts';
-import { majoritySize } from '../register/joint-quorum.ts';
+import { majoritySize } from '../../common/domain/quorum.ts';
 import type { SyncSource } from './sync-source.ts';
 
 /**

@@ -11,13 +11,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { SkippedRange } from '../../common/domain/object-operation.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
-import {
-  JointQuorum,
-  majoritySize,
-  getVotingSets,
-  listAllReplicas,
-  type ReplicaSets,
-} from '../register/joint-quorum.ts';
+import { JointQuorum, getVotingSets, listAllReplicas, type ReplicaSets } from '../register/joint-quorum.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findPartitionPosition } from '../../common/domain/hasher.ts';
 import {
@@ -30,6 +24,7 @@ import {
 import { computeRingShares, getRangeShare } from '../../cluster/ring/shares.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import type { ListLowerBound } from '../../common/domain/list-cursor.ts';
+import { majoritySize } from '../../common/domain/quorum.ts';
 import { NameStream, type NameSelection } from './name-stream.ts';
 import type { OperationContext } from './operation-context.ts';
 import { RingQuorum } from './ring-quorum.ts';

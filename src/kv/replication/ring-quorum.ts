@@ -4,7 +4,8 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { majoritySize, getVotingSets, type ReplicaSets } from '../register/joint-quorum.ts';
+import { hasQuorum } from '../../common/domain/quorum.ts';
+import { getVotingSets, type ReplicaSets } from '../register/joint-quorum.ts';
 
 export class RingQuorum {
   readonly #ranges: readonly ReplicaSets[];
@@ -21,22 +22,12 @@ export class RingQuorum {
     let index = 0;
     return () => {
       for (let sets = this.#ranges[index]; sets !== undefined; sets = this.#ranges[++index])
-        if (!hasQuorum(sets, responders)) return false;
+        if (!hasQuorum(sets, (nodeId) => responders.has(nodeId))) return false;
       return true;
     };
   }
 
   countRangesWithoutQuorum(responders: ReadonlySet<NodeId>): number {
-    return this.#ranges.filter((sets) => !hasQuorum(sets, responders)).length;
+    return this.#ranges.filter((sets) => !hasQuorum(sets, (nodeId) => responders.has(nodeId))).length;
   }
-}
-
-function hasQuorum(sets: ReplicaSets, responders: ReadonlySet<NodeId>): boolean {
-  return hasMajority(sets.old, responders) && (!sets.isMoving || hasMajority(sets.new, responders));
-}
-
-function hasMajority(set: readonly NodeId[], responders: ReadonlySet<NodeId>): boolean {
-  let count = 0;
-  for (const nodeId of set) if (responders.has(nodeId)) count += 1;
-  return count >= majoritySize(set.length);
 }

@@ -3,7 +3,7 @@
  * of one key, and the ballast is a file that reserves disk space.
  */
 import { declareLabels, type Meter } from '../../common/ports/meter.ts';
-import { majoritySize } from '../../kv/register/joint-quorum.ts';
+import { majoritySize } from '../../common/domain/quorum.ts';
 import type { NodeState, NodeView, RingView, StorageView } from '../status/node-service.ts';
 import type { StoreTotals } from '../../storage/register-store.ts';
 

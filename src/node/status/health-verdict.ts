@@ -2,7 +2,7 @@
  * Decides the cluster's health from the layout and the members' reports. The status API, the CLI, the console and the
  * metrics all show this one result. Source: protocol#health; docs/operations/health.md.
  */
-import { isMajority } from '../../cluster/layout/next-layout.ts';
+import { hasQuorum, isMajority } from '../../common/domain/quorum.ts';
 import { findReplicaSets, getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
 import { isRemoved, isShardRecipient } from '../../cluster/ring/placement.ts';
 import type { CodingJson } from '../../common/domain/api-types.ts';
@@ -15,14 +15,7 @@ import { describeConflict, type ClusterConflict } from './cluster-conflict.ts';
 import { countLostItems } from './lost-item-pages.ts';
 import type { HealthCause, Liveness, RingView } from './node-service.ts';
 import { buildCodingView } from './shard-health.ts';
-import {
-  computeTolerance,
-  findMaxDataShards,
-  hasQuorum,
-  isFull,
-  isRangeAvailable,
-  type Tolerance,
-} from './tolerance.ts';
+import { computeTolerance, findMaxDataShards, isFull, isRangeAvailable, type Tolerance } from './tolerance.ts';
 
 export interface HealthInput {
   /** Null if this node has not joined a cluster. */

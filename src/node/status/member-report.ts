@@ -3,7 +3,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { getRestoreId, SALVAGE_AUTHOR } from '../../common/domain/restore.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { describeRemovalGuard, type DownMember, type RemovalDecision } from '../../cluster/layout/automatic-removal.ts';
-import { isMajority } from '../../cluster/layout/next-layout.ts';
+import { isMajority } from '../../common/domain/quorum.ts';
 import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
 import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
 

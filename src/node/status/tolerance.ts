@@ -12,6 +12,7 @@ import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { getRingSize, type Position } from '../../common/domain/ring-position.ts';
 import { isAtLeast } from '../../common/domain/space-level.ts';
+import { hasQuorum, majoritySize } from '../../common/domain/quorum.ts';
 import type { Gap } from '../../rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { getWholeRingGap } from './gaps.ts';
@@ -91,10 +92,6 @@ export function isRangeAvailable(sets: ReplicaSets, dataShards: number, isCounte
   return hasQuorum(sets, isCounted) && sets.old.filter(isCounted).length >= Math.min(dataShards, sets.old.length);
 }
 
-export function hasQuorum(sets: ReplicaSets, isCounted: NodeFilter): boolean {
-  return [sets.old, sets.new].every((set) => set.filter(isCounted).length >= countMajority(set.length));
-}
-
 export function isFull(report: MemberReport | undefined): boolean {
   return report !== undefined && (report.isIndexFull || isAtLeast(report.space, 'full'));
 }
@@ -145,7 +142,7 @@ function listDataMargins(
   const complete = isCompared ? holders.filter((nodeId) => !behind.has(nodeId)) : [];
   // A restart forgets which ranges a node had yet to rebuild, and a rebalance may end with only k shards (C5).
   const hasSpareShard = dataShards > 1 && !holders.some((nodeId) => reports.get(nodeId)?.isCatchingUp);
-  const acknowledged = Math.min(old.length, Math.max(countMajority(old.length), dataShards + Number(hasSpareShard)));
+  const acknowledged = Math.min(old.length, Math.max(majoritySize(old.length), dataShards + Number(hasSpareShard)));
   return [
     { members: complete, spare: complete.length - dataShards },
     { members: holders, spare: acknowledged - (old.length - holders.length) - dataShards },
@@ -157,7 +154,7 @@ function listVoteMargins({ reports, behind, newcomers }: ToleranceInput, set: re
   const serving = set.filter((nodeId) => reports.get(nodeId)?.isServing === true || newcomers.has(nodeId));
   const voters = serving.filter((nodeId) => !behind.has(nodeId) || !isFull(reports.get(nodeId)));
   return [
-    { members: voters, spare: voters.length - countMajority(set.length) },
+    { members: voters, spare: voters.length - majoritySize(set.length) },
     { members: serving, spare: serving.length - set.length },
   ];
 }
@@ -199,8 +196,4 @@ function getNewDataShards(layout: Layout): number {
 function listStoredDataShards({ code }: Layout, reports: Reports): readonly number[] {
   if (code === undefined) return [];
   return [...new Set([...reports.values()].flatMap(({ bodies }) => bodies.byCode.map(({ dataShards }) => dataShards)))];
-}
-
-function countMajority(size: number): number {
-  return Math.floor(size / 2) + 1;
 }

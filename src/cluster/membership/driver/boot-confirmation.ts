@@ -9,6 +9,7 @@
  */
 import type { NodeId } from '../../../common/domain/ids.ts';
 import type { Layout } from '../../../common/domain/layout.ts';
+import { majoritySize } from '../../../common/domain/quorum.ts';
 import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import type { Clock, Timer } from '../../../common/ports/clock.ts';
 import type { BootPosition } from '../../../rpc/protocol/message.ts';
@@ -65,7 +66,7 @@ export class BootConfirmation {
     // Members in state `lost` are down and being removed, so they are excluded from the majority.
     const members = (this.#deps.layout()?.members ?? []).filter((m) => m.state !== 'lost');
     const confirmed = members.filter((m) => this.#confirmedBy.has(m.nodeId)).length;
-    return { confirmed, needed: Math.floor(members.length / 2) + 1 };
+    return { confirmed, needed: majoritySize(members.length) };
   }
 
   #requestConfirmations(): void {

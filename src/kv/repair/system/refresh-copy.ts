@@ -10,7 +10,7 @@ import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { isLostRecord } from '../../../common/domain/lost-record.ts';
 import { SYSTEM_POSITION } from '../../../common/domain/partition.ts';
 import type { SliceDigest, SystemRecord } from '../../../common/encoding/system-record-encoding.ts';
-import { majoritySize } from '../../register/joint-quorum.ts';
+import { majoritySize } from '../../../common/domain/quorum.ts';
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
 import { findReplicaSets } from '../../../cluster/ring/placement.ts';
 import type { CopySummary, SystemCopyFile } from '../../../storage/system-copy-file.ts';

@@ -27,7 +27,7 @@ import {
   startProposal,
   type ProposerState,
 } from '../../../../src/cluster/layout/layout-paxos-proposer.ts';
-import { isMajority } from '../../../../src/cluster/layout/next-layout.ts';
+import { isMajority } from '../../../../src/common/domain/quorum.ts';
 import { findMember } from '../../../../src/cluster/ring/placement.ts';
 import { planScopeLayout, type LayoutPaxosScope } from './layout-paxos-scope.ts';
 import { Interner } from './interner.ts';

@@ -13,7 +13,8 @@
  */
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
-import { JointQuorum, majoritySize, listAllReplicas, getVotingSets } from '../../../../src/kv/register/joint-quorum.ts';
+import { majoritySize } from '../../../../src/common/domain/quorum.ts';
+import { JointQuorum, listAllReplicas, getVotingSets } from '../../../../src/kv/register/joint-quorum.ts';
 import type { AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import type { ModelOp } from '../checkers/object-model.ts';
 import {

@@ -16,7 +16,7 @@ import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
 import { EMPTY_UPDATE, type LayoutUpdate } from '../../../../src/cluster/layout/layout-update.ts';
-import { isMajority } from '../../../../src/cluster/layout/next-layout.ts';
+import { isMajority } from '../../../../src/common/domain/quorum.ts';
 import { MEMBERSHIP_TIMES } from '../../../../src/cluster/membership/membership-options.ts';
 import { findMember } from '../../../../src/cluster/ring/placement.ts';
 import { SlotChecker } from '../checkers/slots.ts';

@@ -5,7 +5,7 @@
 import { findMember, findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { getNamePosition } from '../../../../src/common/domain/hasher.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { majoritySize } from '../../../../src/kv/register/joint-quorum.ts';
+import { majoritySize } from '../../../../src/common/domain/quorum.ts';
 import { between, chance, pick, type SimRandom } from '../sim-random.ts';
 import type { Simulation } from '../simulation.ts';
 import type { MemoryClients } from './memory-clients.ts';

@@ -7,12 +7,13 @@ import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, RecoveryRecord } from '../../../../src/common/domain/layout.ts';
 import { SYSTEM_POSITION } from '../../../../src/common/domain/partition.ts';
+import { isMajority } from '../../../../src/common/domain/quorum.ts';
 import { BinaryReader } from '../../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
 import { readLayout, writeLayout } from '../../../../src/common/encoding/layout-encoding.ts';
 import { planAdoption } from '../../../../src/cluster/layout/adoption.ts';
 import { compareLineage } from '../../../../src/cluster/layout/lineage.ts';
-import { isMajority, planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
+import { planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
 import {
   assessRecovery,
   describeRecoveryCost,

@@ -1,8 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import { majoritySize } from '../../../../src/common/domain/quorum.ts';
 import {
   JointQuorum,
-  majoritySize,
   listAllReplicas,
   getVotingSets,
   type ReplicaSets,
