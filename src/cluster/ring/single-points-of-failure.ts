@@ -1,4 +1,5 @@
 /** Finds the zones and machines whose loss alone would cost a quorum or coded data. Source: protocol#placement. */
+import { getDataShardsFor } from '../../common/domain/domain-survival.ts';
 import { formatCode, getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -75,8 +76,10 @@ function findShardDomains(
   groups: readonly (readonly NodeId[])[],
   code: ErasureCode,
 ): SinglePointsOfFailure {
+  const coded = { ...layout, code };
+  // `listProtectedDomains` would visit every member for each range.
   return findDomains(layout, groups, (group, getDomain) => {
-    const spareShards = Math.max(code.parityShards, group.length - code.dataShards);
+    const spareShards = group.length - getDataShardsFor(coded, group.length);
     return [...Map.groupBy(group, getDomain).values()].filter(({ length }) => length > spareShards).flat();
   });
 }
