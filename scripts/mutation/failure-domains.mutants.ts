@@ -10,6 +10,9 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/register/write-operation.ts', TESTS, [
     ['a rejected ACCEPT counts as an unusable replica', 'this.#rejecters.includes(id)', 'false'],
   ]),
+  ...createMutants('src/kv/replication/quorum-write.ts', TESTS, [
+    ['the status misses a write that one host could lose', 'this.#reportIfUnprotected(round)', 'void round'],
+  ]),
   ...createMutants(
     'src/cluster/layout/next-layout.ts',
     ['test/unit/cluster/layout/domain-catch-up.test.ts'],

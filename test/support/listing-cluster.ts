@@ -168,7 +168,7 @@ export class ListingCluster {
         findRecoded: () => Promise.resolve(null),
       },
       options: OPTIONS,
-      repair: { onMissedWrite: () => undefined, onReadRepair: () => undefined },
+      repair: { onMissedWrite: () => undefined, onUnprotectedWrite: () => undefined, onReadRepair: () => undefined },
     };
     const deadline = plusMs(clock.monotonicNow(), OPTIONS.operationTimeoutMs);
     const lister = new Lister(context, (name) => this.#read(name), OPTIONS.listingsMax);

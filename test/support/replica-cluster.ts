@@ -292,6 +292,7 @@ export class ReplicaCluster {
         onMissedWrite: (missedBy, name, accepted, cause) => {
           this.missed.push({ seenBy: id, missedBy, name, accepted, cause });
         },
+        onUnprotectedWrite: () => undefined,
         onReadRepair: () => undefined,
       };
       const coordinator = new Coordinator(

@@ -24,7 +24,7 @@ import { isLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
 import { KEEP, type NotApplied, type RegisterState } from '../../common/domain/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/stored-object.ts';
-import { JointQuorum, getVotingSets, type ReplicaSets } from './joint-quorum.ts';
+import { JointQuorum, getVotingSets, listAllReplicas, type ReplicaSets } from './joint-quorum.ts';
 import {
   buildNoOpTombstone,
   buildRecord,
@@ -281,6 +281,17 @@ export class WriteOperation {
     // A replica that rejects a ballot is usable, and will accept a higher one.
     this.#phase = 'idle';
     return { kind: 'retry', conflictingBallot: this.#conflictingBallot };
+  }
+
+  /** Whether the value is chosen, but has yet to reach a replica outside some domain. */
+  get isWaitingForDomains(): boolean {
+    return this.#phase === 'accepting' && this.#accepts.isReached;
+  }
+
+  /** Treats every replica as stalled for the rest of this round, which then needs only a quorum. */
+  stopWaitingForDomains(): WriteStep {
+    this.#protection = { ...this.#protection, stalled: new Set(listAllReplicas(this.#replicaSets)) };
+    return this.#phase === 'accepting' ? this.#checkAccepts() : WAIT;
   }
 
   /** Whether the value could be chosen within one domain, and has yet to reach a replica outside it like this one. */

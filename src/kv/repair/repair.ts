@@ -10,7 +10,7 @@
 import type { Transfers } from '../bodies/transfers.ts';
 import { ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
-import type { MonotonicMs } from '../../common/domain/instant.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { LostItems } from '../../common/domain/lost-items.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
@@ -141,6 +141,8 @@ export class Repair {
   readonly #hintSender: HintSender;
   readonly tombstoneGc: TombstoneGc;
   readonly #source: RepairSource;
+  /** When a write was last acknowledged without each member, although a host or zone depends on it. */
+  readonly #unprotectedAt = new Map<NodeId, MonotonicMs>();
   #hintLostAt: MonotonicMs | null = null;
 
   constructor(deps: RepairDeps, options: RepairOptions) {
@@ -260,6 +262,20 @@ export class Repair {
   readonly onMissedWrite = (nodeId: NodeId, name: string, accepted: Ballot, cause: HintCause): void => {
     this.#hintSender.addHint(nodeId, name, accepted, cause);
   };
+
+  /** Stores a hint even if the replica may yet accept the write, so that it stays counted until it has. */
+  readonly onUnprotectedWrite = (nodeId: NodeId, name: string, accepted: Ballot): void => {
+    this.#unprotectedAt.set(nodeId, this.#scope.clock.monotonicNow());
+    this.#hintSender.addHint(nodeId, name, accepted, 'write');
+  };
+
+  /** Lists the members for which `onUnprotectedWrite` was called within `maxAgeMs`, and forgets the others. */
+  listUnprotectedTargets(maxAgeMs: number): readonly NodeId[] {
+    const now = this.#scope.clock.monotonicNow();
+    for (const [nodeId, at] of this.#unprotectedAt)
+      if (elapsedMs(at, now) > maxAgeMs) this.#unprotectedAt.delete(nodeId);
+    return [...this.#unprotectedAt.keys()];
+  }
 
   readonly onReadRepair = (isOk: boolean): void => {
     this.#metrics.recordReadRepair(isOk);

@@ -76,6 +76,8 @@ export interface LargeBodies {
 export interface RepairListener {
   /** Reports that a replica did not accept a committed write, or that a read found the replica stale. */
   readonly onMissedWrite: (nodeId: NodeId, name: string, accepted: Ballot, cause: 'write' | 'read') => void;
+  /** Reports that an acknowledged write does not survive some host or zone until this replica has it (C1). */
+  readonly onUnprotectedWrite: (nodeId: NodeId, name: string, accepted: Ballot) => void;
   /** Reports the result of a write-back triggered by a read. */
   readonly onReadRepair: (isOk: boolean) => void;
 }

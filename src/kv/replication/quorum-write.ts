@@ -14,8 +14,9 @@
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import { ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { survivesLoss, type FailureDomain } from '../../common/domain/domain-survival.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import { plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/stored-object.ts';
@@ -99,6 +100,9 @@ interface Round {
   readonly sets: ReplicaSets;
   readonly position: Position;
   readonly ballot: Ballot;
+  readonly startedAt: MonotonicMs;
+  /** The hosts and zones whose loss the write should survive (C1). */
+  readonly domains: readonly FailureDomain[];
   /**
    * Replicas with which the layout (cluster configuration) was exchanged. At most one exchange per replica and round.
    */
@@ -117,6 +121,7 @@ interface Round {
 
 /** A slow disk can take several call timeouts to sync a promise and then the record. */
 const MAX_ACCEPT_ATTEMPTS = 3;
+const MAX_BACKLOG_WAIT_MS = 250;
 
 export class QuorumWrite {
   readonly #context: OperationContext;
@@ -176,6 +181,8 @@ export class QuorumWrite {
       sets,
       position,
       ballot,
+      startedAt: clock.monotonicNow(),
+      domains: this.#protect(view, sets, position),
       layoutSentTo: null,
       unreachableReplicas: null,
       outOfSpaceReplicas: null,
@@ -187,7 +194,6 @@ export class QuorumWrite {
     };
     this.#round = round;
     this.#attempt++;
-    this.#protect(round);
     this.#operation.begin(ballot, sets, view.unreachable, this.#task.firstSent, (id) => isRemoved(layout, id));
     const { name, origin } = this.#task;
     const { intent } = this.#operation;
@@ -200,16 +206,39 @@ export class QuorumWrite {
     for (const id of rankReplicas(view, sets)) this.#prepare(round, id, sent);
   }
 
-  #protect({ view, sets, position }: Round): void {
-    if (this.#operation.intent.kind !== 'update') return;
+  /** Applies the rule for hosts and zones to the next round, and returns the domains that it covers. */
+  #protect(view: ClusterView, sets: ReplicaSets, position: Position): readonly FailureDomain[] {
+    if (this.#operation.intent.kind !== 'update') return [];
     const { rules, stalledReplicas } = this.#context;
     const file = Buffer.isBuffer(this.#body) ? null : this.#body;
     // Like its upload, a recode does not depend on departing replicas.
     const needed = file?.isRecode === true ? { ...sets, old: sets.new } : sets;
-    const domains = file?.skipsDomains === true ? [] : listWriteDomains(view, needed, position, rules);
-    // The last write of a backlog waits again, and so protects the key's final value.
-    const stalled = this.#task.isBacklogged() ? new Set(sets.all) : stalledReplicas;
-    this.#operation.protect({ domains, stalled });
+    const domains = listWriteDomains(view, needed, position, rules);
+    this.#operation.protect({ domains: file?.skipsDomains === true ? [] : domains, stalled: stalledReplicas });
+    return domains;
+  }
+
+  /** Gives up on replicas that take twice as long as the quorum. The last write of a backlog waits for them again. */
+  #limitWait(round: Round): void {
+    const { clock, timers } = this.#context;
+    const waitMs = elapsedMs(round.startedAt, clock.monotonicNow());
+    timers.after(Math.min(waitMs, MAX_BACKLOG_WAIT_MS), () => {
+      if (round === this.#round) this.#executeStep(round, this.#operation.stopWaitingForDomains());
+    });
+  }
+
+  /** Makes the status count a write that is acknowledged although it would not survive a domain, for any reason. */
+  #reportIfUnprotected({ domains, ballot }: Round): void {
+    const { chosenBy } = this.#operation;
+    const hasAccepted = (id: NodeId): boolean => chosenBy.includes(id);
+    const file = Buffer.isBuffer(this.#body) ? null : this.#body;
+    // Otherwise, the promises have already shown enough shards.
+    const required = file?.skipsDomains === true ? (file.descriptor.dataShards ?? 1) : 1;
+    for (const domain of domains) {
+      if (survivesLoss(domain, hasAccepted, required)) continue;
+      for (const id of domain.outside)
+        if (!hasAccepted(id)) this.#context.repair.onUnprotectedWrite(id, this.#name, ballot);
+    }
   }
 
   #prepare(round: Round, id: NodeId, request: PrepareRequest): void {
@@ -308,6 +337,7 @@ export class QuorumWrite {
   #executeStep(round: Round, step: WriteStep): void {
     switch (step.kind) {
       case 'wait':
+        if (this.#operation.isWaitingForDomains && this.#task.isBacklogged()) this.#limitWait(round);
         return;
       case 'accept': {
         if (this.#abortIfClientDisconnected(round.isFirstProposal)) return;
@@ -344,6 +374,7 @@ export class QuorumWrite {
         this.#context.retries.recordSuccess();
         this.#recordWriteMetric(round);
         for (const id of round.missed ?? []) this.#hintMissedWrite(round, id);
+        if (step.result.kind === 'applied') this.#reportIfUnprotected(round);
         this.#finish({
           kind: 'completed',
           result: step.result,

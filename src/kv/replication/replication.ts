@@ -151,6 +151,9 @@ export class Replication {
           onMissedWrite: (...args) => {
             getRepairListener().onMissedWrite(...args);
           },
+          onUnprotectedWrite: (...args) => {
+            getRepairListener().onUnprotectedWrite(...args);
+          },
           onReadRepair: (isOk) => {
             getRepairListener().onReadRepair(isOk);
           },

@@ -2,7 +2,7 @@
 import { findReplicasOf, getAllReplicaSets } from '../../cluster/ring/placement.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import type { FsckResultsJson } from '../../common/domain/api-types.ts';
-import type { Epoch } from '../../common/domain/ids.ts';
+import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
@@ -38,6 +38,11 @@ export type FsckSource = () => Pick<FsckResultsJson, 'damaged' | 'lastRun'> | nu
 /** Hints and key repairs also arise under normal load, but then they are few and complete well within this time. */
 const REPAIR_GRACE_MS = 5_000;
 const REPAIR_GRACE_KEYS = 1_000;
+/**
+ * A write that does not survive a host gets no grace. Its coordinator reports the replica that lacks it, until first
+ * the hint and then the key's repair would be overdue.
+ */
+const UNPROTECTED_WRITE_MS = 2 * REPAIR_GRACE_MS + 1_000;
 /** A rebuild this short is normal: an ACCEPT can overtake the upload or link of its shard. */
 const REBUILD_GRACE_MS = 500;
 /** How long a reply waits for a requested anti-entropy pass or the first read of the fsck results. Both are quick. */
@@ -241,12 +246,15 @@ export class LocalReporter {
     const getAgeMs = (at: MonotonicMs): number => Math.round(elapsedMs(at, now));
     const isBacklog = (count: number, ageMs: number): boolean => count > REPAIR_GRACE_KEYS || ageMs > REPAIR_GRACE_MS;
     const wallNow = this.#clock.wallNow();
+    const hasOverdueHints = (nodeId: NodeId): boolean =>
+      isBacklog(hints.countForNode(nodeId), wallNow - (hints.getOldestAt(nodeId) ?? wallNow));
+    const targets = new Set([
+      ...repair.listUnprotectedTargets(UNPROTECTED_WRITE_MS),
+      ...hints.nodes().filter(hasOverdueHints),
+    ]);
     return {
       overdueKeys: isBacklog(keys.pendingCount, keys.oldestAgeMs ?? 0) ? keys.pendingCount : 0,
-      overdueHintTargets: hints
-        .nodes()
-        .filter((nodeId) => isBacklog(hints.countForNode(nodeId), wallNow - (hints.getOldestAt(nodeId) ?? wallNow)))
-        .slice(0, MAX_REPORT_LIST_LENGTH),
+      overdueHintTargets: [...targets].slice(0, MAX_REPORT_LIST_LENGTH),
       syncAgeMs: syncedAt === null ? null : getAgeMs(syncedAt),
       hintLossAgeMs: Math.min(
         ...[this.#hintsVoidedAt, repair.hintLostAt].map((at) => (at === null ? NEVER_MS : getAgeMs(at))),

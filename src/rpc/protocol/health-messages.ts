@@ -35,7 +35,7 @@ const reportHead = field.struct({
   overdueKeys: field.u32,
   /** Whether the node is running anti-entropy after an outage, or has yet to restore or read the system records. */
   isCatchingUp: field.bool,
-  /** The members for which this node holds overdue hints. */
+  /** The members for which this node holds overdue hints, or that may lack a write on which a host depends. */
   overdueHintTargets: nodeIds,
   /** The members that this node cannot reach, or to which it cannot open another connection. */
   unreachable: nodeIds,

@@ -1,7 +1,7 @@
 /** C1 for hosts and zones, and the share of a slow disk. */
 import { describe, expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { HLC_STEPS_PER_MS, ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
+import { compareBallots, HLC_STEPS_PER_MS, ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
 import { DhtError } from '../../../src/common/domain/error-catalog.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
 import type { Registers } from '../../../src/common/domain/register-update.ts';
@@ -102,6 +102,24 @@ async function makeSlow({ scenario, last }: Cast): Promise<void> {
   await scenario.sleep(10_000);
 }
 
+/** Returns how many hosts the status claims to spare, once its cached reports have expired. */
+async function fetchSpareHosts({ scenario, entry }: Cast): Promise<number> {
+  const { service } = scenario.getInstance(entry);
+  await scenario.sleep(300);
+  await service.refreshReports();
+  return service.ring().tolerance.hosts.losses;
+}
+
+/** Whether the last node lacks the value that the first has. */
+function isLastBehind({ scenario, entry, last }: Cast): boolean {
+  const [own, other] = [entry, last].map((node) => scenario.getSummary(node, 'x')?.version);
+  return compareBallots(other ?? ZERO_BALLOT, own ?? ZERO_BALLOT) < 0;
+}
+
+function queueWrites(cast: Cast, count: number): Promise<void>[] {
+  return Array.from({ length: count }, (_, i) => put(cast, `value ${i}`));
+}
+
 async function writeWithStalledDrive(cast: Cast): Promise<string> {
   const hold = cast.scenario.hold(({ kind }, _, to) => kind === 'stage' && to === cast.last.name);
   await put(cast);
@@ -200,6 +218,51 @@ describe('with two copies on one host', () => {
       const outcomes = await Promise.allSettled(Array.from({ length: 40 }, write));
       cast.last.setDiskLatency(null);
       expect(outcomes.filter(({ status }) => status === 'rejected')).toHaveLength(0);
+    }));
+
+  test('the status counts a write to a hot key that did not wait for the slow third disk', () =>
+    run(COPIES, {}, async (cast) => {
+      expect(await fetchSpareHosts(cast)).toBe(1);
+      cast.last.setDiskLatency(900);
+      const { clock } = cast.scenario.sim;
+      const writes = queueWrites(cast, 20);
+      await writes[17];
+      const startedMs = clock.nowMs();
+      await writes[18];
+      expect(clock.nowMs() - startedMs).toBeLessThan(900);
+      expect(await fetchSpareHosts(cast)).toBe(0);
+      await Promise.all(writes);
+      cast.last.setDiskLatency(null);
+    }));
+
+  test.each([
+    ['an inline', 'small'],
+    ['a large', TEXT.slice(0, 20_000)],
+  ])('the status counts %s object until the stalled third replica has it', (_, text) =>
+    run(COPIES, {}, async (cast) => {
+      const { scenario, last } = cast;
+      expect(await fetchSpareHosts(cast)).toBe(1);
+      const kinds = ['stage', 'prepare', 'accept', 'records'];
+      const hold = scenario.hold(({ kind }, from, to) => kinds.includes(kind) && [from, to].includes(last.name));
+      await put(cast, text);
+      const claims = new Set<number>();
+      for (let i = 0; i < 50; i++) claims.add(await fetchSpareHosts(cast));
+      expect(isLastBehind(cast)).toBe(true);
+      expect(claims).toEqual(new Set([0]));
+      hold.drop();
+      await scenario.waitUntil(() => !isLastBehind(cast), 'the third replica has the object');
+      expect(await fetchSpareHosts(cast)).toBe(1);
+    }),
+  );
+
+  test('a hot key still waits for a third disk that keeps up with the others', () =>
+    run(COPIES, {}, async (cast) => {
+      for (const node of cast.nodes) node.setDiskLatency(node === cast.last ? 120 : 100);
+      const startedMs = cast.scenario.sim.clock.nowMs();
+      await Promise.all(queueWrites(cast, 100));
+      expect(cast.scenario.sim.clock.nowMs() - startedMs).toBeGreaterThan(11_000);
+      for (const node of cast.nodes) node.setDiskLatency(null);
+      expect(await fetchSpareHosts(cast)).toBe(1);
     }));
 
   test('a short queue of writes still waits for a slow third disk', () =>
