@@ -56,6 +56,7 @@ export class KeyRepair {
   readonly #deps: KeyRepairDeps;
   readonly #options: KeyRepairOptions;
   readonly #queue: RetryQueue<ObjectKey, RepairCause>;
+  readonly #bodiless = new Set<ObjectKey>();
   #overflowedAt: MonotonicMs | null = null;
   #isScanning = false;
 
@@ -66,7 +67,12 @@ export class KeyRepair {
       {
         scope: deps.scope,
         jitter: deps.random,
-        attempt: async (key) => (await this.#repair(key)) === 'done',
+        attempt: async (key) => {
+          const isDone = (await this.#repair(key)) === 'done';
+          if (isDone || !this.#lacksBody(key)) this.#bodiless.delete(key);
+          else this.#bodiless.add(key);
+          return isDone;
+        },
         onAttempt: (isDone, cause) => deps.onAttempt(cause, isDone ? 'ok' : 'failed'),
       },
       options,
@@ -75,6 +81,11 @@ export class KeyRepair {
 
   get queue(): Pick<RetryQueue<ObjectKey, RepairCause>, 'size' | 'oldestAgeMs' | 'count' | 'getCause' | 'keys'> {
     return this.#queue;
+  }
+
+  /** The queued keys whose accepted record lacks its body. For the other keys, this replica has only missed a write. */
+  get bodiless(): ReadonlySet<ObjectKey> {
+    return this.#bodiless;
   }
 
   /** When a key was last turned away because the queue was full, or null if none was. */
@@ -86,6 +97,7 @@ export class KeyRepair {
   add(key: ObjectKey, cause: RepairCause, delayMs?: number): boolean {
     const isQueued = this.#queue.add(key, cause, delayMs);
     if (!isQueued) this.#overflowedAt = this.#deps.scope.clock.monotonicNow();
+    else if (cause === 'body' && this.#lacksBody(key)) this.#bodiless.add(key);
     return isQueued;
   }
 
@@ -120,6 +132,11 @@ export class KeyRepair {
   /** Retries all queued keys without waiting for their backoff. */
   retryNow(): void {
     for (const key of this.#queue.keys()) this.#queue.wake(key);
+  }
+
+  #lacksBody(key: ObjectKey): boolean {
+    const summary = this.#deps.store.getSummary(key);
+    return summary?.kind === 'object' && summary.bodyId !== null && !this.#isIntact(key, summary.bodyId);
   }
 
   /** An intact shard can belong to a lost body. */

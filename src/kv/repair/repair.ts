@@ -311,12 +311,17 @@ export class Repair {
 
   /** Lists the keys that are corrupt or lack their body, apart from the lost ones. Null if there are too many. */
   listDamagedKeys(): readonly ObjectKey[] | null {
-    const { queue } = this.#keys;
-    const scanCount = queue.count('body') === 0 ? 0 : queue.size;
-    if (scanCount + this.#corruptions.pendingCount > MAX_DAMAGED_KEYS) return null;
+    const { bodiless } = this.#keys;
+    if (bodiless.size + this.#corruptions.pendingCount > MAX_DAMAGED_KEYS) return null;
     const corrupt = this.#corruptions.pendingCount === 0 ? [] : this.#corruptions.queue.keys();
-    const bodiless = scanCount === 0 ? [] : [...queue.keys()].filter((key) => queue.getCause(key) === 'body');
     return [...corrupt, ...bodiless].filter((key) => this.#lostItems.get(key) === null);
+  }
+
+  /** Whether this replica has yet to accept a write because the download of its body has failed. */
+  get hasFailedDownloads(): boolean {
+    const { queue, bodiless } = this.#keys;
+    const count = queue.count('body');
+    return count > 0 && count > [...bodiless].filter((key) => queue.getCause(key) === 'body').length;
   }
 
   onAccepted(key: ObjectKey): void {

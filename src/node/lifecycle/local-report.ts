@@ -10,10 +10,10 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { AwaitedBody } from '../../kv/bodies/download.ts';
 import type { SystemRecords } from '../../kv/repair/system/system-records.ts';
 import type { PeerClient } from '../../rpc/peer/peer-client.ts';
-import { MAX_REPORT_LIST_LENGTH, type BodyState, type Gap } from '../../rpc/protocol/health-messages.ts';
+import { MAX_REPORT_LIST_LENGTH, type BodyState } from '../../rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
-import { getWholeRingGap, mergeGaps, toGaps } from '../status/gaps.ts';
+import { getWholeRingGap, summarizeGaps, toGaps } from '../status/gaps.ts';
 import { sampleLostItems } from '../status/lost-item-pages.ts';
 import { sumRebuildShare } from '../status/shard-health.ts';
 import type { ClusterConflicts } from './cluster-conflicts.ts';
@@ -90,7 +90,7 @@ export class LocalReporter {
 
   /** @param startsSync - Starts an anti-entropy pass, after any that is running but began too early. */
   async report(startsSync: boolean): Promise<MemberReport> {
-    const { repair, transfers, dials } = this.#components;
+    const { member, repair, transfers, dials } = this.#components;
     const undialable = this.#listUndialable();
     for (const peer of undialable) dials?.redial(peer);
     const { antiEntropy } = repair;
@@ -103,8 +103,11 @@ export class LocalReporter {
     const isPending = (): boolean =>
       isSyncPending() ||
       undialable.some((peer) => dials?.isRedialing(peer)) ||
+      // Only members are asked, so a node without a layout is about to adopt one.
+      member.driver.current() === null ||
       (this.#isServing && this.#getFsckResults() === null);
-    for (let waitedMs = 0; waitedMs < REPLY_WAIT_MS && isPending(); waitedMs += REPLY_POLL_MS)
+    // On a busy node, each sleep takes much longer than requested.
+    while (isPending() && elapsedMs(requestedAt, this.#clock.monotonicNow()) < REPLY_WAIT_MS)
       await transfers.sleeper.wait(REPLY_POLL_MS);
     return this.buildReport();
   }
@@ -141,7 +144,7 @@ export class LocalReporter {
       lostSample: sampleLostItems(this.#components.lostItems),
       stuckDeliveries: this.#components.countStuckDeliveries?.() ?? 0,
       bodies: this.#describeBodies(view),
-      gaps: view === null ? [] : this.#findGaps(view),
+      ...(view === null ? { gaps: [] } : this.#describeGaps(view)),
     };
   }
 
@@ -155,24 +158,33 @@ export class LocalReporter {
     );
   }
 
-  #findGaps(view: ClusterView): readonly Gap[] {
+  #describeGaps(view: ClusterView): Pick<MemberReport, 'gaps' | 'gapBitmap' | 'awaitsBody'> {
     const { store, repair, lostItems } = this.#components;
     const { layout, self } = view;
     const { keyBits } = layout;
     const damaged = repair.listDamagedKeys();
     // The repair queues are bounded, and are still filling after a restart.
     if (damaged === null || store.totals().missingShards > damaged.length + lostItems.count)
-      return [getWholeRingGap(keyBits)];
-    const positions = [...damaged, ...this.#listAwaitedShards(view)]
-      .filter((key) => lostItems.get(key) === null && findReplicasOf(layout, key).old.includes(self))
+      return { gaps: [getWholeRingGap(keyBits)] };
+    const awaited = this.#listAwaitedShards(view).filter((key) => lostItems.get(key) === null);
+    const lacksBody = (key: ObjectKey): boolean => {
+      const bodyId = store.getSummary(key)?.bodyId ?? null;
+      return bodyId !== null && !store.hasBody(key, bodyId);
+    };
+    const positions = [...damaged, ...awaited.filter(lacksBody)]
+      .filter((key) => findReplicasOf(layout, key).old.includes(self))
       .map((key) => getKeyPosition(key, keyBits));
     // A majority has the full copies of a gained range, as it has every write.
     const gained = layout.code === undefined ? new Set() : repair.catchUp.findGainedRanges(self);
     const ranges = getAllReplicaSets(layout).filter(({ end, old }) => gained.has(end) && old.includes(self));
-    return mergeGaps([
+    const gaps = [
       ...positions.map((position) => ({ first: position, last: position })),
       ...ranges.flatMap(({ from, end }) => toGaps({ from, to: end }, keyBits)),
-    ]);
+    ];
+    // A write that this node has not accepted is no gap: its acknowledgment did not rely on this node.
+    const isMissedWrite = (key: ObjectKey): boolean => !lacksBody(key) && !gained.has(findReplicasOf(layout, key).end);
+    const awaitsBody = repair.hasFailedDownloads || awaited.some(isMissedWrite);
+    return { ...summarizeGaps(layout, self, gaps), ...(awaitsBody && { awaitsBody }) };
   }
 
   #describeBodies(view: ClusterView | null): BodyState {

@@ -163,7 +163,7 @@ export class MembershipCommands {
   }
 
   async changeTopology(request: TopologyRequest): Promise<TopologyChangeJson> {
-    const input = await this.#status.fetchPreviewInput((request.code ?? 'none') !== 'none');
+    const input = await this.#status.fetchPreviewInput();
     const result = await changeTopology(this.#getLayoutChangeDeps(), request, input);
     const { outcome, epoch, replicationFactor, conversion } = result;
     if (outcome === 'applied')

@@ -205,16 +205,14 @@ export class StatusReporter {
     return previewChange(change, await this.fetchPreviewInput());
   }
 
-  /** @param setsCode - Whether the change sets an erasure code. */
-  async fetchPreviewInput(setsCode = false): Promise<ChangePreviewInput> {
+  async fetchPreviewInput(): Promise<ChangePreviewInput> {
     const { caller, collector } = this.#components;
     const view = this.requireClusterView();
     const capacity = await fetchCapacity(caller, view);
-    const hasCode = view.layout.code !== undefined;
     await collector.refresh();
     return {
       tolerance: this.getRingView().tolerance,
-      ...((hasCode || setsCode) && { reports: indexReports(collector.reports) }),
+      reports: indexReports(collector.reports),
       layout: view.layout,
       isUp: (nodeId) => isLive(this.liveness(nodeId)),
       isRestarting: (nodeId) => this.liveness(nodeId) === 'restarting',

@@ -11,20 +11,15 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { JoiningNode } from '../../cluster/layout/initial-layout.ts';
 import { planNextLayout, type LayoutPlanInput } from '../../cluster/layout/next-layout.ts';
 import { estimateReplicaBytes, findOverfilledMembers } from '../../cluster/layout/rebalance-space.ts';
-import {
-  findReplicaSets,
-  getAllReplicaSets,
-  getEffectiveReplicas,
-  type ReplicaSets,
-} from '../../cluster/ring/placement.ts';
+import { getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
 import { getRangeShare } from '../../cluster/ring/shares.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import type { ChangePreview, MemberCapacity, ChangeRequest } from './node-service.ts';
-import { findMaxDataShards, isRangeAvailable } from './tolerance.ts';
+import { findBehindMembers } from './health-verdict.ts';
+import { computeShareAtRisk, countCompleteReplicas } from './tolerance.ts';
 
 /** Assumed streaming rate until one has been measured. Typical of a slow disk or a shared gigabit link. */
 export const DEFAULT_STREAM_BYTES_PER_SECOND = 20 * 2 ** 20;
@@ -49,7 +44,7 @@ export interface ChangePreviewInput {
   readonly isRestarting?: (nodeId: NodeId) => boolean;
   /** Capacity of the members that replied. */
   readonly capacity: ReadonlyMap<NodeId, MemberCapacity>;
-  /** The status reports of the members that replied. Present only if the cluster has or is to get a code. */
+  /** The status reports of the members that replied. The risks count no other member. */
   readonly reports?: ReadonlyMap<NodeId, MemberReport>;
   /** Of the cluster as it is now. */
   readonly tolerance?: ToleranceJson;
@@ -228,26 +223,21 @@ function describeRisks(
     return [
       'Some data is not known to be available. A node that is down may have the rest: restart it, and keep its disk.',
     ];
-  const dataShards = findMaxDataShards(layout, reports);
-  const sets = getAllReplicaSets(transitionalLayout);
-  const replicas = Math.min(...sets.map(({ old }) => old.filter(isUp).length));
+  const running = new Map([...reports].filter(([nodeId]) => isUp(nodeId)));
+  const newcomers = new Set(change.kind === 'add' ? [change.joiningNode.nodeId] : []);
+  const evidence = { layout, reports: running, behind: findBehindMembers(layout, running), newcomers };
+  const replicas = Math.min(
+    ...getAllReplicaSets(transitionalLayout).map(({ old }) => old.filter(isUp).length),
+    countCompleteReplicas(evidence),
+  );
+  const percent = Math.ceil(100 * computeShareAtRisk({ ...evidence, layout: transitionalLayout }));
   const risks = [
     `During the rebalance, each object has at least ${replicas} ${replicas === 1 ? 'replica' : 'replicas'}` +
       (replicas < getEffectiveReplicas(layout) ? ', below the replication factor.' : '.'),
+    percent === 0
+      ? 'If one more node fails during the rebalance, all data remains available.'
+      : `If one more node fails during the rebalance, up to ${percent}% of the data is unavailable until it returns.`,
   ];
-  const isUpDuringChange = (nodeId: NodeId): boolean =>
-    isUp(nodeId) || (change.kind === 'add' && nodeId === change.joiningNode.nodeId);
-  // Almost every request needs the system records, so their outage affects all ranges.
-  const isSystemAtRisk =
-    countWorstCaseUnavailable([findReplicaSets(transitionalLayout, SYSTEM_POSITION)], 1, isUpDuringChange) > 0;
-  const worstCase = isSystemAtRisk ? sets.length : countWorstCaseUnavailable(sets, dataShards, isUpDuringChange);
-  const bestCase = tolerance?.drives.outages === 0 ? 'some data may be unavailable' : 'all data remains available';
-  risks.push(
-    worstCase === 0
-      ? `If one more node fails during the rebalance, ${bestCase}.`
-      : `If one more node fails during the rebalance, up to ${Math.ceil((worstCase / sets.length) * 100)}% of the ` +
-          'data is unavailable until it returns.',
-  );
   const nodeCount = layout.members.length + { add: 1, remove: -1, update: 0 }[change.kind];
   if (nodeCount < layout.replicas)
     risks.push(`Afterward, ${nodeCount} nodes hold ${nodeCount} replicas, below the replication factor.`);
@@ -257,23 +247,4 @@ function describeRisks(
         'If one fails, there is no spare node to re-replicate to.',
     );
   return risks;
-}
-
-/** Returns the worst-case number of token ranges without a quorum or k shards after one more node fails. */
-function countWorstCaseUnavailable(
-  sets: readonly ReplicaSets[],
-  dataShards: number,
-  isUp: (nodeId: NodeId) => boolean,
-): number {
-  const unavailableByFailedNode = new Map<NodeId, number>();
-  let unavailableCount = 0;
-  for (const range of sets) {
-    const live = range.all.filter(isUp);
-    if (!isRangeAvailable(range, dataShards, isUp)) unavailableCount++;
-    else
-      for (const failedNode of live)
-        if (!isRangeAvailable(range, dataShards, (nodeId) => nodeId !== failedNode && isUp(nodeId)))
-          unavailableByFailedNode.set(failedNode, (unavailableByFailedNode.get(failedNode) ?? 0) + 1);
-  }
-  return unavailableCount + Math.max(0, ...unavailableByFailedNode.values());
 }

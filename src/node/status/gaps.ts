@@ -1,6 +1,10 @@
 /** Summarizes where on the ring a node lacks data, within the size of a report. Source: protocol#tolerance. */
+import { findReplicaSets, getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
 import { getRingSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
 import { MAX_GAPS, type Gap } from '../../rpc/protocol/health-messages.ts';
+import type { MemberReport } from '../../rpc/protocol/message.ts';
 
 export function getWholeRingGap(keyBits: number): Gap {
   return { first: 0 as Position, last: (getRingSize(keyBits) - 1) as Position };
@@ -12,6 +16,31 @@ export function toGaps({ from, to }: TokenRange, keyBits: number): readonly Gap[
   const first = (from + 1) as Position;
   if (from < to) return [{ first, last: to }];
   return [{ ...ring, last: to }, ...(first > ring.last ? [] : [{ ...ring, first }])];
+}
+
+/** @param gaps - Each lies within one token range. */
+export function summarizeGaps(
+  layout: Layout,
+  self: NodeId,
+  gaps: readonly Gap[],
+): Pick<MemberReport, 'gaps' | 'gapBitmap'> {
+  if (gaps.length <= MAX_GAPS) return { gaps: mergeGaps(gaps) };
+  const affected = new Set(gaps.map(({ first }) => findReplicaSets(layout, first).end));
+  const bits: number[] = [];
+  for (const [i, { end }] of listOwnRanges(layout, self).entries())
+    bits[i >> 3] = (bits[i >> 3] ?? 0) | (Number(affected.has(end)) << (i & 7));
+  return { gaps: mergeGaps(gaps), gapBitmap: { epoch: layout.epoch, bits } };
+}
+
+/** Returns the end tokens of the ranges in which the node lacks nothing, although its merged gaps may cover them. */
+export function findGaplessRanges(layout: Layout, { nodeId, gapBitmap }: MemberReport): ReadonlySet<Position> {
+  if (gapBitmap?.epoch !== layout.epoch) return new Set();
+  const isGapless = (i: number): boolean => ((gapBitmap.bits[i >> 3] ?? 0xff) & (1 << (i & 7))) === 0;
+  return new Set(listOwnRanges(layout, nodeId).flatMap(({ end }, i) => (isGapless(i) ? [end] : [])));
+}
+
+function listOwnRanges(layout: Layout, nodeId: NodeId): readonly ReplicaSets[] {
+  return getAllReplicaSets(layout).filter(({ old }) => old.includes(nodeId));
 }
 
 /** Covers the gaps with at most MAX_GAPS, in ring order, by joining those that are closest to each other. */

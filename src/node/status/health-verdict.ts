@@ -104,13 +104,13 @@ export function isStandalone({ layout, expectsPeers }: Pick<HealthInput, 'layout
 
 function describeCluster(input: HealthInput, layout: Layout): Cluster {
   const { reports, liveness, self } = input;
-  // A member that is alive but silent is not named as down, although the tolerance does not count it.
-  const isUp = (nodeId: NodeId): boolean => reports.get(nodeId)?.isServing ?? liveness(nodeId) === 'alive';
-  const unverified = findUnverifiedMembers(layout, reports).map(({ nodeId }) => nodeId);
-  const behind = new Set([...findLaggingMembers(reports), ...unverified]);
   const newcomers = new Set(
     layout.members.flatMap(({ nodeId, state }) => (state === 'joining' && liveness(nodeId) === 'alive' ? nodeId : [])),
   );
+  // A member that is alive but silent is not named as down, although the tolerance does not count it.
+  const isUp = (nodeId: NodeId): boolean =>
+    newcomers.has(nodeId) || (reports.get(nodeId)?.isServing ?? liveness(nodeId) === 'alive');
+  const behind = findBehindMembers(layout, reports);
   const tolerance = computeTolerance({ layout, reports, behind, newcomers, self });
   const coding = buildCodingView({ layout, reports, isUp, tolerance });
   return { ...input, layout, isUp, behind, dataShards: findMaxDataShards(layout, reports), tolerance, coding };
@@ -123,6 +123,12 @@ function isAvailableHere(cluster: Cluster): boolean {
   if (!tolerance.isAvailable || lostPeers.length === 0) return tolerance.isAvailable;
   const reached = new Map([...reports].filter(([nodeId]) => !lostPeers.includes(nodeId)));
   return computeTolerance({ ...cluster, reports: reached, newcomers: new Set() }).isAvailable;
+}
+
+/** Returns the serving members that may lack recent writes. */
+export function findBehindMembers(layout: Layout, reports: HealthInput['reports']): ReadonlySet<NodeId> {
+  const unverified = findUnverifiedMembers(layout, reports).map(({ nodeId }) => nodeId);
+  return new Set([...findLaggingMembers(reports), ...unverified]);
 }
 
 function findLaggingMembers(reports: HealthInput['reports']): ReadonlySet<NodeId> {
@@ -332,7 +338,7 @@ function checkVoters(cluster: Cluster): HealthCause | null {
 }
 
 function checkSilentMembers({ layout, reports, isUp }: Cluster): HealthCause | null {
-  const nodes = listNames(layout, (nodeId) => isUp(nodeId) && !reports.has(nodeId));
+  const nodes = listNames(layout, (nodeId) => isUp(nodeId) && reports.get(nodeId)?.isServing !== true);
   if (nodes.length === 0) return null;
   return {
     code: 'node-not-reporting',
@@ -445,16 +451,19 @@ function checkMissingWrites({ layout, behind }: Cluster): HealthCause | null {
   };
 }
 
-/** Anti-entropy skips moving ranges, so nothing can show before the end of a rebalance that they are complete. */
 function checkLostRepairs(cluster: Cluster): HealthCause | null {
-  if (cluster.coding === null || cluster.layout.phase !== 'moving') return null;
+  const { unverifiedRecipients, drives } = cluster.tolerance;
+  if (cluster.coding === null || unverifiedRecipients.size === 0) return null;
+  const recipients = formatNames(listNames(cluster.layout, (nodeId) => unverifiedRecipients.has(nodeId)));
   return checkReports(
     cluster,
     'shards-unverified',
     ({ bodies }) => bodies.hasLostRepairs,
     (nodes) => ({
-      summary: `${formatNames(nodes)} restarted or dropped repairs during the rebalance, so shards may be missing.`,
-      nextStep: 'Wait for the rebalance to finish. Do not stop another node until then.',
+      summary:
+        `${formatNames(nodes)} restarted or dropped repairs during the rebalance, ` +
+        `so ${recipients} may lack new shards.`,
+      nextStep: `Wait for the rebalance to finish.${drives.outages === 0 ? ' Do not stop another node until then.' : ''}`,
     }),
   );
 }

@@ -29,6 +29,8 @@ const COLLECTOR_COUNT = 3;
 const REPORT_TIMEOUT_MS = 1_000;
 /** Covers the two rounds of a poll. */
 const COLLECTOR_TIMEOUT_MS = 2_500;
+const DIRECT_TIMEOUT_MS = 2_000;
+const MAX_DIRECT_REPORTS = 8;
 /** A poll is reused for this long per member, which limits a collector to 200 requests per second. */
 const CACHE_MS_PER_MEMBER = 5;
 const MIN_CACHE_MS = 250;
@@ -119,7 +121,25 @@ export class ReportCollector {
     );
     // Reversed, so that the first collector's report of a member takes precedence on every node.
     const merged = indexReports(replies.reverse().flat());
-    return merged.size > 0 ? [...merged.values()] : await this.collect(isScrape);
+    return await this.#fetchMissing(merged.size > 0 ? merged : indexReports(await this.collect(isScrape)));
+  }
+
+  /**
+   * Asks the reachable members directly that the collectors do not show as serving. They may have replied late, or a
+   * poll may have used another layout than this node now has. The absence of only one makes no data unavailable.
+   */
+  async #fetchMissing(reports: ReadonlyMap<NodeId, MemberReport>): Promise<readonly MemberReport[]> {
+    const view = this.#deps.views.current();
+    const members = view === null ? [] : listReachableMembers(view);
+    const missing = members.filter(({ nodeId }) => reports.get(nodeId)?.isServing !== true);
+    if (missing.length < 2) return [...reports.values()];
+    const replies = await Promise.all(
+      missing.slice(0, MAX_DIRECT_REPORTS).map(async (member) => {
+        const outcome = await this.#call<'report'>(member, { kind: 'report', startsSync: false }, DIRECT_TIMEOUT_MS);
+        return outcome.kind === 'reply' && outcome.reply.kind === 'report-reply' ? [outcome.reply.report] : [];
+      }),
+    );
+    return [...indexReports([...reports.values(), ...replies.flat()]).values()];
   }
 
   async #pollMembers(view: ClusterView): Promise<readonly MemberReport[]> {

@@ -51,7 +51,7 @@ export function buildRingReport({
   const { tolerance, ...verdict } = assessHealth(input);
   if (layout === null || tolerance === null) return buildEmptyReport(keyBits, moves, repair, verdict);
   const isRunning = (nodeId: NodeId): boolean => liveness(nodeId) === 'alive';
-  const { unavailableRanges, incomplete, ...figures } = tolerance;
+  const { unavailableRanges, incomplete, unverifiedRecipients: _, ...figures } = tolerance;
   const incompleteObjects = Math.max(repair.underReplicatedObjects, verdict.coding?.rebuild.shardsLeft ?? 0);
   const { isRemovable, removal } = assessRemoval(layout, self, isRunning, incompleteObjects, figures.isAvailable);
   return {

@@ -5,7 +5,8 @@
  */
 import { getMachineKey } from '../../cluster/ring/failure-domains.ts';
 import { findMember, findReplicaSets, getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
-import type { ReplicaSets } from '../../cluster/ring/placement.ts';
+import { isShardRecipient, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { getRangeShare } from '../../cluster/ring/shares.ts';
 import type { ToleranceJson } from '../../common/domain/api-types.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
@@ -15,7 +16,7 @@ import { isAtLeast } from '../../common/domain/space-level.ts';
 import { hasQuorum, majoritySize } from '../../common/domain/quorum.ts';
 import type { Gap } from '../../rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
-import { getWholeRingGap } from './gaps.ts';
+import { findGaplessRanges, getWholeRingGap } from './gaps.ts';
 
 type Reports = ReadonlyMap<NodeId, MemberReport>;
 type NodeFilter = (nodeId: NodeId) => boolean;
@@ -32,11 +33,15 @@ export interface ToleranceInput {
   readonly self: NodeId;
 }
 
+type Evidence = Omit<ToleranceInput, 'self'>;
+
 export interface Tolerance extends ToleranceJson {
   /** The token ranges in which some object is not known to be readable. */
   readonly unavailableRanges: ReadonlySet<ReplicaSets>;
   /** The reporting members that may lack any data. */
   readonly incomplete: ReadonlySet<NodeId>;
+  /** The members whose new shards nothing can verify until the rebalance ends. The figures do not rely on those. */
+  readonly unverifiedRecipients: ReadonlySet<NodeId>;
 }
 
 /** A condition that holds as long as at most `spare` of the members are lost. It has failed if `spare` is negative. */
@@ -48,6 +53,8 @@ interface Margin {
 /** The state of the keys at one ring position. Each list of margins holds if any of its margins does. */
 interface Sample {
   readonly sets: ReplicaSets;
+  /** How many copies or shards each stored body is known to have. */
+  readonly replicas: number;
   readonly data: readonly Margin[];
   readonly quorums: readonly (readonly Margin[])[];
 }
@@ -62,8 +69,9 @@ export const NO_TOLERANCE: ToleranceJson = {
 
 export function computeTolerance(input: ToleranceInput): Tolerance {
   const { layout, reports, behind, self } = input;
-  const gaps = new Map([...reports].map(([nodeId, report]) => [nodeId, listGaps(layout, report)]));
-  const samples = takeSamples(input, gaps);
+  const samples = takeSamples(input);
+  const unverifiedRecipients = findUnverifiedRecipients(layout, reports);
+  const lacking = [...reports.values()].filter((report) => report.awaitsBody ?? listGaps(layout, report).length > 0);
   const unavailableRanges = new Set(samples.filter((sample) => !survives(sample, () => false)).map(({ sets }) => sets));
   const count = (getDomain: (member: LayoutMember) => string): ToleranceJson['drives'] =>
     countSpareDomains(samples, new Map(layout.members.map((member) => [member.nodeId, getDomain(member)])));
@@ -77,8 +85,44 @@ export function computeTolerance(input: ToleranceInput): Tolerance {
     zones: count(({ zone }) => zone),
     canStopHost: samples.every((it) => survives(it, (nodeId) => host.has(nodeId)) && hasQuorum(it.sets, isWritable)),
     unavailableRanges,
-    incomplete: new Set([...behind, ...[...gaps].flatMap(([nodeId, { length }]) => (length > 0 ? [nodeId] : []))]),
+    incomplete: new Set([...behind, ...unverifiedRecipients, ...lacking.map(({ nodeId }) => nodeId)]),
+    unverifiedRecipients,
   };
+}
+
+/**
+ * Returns an upper bound on the fraction of the ring, from 0 to 1, that the outage of one more node makes unavailable.
+ * It is 0 if and only if the tolerance allows the outage of a drive.
+ */
+export function computeShareAtRisk(input: Evidence): number {
+  const { layout } = input;
+  const failures = new Map<NodeId, Set<ReplicaSets>>(layout.members.map(({ nodeId }) => [nodeId, new Set()]));
+  for (const sample of takeSamples(input)) {
+    const { sets } = sample;
+    const fatal = survives(sample, () => false)
+      ? sets.all.filter((failed) => !survives(sample, (nodeId) => nodeId === failed))
+      : [...failures.keys()];
+    // Almost every request needs the system records.
+    if (fatal.length > 0 && sets === findReplicaSets(layout, SYSTEM_POSITION)) return 1;
+    for (const nodeId of fatal) failures.get(nodeId)?.add(sets);
+  }
+  const sumShare = (ranges: ReadonlySet<ReplicaSets>): number =>
+    [...ranges].reduce((sum, sets) => sum + getRangeShare(sets, layout.keyBits), 0);
+  return Math.min(1, Math.max(...[...failures.values()].map(sumShare)));
+}
+
+/** Returns a lower bound on the copies or shards that every stored body has. */
+export function countCompleteReplicas(input: Evidence): number {
+  return Math.max(
+    0,
+    takeSamples(input).reduce((min, { replicas }) => Math.min(min, replicas), Infinity),
+  );
+}
+
+/** Anti-entropy compares only the old replicas of a moving range. */
+function findUnverifiedRecipients(layout: Layout, reports: Reports): ReadonlySet<NodeId> {
+  if (![...reports.values()].some(({ bodies }) => bodies.hasLostRepairs)) return new Set();
+  return new Set(getAllReplicaSets(layout).flatMap((sets) => sets.new.filter((id) => isShardRecipient(sets, id))));
 }
 
 /** Returns the largest k of any stored or new body. It is 1 if all bodies are full copies. */
@@ -104,8 +148,10 @@ function listGaps(layout: Layout, { gaps, corruptCount, lostCount, bodies }: Mem
 }
 
 /** Replicas disappear only at the start of a range or a gap, so the worst position is among those. */
-function takeSamples(input: ToleranceInput, gaps: ReadonlyMap<NodeId, readonly Gap[]>): readonly Sample[] {
+function takeSamples(input: Evidence): readonly Sample[] {
   const { layout, reports } = input;
+  const gaps = new Map([...reports].map(([nodeId, report]) => [nodeId, listGaps(layout, report)]));
+  const gapless = new Map([...reports].map(([nodeId, report]) => [nodeId, findGaplessRanges(layout, report)]));
   const stored = [1, ...listStoredDataShards(layout, reports)];
   const positions = new Set([
     ...getAllReplicaSets(layout).map(({ from }) => ((from + 1) % getRingSize(layout.keyBits)) as Position),
@@ -115,7 +161,8 @@ function takeSamples(input: ToleranceInput, gaps: ReadonlyMap<NodeId, readonly G
     const sets = findReplicaSets(layout, position);
     const isIntact = (nodeId: NodeId): boolean =>
       reports.get(nodeId)?.isServing === true &&
-      gaps.get(nodeId)?.some(({ first, last }) => first <= position && position <= last) === false;
+      (gapless.get(nodeId)?.has(sets.end) === true ||
+        gaps.get(nodeId)?.some(({ first, last }) => first <= position && position <= last) === false);
     const isSystemRange = sets.end === SYSTEM_POSITION && position === SYSTEM_POSITION;
     // A body that needs more shards than a recovery has left replicas is reported as lost.
     const storedShards = isSystemRange ? 1 : Math.max(...stored.filter((k) => k === 1 || k <= sets.old.length));
@@ -123,23 +170,24 @@ function takeSamples(input: ToleranceInput, gaps: ReadonlyMap<NodeId, readonly G
     const holders = sets.old.filter(isIntact);
     // The margin must hold for the next body too, but only a stored one can be unreadable.
     const data = listDataMargins(input, sets, holders, Math.max(storedShards, newShards));
-    if (listDataMargins(input, sets, holders, storedShards).some(({ spare }) => spare >= 0))
-      data.push({ members: holders, spare: 0 });
+    const spare = Math.max(...listDataMargins(input, sets, holders, storedShards).map((margin) => margin.spare));
+    if (spare >= 0) data.push({ members: holders, spare: 0 });
     const quorums = (sets.isMoving ? [sets.old, sets.new] : [sets.old]).map((set) => listVoteMargins(input, set));
-    return { sets, data, quorums };
+    return { sets, replicas: storedShards + spare, data, quorums };
   });
 }
 
 /** A body is on every holder that has missed no write, and was on enough replicas when it was acknowledged (C1). */
 function listDataMargins(
-  { layout, reports, behind }: ToleranceInput,
+  { layout, reports, behind }: Evidence,
   { old }: ReplicaSets,
   holders: readonly NodeId[],
   dataShards: number,
 ): Margin[] {
   // Nothing compares the replicas of an uncoded cluster during a rebalance.
   const isCompared = layout.phase === 'stable' || layout.code !== undefined;
-  const complete = isCompared ? holders.filter((nodeId) => !behind.has(nodeId)) : [];
+  const current = holders.filter((nodeId) => !behind.has(nodeId));
+  const complete = isCompared ? current.filter((nodeId) => reports.get(nodeId)?.awaitsBody !== true) : [];
   // A restart forgets which ranges a node had yet to rebuild, and a rebalance may end with only k shards (C5).
   const hasSpareShard = dataShards > 1 && !holders.some((nodeId) => reports.get(nodeId)?.isCatchingUp);
   const acknowledged = Math.min(old.length, Math.max(majoritySize(old.length), dataShards + Number(hasSpareShard)));
@@ -150,7 +198,7 @@ function listDataMargins(
 }
 
 /** A full replica cannot accept the write-back of a record that it has missed. A majority has not missed it. */
-function listVoteMargins({ reports, behind, newcomers }: ToleranceInput, set: readonly NodeId[]): readonly Margin[] {
+function listVoteMargins({ reports, behind, newcomers }: Evidence, set: readonly NodeId[]): readonly Margin[] {
   const serving = set.filter((nodeId) => reports.get(nodeId)?.isServing === true || newcomers.has(nodeId));
   const voters = serving.filter((nodeId) => !behind.has(nodeId) || !isFull(reports.get(nodeId)));
   return [

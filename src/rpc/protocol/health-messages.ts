@@ -92,6 +92,8 @@ const reportTail = field.struct({
   bodies: bodyState,
 });
 
+/** With this much per member, the reports of the largest cluster still fit in one frame. */
+const MAX_TAIL_BYTES = 600;
 export const MAX_GAPS = 12;
 
 /** Six bytes, because the tail has little space. */
@@ -108,6 +110,13 @@ const gap = field.struct({ first: shortPosition, last: shortPosition });
 export type Gap = field.ValueOf<typeof gap>;
 const gaps = field.list(gap, MAX_GAPS, 12);
 
+/** One bit for each range whose `old` set has the node, in the order of that epoch's layout. Set if it has a gap. */
+const gapBitmap = field.struct({
+  epoch: field.u64,
+  bits: field.list(field.u8, MAX_TAIL_BYTES, 1),
+});
+export type GapBitmap = field.ValueOf<typeof gapBitmap>;
+
 export type MemberReport = field.ValueOf<typeof reportHead> &
   field.ValueOf<typeof reportTail> & {
     /**
@@ -115,22 +124,35 @@ export type MemberReport = field.ValueOf<typeof reportHead> &
      * if release 0.4.0 has sent or relayed the report.
      */
     readonly gaps?: readonly Gap[];
+    /** Present if the node has yet to accept a write, because its body is overdue. No hint records such a write. */
+    readonly awaitsBody?: true;
+    /** Narrows `gaps` if they had to be merged. Omitted if the tail has no space for it. */
+    readonly gapBitmap?: GapBitmap;
   };
 
 const MIN_REPORT_BYTES = 64;
-/** With this much per member, the reports of the largest cluster still fit in one frame. */
-const MAX_TAIL_BYTES = 600;
 
 function writeTail(writer: BinaryWriter, value: MemberReport): void {
   const tail = new BinaryWriter(MIN_REPORT_BYTES);
   reportTail.write(tail, value);
-  if (value.gaps !== undefined) gaps.write(tail, value.gaps);
+  if (value.gaps !== undefined) {
+    gaps.write(tail, value.gaps);
+    tail.bool(value.awaitsBody === true);
+    if (value.gapBitmap && tail.length + field.measure(gapBitmap, value.gapBitmap) <= MAX_TAIL_BYTES)
+      gapBitmap.write(tail, value.gapBitmap);
+  }
   writer.bytes(tail.finish());
 }
 
 function readTail(reader: BinaryReader, head: field.ValueOf<typeof reportHead>): MemberReport {
   const tail = new BinaryReader(reader.bytes(MAX_TAIL_BYTES));
-  return { ...head, ...reportTail.read(tail), ...(tail.remaining > 0 && { gaps: gaps.read(tail) }) };
+  return {
+    ...head,
+    ...reportTail.read(tail),
+    ...(tail.remaining > 0 && { gaps: gaps.read(tail) }),
+    ...(tail.remaining > 0 && tail.bool() && { awaitsBody: true }),
+    ...(tail.remaining > 0 && { gapBitmap: gapBitmap.read(tail) }),
+  };
 }
 
 const report: field.Codec<MemberReport> = {

@@ -31,8 +31,8 @@ export async function scrapeMetric(url: string, name: string, labels = ''): Prom
 }
 
 export interface MonitorResult {
-  /** How many pods report a token range without a quorum, at each scrape. */
-  readonly noQuorumCounts: readonly number[];
+  /** Unavailable token ranges at each scrape, summed over the pods. */
+  readonly unavailableRangeCounts: readonly number[];
   /** Each cluster layout observed while no rebalance was running, oldest first. */
   readonly stableLayouts: readonly RingView[];
   /** Bytes streamed since the monitor started, including by pods that have since terminated. */
@@ -43,7 +43,7 @@ export class ClusterMonitor {
   readonly #client: KubeClient;
   readonly #release: string;
   #isRunning = true;
-  readonly #noQuorumCounts: number[] = [];
+  readonly #unavailableRangeCounts: number[] = [];
   readonly #stableLayouts: RingView[] = [];
   readonly #initialStreamedBytesByPod = new Map<string, number>();
   readonly #streamedBytesByPod = new Map<string, number>();
@@ -72,7 +72,7 @@ export class ClusterMonitor {
       0,
     );
     return {
-      noQuorumCounts: this.#noQuorumCounts,
+      unavailableRangeCounts: this.#unavailableRangeCounts,
       stableLayouts: this.#stableLayouts,
       streamedBytes,
     };
@@ -89,11 +89,11 @@ export class ClusterMonitor {
     const pods = (await this.#client.listPods(this.#release)).filter(({ ip, isReady }) => ip !== '' && isReady);
     let unavailable = 0;
     for (const { ip, uid } of pods) {
-      unavailable += (await scrapeMetric(adminUrl(ip), 'dht_cluster_health_cause', 'cause="no-quorum"')) ?? 0;
+      unavailable += (await scrapeMetric(adminUrl(ip), 'dht_ring_ranges', 'status="unavailable"')) ?? 0;
       const streamedBytes = await scrapeMetric(adminUrl(ip), 'dht_rebalance_transferred_bytes_total', 'direction="in"');
       if (streamedBytes !== null) this.#streamedBytesByPod.set(uid, streamedBytes);
     }
-    this.#noQuorumCounts.push(unavailable);
+    this.#unavailableRangeCounts.push(unavailable);
   }
 
   async #pollLayout(): Promise<void> {

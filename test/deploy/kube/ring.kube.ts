@@ -137,7 +137,7 @@ describe('Helm chart on Kubernetes', () => {
     const report = await load.stop();
     console.log(
       `${label}: ${report.operations} operations, ${report.retries} retries, longest ` +
-        `${report.longestMs.toFixed(0)} ms, ${result.noQuorumCounts.length} scrapes, ` +
+        `${report.longestMs.toFixed(0)} ms, ${result.unavailableRangeCounts.length} scrapes, ` +
         `${result.stableLayouts.length} layouts, ${result.streamedBytes} bytes moved`,
     );
     expect(report.failures).toEqual([]);
@@ -148,7 +148,7 @@ describe('Helm chart on Kubernetes', () => {
         (sum, after, i) => sum + computeWorstCaseMovedBytes(result.stableLayouts[i] as RingView, after, sizes),
         0,
       );
-    return { unavailable: result.noQuorumCounts, streamedBytes: result.streamedBytes, requiredBytes };
+    return { unavailable: result.unavailableRangeCounts, streamedBytes: result.streamedBytes, requiredBytes };
   }
 
   test('is ready within two minutes with the defaults', async () => {
@@ -211,8 +211,7 @@ describe('Helm chart on Kubernetes', () => {
         await client.waitUntilReady(RELEASE, replicas, READY_TIMEOUT_MS);
         await waitUntilStable(replicas);
       });
-      // A joining pod counts as down until it has adopted the layout.
-      expect(unavailable.map((pods) => Math.sign(pods)).join('')).not.toContain('111');
+      expect(unavailable.filter((ranges) => ranges > 0)).toEqual([]);
       console.log(
         `${method} to ${replicas}: streamed ${streamedBytes}, required ${requiredBytes}, ratio ` +
           `${requiredBytes === 0 ? 'none' : (streamedBytes / requiredBytes).toFixed(3)}`,

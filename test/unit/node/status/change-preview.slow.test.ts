@@ -11,6 +11,10 @@ import {
   previewChange,
 } from '../../../../src/node/status/change-preview.ts';
 import type { ChangePreview, MemberCapacity } from '../../../../src/node/status/node-service.ts';
+import { getWholeRingGap } from '../../../../src/node/status/gaps.ts';
+import { indexReports } from '../../../../src/node/status/report-collector.ts';
+import type { MemberReport } from '../../../../src/rpc/protocol/message.ts';
+import { buildMemberReport } from './member-report-fixture.ts';
 import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
 
 const GIB = 2 ** 30;
@@ -27,6 +31,7 @@ function buildLayout(memberCount: number): Layout {
 interface ClusterState {
   readonly down?: readonly string[];
   readonly restarting?: readonly string[];
+  readonly deviations?: Readonly<Record<string, Partial<MemberReport>>>;
   readonly volume?: Partial<MemberCapacity>;
 }
 
@@ -35,7 +40,7 @@ function preview(
   layout: Layout,
   kind: 'add' | 'remove',
   name: string,
-  { down = [], restarting = [], volume = {} }: ClusterState = {},
+  { down = [], restarting = [], volume = {}, deviations = {} }: ClusterState = {},
 ): ChangePreview {
   const isUp = (nodeId: NodeId): boolean => !down.map((downName) => toHashedNodeId(downName)).includes(nodeId);
   const isRestarting = (nodeId: NodeId): boolean => restarting.some((other) => toHashedNodeId(other) === nodeId);
@@ -55,7 +60,10 @@ function preview(
         },
       ]),
   );
-  return previewChange(planChange({ kind, name }, layout), { layout, isUp, isRestarting, capacity });
+  const reports = indexReports(
+    layout.members.map(({ nodeId, name: member }) => buildMemberReport(nodeId, deviations[member])),
+  );
+  return previewChange(planChange({ kind, name }, layout), { layout, isUp, isRestarting, capacity, reports });
 }
 
 describe('adding a node', () => {
@@ -103,6 +111,13 @@ describe('removing a node', () => {
     expect(bytes).toBeCloseTo(heldShare * LOGICAL_BYTES, -3);
     expect(receivers.map(({ name }) => name).sort()).toEqual(['n0:1', 'n2:1', 'n3:1', 'n4:1']);
     expect(ranges).toBeGreaterThan(0);
+  });
+
+  test('does not count the replicas of a running node that lacks data', () => {
+    const deviations = { 'n0:1': { gaps: [getWholeRingGap(32)] } };
+    const { risks } = preview(buildLayout(5), 'remove', 'n1:1', { deviations });
+    expect(risks[0]).toBe('During the rebalance, each object has at least 2 replicas, below the replication factor.');
+    expect(risks[1]).toMatch(/up to \d+% of the data is unavailable/);
   });
 
   test('warns when no spare node would remain', () => {

@@ -87,6 +87,13 @@ test.each([
   },
 );
 
+test('two joining members that have yet to adopt the layout are not down', () => {
+  const members = LAYOUT.members.map((m) => (m.nodeId === C ? m : { ...m, state: 'joining' as const }));
+  const ranges = LAYOUT.ranges.map((range) => ({ ...range, old: [C] }));
+  const { health } = assess([{ isServing: false }, { isServing: false }], { layout: { ...MOVING, members, ranges } });
+  expect(health).toBe('degraded');
+});
+
 test('names the node whose broken links cost it a quorum', () => {
   const [a, b] = [toHashedNodeId('a:1'), toHashedNodeId('b:1')];
   expect(assess([{ unreachable: [C] }, {}, { unreachable: [a] }]).safety).not.toContain('503');

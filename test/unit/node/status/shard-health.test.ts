@@ -1,12 +1,13 @@
 /** Tests the status of erasure-coded clusters. */
 import { describe, expect, jest, test } from '@jest/globals';
+import { getAllReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { parseCode, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { Log } from '../../../../src/common/ports/log.ts';
 import { ConfigurationCheck } from '../../../../src/node/lifecycle/configuration-check.ts';
 import { adviseBeforeChange } from '../../../../src/node/status/change-preview.ts';
-import { getWholeRingGap, mergeGaps } from '../../../../src/node/status/gaps.ts';
+import { getWholeRingGap, mergeGaps, summarizeGaps, toGaps } from '../../../../src/node/status/gaps.ts';
 import type { RingView } from '../../../../src/node/status/node-service.ts';
 import { indexReports } from '../../../../src/node/status/report-collector.ts';
 import { buildRingReport } from '../../../../src/node/status/ring-report.ts';
@@ -150,6 +151,19 @@ describe('verdict and tolerated losses/outages', () => {
       [{ hintLossAgeMs: 500, gaps: [RING], bodies: { missingShards: 1 } }],
       'degraded shards-missing catching-up 0/0',
     ],
+    ['4+2', 'an overdue body', [{ awaitsBody: true, bodies: { missingShards: 1 } }], 'degraded shards-missing 1/1'],
+    [
+      '4+2',
+      'overdue bodies on three nodes',
+      [1, 2, 3].map(() => ({ awaitsBody: true, bodies: { missingShards: 1 } })),
+      'degraded shards-missing 1/1',
+    ],
+    [
+      '4+2',
+      'an overdue body and two nodes down',
+      [{ awaitsBody: true }, null, {}, null],
+      'unavailable too-few-shards 0/0',
+    ],
     ['4+2', 'unswept shards', [{ bodies: { pinnedBytes: 9 } }], 'healthy 2/2'],
   ])('%s with %s', (code, _, deviations, expected) => {
     expect(summarize(getStatus(buildLayout(code), deviations))).toBe(expected);
@@ -194,6 +208,11 @@ describe('verdict and tolerated losses/outages', () => {
     expect(summarize(getStatus(layout, [{ hintLossAgeMs: 500 }]))).toBe('degraded catching-up 1/1');
     expect(getStatus(layout, [{ bodies: { hasLostRepairs: true } }]).causes[0]?.code).toBe('shards-unverified');
   });
+
+  test('counts only the recipients as incomplete after lost repairs', () => {
+    const { members } = getStatus(replaceFirst(buildLayout('4+2'), 'leaving'), [{ bodies: { hasLostRepairs: true } }]);
+    expect(members.filter(({ isComplete }) => !isComplete).map(({ name }) => name)).toEqual(['n6:1']);
+  });
 });
 
 describe('tolerance by host', () => {
@@ -227,6 +246,26 @@ test('is available with fewer than k nodes if no body is coded', () => {
 test('joins the closest gaps if there are too many', () => {
   const gaps = Array.from({ length: MAX_GAPS + 1 }, (_, i) => ({ first: 10 * i * i, last: 10 * i * i + 1 }) as Gap);
   expect(mergeGaps(gaps.toReversed())).toEqual([{ first: 0, last: 11 }, ...gaps.slice(2)]);
+});
+
+describe('merged gaps in many ranges', () => {
+  const nodes = [0, 1, 2].map((i) => buildJoiningNode(`n${i}:1`));
+  const initial = buildInitialLayout(nodes, { tokensPerNode: 32, candidatesPerToken: 1 });
+  const layout = { ...initial, code: { dataShards: 2, parityShards: 1 } };
+  /** Node `index` lacks every third range, starting at `offset`. */
+  const lackRanges = (index: number, offset: number, epoch = layout.epoch): Deviation => {
+    const ranges = getAllReplicaSets(layout).filter((_, i) => i % 3 === offset);
+    const gaps = ranges.flatMap(({ from, end }) => toGaps({ from, to: end }, layout.keyBits));
+    return summarizeGaps({ ...layout, epoch }, getId(index), gaps);
+  };
+
+  test.each([
+    ['different ranges', lackRanges(1, 1), true],
+    ['the same ranges', lackRanges(1, 0), false],
+    ['ranges of another layout', lackRanges(1, 1, layout.epoch + 1), false],
+  ])('with two nodes that lack %s', (_, second, isAvailable) => {
+    expect(getStatus(layout, [lackRanges(0, 0), second]).tolerance.isAvailable).toBe(isAvailable);
+  });
 });
 
 test('counts every object of a down node as degraded, with nothing to rebuild yet', () => {

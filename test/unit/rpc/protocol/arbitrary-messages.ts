@@ -58,7 +58,7 @@ const bodyState = fc.record({
   hasLostRepairs: fc.boolean(),
   indexRatio: fc.double({ min: 0, max: 1, noNaN: true }),
 });
-const report = fc.record({
+const baseReport = fc.record({
   nodeId,
   isServing: fc.boolean(),
   totalBytes: u64,
@@ -86,6 +86,15 @@ const report = fc.record({
   bodies: bodyState,
   gaps: list(fc.record({ first: position, last: position })),
 });
+const report = fc
+  .tuple(
+    baseReport,
+    fc.record(
+      { awaitsBody: fc.constant(true as const), gapBitmap: fc.record({ epoch: u64, bits: list(fc.nat(255)) }) },
+      { requiredKeys: [] },
+    ),
+  )
+  .map(([base, optional]) => ({ ...base, ...optional }));
 const gossip = list(
   fc.record({
     nodeId,

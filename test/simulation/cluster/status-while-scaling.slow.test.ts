@@ -1,0 +1,115 @@
+/** While no node is down and nothing is damaged, no node may report that any data is unavailable. */
+import { expect, test } from '@jest/globals';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { CodedScenario, generateText, type CodedScenarioOptions } from '../../support/coded-scenario.ts';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+
+type Nodes = readonly [SimNode, SimNode, SimNode, ...SimNode[]];
+
+async function run(
+  code: string,
+  options: CodedScenarioOptions,
+  script: (scenario: CodedScenario, nodes: Nodes) => Promise<void>,
+): Promise<void> {
+  const scenario = new CodedScenario(code, options);
+  const violations = await scenario.runOnCluster(async (all) => {
+    const nodes = all as Nodes;
+    await scenario.waitUntilHealthy(nodes[0]);
+    await script(scenario, nodes);
+  });
+  expect(violations).toEqual([]);
+}
+
+/** Samples the status of every serving node, and returns the distinct summaries that report unavailable data. */
+async function listOutages(scenario: CodedScenario, durationMs: number): Promise<readonly string[]> {
+  const outages = new Set<string>();
+  for (const endMs = scenario.sim.clock.nowMs() + durationMs; scenario.sim.clock.nowMs() < endMs;) {
+    const serving = scenario.cluster.nodes().filter((node) => node.instance()?.service.view().state === 'serving');
+    for (const { health, ranges, safety } of await Promise.all(serving.map((node) => scenario.getStatus(node))))
+      if (health === 'unavailable' || ranges.unavailable > 0) outages.add(safety);
+    await scenario.sleep(150);
+  }
+  return [...outages];
+}
+
+async function putMany(scenario: CodedScenario, coordinator: SimNode, count: number, prefix = 'object'): Promise<void> {
+  const names = Array.from({ length: count }, (_, i) => `${prefix} ${i}`);
+  await Promise.all(names.map((name) => scenario.put(coordinator, name, generateText(name, 9_000))));
+}
+
+/** Makes two nodes join in one rebalance. Resolves when that has started. */
+async function joinBoth(scenario: CodedScenario): Promise<readonly string[]> {
+  const names = ['node:4', 'node:5'];
+  const proposals = scenario.hold(({ kind }) => kind === 'layout-prepare');
+  for (const name of names) scenario.join(name);
+  await scenario.sleep(500);
+  proposals.drop();
+  await scenario.waitUntil(() => scenario.cluster.newestLayout()?.phase === 'moving', 'the rebalance starts');
+  expect(scenario.cluster.newestLayout()?.members).toHaveLength(5);
+  return names;
+}
+
+const COPIES = { isReplicated: true, tokensPerNode: 4 };
+
+test.each([true, false])('two nodes join at once and learn of it late (replicated: %s)', (isReplicated) =>
+  run('2+1', { ...COPIES, isReplicated }, async (scenario, [first]) => {
+    await putMany(scenario, first, 10);
+    const names = await joinBoth(scenario);
+    for (const name of names) scenario.getNode(name).setDiskLatency(300);
+    expect(await listOutages(scenario, 2_500)).toEqual([]);
+  }),
+);
+
+test('a rebalance ends during a poll that began before it', () =>
+  run('2+1', COPIES, async (scenario, [first, second]) => {
+    await scenario.sleep(300);
+    const replies = scenario.hold(({ kind }, _from, to) => kind === 'reports' && to === second.name);
+    const status = scenario.getStatus(first);
+    await joinBoth(scenario);
+    await scenario.waitUntil(() => scenario.getInstance(first).layout()?.phase === 'stable', 'the rebalance ends');
+    replies.drop();
+    expect(await status).toMatchObject({ phase: 'stable', ranges: { unavailable: 0 } });
+  }));
+
+test('two nodes report late', () =>
+  run('2+1', COPIES, async (scenario, [first]) => {
+    await scenario.sleep(6_000);
+    const hold = scenario.hold(({ kind }) => kind === 'report' || kind === 'reports');
+    const status = scenario.getStatus(first);
+    await scenario.sleep(2_000);
+    hold.drop();
+    expect((await status).ranges.unavailable).toBe(0);
+  }));
+
+test('two replicas fail to download the bodies of different writes', () =>
+  run('2+1', { isReplicated: true }, async (scenario, [first, ...others]) => {
+    scenario.hold(({ kind }) => kind === 'chunk-fetch' || kind === 'missed');
+    // A node downloads eight bodies at a time, and must lack more than its report has gaps for.
+    for (let round = 0; round < 3; round++) {
+      for (const { name } of others) {
+        const uploads = scenario.hold(({ kind }, _from, to) => kind === 'stage' && to === name);
+        await putMany(scenario, first, 8, `${name} ${round}`);
+        uploads.drop();
+      }
+      await scenario.sleep(12_000);
+    }
+    const { members, ranges } = await scenario.getStatus(first);
+    expect(members.filter(({ isComplete }) => !isComplete)).toHaveLength(2);
+    expect(ranges.unavailable).toBe(0);
+    scenario.join('node:4');
+    expect(await listOutages(scenario, 1_000)).toEqual([]);
+  }));
+
+if (IS_LONG_RUN)
+  test('the remaining nodes rebuild scattered ranges after a removal', () =>
+    run('2+1', { nodeCount: 5, tokensPerNode: 48, outAfterMs: 5_000 }, async (scenario, [first, victim]) => {
+      await putMany(scenario, first, 250);
+      await scenario.sleep(1_000);
+      scenario.hold(({ kind }) => kind === 'chunk-fetch');
+      victim.destroyPermanently();
+      await scenario.waitUntil(() => scenario.cluster.newestLayout()?.members.length === 4, 'the node is removed');
+      await scenario.sleep(1_000);
+      expect(await listOutages(scenario, 300)).toEqual([]);
+      expect(assertDefined((await scenario.getStatus(first)).coding, 'a code').toleratedLosses).toBe(0);
+    }));
