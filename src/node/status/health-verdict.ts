@@ -233,7 +233,7 @@ function checkReadability(cluster: Cluster): HealthCause | null {
   };
 }
 
-function checkWritability({ layout, reports, isUp }: Cluster): HealthCause | null {
+function checkWritability({ layout, reports, isUp, tolerance }: Cluster): HealthCause | null {
   const isWritable = (nodeId: NodeId): boolean => isUp(nodeId) && !isFull(reports.get(nodeId));
   const ranges = getAllReplicaSets(layout);
   const count = ranges.filter((sets) => hasQuorum(sets, isUp) && !hasQuorum(sets, isWritable)).length;
@@ -244,8 +244,8 @@ function checkWritability({ layout, reports, isUp }: Cluster): HealthCause | nul
     health: 'unavailable',
     nodes,
     summary:
-      `Writes to ${count} of ${ranges.length} token ranges fail because ${formatSubject(nodes, 'is', 'are')} full. ` +
-      'Reads and deletes still work.',
+      `Writes to ${count} of ${ranges.length} token ranges fail because ${formatSubject(nodes, 'is', 'are')} full.` +
+      (tolerance.isAvailable ? ' Reads and deletes still work.' : ''),
     nextStep: 'Free space on the full nodes, or delete objects.',
   };
 }

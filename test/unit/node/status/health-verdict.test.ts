@@ -1,5 +1,6 @@
 import { expect, test } from '@jest/globals';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { getWholeRingGap } from '../../../../src/node/status/gaps.ts';
 import { assessHealth, REBALANCE_STUCK_MS, type HealthInput } from '../../../../src/node/status/health-verdict.ts';
 import { indexReports } from '../../../../src/node/status/report-collector.ts';
 import type { MemberReport } from '../../../../src/rpc/protocol/message.ts';
@@ -92,6 +93,14 @@ test('two joining members that have yet to adopt the layout are not down', () =>
   const ranges = LAYOUT.ranges.map((range) => ({ ...range, old: [C] }));
   const { health } = assess([{ isServing: false }, { isServing: false }], { layout: { ...MOVING, members, ranges } });
   expect(health).toBe('degraded');
+});
+
+test.each([
+  ['all data is available', [], true],
+  ['some copies are missing', [getWholeRingGap(LAYOUT.keyBits)], false],
+])('says whether the reads of a full cluster still work if %s', (_, gaps, expected) => {
+  const { causes } = assess(NAMES.map(() => ({ space: 'full', gaps })));
+  expect(causes.find(({ code }) => code === 'writes-rejected')?.summary.includes('still work')).toBe(expected);
 });
 
 test('names the node whose broken links cost it a quorum', () => {
