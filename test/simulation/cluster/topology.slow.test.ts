@@ -120,7 +120,10 @@ test('an aborted rebalance keeps the higher factor and is retried', async () => 
     const down = victims.toSorted((a, b) => Number(voters.includes(a.name)) - Number(voters.includes(b.name)));
     for (const node of down.slice(0, 2)) node.crash();
     await change;
-    await scenario.waitUntil(() => service.ring().phase === 'stable', 'the abort');
+    await scenario.waitUntil(
+      () => scenario.getInstance(scenario.getNode('node:1')).layout()?.phase === 'stable',
+      'the abort',
+    );
     expect(service.ring()).toMatchObject({ replicas: 5, replicationFactor: 3, isSettled: false });
     for (const node of down.slice(0, 2)) node.start();
     await scenario.waitUntilQuiescent();
