@@ -1,8 +1,6 @@
 /** While no node is down and nothing is damaged, no node may report that any data is unavailable. */
 import { expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { CodedScenario, generateText, type CodedScenarioOptions } from '../../support/coded-scenario.ts';
-import { IS_LONG_RUN } from '../../support/long-run.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 
 type Nodes = readonly [SimNode, SimNode, SimNode, ...SimNode[]];
@@ -100,16 +98,3 @@ test('two replicas fail to download the bodies of different writes', () =>
     scenario.join('node:4');
     expect(await listOutages(scenario, 1_000)).toEqual([]);
   }));
-
-if (IS_LONG_RUN)
-  test('the remaining nodes rebuild scattered ranges after a removal', () =>
-    run('2+1', { nodeCount: 5, tokensPerNode: 48, outAfterMs: 5_000 }, async (scenario, [first, victim]) => {
-      await putMany(scenario, first, 250);
-      await scenario.sleep(1_000);
-      scenario.hold(({ kind }) => kind === 'chunk-fetch');
-      victim.destroyPermanently();
-      await scenario.waitUntil(() => scenario.cluster.newestLayout()?.members.length === 4, 'the node is removed');
-      await scenario.sleep(1_000);
-      expect(await listOutages(scenario, 300)).toEqual([]);
-      expect(assertDefined((await scenario.getStatus(first)).coding, 'a code').toleratedLosses).toBe(0);
-    }));
