@@ -166,7 +166,7 @@ export class LocalReporter {
     // The repair queues are bounded, and are still filling after a restart.
     if (damaged === null || store.totals().missingShards > damaged.length + lostItems.count)
       return { gaps: [getWholeRingGap(keyBits)] };
-    const awaited = this.#listAwaitedShards(view).filter((key) => lostItems.get(key) === null);
+    const awaited = this.#listOverdueBodies(view).filter((key) => lostItems.get(key) === null);
     const lacksBody = (key: ObjectKey): boolean => {
       const bodyId = store.getSummary(key)?.bodyId ?? null;
       return bodyId !== null && !store.hasBody(key, bodyId);
@@ -198,7 +198,7 @@ export class LocalReporter {
       pinnedBytes,
       // The counts overlap, for example while a corrupt shard is being rebuilt.
       missingShards: isCoded
-        ? Math.max(missingShards, repair.getUnrepaired().missingBodyCount, this.#listAwaitedShards(view).length)
+        ? Math.max(missingShards, repair.getUnrepaired().missingBodyCount, this.#listOverdueBodies(view).length)
         : 0,
       rebuildShare: isCoded ? sumRebuildShare(view.layout, view.self, repair.catchUp.findGainedRanges(view.self)) : 0,
       rebuildSeconds: seconds === null ? null : Math.ceil(seconds),
@@ -208,13 +208,14 @@ export class LocalReporter {
   }
 
   /** No other node tracks these: a replica that replies `body-downloading` gets no hint. */
-  #listAwaitedShards({ layout, self }: ClusterView): readonly ObjectKey[] {
+  #listOverdueBodies({ layout, self }: ClusterView): readonly ObjectKey[] {
     const { transfers, replication } = this.#components;
     const now = this.#clock.monotonicNow();
     const listOverdue = (bodies: readonly AwaitedBody[], graceMs: number): readonly AwaitedBody[] =>
-      bodies.filter(({ body, since }) => (body.dataShards ?? 1) > 1 && elapsedMs(since, now) > graceMs);
+      bodies.filter(({ since }) => elapsedMs(since, now) > graceMs);
+    const rebuilds = transfers.downloads.listAwaited().filter(({ body }) => (body.dataShards ?? 1) > 1);
     const overdue = [
-      ...listOverdue(transfers.downloads.listAwaited(), REBUILD_GRACE_MS),
+      ...listOverdue(rebuilds, REBUILD_GRACE_MS),
       ...listOverdue(replication.listAwaitedBodies(), REPAIR_GRACE_MS),
     ];
     // A newcomer's shard is still on its predecessor, or else part of `rebuildShare`.

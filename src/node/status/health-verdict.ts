@@ -439,8 +439,10 @@ function checkRebalance({ layout, reports }: Cluster): HealthCause | null {
   };
 }
 
-function checkMissingWrites({ layout, behind }: Cluster): HealthCause | null {
-  const nodes = listNames(layout, (nodeId) => behind.has(nodeId));
+function checkMissingWrites({ layout, reports, behind }: Cluster): HealthCause | null {
+  // With a code, an overdue body is a missing shard.
+  const awaitsCopy = (nodeId: NodeId): boolean => layout.code === undefined && reports.get(nodeId)?.awaitsBody === true;
+  const nodes = listNames(layout, (nodeId) => behind.has(nodeId) || awaitsCopy(nodeId));
   if (nodes.length === 0) return null;
   return {
     code: 'catching-up',

@@ -98,3 +98,13 @@ test('two replicas fail to download the bodies of different writes', () =>
     scenario.join('node:4');
     expect(await listOutages(scenario, 1_000)).toEqual([]);
   }));
+
+test('a full copy that is still downloading after five seconds does not count', () =>
+  run('2+1', { isReplicated: true }, async (scenario, [first, second]) => {
+    scenario.hold(({ kind }) => kind === 'chunk-fetch');
+    scenario.hold(({ kind }, _from, to) => kind === 'stage' && to === second.name);
+    await putMany(scenario, first, 1);
+    await scenario.sleep(6_500);
+    const { health, tolerance } = await scenario.getStatus(first);
+    expect({ health, losses: tolerance.drives.losses }).toEqual({ health: 'degraded', losses: 1 });
+  }));
