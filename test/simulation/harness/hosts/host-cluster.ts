@@ -142,11 +142,11 @@ export class HostCluster {
     return [...group('host', 'machine'), ...group('zone', 'zone')];
   }
 
-  /** Whether the running drives are a majority of the voters and of every range's present replicas. */
+  /** Whether the running drives are a majority of the voters and of every replica set, however a rebalance ends. */
   hasQuorums(): boolean {
     const running = this.drives.map((drive) => drive.currentId());
     const { voters, ranges } = this.layout;
-    const groups = [voters, ...ranges.map(({ old }) => old)];
+    const groups = [voters, ...ranges.flatMap((range) => [range.old, range.new])];
     return groups.every((ids) => 2 * ids.filter((id) => running.includes(id)).length > ids.length);
   }
 
