@@ -121,6 +121,8 @@ interface Round {
 
 /** A slow disk can take several call timeouts to sync a promise and then the record. */
 const MAX_ACCEPT_ATTEMPTS = 3;
+/** Together, the attempts outlast the backoff of a dial that failed just before the replica started. */
+const REDIAL_WAIT_MS = 450;
 const MAX_BACKLOG_WAIT_MS = 250;
 
 export class QuorumWrite {
@@ -284,7 +286,17 @@ export class QuorumWrite {
     void this.#context.caller.call<'accept'>(target, request, this.#getCallTimeoutMs()).then((outcome) => {
       const reply = getReply(outcome);
       round.acceptsInFlight--;
-      if (outcome.kind === 'no-reply' && this.#resendAccept(round, id, request, attempt)) return;
+      if (
+        (outcome.kind === 'no-reply' || outcome.kind === 'not-sent') &&
+        this.#shouldResendAccept(round, id, attempt)
+      ) {
+        const resend = (): void => {
+          this.#accept(round, id, request, attempt + 1);
+        };
+        if (outcome.kind === 'no-reply') resend();
+        else this.#context.timers.after(REDIAL_WAIT_MS, resend);
+        return;
+      }
       if (reply?.kind === 'accept-reply' && reply.state === 'accepted') round.ackCount++;
       if (round.isChosen) this.#recordWriteMetric(round);
       if (reply?.kind === 'accept-reply' && reply.state === 'body-missing') this.#onBodyMissing(round, id);
@@ -323,15 +335,13 @@ export class QuorumWrite {
     });
   }
 
-  /** Repeats an unanswered ACCEPT that a host or zone depends on (C1). Returns false if the replica is given up. */
-  #resendAccept(round: Round, id: NodeId, request: AcceptRequest, attempt: number): boolean {
+  /** An unanswered or unsent ACCEPT is repeated if a host or zone depends on it (C1), until the replica is given up. */
+  #shouldResendAccept(round: Round, id: NodeId, attempt: number): boolean {
     const { views, stalledReplicas } = this.#context;
     if (round !== this.#round || !this.#operation.needsAcceptFrom(id)) return false;
     if (attempt === MAX_ACCEPT_ATTEMPTS) stalledReplicas.add(id);
     if (stalledReplicas.has(id) || views.current()?.unreachable.has(id) === true) return false;
-    if (getRemainingMs(this.#context, this.#deadline) === 0) return false;
-    this.#accept(round, id, request, attempt + 1);
-    return true;
+    return getRemainingMs(this.#context, this.#deadline) > 0;
   }
 
   #executeStep(round: Round, step: WriteStep): void {

@@ -186,6 +186,17 @@ describe('with two copies on one host', () => {
       expect(scenario.getSummary(last, 'x')?.kind).toBe('object');
     }));
 
+  test('a write waits briefly for a third replica that refuses connections', () =>
+    run(COPIES, {}, async (cast) => {
+      const { scenario, last } = cast;
+      last.crash();
+      last.start();
+      // It listens about a second after its start, and is not yet suspected.
+      await scenario.sleep(650);
+      await put(cast, 'small');
+      expect(last.instance()?.store.getSummary(objectKey('x', KEY_BITS))?.kind).toBe('object');
+    }));
+
   test('a stalled third replica delays only the first write', () =>
     run(COPIES, {}, async (cast) => {
       const { scenario, entry, last } = cast;
