@@ -45,8 +45,8 @@ const REMOVAL_MS = 14_000;
 const CONFLICT_DETECTION_MS = 4_000;
 /** Allows for a write-back that waits for a rebuild, but not for the operation's deadline. */
 const LISTING_MS = 25_000;
-/** A drive whose fsyncs take 400 ms needs about two seconds for each shard that it copies. */
-const SLOW_JOIN_MS = 120_000;
+/** A drive whose fsyncs take 400 ms needs about three seconds for each shard that it copies. */
+const SLOW_JOIN_MS = FILLERS_MAX * 4_000;
 
 export async function runHostSimulation(seed: number, options: HostRunOptions = {}): Promise<SeedReport> {
   const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: 3_000_000 });
