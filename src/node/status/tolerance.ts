@@ -83,7 +83,10 @@ export function computeTolerance(input: ToleranceInput): Tolerance {
     drives: count(({ nodeId }) => nodeId),
     hosts: count(getMachineKey),
     zones: count(({ zone }) => zone),
-    canStopHost: samples.every((it) => survives(it, (nodeId) => host.has(nodeId)) && hasQuorum(it.sets, isWritable)),
+    // A node that is not a member cannot tell which members share its host.
+    canStopHost:
+      host.size > 0 &&
+      samples.every((it) => survives(it, (nodeId) => host.has(nodeId)) && hasQuorum(it.sets, isWritable)),
     unavailableRanges,
     incomplete: new Set([...behind, ...unverifiedRecipients, ...lacking.map(({ nodeId }) => nodeId)]),
     unverifiedRecipients,

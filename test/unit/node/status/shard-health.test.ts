@@ -231,6 +231,10 @@ describe('tolerance by host', () => {
     });
   });
 
+  test('a node that is not a member does not allow its host to stop', () => {
+    expect(getStatus(buildLayout('1+1')).tolerance.canStopHost).toBe(false);
+  });
+
   test('advises keeping a drive that may have the last shards', () => {
     const { causes } = getStatus(layout, [REBUILDING, REBUILDING, {}, null]);
     expect(causes[0]?.nextStep).toBe(
