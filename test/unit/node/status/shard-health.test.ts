@@ -58,7 +58,12 @@ function replaceFirst(layout: Layout, state: 'lost' | 'leaving'): Layout {
 }
 
 /** By default, every member has a shard of each of 100 bodies of 1,200 bytes. */
-function getStatus(layout: Layout, deviations: readonly Deviation[] = [], shared: Partial<BodyState> = {}): RingView {
+function getStatus(
+  layout: Layout,
+  deviations: readonly Deviation[] = [],
+  shared: Partial<BodyState> = {},
+  self = getId(2),
+): RingView {
   const byCode = [{ dataShards: layout.code?.dataShards ?? 1, count: 100, bytes: 120_000 }];
   const reports = indexReports(
     layout.members.flatMap((_, i) => {
@@ -76,7 +81,7 @@ function getStatus(layout: Layout, deviations: readonly Deviation[] = [], shared
       hasSecretMismatch: false,
       expectsPeers: true,
       keyBits: 16,
-      self: getId(2),
+      self,
     },
     liveness: (nodeId) => (reports.has(nodeId) ? 'alive' : 'down'),
     ...{ down: new Map(), fork: null, overload: { full: new Set(), slow: new Set() }, storageProblem: null },
@@ -232,7 +237,7 @@ describe('tolerance by host', () => {
   });
 
   test('a node that is not a member does not allow its host to stop', () => {
-    expect(getStatus(buildLayout('1+1')).tolerance.canStopHost).toBe(false);
+    expect(getStatus(layout, [], {}, getId(6)).tolerance.canStopHost).toBe(false);
   });
 
   test('advises keeping a drive that may have the last shards', () => {
