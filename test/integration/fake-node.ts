@@ -181,6 +181,7 @@ export class FakeNode implements NodeService {
       disk: 'ok' as const,
       storage: null,
       isComplete: true,
+      drive: null,
       isVoter: true,
       ownedShare: 1,
       // `heldShare` is the admin API's field name for the fraction of the ring that a node replicates.

@@ -455,6 +455,12 @@ const memberStorageSchema = z.object({
   isIndexFull: boolean,
 });
 
+const memberDriveSchema = z.object({
+  host: string.describe('The host name that the member advertises.'),
+  path: string.describe('The drive or data directory that the operator gave, as an absolute path.'),
+  totalBytes: int.describe('Size of its file system.'),
+});
+
 const usableCapacity = z
   .object({ totalBytes: int, freeBytes: int, limitedBy: string.describe('The node that fills first.') })
   .nullable()
@@ -516,6 +522,7 @@ export const ringSchema = z.object({
       trouble: string.nullable(),
       /** Last reported disk status. */
       disk: z.enum(['ok', 'nearly full', 'slow']),
+      drive: memberDriveSchema.nullable().describe('Also known while it is down. Null if it has run only 0.4.0.'),
       storage: memberStorageSchema.nullable().describe('Null if the member did not report.'),
       isComplete: boolean.describe('Whether the member is known to have all its replicas and shards.'),
       isVoter: boolean,

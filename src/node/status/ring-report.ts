@@ -4,6 +4,7 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
+import type { MemberDrive } from '../../common/domain/member-drive.ts';
 import { isSettled } from '../../cluster/layout/next-layout.ts';
 import type { Overload } from '../../cluster/ring/cluster-view.ts';
 import { getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
@@ -22,6 +23,7 @@ import { computeUsableCapacity, listWeightWarnings } from './usable-capacity.ts'
 export interface RingReportInput extends HealthInput {
   readonly keyBits: number;
   readonly down: DownMembers;
+  readonly drives?: ReadonlyMap<NodeId, MemberDrive>;
   readonly fork: ClusterFork | null;
   readonly overload: Overload;
   /** Description of a problem with the local disk, or null. */
@@ -36,6 +38,7 @@ export function buildRingReport({
   self,
   liveness,
   down: downMembers,
+  drives = new Map(),
   fork,
   overload,
   storageProblem,
@@ -61,7 +64,7 @@ export function buildRingReport({
     M: layout.keyBits,
     replicas: layout.replicas,
     replicationFactor: getEffectiveReplicas(layout),
-    members: buildMemberViews({ layout, liveness, down: downMembers, overload, reports, incomplete }),
+    members: buildMemberViews({ layout, liveness, down: downMembers, drives, overload, reports, incomplete }),
     voters: layout.members.filter((m) => layout.voters.includes(m.nodeId)).map((m) => m.name),
     isSettled: isSettled(layout),
     usableCapacity: computeUsableCapacity(layout, reports),
@@ -124,11 +127,13 @@ function buildMemberViews({
   layout,
   liveness,
   down,
+  drives,
   overload,
   reports,
   incomplete,
 }: Pick<RingReportInput, 'liveness' | 'down' | 'overload' | 'reports'> & {
   readonly layout: Layout;
+  readonly drives: ReadonlyMap<NodeId, MemberDrive>;
   readonly incomplete: Tolerance['incomplete'];
 }): RingView['members'] {
   const share = computeRingShares(layout);
@@ -148,6 +153,7 @@ function buildMemberViews({
       downForMs: downMember?.downForMs ?? 0,
       trouble: downMember === undefined ? null : describeDownMember(downMember),
       disk: overload.full.has(m.nodeId) ? 'nearly full' : overload.slow.has(m.nodeId) ? 'slow' : 'ok',
+      drive: drives.get(m.nodeId) ?? null,
       storage: toStorageView(reports.get(m.nodeId)),
       isComplete: reports.get(m.nodeId)?.isServing === true && !incomplete.has(m.nodeId),
       isVoter: layout.voters.includes(m.nodeId),
