@@ -6,16 +6,10 @@ version: 0.4.0
 appVersion: "0.4.0"
 # The "-0" allows versions with a vendor suffix, such as 1.31.2-gke.1.
 kubeVersion: ">=1.29.0-0"
-home: https://github.com/dht/dht
-sources:
-  - https://github.com/dht/dht
 keywords:
   - storage
   - dht
   - consistent-hashing
-maintainers:
-  - name: dht
-    url: https://github.com/dht/dht
 annotations:
   category: storage
   license: Apache-2.0

@@ -442,8 +442,9 @@ metrics:
     disabled: []
     # -- Overrides of `for` and `severity`, keyed by alert name.
     overrides: {}
-    # -- Base URL of the runbooks. Each `runbook_url` is `<base>/<alert>.md`.
-    runbookBaseUrl: https://github.com/dht/dht/blob/main/docs/operations/runbooks
+    # -- Base URL of the runbooks. Each `runbook_url` is `<base>/<alert>.md`. If empty, alerts link to the chart's
+    # repository, if it has one.
+    runbookBaseUrl: ""
   dashboards:
     # -- Creates a ConfigMap per dashboard for the Grafana sidecar. The dashboards cover all releases, so enable this in
     # only one.

@@ -8,6 +8,7 @@ const GENERATORS: Readonly<Record<string, string>> = {
   metrics: './metrics-reference.ts',
   differences: './minio-differences.ts',
   dashboards: '../../charts/dashboards/main.ts',
+  links: './repository-links.ts',
   chart: './chart-readme.ts',
   k8s: './k8s-base.ts',
   kernel: './reed-solomon-kernel.ts',
@@ -22,6 +23,7 @@ Runs the given generators, or all except screenshots.
   metrics       docs/reference/metrics.md
   differences   the differences from MinIO in docs/guides/minio-drop-in.md
   dashboards    the Grafana dashboards in the chart
+  links         the chart's and the alerts' links to "repository" in package.json
   chart         the values table in the chart's README
   k8s           k8s/base; requires Helm
   kernel        the WebAssembly bytes of the Reed-Solomon kernel

@@ -13,7 +13,7 @@ groups:
         annotations:
           summary: "A node cannot be scraped."
           description: "Prometheus has been unable to scrape {{ $labels.instance }} of {{ $labels.job }} for 5 minutes. The process is down or its admin port is unreachable."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtTargetDown.md
+          runbook: docs/operations/runbooks/DhtTargetDown.md
       - alert: DhtAllTargetsMissing
         expr: |
           absent(up{job="dht"} == 1)
@@ -23,7 +23,7 @@ groups:
         annotations:
           summary: "No node can be scraped."
           description: "Prometheus has scraped no node for 5 minutes. All nodes are down or the scrape configuration is missing. Alerts based on node metrics cannot fire."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtAllTargetsMissing.md
+          runbook: docs/operations/runbooks/DhtAllTargetsMissing.md
       - alert: DhtMajorityDown
         expr: |
           sum by (namespace, job) (up{job="dht"}) * 2 <= count by (namespace, job) (up{job="dht"})
@@ -33,7 +33,7 @@ groups:
         annotations:
           summary: "At least half of the nodes are down."
           description: "At least half of the nodes of {{ $labels.job }} are unreachable. Most reads and writes fail."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtMajorityDown.md
+          runbook: docs/operations/runbooks/DhtMajorityDown.md
       - alert: DhtReplicasNotReady
         expr: |
           kube_statefulset_status_replicas_ready{statefulset="dht"} < on (namespace, statefulset) kube_statefulset_replicas{statefulset="dht"} and on (namespace, statefulset) changes(kube_statefulset_status_replicas_updated{statefulset="dht"}[15m]) == 0
@@ -43,7 +43,7 @@ groups:
         annotations:
           summary: "The StatefulSet has unready pods."
           description: "{{ $labels.statefulset }} has had fewer ready pods than desired for 15 minutes, and no rolling update is progressing. Requires kube-state-metrics."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtReplicasNotReady.md
+          runbook: docs/operations/runbooks/DhtReplicasNotReady.md
       - alert: DhtNodeRestarting
         expr: |
           changes(process_start_time_seconds{job="dht"}[1h]) > 3
@@ -53,7 +53,7 @@ groups:
         annotations:
           summary: "A node is restarting repeatedly."
           description: "{{ $labels.instance }} restarted more than three times in the last hour."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtNodeRestarting.md
+          runbook: docs/operations/runbooks/DhtNodeRestarting.md
   - name: dht-ring
     rules:
       - alert: DhtRingSplitBrain
@@ -66,7 +66,7 @@ groups:
         annotations:
           summary: "One deployment contains multiple clusters."
           description: "Nodes of {{ $labels.job }} report different cluster IDs, or a conflict with another cluster. Separate clusters never merge."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRingSplitBrain.md
+          runbook: docs/operations/runbooks/DhtRingSplitBrain.md
       - alert: DhtMemberDown
         expr: |
           max by (namespace, job) (sum by (namespace, job, instance) (dht_ring_members{job="dht",state=~"down|unknown"})) > 0
@@ -76,7 +76,7 @@ groups:
         annotations:
           summary: "A member is down and has not been removed."
           description: "A member of {{ $labels.job }} has been down or in an unknown state for 20 minutes without being removed automatically."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtMemberDown.md
+          runbook: docs/operations/runbooks/DhtMemberDown.md
       - alert: DhtRingDiverged
         expr: |
           max by (namespace, job) (dht_ring_epoch{job="dht"} and on (namespace, job, instance) dht_node_state{job="dht",state="serving"} == 1) != min by (namespace, job) (dht_ring_epoch{job="dht"} and on (namespace, job, instance) dht_node_state{job="dht",state="serving"} == 1)
@@ -86,7 +86,7 @@ groups:
         annotations:
           summary: "Nodes disagree on the layout."
           description: "Serving nodes of {{ $labels.job }} have reported different layout epochs for 15 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRingDiverged.md
+          runbook: docs/operations/runbooks/DhtRingDiverged.md
       - alert: DhtMembersFlapping
         expr: |
           max by (namespace, job) (changes(dht_ring_members{job="dht",state="suspect"}[15m])) > 20
@@ -96,7 +96,7 @@ groups:
         annotations:
           summary: "Members are flapping."
           description: "Members of {{ $labels.job }} repeatedly enter and leave the suspect state, which indicates a slow node or an unreliable network."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtMembersFlapping.md
+          runbook: docs/operations/runbooks/DhtMembersFlapping.md
       - alert: DhtFailureDetectionSlow
         expr: |
           histogram_quantile(0.9, sum by (namespace, job, le) (rate(dht_failure_detector_detection_duration_seconds_bucket{job="dht"}[1h]))) > 10
@@ -106,7 +106,7 @@ groups:
         annotations:
           summary: "Failure detection is slow."
           description: "The p90 failure detection time of {{ $labels.job }} was {{ $value }} s in the last hour; 1 to 3 s is typical."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtFailureDetectionSlow.md
+          runbook: docs/operations/runbooks/DhtFailureDetectionSlow.md
       - alert: DhtProbeTimeouts
         expr: |
           sum by (namespace, job, instance) (rate(dht_failure_detector_probes_total{job="dht",kind="direct",result="timeout"}[10m])) / sum by (namespace, job, instance) (rate(dht_failure_detector_probes_total{job="dht",kind="direct"}[10m])) > 0.2
@@ -116,7 +116,7 @@ groups:
         annotations:
           summary: "A node's probes are timing out."
           description: "{{ $value | humanizePercentage }} of the direct probes from {{ $labels.instance }} are timing out. The node, a probed member or the network is slow."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtProbeTimeouts.md
+          runbook: docs/operations/runbooks/DhtProbeTimeouts.md
       - alert: DhtRangesUnavailable
         expr: |
           max by (namespace, job) (dht_ring_ranges{job="dht",status="unavailable"}) > 0
@@ -126,7 +126,7 @@ groups:
         annotations:
           summary: "Some token ranges are unavailable."
           description: "{{ $value }} token ranges of {{ $labels.job }} have no quorum, or too few confirmed shards or copies. Requests for their keys may return 503. Keep all disks."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRangesUnavailable.md
+          runbook: docs/operations/runbooks/DhtRangesUnavailable.md
       - alert: DhtRangesDegraded
         expr: |
           max by (namespace, job) (dht_ring_ranges{job="dht",status="degraded"}) > 0
@@ -136,7 +136,7 @@ groups:
         annotations:
           summary: "Some token ranges have a replica down."
           description: "{{ $value }} token ranges of {{ $labels.job }} have had a replica down for 30 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRangesDegraded.md
+          runbook: docs/operations/runbooks/DhtRangesDegraded.md
       - alert: DhtNodeNotServing
         expr: |
           max by (namespace, job, instance) (dht_node_state{job="dht",state="serving"}) == 0
@@ -146,7 +146,7 @@ groups:
         annotations:
           summary: "A node is running but not serving."
           description: "{{ $labels.instance }} has not been in the serving state for 30 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtNodeNotServing.md
+          runbook: docs/operations/runbooks/DhtNodeNotServing.md
       - alert: DhtForeignPeerRejected
         expr: |
           sum by (namespace, job) (increase(dht_peer_handshake_failures_total{job="dht",reason="cluster_id"}[15m])) > 0
@@ -156,7 +156,7 @@ groups:
         annotations:
           summary: "A node from another cluster tried to connect."
           description: "{{ $labels.job }} rejected a peer with a different cluster ID. The usual causes are a reused address and incorrect seeds."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtForeignPeerRejected.md
+          runbook: docs/operations/runbooks/DhtForeignPeerRejected.md
       - alert: DhtPeerHandshakeRefused
         expr: |
           sum by (namespace, job) (increase(dht_peer_handshake_failures_total{job="dht",reason=~"auth|version|protocol"}[10m])) > 0
@@ -166,7 +166,7 @@ groups:
         annotations:
           summary: "Peer handshakes are failing."
           description: "Nodes of {{ $labels.job }} are rejecting peers because of a cluster secret, certificate or protocol version mismatch."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtPeerHandshakeRefused.md
+          runbook: docs/operations/runbooks/DhtPeerHandshakeRefused.md
       - alert: DhtRedundancyDegraded
         expr: |
           min by (namespace, job) (dht_ring_safe{job="dht"}) == 0
@@ -176,7 +176,7 @@ groups:
         annotations:
           summary: "The cluster is not fully replicated."
           description: "{{ $labels.job }} has had missing replicas or down members for one hour. Do not remove any node."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRedundancyDegraded.md
+          runbook: docs/operations/runbooks/DhtRedundancyDegraded.md
   - name: dht-replication
     rules:
       - alert: DhtUnderReplicatedNotRecovering
@@ -188,7 +188,7 @@ groups:
         annotations:
           summary: "Under-replicated objects are not being repaired."
           description: "{{ $labels.job }} has {{ $value }} under-replicated objects, and the count is not decreasing."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtUnderReplicatedNotRecovering.md
+          runbook: docs/operations/runbooks/DhtUnderReplicatedNotRecovering.md
       - alert: DhtShardToleranceExhausted
         expr: |
           max by (namespace, job) (dht_coding_tolerated_losses{job="dht"}) == 0 and max by (namespace, job) (dht_coding_data_shards{job="dht"}) > 0
@@ -198,7 +198,7 @@ groups:
         annotations:
           summary: "One more lost node may lose coded data."
           description: "{{ $labels.job }} has had no spare shard in some token range for 15 minutes. Do not stop any node."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtShardToleranceExhausted.md
+          runbook: docs/operations/runbooks/DhtShardToleranceExhausted.md
       - alert: DhtShardRebuildStalled
         expr: |
           max by (namespace, job) (dht_coding_rebuild_pending_shards{job="dht"}) > 0 and max by (namespace, job) (dht_coding_rebuild_pending_shards{job="dht"} offset 30m) <= max by (namespace, job) (dht_coding_rebuild_pending_shards{job="dht"})
@@ -208,7 +208,7 @@ groups:
         annotations:
           summary: "Missing shards are not being rebuilt."
           description: "{{ $labels.job }} has about {{ $value }} shards to rebuild, and the count is not decreasing."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtShardRebuildStalled.md
+          runbook: docs/operations/runbooks/DhtShardRebuildStalled.md
       - alert: DhtRecodingStalled
         expr: |
           max by (namespace, job) (dht_coding_recode_pending_bytes{job="dht"}) > 0 and max by (namespace, job) (dht_coding_recode_pending_bytes{job="dht"} offset 6h) <= max by (namespace, job) (dht_coding_recode_pending_bytes{job="dht"}) and max by (namespace, job) (dht_ring_safe{job="dht"}) == 1
@@ -218,7 +218,7 @@ groups:
         annotations:
           summary: "Objects are not being recoded."
           description: "{{ $labels.job }} is healthy, but {{ $value | humanize1024 }}B of objects remain stored with another code."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRecodingStalled.md
+          runbook: docs/operations/runbooks/DhtRecodingStalled.md
       - alert: DhtRepairStale
         expr: |
           max by (namespace, job, instance) (dht_resync_oldest_seconds{job="dht"}) > 3600
@@ -228,7 +228,7 @@ groups:
         annotations:
           summary: "A repair has been pending for over an hour."
           description: "{{ $labels.instance }} has been unable to fetch a missing replica for more than one hour."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRepairStale.md
+          runbook: docs/operations/runbooks/DhtRepairStale.md
       - alert: DhtHintsStale
         expr: |
           max by (namespace, job, instance) (time() - dht_hints_oldest_timestamp_seconds{job="dht"}) > 1800 and max by (namespace, job, instance) (dht_hints_queued{job="dht"}) > 0
@@ -238,7 +238,7 @@ groups:
         annotations:
           summary: "Hints have been undelivered for 30 minutes."
           description: "{{ $labels.instance }} has held hints for an unreachable member for more than 30 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtHintsStale.md
+          runbook: docs/operations/runbooks/DhtHintsStale.md
       - alert: DhtAntiEntropyStale
         expr: |
           max by (namespace, job, instance) (time() - dht_anti_entropy_last_success_timestamp_seconds{job="dht"}) > 86400 and on (namespace, job, instance) dht_replication_factor{job="dht"} > 1
@@ -248,7 +248,7 @@ groups:
         annotations:
           summary: "Anti-entropy has not completed for a day."
           description: "{{ $labels.instance }} has not completed anti-entropy with all of its peer replicas in 24 hours."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtAntiEntropyStale.md
+          runbook: docs/operations/runbooks/DhtAntiEntropyStale.md
       - alert: DhtRebalanceStuck
         expr: |
           min by (namespace, job) (dht_rebalance_active{job="dht"}) == 1 and sum by (namespace, job) (rate(dht_rebalance_transferred_bytes_total{job="dht"}[30m])) == 0 and sum by (namespace, job) (delta(dht_rebalance_pending_objects{job="dht"}[30m])) >= 0
@@ -258,7 +258,7 @@ groups:
         annotations:
           summary: "Rebalancing is stuck."
           description: "{{ $labels.job }} is rebalancing but has made no progress for 30 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRebalanceStuck.md
+          runbook: docs/operations/runbooks/DhtRebalanceStuck.md
   - name: dht-gateway
     rules:
       - record: job:dht_gateway_request_errors:ratio_rate5m
@@ -282,7 +282,7 @@ groups:
         annotations:
           summary: "The error budget is burning quickly."
           description: "{{ $value | humanizePercentage }} of requests to {{ $labels.job }} failed in the last hour. At this rate, the 30-day error budget of 0.1% lasts at most two days."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtGatewayErrorBudgetBurnFast.md
+          runbook: docs/operations/runbooks/DhtGatewayErrorBudgetBurnFast.md
       - alert: DhtGatewayErrorBudgetBurnSlow
         expr: |
           job:dht_gateway_request_errors:ratio_rate6h{job="dht"} > 6 * 0.001 and job:dht_gateway_request_errors:ratio_rate30m{job="dht"} > 6 * 0.001 and on (namespace, job) sum by (namespace, job) (increase(dht_gateway_requests_total{job="dht",code=~"5.."}[6h])) > 5
@@ -292,7 +292,7 @@ groups:
         annotations:
           summary: "The error budget is burning steadily."
           description: "{{ $value | humanizePercentage }} of requests to {{ $labels.job }} failed in the last 6 hours. At this rate, the 30-day error budget of 0.1% lasts at most five days."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtGatewayErrorBudgetBurnSlow.md
+          runbook: docs/operations/runbooks/DhtGatewayErrorBudgetBurnSlow.md
       - alert: DhtGatewayLatencyHigh
         expr: |
           histogram_quantile(0.99, sum by (namespace, job, method, le) (rate(dht_gateway_request_duration_seconds_bucket{job="dht",method=~"HEAD|DELETE"}[5m]))) > 1
@@ -302,7 +302,7 @@ groups:
         annotations:
           summary: "HEAD or DELETE p99 latency exceeds one second."
           description: "The p99 latency of {{ $labels.method }} requests to {{ $labels.job }} is {{ $value }} s. Uploads and downloads are excluded because their latency depends on object size."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtGatewayLatencyHigh.md
+          runbook: docs/operations/runbooks/DhtGatewayLatencyHigh.md
       - alert: DhtGatewayQuorumFailures
         expr: |
           sum by (namespace, job, op) (rate(dht_gateway_quorum_failures_total{job="dht"}[5m])) > 0
@@ -312,7 +312,7 @@ groups:
         annotations:
           summary: "Requests are failing to reach a quorum."
           description: "{{ $value }} {{ $labels.op }} requests per second to {{ $labels.job }} are failing to reach a quorum."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtGatewayQuorumFailures.md
+          runbook: docs/operations/runbooks/DhtGatewayQuorumFailures.md
       - alert: DhtGatewayOverloaded
         expr: |
           sum by (namespace, job, instance) (rate(dht_gateway_rejected_requests_total{job="dht",reason="overload"}[5m])) > 0
@@ -322,7 +322,7 @@ groups:
         annotations:
           summary: "A node is shedding load."
           description: "{{ $labels.instance }} has been rejecting requests because of overload for 15 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtGatewayOverloaded.md
+          runbook: docs/operations/runbooks/DhtGatewayOverloaded.md
   - name: dht-storage
     rules:
       - alert: DhtStorageCorruption
@@ -334,7 +334,7 @@ groups:
         annotations:
           summary: "Data corruption was detected on disk."
           description: "{{ $labels.instance }} detected a checksum mismatch. Corrupt data is repaired automatically from another replica."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtStorageCorruption.md
+          runbook: docs/operations/runbooks/DhtStorageCorruption.md
       - alert: DhtStorageReadOnly
         expr: |
           max by (namespace, job, instance) (dht_storage_read_only{job="dht"}) == 1
@@ -344,7 +344,7 @@ groups:
         annotations:
           summary: "A node is read-only."
           description: "{{ $labels.instance }} is rejecting new objects to protect its volume."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtStorageReadOnly.md
+          runbook: docs/operations/runbooks/DhtStorageReadOnly.md
       - alert: DhtDriveDown
         expr: |
           min by (namespace, job, instance, drive) (dht_drive_up{job="dht"}) == 0
@@ -354,7 +354,7 @@ groups:
         annotations:
           summary: "A drive is not serving."
           description: "The node of drive {{ $labels.drive }} on {{ $labels.instance }} is down or not ready."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtDriveDown.md
+          runbook: docs/operations/runbooks/DhtDriveDown.md
       - alert: DhtDiskNearlyFull
         expr: |
           min by (namespace, job, instance) (dht_storage_disk_available_bytes{job="dht"} / (dht_storage_disk_capacity_bytes{job="dht"} > 0)) < 0.1 or min by (namespace, job, instance) (dht_storage_inodes_available{job="dht"} / (dht_storage_inode_capacity{job="dht"} > 0)) < 0.1
@@ -364,7 +364,7 @@ groups:
         annotations:
           summary: "A volume is nearly full."
           description: "Only {{ $value | humanizePercentage }} of the space or inodes is free on the volume of {{ $labels.instance }}."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtDiskNearlyFull.md
+          runbook: docs/operations/runbooks/DhtDiskNearlyFull.md
       - alert: DhtDiskFillingUp
         expr: |
           min by (namespace, job, instance) (dht_storage_disk_available_bytes{job="dht"} / (dht_storage_disk_capacity_bytes{job="dht"} > 0)) < 0.3 and min by (namespace, job, instance) (predict_linear(dht_storage_disk_available_bytes{job="dht"}[6h], 24 * 3600)) < 0
@@ -374,7 +374,7 @@ groups:
         annotations:
           summary: "A volume is predicted to fill within 24 hours."
           description: "{{ $labels.instance }} has {{ $value | humanizePercentage }} free space and will run out within 24 hours at the rate of the last 6 hours."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtDiskFillingUp.md
+          runbook: docs/operations/runbooks/DhtDiskFillingUp.md
       - alert: DhtIndexNearlyFull
         expr: |
           max by (namespace, job, instance) (dht_storage_index_bytes{job="dht"} / (dht_storage_index_max_bytes{job="dht"} > 0)) > 0.7
@@ -384,7 +384,7 @@ groups:
         annotations:
           summary: "A node's index is near its memory limit."
           description: "The index of {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit. New keys are rejected at 80%."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtIndexNearlyFull.md
+          runbook: docs/operations/runbooks/DhtIndexNearlyFull.md
       - alert: DhtStorageSlow
         expr: |
           histogram_quantile(0.99, sum by (namespace, job, instance, le) (rate(dht_storage_operation_duration_seconds_bucket{job="dht",op="fsync"}[5m]))) > 0.5
@@ -394,7 +394,7 @@ groups:
         annotations:
           summary: "A disk is slow."
           description: "The p99 fsync latency of {{ $labels.instance }} is {{ $value }} s."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtStorageSlow.md
+          runbook: docs/operations/runbooks/DhtStorageSlow.md
   - name: dht-jobs
     rules:
       - alert: DhtGarbageCollectionBacklog
@@ -406,7 +406,7 @@ groups:
         annotations:
           summary: "Garbage collection is behind."
           description: "{{ $labels.instance }} has multipart upload data that has been due for collection for more than 15 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtGarbageCollectionBacklog.md
+          runbook: docs/operations/runbooks/DhtGarbageCollectionBacklog.md
       - alert: DhtRecoveryBacklog
         expr: |
           max by (namespace, job, instance) (dht_jobs_backlog_age_seconds{job="dht",kind="recovery"}) > 900
@@ -416,7 +416,7 @@ groups:
         annotations:
           summary: "Interrupted writes are not being finished."
           description: "{{ $labels.instance }} has been unable to finish an interrupted write for more than 15 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRecoveryBacklog.md
+          runbook: docs/operations/runbooks/DhtRecoveryBacklog.md
       - alert: DhtOutboxBacklog
         expr: |
           max by (namespace, job, instance) (dht_jobs_backlog_age_seconds{job="dht",kind="outbox"}) > 900
@@ -426,7 +426,7 @@ groups:
         annotations:
           summary: "Events are not being delivered."
           description: "{{ $labels.instance }} has changes that a subscription has not received for more than 15 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtOutboxBacklog.md
+          runbook: docs/operations/runbooks/DhtOutboxBacklog.md
       - alert: DhtBucketReplicationIncomplete
         expr: |
           sum by (namespace, job) (increase(dht_jobs_bucket_replication_total{job="dht",result="failed"}[10m])) > 0 or sum by (namespace, job) (increase(dht_jobs_bucket_replication_total{job="dht",result="skipped"}[25h])) > 0
@@ -436,7 +436,7 @@ groups:
         annotations:
           summary: "Objects are missing from the off-site copy."
           description: "Bucket replication in {{ $labels.namespace }} keeps failing, or has skipped objects that it cannot replicate."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtBucketReplicationIncomplete.md
+          runbook: docs/operations/runbooks/DhtBucketReplicationIncomplete.md
       - alert: DhtOffsiteCopyUnverified
         expr: |
           max by (namespace, job) (dht_jobs_replication_gaps{job="dht"}) > 0 or max by (namespace, job) (dht_jobs_replication_verification_age_seconds{job="dht"}) > 172800
@@ -446,7 +446,7 @@ groups:
         annotations:
           summary: "An off-site copy is not known to be complete."
           description: "The scheduled verification in {{ $labels.namespace }} has found objects that a restore would miss, or has not finished for two days."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtOffsiteCopyUnverified.md
+          runbook: docs/operations/runbooks/DhtOffsiteCopyUnverified.md
       - alert: DhtDeclarationNotApplied
         expr: |
           max by (namespace, job) (dht_declaration_state{job="dht",state!~"off|applied"}) == 1
@@ -456,7 +456,7 @@ groups:
         annotations:
           summary: "The declared buckets, users or policies are not in effect."
           description: "A node in {{ $labels.namespace }} has a declaration that is invalid, outdated or in conflict with the cluster."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtDeclarationNotApplied.md
+          runbook: docs/operations/runbooks/DhtDeclarationNotApplied.md
       - alert: DhtWebhookFailing
         expr: |
           sum by (namespace, job) (increase(dht_jobs_notifications_total{job="dht",result="failed"}[5m])) > 0
@@ -466,7 +466,7 @@ groups:
         annotations:
           summary: "A webhook is not accepting events."
           description: "Bucket notifications in {{ $labels.namespace }} keep failing. Events are kept, and writes fail once a bucket's backlog reaches its limit."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtWebhookFailing.md
+          runbook: docs/operations/runbooks/DhtWebhookFailing.md
       - alert: DhtDataLost
         expr: |
           max by (namespace, job) (dht_lost_items{job="dht"}) > 0
@@ -476,7 +476,7 @@ groups:
         annotations:
           summary: "Some stored data has no intact copy."
           description: "At least {{ $value }} objects, parts or records in {{ $labels.namespace }} are lost. dht lost names them."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtDataLost.md
+          runbook: docs/operations/runbooks/DhtDataLost.md
       - alert: DhtObjectsDamaged
         expr: |
           max by (namespace, job) (dht_fsck_damaged_versions{job="dht"}) > 0
@@ -486,7 +486,7 @@ groups:
         annotations:
           summary: "dht fsck has found damaged object versions."
           description: "{{ $value }} object versions in {{ $labels.namespace }} cannot be read completely."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtObjectsDamaged.md
+          runbook: docs/operations/runbooks/DhtObjectsDamaged.md
       - alert: DhtLifecycleBacklog
         expr: |
           max by (namespace, job, instance) (dht_jobs_scan_age_seconds{job="dht"}) > 86400 or max by (namespace, job, instance) (dht_jobs_backlog_items{job="dht",kind=~"lifecycle|orphans"}) > 0
@@ -496,7 +496,7 @@ groups:
         annotations:
           summary: "Lifecycle rules are not being applied."
           description: "{{ $labels.instance }} has not finished a scan for a day, or its scans keep failing to delete what is due."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtLifecycleBacklog.md
+          runbook: docs/operations/runbooks/DhtLifecycleBacklog.md
       - alert: DhtUsageStale
         expr: |
           max by (namespace, job) (dht_jobs_usage_age_seconds{job="dht"}) > 21600
@@ -506,7 +506,7 @@ groups:
         annotations:
           summary: "Bucket usage has not been measured for six hours."
           description: "The published sizes and object counts of buckets in {{ $labels.namespace }}/{{ $labels.job }} are more than six hours old."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtUsageStale.md
+          runbook: docs/operations/runbooks/DhtUsageStale.md
   - name: dht-runtime
     rules:
       - alert: DhtClockSkew
@@ -518,7 +518,7 @@ groups:
         annotations:
           summary: "A node's clock is wrong or unconfirmed."
           description: "The clock of {{ $labels.instance }} differs from its peers' by more than five seconds, or no majority of clocks confirms the time."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtClockSkew.md
+          runbook: docs/operations/runbooks/DhtClockSkew.md
       - alert: DhtEventLoopBlocked
         expr: |
           max by (namespace, job, instance) (nodejs_eventloop_lag_p99_seconds{job="dht"}) > 0.5
@@ -528,7 +528,7 @@ groups:
         annotations:
           summary: "A node's event loop is lagging."
           description: "The p99 event loop lag of {{ $labels.instance }} is {{ $value }} s. Peers may mark the node as suspect."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtEventLoopBlocked.md
+          runbook: docs/operations/runbooks/DhtEventLoopBlocked.md
       - alert: DhtKubernetesApiFailing
         expr: |
           sum by (namespace, job, instance) (rate(dht_kubernetes_requests_total{job="dht",code!~"2..|404"}[10m])) > 0 unless on (namespace, job, instance) sum by (namespace, job, instance) (rate(dht_kubernetes_requests_total{job="dht",code=~"2..|404"}[10m])) > 0
@@ -538,7 +538,7 @@ groups:
         annotations:
           summary: "A node cannot access the Kubernetes API."
           description: "All Kubernetes API requests from {{ $labels.instance }} have failed for 15 minutes."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtKubernetesApiFailing.md
+          runbook: docs/operations/runbooks/DhtKubernetesApiFailing.md
   - name: dht-canary
     rules:
       - alert: DhtCanaryLostObjects
@@ -550,7 +550,7 @@ groups:
         annotations:
           summary: "An acknowledged object was lost."
           description: "The canary {{ $labels.job }} found {{ $value }} acknowledged objects missing. The alert fires until the canary is reset."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtCanaryLostObjects.md
+          runbook: docs/operations/runbooks/DhtCanaryLostObjects.md
       - alert: DhtCanaryStaleReads
         expr: |
           max by (namespace, job) (dht_canary_stale_reads_total{job="dht-canary"}) > 0
@@ -560,7 +560,7 @@ groups:
         annotations:
           summary: "A read returned stale data."
           description: "The canary saw {{ $value }} reads older than an acknowledged write. The alert fires until the canary is reset."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtCanaryStaleReads.md
+          runbook: docs/operations/runbooks/DhtCanaryStaleReads.md
       - alert: DhtCanaryCorruptObjects
         expr: |
           max by (namespace, job) (dht_canary_corrupt_objects_total{job="dht-canary"}) > 0
@@ -570,7 +570,7 @@ groups:
         annotations:
           summary: "A read returned corrupt data."
           description: "The canary read {{ $value }} objects with incorrect content. The alert fires until the canary is reset."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtCanaryCorruptObjects.md
+          runbook: docs/operations/runbooks/DhtCanaryCorruptObjects.md
       - alert: DhtCanaryResurrectedObjects
         expr: |
           max by (namespace, job) (dht_canary_resurrected_objects_total{job="dht-canary"}) > 0
@@ -580,7 +580,7 @@ groups:
         annotations:
           summary: "A deleted object reappeared."
           description: "The canary found {{ $value }} objects that reappeared after an acknowledged delete. The alert fires until the canary is reset."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtCanaryResurrectedObjects.md
+          runbook: docs/operations/runbooks/DhtCanaryResurrectedObjects.md
       - alert: DhtCanaryMissing
         expr: |
           absent(up{job="dht-canary"} == 1)
@@ -590,7 +590,7 @@ groups:
         annotations:
           summary: "The canary is not running."
           description: "Prometheus has been unable to scrape the canary for 10 minutes, so durability is not being verified."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtCanaryMissing.md
+          runbook: docs/operations/runbooks/DhtCanaryMissing.md
       - alert: DhtCanaryStalled
         expr: |
           max by (namespace, job) (time() - dht_canary_oldest_verified_timestamp_seconds{job="dht-canary"}) > 1800
@@ -600,4 +600,4 @@ groups:
         annotations:
           summary: "Canary verification has stalled."
           description: "At least one canary object has not been verified for 30 minutes. The gateway is rejecting canary requests or is slow."
-          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtCanaryStalled.md
+          runbook: docs/operations/runbooks/DhtCanaryStalled.md

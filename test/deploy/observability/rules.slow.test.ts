@@ -37,12 +37,12 @@ const alertNames = alerts.map((rule) => rule.alert as string).sort();
 const EXTERNAL_SERIES = /^(up|kube_.*)$/;
 
 describe('alert rules', () => {
-  test('every alert has a severity, summary, description and runbook URL', () => {
+  test('every alert has a severity, summary, description and runbook', () => {
     for (const { alert, labels, annotations } of alerts) {
       expect(['warning', 'critical']).toContain(labels?.['severity']);
       expect(annotations?.['summary']).toMatch(/\.$/);
       expect(annotations?.['description']).toMatch(/\.$/);
-      expect(annotations?.['runbook_url']).toMatch(new RegExp(`/docs/operations/runbooks/${alert ?? ''}\\.md$`));
+      expect(annotations?.['runbook']).toBe(`docs/operations/runbooks/${alert ?? ''}.md`);
     }
   });
 
@@ -145,6 +145,11 @@ describeWithHelm('PrometheusRule', () => {
       '{{ $labels.instance }}',
     );
     expect(renderOrThrow([])).toBe(renderOrThrow([]));
+  });
+
+  test('adds no runbook URL by default', () => {
+    const getUrl = ({ annotations }: Rule): string | undefined => annotations?.['runbook_url'];
+    expect(renderRules(['--set', 'canary.enabled=true']).map(getUrl)).toEqual(rules.map(getUrl));
   });
 
   test('omits canary alerts when the canary is disabled', () => {
