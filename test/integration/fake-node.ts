@@ -195,6 +195,7 @@ export class FakeNode implements NodeService {
       replicas: 3,
       replicationFactor: 1,
       members: [member],
+      hosts: [],
       voters: [NODE_ID],
       ranges: { total: 1, healthy: 1, degraded: 0, unavailable: 0 },
       moves: { ranges: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },

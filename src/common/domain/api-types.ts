@@ -497,6 +497,44 @@ const codingSchema = z.object({
 });
 export type CodingJson = InferJson<typeof codingSchema>;
 
+/** Described in docs/operations/health.md. */
+export const DRIVE_STATES = [
+  'ok',
+  'slow',
+  'nearly-full',
+  'full',
+  'corrupt',
+  'rebuilding',
+  'leaving',
+  'starting',
+  'unresponsive',
+  'down',
+] as const;
+
+const driveSchema = z.object({
+  name: string.describe('HOST:/path, or the member name if the path is unknown or several members share it.'),
+  path: string.nullable().describe('Null if the cluster has not recorded it.'),
+  member: string.nullable().describe('The name in `members`. Null if the drive has never had a node.'),
+  state: z.enum(DRIVE_STATES),
+  isOnline: boolean.describe('Whether the drive serves requests.'),
+  reason: string.nullable().describe("Why the drive is not online, such as its supervisor's finding."),
+  totalBytes: int.nullable().describe('The recorded size if the drive does not report. Null if unknown.'),
+  usedBytes: int.nullable().describe('Of the file system. Null if the drive does not report.'),
+  rebuild: z
+    .object({ progress: number.describe('From 0 to 1.'), bytesLeft: int, estimatedSeconds: number.nullable() })
+    .nullable()
+    .describe('Null unless the drive is receiving token ranges. Estimates.'),
+});
+export type DriveJson = InferJson<typeof driveSchema>;
+
+const hostSchema = z.object({
+  name: string,
+  zone: string,
+  isOnline: boolean.describe('Whether any of its nodes responds.'),
+  drives: z.array(driveSchema).describe('Sorted by path. A member and its replacement are one drive.'),
+});
+export type HostJson = InferJson<typeof hostSchema>;
+
 export const ringSchema = z.object({
   clusterId: string.nullable(),
   epoch: int,
@@ -520,8 +558,7 @@ export const ringSchema = z.object({
       downForMs: number,
       /** For a down member, describes its downtime and whether it will be removed automatically. */
       trouble: string.nullable(),
-      /** Last reported disk status. */
-      disk: z.enum(['ok', 'nearly full', 'slow']),
+      disk: z.enum(['ok', 'nearly full', 'slow', 'unknown']).describe('"unknown" if the member did not report.'),
       drive: memberDriveSchema.nullable().describe('Also known while it is down. Null if it has run only 0.4.0.'),
       storage: memberStorageSchema.nullable().describe('Null if the member did not report.'),
       isComplete: boolean.describe('Whether the member is known to have all its replicas and shards.'),
@@ -531,6 +568,7 @@ export const ringSchema = z.object({
       heldShare: number,
     }),
   ),
+  hosts: z.array(hostSchema).describe('The drives, grouped by host and sorted by name.'),
   voters: strings,
   isSettled: boolean.describe('False while a rebalance or a change of voters is running or due.'),
   usableCapacity,

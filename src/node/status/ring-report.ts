@@ -14,6 +14,7 @@ import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { listClockWarnings } from './clock-report.ts';
 import { assessHealth, isStandalone, type HealthInput, type HealthVerdict } from './health-verdict.ts';
 import { listFailureDomainWarnings } from '../../cluster/ring/single-points-of-failure.ts';
+import { buildInventory } from './inventory.ts';
 import { countLostItems } from './lost-item-pages.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
 import type { Liveness, MemberView, RepairView, RingView } from './node-service.ts';
@@ -65,6 +66,7 @@ export function buildRingReport({
     replicas: layout.replicas,
     replicationFactor: getEffectiveReplicas(layout),
     members: buildMemberViews({ layout, liveness, down: downMembers, drives, overload, reports, incomplete }),
+    hosts: buildInventory({ layout, reports, liveness, overload }),
     voters: layout.members.filter((m) => layout.voters.includes(m.nodeId)).map((m) => m.name),
     isSettled: isSettled(layout),
     usableCapacity: computeUsableCapacity(layout, reports),
@@ -107,6 +109,7 @@ function buildEmptyReport(
     replicas: 0,
     replicationFactor: 0,
     members: [],
+    hosts: [],
     voters: [],
     isSettled: false,
     usableCapacity: null,
@@ -152,7 +155,7 @@ function buildMemberViews({
       liveness: liveness(m.nodeId),
       downForMs: downMember?.downForMs ?? 0,
       trouble: downMember === undefined ? null : describeDownMember(downMember),
-      disk: overload.full.has(m.nodeId) ? 'nearly full' : overload.slow.has(m.nodeId) ? 'slow' : 'ok',
+      disk: reports.has(m.nodeId) ? describeDisk(overload, m.nodeId) : 'unknown',
       drive: drives.get(m.nodeId) ?? null,
       storage: toStorageView(reports.get(m.nodeId)),
       isComplete: reports.get(m.nodeId)?.isServing === true && !incomplete.has(m.nodeId),
@@ -161,6 +164,10 @@ function buildMemberViews({
       heldShare: share.get(m.nodeId)?.heldShare ?? 0,
     };
   });
+}
+
+function describeDisk({ full, slow }: Overload, nodeId: NodeId): MemberView['disk'] {
+  return full.has(nodeId) ? 'nearly full' : slow.has(nodeId) ? 'slow' : 'ok';
 }
 
 function toStorageView(report: MemberReport | undefined): MemberView['storage'] {
