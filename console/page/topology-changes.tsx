@@ -102,6 +102,8 @@ const CODES = [
   ['4+2', 6],
   ['6+2', 8],
   ['6+3', 9],
+  ['8+4', 12],
+  ['12+4', 16],
 ] as const;
 
 export function ChangeCode({ ring, onClose }: { readonly ring: RingView; readonly onClose: () => void }): JSX.Element {

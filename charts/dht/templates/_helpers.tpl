@@ -149,10 +149,13 @@ imagePullSecrets:
 {{- define "dht.codeErrors" -}}
 {{- $errors := list -}}
 {{- $text := default "" .Values.cluster.code -}}
-{{- if not (regexMatch "^$|^([2-8][+]1|[2-7][+]2|[3-6][+]3|[45][+]4)$" $text) -}}
-{{- $syntax := "K+M, with K at least 2, M from 1 to K, and K + M at most 9" -}}
+{{- if not (regexMatch "^$|^(([2-9]|1[0-5])[+]1|([2-9]|1[0-4])[+]2|([3-9]|1[0-3])[+]3|([4-9]|1[0-2])[+]4|([5-9]|1[01])[+]5|([6-9]|10)[+]6|[7-9][+]7|8[+]8)$" $text) -}}
+{{- $syntax := "K+M, with K at least 2, M from 1 to K, and K + M at most 16" -}}
 {{- $errors = list (printf "cluster.code is %q, but must be %s, such as 4+2, or empty for copies" $text $syntax) -}}
 {{- $text = "" -}}
+{{- end -}}
+{{- if and (not .Values.cluster.code) (gt (int .Values.cluster.replicationFactor) 9) -}}
+{{- $errors = list "cluster.replicationFactor must be at most 9 without cluster.code" -}}
 {{- end -}}
 {{- with $text -}}
 {{- $code := include "dht.code" $ | fromJson -}}

@@ -3,6 +3,7 @@
  * are errors, because a misspelled setting would otherwise silently use its default.
  */
 import { parseArgs } from 'node:util';
+import { formatCode, getCodeVersion } from '../../common/domain/erasure-code.ts';
 import { isLoopback, type NodeAddress } from '../../common/domain/node-address.ts';
 import { describeRemovedSetting } from '../../common/domain/removed-settings.ts';
 import { findDirectoryOverlap, listDataDirectories } from './data-directories.ts';
@@ -147,10 +148,13 @@ function checkCombinations(settings: NodeSettings): void {
     fail(`--bootstrap-expect is ${bootstrapExpect}, which exceeds the number of --join addresses (${join.length})`);
 }
 
-function checkCode({ code, explicitKeys }: NodeSettings): void {
+function checkCode({ code, protocolMax, explicitKeys }: NodeSettings): void {
   if (code === null) return;
   if (explicitKeys?.includes('replicas') === true)
     fail('--code and --replicas are mutually exclusive; the code K+M has K + M replicas');
+  const version = getCodeVersion(code);
+  if (version > protocolMax)
+    fail(`--code ${formatCode(code)} needs protocol version ${version}; remove --protocol-max`);
 }
 
 function checkDrives(settings: NodeSettings): void {

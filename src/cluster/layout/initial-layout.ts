@@ -3,9 +3,10 @@
  * by Paxos; see protocol#bootstrap. Tokens are allocated in member order, so the ring is the same as if the nodes had
  * joined one by one.
  */
-import { getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
+import { getCodeVersion, getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
 import { allocateTokens, isWeighted, type TokenAllocationOptions } from '../ring/token-allocation.ts';
 import { balanceTokens } from '../ring/token-balancing.ts';
 import { computeInitialRanges } from './layout-ranges.ts';
@@ -48,6 +49,7 @@ export function createInitialLayout(requested: InitialLayoutOptions): Layout {
     keyBits,
     replicas,
     ...(code && { code }),
+    ...(getCodeVersion(code) > PROTOCOL_VERSIONS.min && { minVersion: getCodeVersion(code) }),
     tokensPerNode,
     candidatesPerToken,
     members,

@@ -9,7 +9,7 @@
  * their shards; a second update lowers the factor once they are recoded. Source: protocol L13.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { formatCode, getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
+import { formatCode, getCodeVersion, getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { getMinVersion } from '../../common/domain/protocol-versions.ts';
@@ -47,6 +47,11 @@ export function isWeightUpdate({ replicas, code, minVersion, weights, locations 
   );
 }
 
+/** Returns the protocol version that every member must support. The update raises the layout's minimum to it. */
+export function getRequiredVersion(update: LayoutUpdate): number {
+  return Math.max(getMinVersion(update), getCodeVersion(update.code));
+}
+
 /** Combines two updates. Where both set a value, `later` wins. */
 export function mergeUpdates(earlier: LayoutUpdate, later: LayoutUpdate): LayoutUpdate {
   const keepLatest = <T extends { readonly nodeId: NodeId }>(entries: readonly T[]): T[] => [
@@ -75,7 +80,7 @@ export function findUnappliedUpdate(layout: Layout, update: LayoutUpdate): Layou
   const locations = update.locations.filter((location) =>
     layout.members.some((member) => member.nodeId === location.nodeId && !isSameLocation(member, location)),
   );
-  const minVersion = getMinVersion(update);
+  const minVersion = getRequiredVersion(update);
   const raisesVersion = minVersion > getMinVersion(layout);
   const unapplied = { replicas, ...(code && { code }), ...(raisesVersion && { minVersion }), weights, locations };
   if (update.isForced) return { ...unapplied, isForced: true };

@@ -26,6 +26,7 @@ import {
 import {
   EMPTY_UPDATE,
   findUnappliedUpdate,
+  getRequiredVersion,
   isWeightUpdate,
   mergeUpdates,
   type LayoutUpdate,
@@ -261,7 +262,7 @@ export class LayoutLeader {
   serveUpdate(epoch: Epoch, update: LayoutUpdate, now: MonotonicMs): void {
     const { layout } = this.#deps.layoutState;
     if (layout?.epoch !== epoch || (layout.phase !== 'stable' && !isWeightUpdate(update))) return;
-    if (!this.#checkSupport(layout, getMinVersion(update), now)) return;
+    if (!this.#checkSupport(layout, getRequiredVersion(update), now)) return;
     const value = findUnappliedUpdate(layout, mergeUpdates(this.#update?.value ?? EMPTY_UPDATE, update));
     this.#update = value === null ? null : { value, lastRequestAt: now };
     this.#nextPlanAt = now;

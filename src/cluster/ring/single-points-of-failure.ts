@@ -1,9 +1,8 @@
 /** Finds the zones and machines whose loss alone would cost a quorum or coded data. Source: protocol#placement. */
 import { getDataShardsFor } from '../../common/domain/domain-survival.ts';
-import { formatCode, getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
+import { formatCode, getCodeWidth, MAX_CODE_WIDTH, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { MAX_REPLICATION_FACTOR } from '../../common/domain/topology.ts';
 import {
   describeZone,
   findCriticalDomains,
@@ -90,7 +89,7 @@ function isEmpty({ zones, machines }: SinglePointsOfFailure): boolean {
 
 /** Returns a sentence to append, or '' if the next rebalance suffices. */
 function adviseConversion(layout: Layout, current: ErasureCode): string {
-  const spread = selectSpread(layout.members, MAX_REPLICATION_FACTOR).map(({ nodeId }) => nodeId);
+  const spread = selectSpread(layout.members, MAX_CODE_WIDTH).map(({ nodeId }) => nodeId);
   const getReplicas = (code: ErasureCode): NodeId[][] => [spread.slice(0, getCodeWidth(code))];
   const survives = (code: ErasureCode): boolean => isEmpty(findShardDomains(layout, getReplicas(code), code));
   if (survives(current)) return '';

@@ -7,7 +7,12 @@
  *
  * Source: docs/internals/erasure-coding.md#format.
  */
-import { MAX_REPLICATION_FACTOR } from './topology.ts';
+import { PROTOCOL_VERSIONS, WIDE_CODE_VERSION } from './protocol-versions.ts';
+
+/** The most shards of a code, which is also the size of MinIO's largest erasure set. */
+export const MAX_CODE_WIDTH = 16;
+/** Release 0.4.0 rejects a wider code, and higher slots and numbers of data shards. */
+export const MAX_UNGATED_CODE_WIDTH = 9;
 
 /** The code k+m. With one data shard, every shard is a full copy. */
 export interface ErasureCode {
@@ -23,15 +28,15 @@ export interface ShardId {
   readonly index: number;
 }
 
-export const CODE_SYNTAX = `K+M, with K at least 2, M from 1 to K, and K + M at most ${MAX_REPLICATION_FACTOR}`;
+export const CODE_SYNTAX = `K+M, with K at least 2, M from 1 to K, and K + M at most ${MAX_CODE_WIDTH}`;
 
 /** Parses text such as `4+2`. Returns null unless it matches `CODE_SYNTAX`. */
 export function parseCode(text: string): ErasureCode | null {
-  const match = /^(\d)\+(\d)$/.exec(text);
+  const match = /^([1-9]\d?)\+(\d)$/.exec(text);
   if (match === null) return null;
   const code = { dataShards: Number(match[1]), parityShards: Number(match[2]) };
   const hasValidParity = code.parityShards >= 1 && code.parityShards <= code.dataShards;
-  return code.dataShards >= 2 && hasValidParity && getCodeWidth(code) <= MAX_REPLICATION_FACTOR ? code : null;
+  return code.dataShards >= 2 && hasValidParity && getCodeWidth(code) <= MAX_CODE_WIDTH ? code : null;
 }
 
 export function formatCode({ dataShards, parityShards }: ErasureCode): string {
@@ -48,6 +53,11 @@ export function formatRecoveryNote(
 /** Returns n, the number of replicas that the code needs. */
 export function getCodeWidth({ dataShards, parityShards }: ErasureCode): number {
   return dataShards + parityShards;
+}
+
+/** Returns the protocol version that every member must support before a layout may have this code. */
+export function getCodeVersion(code: ErasureCode | undefined): number {
+  return code !== undefined && getCodeWidth(code) > MAX_UNGATED_CODE_WIDTH ? WIDE_CODE_VERSION : PROTOCOL_VERSIONS.min;
 }
 
 /** Returns a layout's code. Plain replication is the code with one data shard. */

@@ -19,6 +19,9 @@ export const PROTOCOL_VERSIONS: VersionSpan = { min: 10, max: 11 };
 /** The first version whose nodes obey a bucket's `leadingSlash` setting. */
 export const LEADING_SLASH_VERSION = 11;
 
+/** The first version whose nodes decode the layouts, records and shards of a code wider than 9. */
+export const WIDE_CODE_VERSION = 11;
+
 /** Returns the lowest version that a member must support, given a layout or the identity of a data directory. */
 export function getMinVersion(source: { readonly minVersion?: number | undefined } | null | undefined): number {
   return source?.minVersion ?? PROTOCOL_VERSIONS.min;

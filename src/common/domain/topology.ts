@@ -1,6 +1,7 @@
 /** Valid values of the replication factor and of node weights. */
 import { getUnusableBytes } from './space-level.ts';
 
+/** The most full copies. A code may have more replicas; see `MAX_CODE_WIDTH`. */
 export const MAX_REPLICATION_FACTOR = 9;
 export const MIN_WEIGHT = 0.001;
 export const MAX_WEIGHT = 1_000_000;

@@ -6,12 +6,11 @@
  * replica to the epoch in which it gained the range. A coded layout has its own encoding version, which adds the code
  * and one byte for each slot.
  */
-import { getCodeWidth, type ErasureCode } from '../domain/erasure-code.ts';
+import { getCodeWidth, MAX_CODE_WIDTH, type ErasureCode } from '../domain/erasure-code.ts';
 import type { ClusterId, NodeId } from '../domain/ids.ts';
 import type { Layout, LayoutRange, LayoutMember, MemberState, RecoveryRecord } from '../domain/layout.ts';
 import { MAX_MEMBERS, MAX_RECOVERIES } from '../domain/limits.ts';
 import { MAX_KEY_BITS, MIN_KEY_BITS, type Position } from '../domain/ring-position.ts';
-import { MAX_REPLICATION_FACTOR } from '../domain/topology.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';
 import type { BinaryWriter } from './binary-writer.ts';
 import type { Codec } from './field-codecs.ts';
@@ -41,7 +40,7 @@ export const erasureCode: Codec<ErasureCode> = {
   },
   read: (reader) => {
     const code = { dataShards: reader.u8(), parityShards: reader.u8() };
-    if (code.dataShards === 0 || getCodeWidth(code) > MAX_REPLICATION_FACTOR) throw new DecodeError('invalid code');
+    if (code.dataShards === 0 || getCodeWidth(code) > MAX_CODE_WIDTH) throw new DecodeError('invalid code');
     return code;
   },
 };
@@ -64,7 +63,7 @@ export function readSlots(reader: BinaryReader, range: LayoutRange): LayoutRange
   const slots = new Map<NodeId, number>();
   for (const nodeId of new Set([...range.old, ...range.new])) {
     const slot = reader.u8();
-    if (slot >= MAX_REPLICATION_FACTOR) throw new DecodeError(`invalid slot ${slot}`);
+    if (slot >= MAX_CODE_WIDTH) throw new DecodeError(`invalid slot ${slot}`);
     slots.set(nodeId, slot);
   }
   return { ...range, slots };

@@ -5,6 +5,7 @@
  * A record includes the key's recent writes (`ops`), which are used to deduplicate retries. `historyWatermark` marks
  * the point at which that history was truncated.
  */
+import { MAX_CODE_WIDTH } from '../domain/erasure-code.ts';
 import {
   MAX_CONTENT_TYPE_BYTES,
   MAX_META_BYTES,
@@ -14,7 +15,6 @@ import {
 } from '../domain/limits.ts';
 import type { BodyId, OpId } from '../domain/ids.ts';
 import { MAX_OP_HISTORY, type ObjectRecord, type OpResult, type RecordBody } from '../domain/stored-object.ts';
-import { MAX_REPLICATION_FACTOR } from '../domain/topology.ts';
 import type { BinaryWriter } from './binary-writer.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';
 
@@ -100,7 +100,7 @@ function readBody(reader: BinaryReader): RecordBody {
   const sha256 = reader.hex(32);
   // 0 for an inline body, and otherwise its number of data shards.
   const location = reader.u8();
-  if (location >= MAX_REPLICATION_FACTOR) throw new DecodeError(`invalid body location ${location}`);
+  if (location >= MAX_CODE_WIDTH) throw new DecodeError(`invalid body location ${location}`);
   const chunkCrcs = reader.list(MAX_RECORD_CHUNK_CRCS, 4, (r) => r.u32());
   if (location > 1) return { bodyId, size, sha256, where: 'file', chunkCrcs, dataShards: location };
   return { bodyId, size, sha256, where: location === 0 ? 'inline' : 'file', chunkCrcs };

@@ -455,7 +455,7 @@ export class DhtNode implements NodeService {
   }
 
   changeTopology(request: TopologyRequest): Promise<TopologyChange> {
-    return this.#commands.changeTopology(request);
+    return this.#commands.changeTopology(request, this.versionGate);
   }
 
   remove(name?: string, acceptDataLoss?: boolean): Promise<LeaveOutcome> {

@@ -16,6 +16,7 @@ import type { LocalStore } from '../../storage/local-store.ts';
 import { getWholeRingGap, summarizeGaps, toGaps } from '../status/gaps.ts';
 import { sampleLostItems } from '../status/lost-item-pages.ts';
 import { sumRebuildShare } from '../status/shard-health.ts';
+import { listBodyCounts } from './body-counts.ts';
 import type { ClusterConflicts } from './cluster-conflicts.ts';
 import type { ConfigurationCheck } from './configuration-check.ts';
 import type { NodeCore } from './node-core.ts';
@@ -194,7 +195,7 @@ export class LocalReporter {
     const isCoded = view?.layout.code !== undefined;
     const seconds = repair.catchUp.progress()?.estimatedSeconds ?? null;
     return {
-      byCode: fileBodies.flatMap(({ count, bytes }, dataShards) => (count > 0 ? [{ dataShards, count, bytes }] : [])),
+      byCode: listBodyCounts(fileBodies, view?.layout.code?.dataShards ?? 1),
       pinnedBytes,
       // The counts overlap, for example while a corrupt shard is being rebuilt.
       missingShards: isCoded

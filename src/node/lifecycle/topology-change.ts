@@ -1,9 +1,10 @@
 /** Changes the replication factor, the erasure code or the weights on an operator's request. Source: protocol L13. */
-import { findUnappliedUpdate, type LayoutUpdate } from '../../cluster/layout/layout-update.ts';
+import { findUnappliedUpdate, getRequiredVersion, type LayoutUpdate } from '../../cluster/layout/layout-update.ts';
 import type { TopologyChangeJson } from '../../common/domain/api-types.ts';
 import { formatCode, getLayoutCode } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
+import type { VersionGate } from '../../common/ports/version-gate.ts';
 import type { ChangePreviewInput } from '../status/change-preview.ts';
 import type { TopologyRequest } from '../status/node-service.ts';
 import { planUpdate, previewUpdate } from '../status/topology-preview.ts';
@@ -14,13 +15,14 @@ const TIMES = { timeoutMs: 10_000, pollMs: 200, resendMs: 200 };
 
 /** See `NodeService.changeTopology`. */
 export async function changeTopology(
-  deps: LayoutChangeDeps,
+  deps: LayoutChangeDeps & { readonly versionGate: VersionGate },
   request: TopologyRequest,
   input: ChangePreviewInput,
 ): Promise<TopologyChangeJson> {
   const { layout } = input;
   const update = planUpdate(request, input);
-  const preview = previewUpdate(update, input);
+  const planned = previewUpdate(update, input);
+  const preview = { ...planned, refusal: planned.refusal ?? (await describeBlockers(deps.versionGate, update)) };
   if (findUnappliedUpdate(layout, update) === null) return { ...preview, outcome: 'unchanged', epoch: layout.epoch };
   const loss = describeLossOfRedundancy(layout, update);
   if (request.dryRun === true)
@@ -37,6 +39,18 @@ export async function changeTopology(
   throw new DhtError(
     'DHT_ERR_OUTCOME_UNKNOWN',
     'The voters have not confirmed the change. Check "dht status"; repeating the command is safe.',
+  );
+}
+
+/** The voters would ignore the update, and one of release 0.4.0 could not even decode it. */
+async function describeBlockers(gate: VersionGate, update: LayoutUpdate): Promise<string | null> {
+  if (update.code === undefined) return null;
+  const version = getRequiredVersion(update);
+  const blockers = await gate.findBlockers(version);
+  if (blockers.length === 0) return null;
+  return (
+    `${formatCode(update.code)} needs protocol version ${version} on every member. ` +
+    `Upgrade ${blockers.join(', ')}, and remove --protocol-max.`
   );
 }
 

@@ -5,7 +5,6 @@
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
-import { MAX_REPLICATION_FACTOR } from '../../common/domain/topology.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { defineMessages } from './message-entry.ts';
@@ -56,11 +55,13 @@ const reportHead = field.struct({
 /** The accepted file bodies that have one k. `bytes` is their logical size. */
 const bodyCount = field.struct({ dataShards: field.u8, count: field.u64, bytes: field.u64 });
 export type BodyCount = field.ValueOf<typeof bodyCount>;
+/** Fewer than the values of k, because the tail has little space. */
+export const MAX_BODY_COUNTS = 9;
 
 /** Source: docs/internals/erasure-coding.md#status. */
 const bodyState = field.struct({
-  /** Omits each k that has no bodies. */
-  byCode: field.list(bodyCount, MAX_REPLICATION_FACTOR, 17),
+  /** Ascending. Omits each k that has no bodies. */
+  byCode: field.list(bodyCount, MAX_BODY_COUNTS, 17),
   /** Stored bytes of the shards that await the sweeper. */
   pinnedBytes: field.u64,
   /** Shards that this node knows it lacks, apart from those in `rebuildShare`. */

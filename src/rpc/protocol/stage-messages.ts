@@ -1,5 +1,5 @@
 /** Messages that upload a large body to a replica's staging file. The codecs do not copy the body chunks. */
-import { MAX_REPLICATION_FACTOR } from '../../common/domain/topology.ts';
+import { MAX_CODE_WIDTH } from '../../common/domain/erasure-code.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 
@@ -16,8 +16,8 @@ const CHUNK = {
 const END_FIELDS = { name: field.name, bodyId: field.bodyId, size: field.u64, sha256: field.sha256 };
 
 const shard = field.struct({
-  dataShards: field.checked(field.u8, 'number of data shards', (k) => k >= 2 && k < MAX_REPLICATION_FACTOR),
-  index: field.checked(field.u8, 'shard number', (index) => index < MAX_REPLICATION_FACTOR),
+  dataShards: field.checked(field.u8, 'number of data shards', (k) => k >= 2 && k < MAX_CODE_WIDTH),
+  index: field.checked(field.u8, 'shard number', (index) => index < MAX_CODE_WIDTH),
 });
 
 /** Bodies per `claims` request. */

@@ -11,10 +11,9 @@
  * Source: protocol#log.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
-import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
+import { getShardSize, MAX_CODE_WIDTH, type ShardId } from '../../common/domain/erasure-code.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { MAX_KEY_BITS, type ObjectKey } from '../../common/domain/ring-position.ts';
-import { MAX_REPLICATION_FACTOR } from '../../common/domain/topology.ts';
 import { getU16, getU32, setHex } from '../../common/encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import { BUCKET_COUNT, positionToBucket, type Span } from './bucket-table.ts';
@@ -93,7 +92,7 @@ export class KeyIndex {
   #fileBytes = 0;
   #missingShards = 0;
   #missingBodies = 0;
-  readonly #fileBodies = Array.from({ length: MAX_REPLICATION_FACTOR }, () => ({ count: 0, bytes: 0 }));
+  readonly #fileBodies = Array.from({ length: MAX_CODE_WIDTH }, () => ({ count: 0, bytes: 0 }));
   #beforeChange: ((bucket: number) => void) | null = null;
 
   constructor(keyBits = MAX_KEY_BITS) {
