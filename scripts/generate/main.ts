@@ -7,6 +7,7 @@ const GENERATORS: Readonly<Record<string, string>> = {
   settings: './settings-reference.ts',
   metrics: './metrics-reference.ts',
   differences: './minio-differences.ts',
+  mc: './mc-commands.ts',
   dashboards: '../../charts/dashboards/main.ts',
   links: './repository-links.ts',
   chart: './chart-readme.ts',
@@ -22,6 +23,7 @@ Runs the given generators, or all except screenshots.
   settings      docs/reference/settings.md and errors.md
   metrics       docs/reference/metrics.md
   differences   the differences from MinIO in docs/guides/minio-drop-in.md
+  mc            docs/reference/mc-commands.md
   dashboards    the Grafana dashboards in the chart
   links         the chart's and the alerts' links to "repository" in package.json
   chart         the values table in the chart's README

@@ -20,7 +20,7 @@ import { collectDocument } from '../../../api/http/signed-body.ts';
 import type { AccessRule } from '../../../common/operations/operation.ts';
 import type { User } from '../../../iam/access/principal.ts';
 import { ADMIN_KEY, type AdminCall, type AdminServices } from './admin-call.ts';
-import { AdminError, toErrorResponse } from './admin-error.ts';
+import { AdminError, createNotImplementedError, toErrorResponse } from './admin-error.ts';
 import { BodyCipher, type BodyCipherDeps } from './body-cipher.ts';
 import { GROUP_CALLS } from './group-calls.ts';
 import { implementIamImport } from './iam-import-route.ts';
@@ -52,7 +52,9 @@ export const CALLS: ReadonlyMap<string, AdminCall> = new Map(
 const CALL_PATH = /^\/minio\/(?:admin\/v(\d+)\/)?(.*)$/s;
 const API_VERSION = '3';
 const MAX_BODY_BYTES = 64 * 1024;
-const MAX_ECHOED_LENGTH = 64;
+/** For these, `mc` discards the body of an error and then reports that it cannot parse it. */
+const BODY_IGNORING_CALLS = ['export-iam', 'export-bucket-metadata', 'metrics', 'trace'];
+const MC_AGENT = /madmin-go\/\S+ +mc/;
 
 interface Caller {
   readonly user: User;
@@ -80,17 +82,18 @@ class CallDispatcher {
 
   async serve(context: RequestContext): Promise<void> {
     const { req } = context;
-    const [, version, name = ''] = CALL_PATH.exec(parseRequestTarget(req.url ?? '').path) ?? [];
+    const { path, query } = parseRequestTarget(req.url ?? '');
+    const [, version, name = ''] = CALL_PATH.exec(path) ?? [];
     const call = CALLS.get(`${String(req.method)} ${name}`);
     context.beginAudit()?.set({ operation: call?.operation });
     try {
       const caller = await this.#authorize(context, call?.access ?? ADMIN_KEY);
-      if (call === undefined) throw notImplementedError(name);
+      if (call === undefined) throw createNotImplementedError(name, query);
       // Newer clients try version 4 first, and repeat the call with version 3 on this error.
       if (version !== API_VERSION) throw new AdminError('XMinioAdminVersionMismatch', 'Use admin API version 3.');
       await this.#run(call, caller, context);
     } catch (error) {
-      sendCallError(context, error);
+      sendCallError(context, error, name);
     }
   }
 
@@ -146,7 +149,7 @@ class CallDispatcher {
   }
 }
 
-function sendCallError(context: RequestContext, error: unknown): void {
+function sendCallError(context: RequestContext, error: unknown, name: string): void {
   const { req, requestId, audit, log } = context;
   const known = toErrorResponse(context.redactError(error), req.method !== 'GET');
   if (known === null)
@@ -156,9 +159,19 @@ function sendCallError(context: RequestContext, error: unknown): void {
     });
   const { status, code, message } = known ?? new S3Error('InternalError', 'See the node log for details.');
   audit?.finish({ requestId, status, error: code });
-  const text = JSON.stringify({ Code: code, Message: context.redact(message, status), RequestId: requestId });
+  const shown = context.redact(message, status);
+  const text = JSON.stringify({ Code: code, Message: shown, RequestId: requestId });
+  const isBodyIgnored = BODY_IGNORING_CALLS.includes(name) && MC_AGENT.test(req.headers['user-agent'] ?? '');
+  if (isBodyIgnored && code !== 'XMinioAdminVersionMismatch') return sendInTrailer(context, status, text, shown);
   sendText(context, status, 'application/json', text);
   if (hasRequestBody(req)) discardBody(req);
+}
+
+/** `mc` quotes a trailer line that has no colon, which is the only way to make it print the message. */
+function sendInTrailer({ req, res }: RequestContext, status: number, body: string, message: string): void {
+  const line = message.replaceAll('"', "'").replace(/[^ -9;-~]/g, ',');
+  res.writeHead(status, { 'content-type': 'application/json', 'transfer-encoding': 'chunked', connection: 'close' });
+  res.write(body, () => req.socket.end(`0\r\n${line}\r\n\r\n`, () => res.destroy()));
 }
 
 /** Returns null if the client has disconnected. */
@@ -180,14 +193,5 @@ function parseQuery({ url = '' }: IncomingMessage): Record<string, string | stri
       const values = entries.map(([, value]) => value);
       return [name, values.length === 1 ? values.join() : values];
     }),
-  );
-}
-
-function notImplementedError(name: string): AdminError {
-  const call = JSON.stringify(name.slice(0, MAX_ECHOED_LENGTH));
-  return new AdminError(
-    'NotImplemented',
-    `The admin call ${call} is not implemented. This server is dht, which supports only the calls in ` +
-      'docs/guides/mc-admin.md. See "dht help" for everything else',
   );
 }

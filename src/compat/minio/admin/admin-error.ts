@@ -1,5 +1,8 @@
 import { toS3Error } from '../../../api/s3/error-mapping.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { findAdvice } from './equivalents.ts';
+
+const MAX_ECHOED_LENGTH = 64;
 
 /** MinIO's error codes with their HTTP status. `mc`, Terraform and operators branch on them. */
 const STATUS = {
@@ -28,6 +31,13 @@ export class AdminError extends Error {
     this.code = code;
     this.status = STATUS[code];
   }
+}
+
+/** @param name - The path that follows the API version. */
+export function createNotImplementedError(name: string, query = ''): AdminError {
+  const call = JSON.stringify(name.slice(0, MAX_ECHOED_LENGTH));
+  const advice = findAdvice(`${name}?${query}`);
+  return new AdminError('NotImplemented', `This server is dht, where the call ${call} is not implemented. ${advice}`);
 }
 
 export interface ErrorResponse {

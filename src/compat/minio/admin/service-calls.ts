@@ -1,7 +1,7 @@
 /** `mc admin service restart` and `mc admin config set`. Neither changes anything, because settings are variables. */
 import { z } from 'zod';
 import { ADMIN_KEY, defineCall, noQuery } from './admin-call.ts';
-import { AdminError } from './admin-error.ts';
+import { createNotImplementedError } from './admin-error.ts';
 
 const REGION_SETTING = /^(?:region name|site region)=("?)([\w-]+)\1$/;
 
@@ -13,8 +13,7 @@ export const SERVICE_CALLS = {
     // The other parameters only choose how to restart.
     query: z.object({ action: z.string() }),
     run: async ({ services, query: { action } }) => {
-      if (action !== 'restart')
-        throw new AdminError('NotImplemented', 'This service action is not implemented. Stop dht with SIGTERM');
+      if (action !== 'restart') throw createNotImplementedError('service');
       const { members } = await services.fetchCluster();
       const results = members.map(({ advertise, liveness }) => ({
         host: advertise,
@@ -31,11 +30,7 @@ export const SERVICE_CALLS = {
     run: ({ services, body }) => {
       if (REGION_SETTING.exec(body.toString('utf8').trim())?.[2] === services.region) return Promise.resolve();
       // The setting is not echoed, because it may contain a secret.
-      throw new AdminError(
-        'NotImplemented',
-        'Changing a setting at run time is not implemented. This server is dht: set the equivalent MINIO_* variable ' +
-          'on the server instead. See docs/guides/minio-drop-in.md',
-      );
+      throw createNotImplementedError('set-config-kv');
     },
   }),
 };
