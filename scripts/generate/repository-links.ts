@@ -39,7 +39,7 @@ export function parseRepository(manifest: string): string | undefined {
   const { repository = '' } = MANIFEST.parse(JSON.parse(manifest));
   const url = typeof repository === 'string' ? repository : repository.url;
   if (url === '') return undefined;
-  const address = /^(?:git\+)?(https:\/\/[\w.:-]+(?:\/[\w.~-]+)+?)(?:\.git)?\/?$/.exec(url)?.[1];
+  const address = /^(?:git\+)?(https:\/\/[\w.:-]+\/[\w./~-]+?)(?:\.git)?\/?$/.exec(url)?.[1];
   if (address === undefined)
     throw new Error('"repository" in package.json must be a URL such as https://example.org/OWNER/dht.');
   return address;
