@@ -1,0 +1,32 @@
+/** The guides and operations pages must not outgrow those of release 0.4.0. To add words, cut others. */
+import { expect, test } from '@jest/globals';
+import { globSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+
+const ROOT = path.resolve(import.meta.dirname, '../..');
+const RUNBOOKS = 'docs/operations/runbooks/*.md';
+
+const listFiles = (pattern: string): string[] => globSync(pattern, { cwd: ROOT });
+const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8');
+
+test.each([
+  ['with', 'docs/{guides,operations}/**/*.md', 59_854],
+  ['without', 'docs/{guides,operations}/*.md', 52_987],
+])('%s the runbooks, the pages stay within their words, as `wc -w` counts them', (_, pattern, budget) => {
+  const words = listFiles(pattern).flatMap((file) => read(file).match(/\S+/g) ?? []);
+  expect(words.length).toBeGreaterThan(0);
+  expect(words.length).toBeLessThanOrEqual(budget);
+});
+
+test('only the runbooks of Kubernetes alerts need kubectl', () => {
+  const needsKubectl = (file: string): boolean =>
+    read(file).includes('kubectl') && !read(file).includes('only on Kubernetes');
+  expect(listFiles(RUNBOOKS).filter(needsKubectl)).toEqual([]);
+});
+
+test.each(['journalctl', 'docker logs', 'kubectl'])('the shell with %s has every function of the runbooks', (tool) => {
+  const [common = '', ...blocks] = read('docs/operations/alerts.md').match(/^```sh\n.*?^```/gms) ?? [];
+  const shell = common + (blocks.find((block) => block.includes(tool)) ?? '');
+  const used = new Set(listFiles(RUNBOOKS).flatMap((file) => read(file).match(/\bshow_\w+/g) ?? []));
+  expect(new Set(shell.match(/^show_\w+(?=\(\))/gm))).toEqual(used);
+});
