@@ -15,7 +15,7 @@ import { findReplicaSets } from '../../src/cluster/ring/placement.ts';
 import { checkBodies } from '../simulation/harness/checkers/bodies.ts';
 import { checkLinearizability } from '../simulation/harness/checkers/linearizability.ts';
 import { OBJECT_MODEL } from '../simulation/harness/checkers/object-model.ts';
-import { createDhtInstance } from '../simulation/harness/dht-program.ts';
+import { createDhtInstance, type DriveOptions } from '../simulation/harness/dht-program.ts';
 import { History } from '../simulation/harness/history.ts';
 import { SimCluster } from '../simulation/harness/sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../simulation/harness/sim-network.ts';
@@ -43,6 +43,8 @@ export class Scenario {
   readonly protocolMax = new Map<string, number>();
   /** The failure domains by node name. A change takes effect when the node next starts. */
   readonly locations = new Map<string, { readonly zone: string | null; readonly machine: string }>();
+  /** The drive and the weight by node name. A change takes effect when the node next starts. */
+  readonly drives = new Map<string, DriveOptions>();
   /** Creates the metrics registry each time a node starts. */
   createMeter: (name: string) => Meter = () => SIM_METER;
   /** Wraps a node's network interface each time it starts. */
@@ -71,6 +73,7 @@ export class Scenario {
       },
       outAfterMs,
       getVersions: (name) => ({ ...PROTOCOL_VERSIONS, max: this.protocolMax.get(name) ?? PROTOCOL_VERSIONS.max }),
+      getDriveOptions: (name) => this.drives.get(name),
       getLocation: (name) => this.locations.get(name),
       rules,
     });

@@ -358,6 +358,8 @@ export const settingsSchema = z.object({
 export type NodeSettings = Readonly<z.output<typeof settingsSchema>> & {
   /** The settings that come from a flag or a variable instead of their default. */
   readonly explicitKeys?: readonly string[];
+  /** Set by a supervisor: how many of its drives are on the file system of this one. */
+  readonly directoryCount?: number;
 };
 
 export const DEFAULT_SETTINGS: NodeSettings = settingsSchema.parse({});

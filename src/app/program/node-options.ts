@@ -2,8 +2,10 @@ import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import { resolve } from 'node:path';
 import type { NodeSettings } from '../config/settings.ts';
 import { getAdvertisedAddress } from '../config/parse-settings.ts';
+import { truncateDrivePath } from '../../common/domain/member-drive.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
 import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
+import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import type { NodeOptions } from '../../node/lifecycle/node-options.ts';
 import { fitBodyHandles, getOpenFileLimit } from '../../platform/runtime/connection-limits.ts';
 import { getIndexMemoryBudget } from '../../platform/runtime/memory-limit.ts';
@@ -11,6 +13,7 @@ import { getIndexMemoryBudget } from '../../platform/runtime/memory-limit.ts';
 /** Converts user-facing settings to the options of a DhtNode. */
 export function toNodeOptions(
   settings: NodeSettings,
+  { volumes }: ServerOptions,
   listenHost: string,
   transport: 'tls-psk' | 'plaintext',
   acceptedConnectionsMax: number,
@@ -22,6 +25,12 @@ export function toNodeOptions(
     advertise: settings.advertise === null ? null : formatAddress(getAdvertisedAddress(settings)),
     listenHost,
     dataDirectory: resolve(settings.dataDir),
+    drive: {
+      host: getAdvertisedAddress(settings).host,
+      // The data directory of `dht server` is hidden inside the volume that the operator names.
+      path: truncateDrivePath(resolve(volumes[0] ?? settings.dataDir)),
+      directoryCount: settings.directoryCount ?? 1,
+    },
     join: settings.join.map(formatAddress),
     bootstrapExpect: settings.bootstrapExpect,
     isAutoJoinDisabled: settings.noJoin,

@@ -356,7 +356,7 @@ async function startNode(
   };
   const transport = transportSecret === null ? 'plaintext' : 'tls-psk';
   const nodeOptions = {
-    ...toNodeOptions(settings, getBindInterfaces(settings).listen, transport, acceptedConnectionsMax),
+    ...toNodeOptions(settings, options, getBindInterfaces(settings).listen, transport, acceptedConnectionsMax),
     zone: await resolveZone(settings, installation),
     // The chart lists the same seeds at any scale, but the bootstrap count follows the StatefulSet.
     ...(installation !== null && { hasPlannedPeers: settings.bootstrapExpect > 1 }),

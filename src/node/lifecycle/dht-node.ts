@@ -234,6 +234,7 @@ export class DhtNode implements NodeService {
     scrub.start();
     systemRecords.start();
     this.#components.lostKeys.start();
+    this.#components.drives?.start();
     const layout = store.layout();
     this.#commands.joinAtStartup(layout);
     if (layout !== null) repair.resume(layout);
@@ -540,6 +541,7 @@ export class DhtNode implements NodeService {
     this.#commands.onLayout(layout);
     this.#components.discovery.onLayoutChanged();
     this.#components.clockMonitor.onLayout();
+    this.#components.drives?.onLayout();
     this.#monitor.onLayout();
   }
 

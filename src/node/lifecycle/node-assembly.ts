@@ -9,6 +9,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import { formatAddress, type NodeAddress } from '../../common/domain/node-address.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { TaskScope } from '../../common/pacing/task-scope.ts';
 import { replaceWallTime } from '../../common/ports/cluster-time.ts';
 import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerMeters } from '../../rpc/peer/peer-meters.ts';
@@ -29,6 +30,7 @@ import { SystemCopyFile } from '../../storage/system-copy-file.ts';
 import type { DiskMonitor } from '../../storage/volume/disk-monitor.ts';
 import { ConfigurationCheck } from './configuration-check.ts';
 import { LocalReporter } from './local-report.ts';
+import { MemberDrives, type MemberDrivesDeps } from './member-drives.ts';
 import { buildCore, type NodeCore } from './node-core.ts';
 import type { NodeEvents } from './node-events.ts';
 import { LostKeys } from './lost-keys.ts';
@@ -58,6 +60,7 @@ export interface NodeComponents
   readonly eventLog: EventLog;
   readonly configuration: ConfigurationCheck;
   readonly history: CapacityHistory;
+  readonly drives: MemberDrives | null;
   readonly reporter: LocalReporter;
   readonly collector: ReportCollector;
   /** Closes all connections and the store. */
@@ -115,7 +118,10 @@ export async function assembleNode(
   const getCapacity = (): Promise<CapacityReply> =>
     buildCapacityReply(store, assertDefined(coreRef.core ?? null, 'node core').repair, history);
   const getSystemRecords = (): SystemRecords => systemRecords;
+  const scope = new TaskScope(deps.clock, deps.log);
+  const drives = createMemberDrives({ disk: deps.disk, scope, caller, directory }, options, store, getMember);
   const health: HealthService = {
+    syncDrives: drives?.handle.bind(drives),
     report: (startsSync) => reporter.report(startsSync),
     collect: (isScrape: boolean) => collector.collect(isScrape),
     listLost: (after, limit) => selectPage(core.lostItems.list(), after, limit),
@@ -210,14 +216,34 @@ export async function assembleNode(
     reporter,
     collector,
     history,
+    drives,
+    halt: () => {
+      core.halt();
+      scope.stop();
+    },
     close: async () => {
       // On a full volume, the components stopped below may be blocked on a log write.
       await store.abortSpaceWaits();
       await Promise.all([peers.close(), replication.close()]);
-      await Promise.all([scrub.stop(), history.close(), systemRecords.close(), lostKeys.close()]);
+      await Promise.all([scrub.stop(), history.close(), drives?.close(), systemRecords.close(), lostKeys.close()]);
       await closeStorage(storage);
     },
   };
+}
+
+function createMemberDrives(
+  deps: Pick<MemberDrivesDeps, 'disk' | 'scope' | 'caller' | 'directory'>,
+  { drive }: NodeOptions,
+  store: LocalStore,
+  getMember: () => RingMember | null,
+): MemberDrives | null {
+  if (drive === undefined) return null;
+  return new MemberDrives({
+    ...deps,
+    self: store.nodeId,
+    getView: () => getMember()?.driver.current() ?? null,
+    describeOwnDrive: () => ({ ...drive, totalBytes: store.spaceView().totalBytes }),
+  });
 }
 
 function createSystemRecords(

@@ -8,6 +8,7 @@ import type { DownloadCheck } from '../../common/ports/download-probe.ts';
 import type { WeightSetting } from '../../common/domain/topology.ts';
 import type { ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { MemberDrive } from '../../common/domain/member-drive.ts';
 import type { NodeAddress } from '../../common/domain/node-address.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { ByteNetwork } from '../../common/ports/byte-network.ts';
@@ -67,6 +68,8 @@ export interface NodeOptions {
   readonly listenHost: string;
   /** The node stores its files in `<dataDirectory>/<host>_<port>/`. */
   readonly dataDirectory: string;
+  /** If absent, the node keeps no records of the members' drives. */
+  readonly drive?: Omit<MemberDrive, 'totalBytes'>;
   /** Seed addresses as `host:port`. Without seeds, an empty node bootstraps its own cluster. */
   readonly join: readonly string[];
   /** The first `bootstrapExpect` nodes in `join` bootstrap the cluster together. */

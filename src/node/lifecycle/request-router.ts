@@ -31,6 +31,7 @@ import type { SystemRecordService } from '../../kv/repair/system/system-records.
 import { createRestorePendingError } from '../../kv/repair/system/system-source.ts';
 import type { Replication, ReplicationRequest } from '../../kv/replication/replication.ts';
 import type { ClockMonitor } from './clock-monitor.ts';
+import type { MemberDrives } from './member-drives.ts';
 
 export interface HealthService {
   /** Returns this node's report, optionally after starting an anti-entropy pass. */
@@ -39,6 +40,8 @@ export interface HealthService {
   collect(isScrape: boolean): Promise<readonly MemberReport[]>;
   /** Returns a page of this node's lost items. */
   listLost(after: string, limit: number): readonly LostItem[];
+  /** Absent if this node keeps no drive records. */
+  readonly syncDrives?: MemberDrives['handle'] | undefined;
 }
 
 export interface RequestRouterDeps {
@@ -219,6 +222,8 @@ export class RequestRouter implements RequestHandler {
         return health.report(request.startsSync).then((report) => ({ kind: 'report-reply', report }));
       case 'lost-items':
         return { kind: 'lost-items-reply', body: health.listLost(request.after, request.limit) };
+      case 'drives':
+        return health.syncDrives?.(request) ?? { kind: 'drives-reply', digest: request.digest, body: [] };
       case 'reports':
         return health.collect(request.isScrape).then((body) => ({ kind: 'reports-reply', body }));
       default:

@@ -118,6 +118,7 @@ export class StatusReporter {
       self: this.#components.store.nodeId,
       liveness: (nodeId) => this.liveness(nodeId),
       down: this.#components.member.membership.downMembers,
+      drives: this.#components.drives?.list() ?? new Map(),
       fork: this.#components.member.membership.fork,
       overload: this.#components.member.driver.current()?.overload ?? NO_OVERLOAD,
       storageProblem: detail === 'ok' ? null : detail,

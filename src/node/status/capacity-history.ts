@@ -7,6 +7,7 @@
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { CapacitySample } from '../../rpc/protocol/message.ts';
+import { readSmallFile, replaceSmallFile } from './small-file.ts';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
@@ -93,26 +94,14 @@ export class CapacityHistory {
   }
 
   async #read(): Promise<readonly CapacitySample[]> {
-    const file = await this.#deps.disk.open(`${this.#deps.directory}/${FILE_NAME}`, 'read');
-    try {
-      return parseSamples((await file.read(0, MAX_FILE_BYTES)).toString('utf8'));
-    } finally {
-      await file.close();
-    }
+    const { disk, directory } = this.#deps;
+    return parseSamples((await readSmallFile(disk, `${directory}/${FILE_NAME}`, MAX_FILE_BYTES)).toString('utf8'));
   }
 
   async #save(samples: readonly CapacitySample[]): Promise<void> {
     const { disk, directory } = this.#deps;
-    const temporary = `${directory}/${FILE_NAME}.tmp`;
-    await disk.remove(temporary).catch(() => undefined);
-    const file = await disk.open(temporary, 'create');
-    try {
-      const rows = samples.map(({ atMs, usedBytes, bodyBytes }) => [atMs, usedBytes, bodyBytes]);
-      await file.writeDurably(0, [Buffer.from(JSON.stringify(rows))]);
-    } finally {
-      await file.close();
-    }
-    await disk.rename(temporary, `${directory}/${FILE_NAME}`);
+    const rows = samples.map(({ atMs, usedBytes, bodyBytes }) => [atMs, usedBytes, bodyBytes]);
+    await replaceSmallFile(disk, `${directory}/${FILE_NAME}`, Buffer.from(JSON.stringify(rows)));
   }
 }
 

@@ -156,7 +156,7 @@ function buildMemberViews({
       downForMs: downMember?.downForMs ?? 0,
       trouble: downMember === undefined ? null : describeDownMember(downMember),
       disk: reports.has(m.nodeId) ? describeDisk(overload, m.nodeId) : 'unknown',
-      drive: drives.get(m.nodeId) ?? null,
+      drive: toDriveView(drives.get(m.nodeId)),
       storage: toStorageView(reports.get(m.nodeId)),
       isComplete: reports.get(m.nodeId)?.isServing === true && !incomplete.has(m.nodeId),
       isVoter: layout.voters.includes(m.nodeId),
@@ -168,6 +168,10 @@ function buildMemberViews({
 
 function describeDisk({ full, slow }: Overload, nodeId: NodeId): MemberView['disk'] {
   return full.has(nodeId) ? 'nearly full' : slow.has(nodeId) ? 'slow' : 'ok';
+}
+
+function toDriveView(drive: MemberDrive | undefined): MemberView['drive'] {
+  return drive === undefined ? null : { host: drive.host, path: drive.path, totalBytes: drive.totalBytes };
 }
 
 function toStorageView(report: MemberReport | undefined): MemberView['storage'] {

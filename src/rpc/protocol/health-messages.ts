@@ -3,6 +3,7 @@
  * bulk transfers do not make a member look unresponsive. Source: protocol#health.
  */
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { MAX_DRIVE_PATH_BYTES } from '../../common/domain/member-drive.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
@@ -185,7 +186,41 @@ const lostItem = field.struct({
   sinceMs: field.u64,
 });
 
+const driveRecord = field.struct({
+  nodeId: field.nodeId,
+  /** Starts at 1, and increases with every change. */
+  revision: field.u64,
+  drive: field.struct({
+    host: field.address,
+    path: field.text(MAX_DRIVE_PATH_BYTES),
+    totalBytes: field.u64,
+    directoryCount: field.checked(field.u16, 'directory count', (value) => value > 0),
+  }),
+});
+export type DriveRecord = field.ValueOf<typeof driveRecord>;
+const driveRecords = field.bodyList(driveRecord, MAX_MEMBERS, 38);
+
+/** Nodes also store this encoding. */
+export function encodeDriveRecords(records: readonly DriveRecord[]): Uint8Array {
+  return driveRecords.write(new BinaryWriter(1), records);
+}
+
+/** @throws DecodeError if the bytes are malformed. */
+export function decodeDriveRecords(bytes: Buffer): readonly DriveRecord[] {
+  return driveRecords.read(new BinaryReader(Buffer.alloc(0)), bytes);
+}
+
 export const HEALTH_MESSAGES = defineMessages({
+  /** `digest` covers all of the sender's drive records. `body` has them too, or is empty. */
+  drives: {
+    type: 0xce,
+    minVersion: 11,
+    channel: 'control',
+    replies: ['drives-reply'],
+    fields: { digest: field.sha256, body: driveRecords },
+  },
+  /** `body` is empty if the digests are equal. */
+  'drives-reply': { type: 0xcf, minVersion: 11, fields: { digest: field.sha256, body: driveRecords } },
   /** Asks for the receiver's lost items whose keys follow `after`. */
   'lost-items': {
     type: 0xf6,

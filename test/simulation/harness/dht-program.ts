@@ -8,6 +8,8 @@ import type { VersionSpan } from '../../../src/common/domain/protocol-versions.t
 import type { StartInstance } from './sim-node.ts';
 import { createObjectService } from '../../support/conditional-writes.ts';
 
+export type DriveOptions = Partial<Pick<NodeOptions, 'drive' | 'weight'>>;
+
 export interface DhtInstanceOptions {
   readonly ring: RingOptions;
   readonly tuning: NodeTuning;
@@ -17,6 +19,8 @@ export interface DhtInstanceOptions {
   readonly getVersions: (name: string, random: Random) => VersionSpan;
   /** Returns the failure domains of the named node. Called on each process start. The default is no labels. */
   readonly getLocation?: (name: string) => Pick<NodeOptions, 'zone' | 'machine'> | undefined;
+  /** Returns the named node's drive and weight. Called on each process start. */
+  readonly getDriveOptions?: (name: string) => DriveOptions | undefined;
   /** Only a label, because the simulated network has no TLS. The default is `plaintext`. */
   readonly transport?: NodeOptions['transport'];
   /** Protocol rule flags. All are enabled, except in tests that inject a bug by disabling one. */
@@ -42,6 +46,7 @@ export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
         machine: '',
         ...options.getLocation?.(`${nodeConfig.host}:${nodeConfig.port}`),
         weight: 1,
+        ...options.getDriveOptions?.(`${nodeConfig.host}:${nodeConfig.port}`),
         outAfterMs: options.outAfterMs,
         metricsPerPeer: true,
         transport: options.transport ?? 'plaintext',

@@ -265,8 +265,12 @@ export class Supervisor implements EnrollingDrives {
     const manifest = planned !== null && this.#seed !== null ? recordSeed(planned, this.#seed) : planned;
     this.#manifest = manifest !== null && this.#hasMember ? markBootstrapped(manifest) : manifest;
     this.#secret = this.#findLocalSecret(inspections, decisions);
+    const shared = findSharedDevices(inspections.filter((_, index) => decisions[index]?.kind === 'run'));
     await Promise.all(
-      this.#drives.map((drive, index) => this.#apply(drive, inspections[index], decisions[index], ports)),
+      this.#drives.map((drive, index) => {
+        const directoryCount = shared.find((group) => group.includes(drive.directory))?.length ?? 1;
+        return this.#apply(drive, inspections[index], decisions[index], { ports, directoryCount });
+      }),
     );
   }
 
@@ -274,7 +278,7 @@ export class Supervisor implements EnrollingDrives {
     drive: Drive,
     inspection: Inspection | undefined,
     decision: DriveDecision | undefined,
-    ports: PublicPorts,
+    { ports, directoryCount }: { readonly ports: PublicPorts; readonly directoryCount: number },
   ): Promise<void> {
     const { directory, isDue } = drive;
     const manifest = this.#manifest;
@@ -303,7 +307,7 @@ export class Supervisor implements EnrollingDrives {
     const assignment = { directory, port: decision.port, manifest, driveCount: this.#drives.length, indexBytes };
     // A node that found no secret file would listen on the network without authentication.
     const secret = this.#deps.enroll && { clusterSecret: inspection.secret ?? this.#secret };
-    drive.start({ ...deriveNodeSettings(this.#settings, assignment), ...secret }, directoryId, ports);
+    drive.start({ ...deriveNodeSettings(this.#settings, assignment), ...secret, directoryCount }, directoryId, ports);
   }
 
   /** Returns the default cluster secret (local-secret.ts) that every drive needs a copy of, or null. */

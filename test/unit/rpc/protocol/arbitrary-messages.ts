@@ -41,6 +41,11 @@ const list = <T>(item: fc.Arbitrary<T>) => fc.array(item, { maxLength: 5 });
 
 export const ballot: fc.Arbitrary<Ballot> = fc.record({ epoch, hlc: fc.maxSafeNat(), nodeId });
 const node = fc.record({ nodeId, name: address, advertise: address });
+const driveRecord = fc.record({
+  nodeId,
+  revision: u64,
+  drive: fc.record({ host: address, path: text, totalBytes: u64, directoryCount: fc.integer({ min: 1, max: 64 }) }),
+});
 const bootPosition = fc.record({ bootCount: u64, position: u64 });
 const health = fc.record({
   localHealthScore: fc.nat({ max: 8 }),
@@ -679,6 +684,8 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   }),
   report: fc.record({ kind: literal('report'), startsSync: fc.boolean() }),
   'report-reply': fc.record({ kind: literal('report-reply'), report }),
+  drives: fc.record({ kind: literal('drives'), digest: sha256, body: list(driveRecord) }),
+  'drives-reply': fc.record({ kind: literal('drives-reply'), digest: sha256, body: list(driveRecord) }),
   'lost-items': fc.record({ kind: literal('lost-items'), after: key, limit: u16 }),
   'lost-items-reply': fc.record({
     kind: literal('lost-items-reply'),
