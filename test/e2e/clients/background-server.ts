@@ -10,6 +10,7 @@ import type { SigningKey } from '../../support/sign-request.ts';
 export interface DhtServer {
   /** Of the S3 endpoint, with the port. */
   readonly host: string;
+  readonly adminUrl: string;
   readonly stop: () => Promise<void>;
 }
 
@@ -49,11 +50,13 @@ export async function startServer(
 /** Starts `dht server` on a temporary directory, without a console. */
 export async function startDhtServer({ id, secret }: SigningKey): Promise<DhtServer> {
   const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-server-'));
-  const [port, peerPort] = await reservePorts(2);
+  const [port, peerPort, adminPort] = await reservePorts(3);
   const host = `127.0.0.1:${String(port)}`;
   const root = { MINIO_ROOT_USER: id, MINIO_ROOT_PASSWORD: secret };
-  const env = { ...root, HOME: directory, MINIO_BROWSER: 'off', DHT_PORT: String(peerPort) };
+  const ports = { DHT_PORT: String(peerPort), DHT_ADMIN_PORT: String(adminPort) };
+  const env = { ...root, ...ports, HOME: directory, MINIO_BROWSER: 'off' };
   const args = [MAIN, 'server', '--address', host, path.join(directory, 'data')];
   const stopProcess = await startServer(process.execPath, args, env, `http://${host}/minio/health/cluster`);
-  return { host, stop: () => stopProcess().then(() => rm(directory, { recursive: true, force: true })) };
+  const adminUrl = `http://localhost:${String(adminPort)}`;
+  return { host, adminUrl, stop: () => stopProcess().then(() => rm(directory, { recursive: true, force: true })) };
 }

@@ -4,11 +4,12 @@
  * Every `sh` code block is executed, in one shell per page. It must succeed unless its documented output is an AWS CLI
  * error. If a `text` block follows, the output must match it, ignoring whitespace; `...` matches any text.
  */
-import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { RealCluster, type RealNode } from '../../support/real-cluster.ts';
+import { startDhtServer, type DhtServer } from './background-server.ts';
 import { readExamples, type Example } from './examples.ts';
 import { requireProgram, run } from './installed.ts';
 
@@ -21,24 +22,20 @@ for (const file of await readdir(path.join(ROOT, 'docs/guides'))) {
   if (file.endsWith('.md') && page !== SETUP_PAGE && (await readExamples(page)).length > 0) pages.push(page);
 }
 
+type Endpoints = Pick<RealNode, 'url' | 'adminUrl'>;
+
 let aws: string;
 let directory: string;
-let guideCluster: RealCluster;
-let guideNode: RealNode;
+let server: DhtServer;
 
 beforeAll(async () => {
   aws = requireProgram('aws');
   directory = await mkdtemp(path.join(os.tmpdir(), 'dht-guides-'));
-  await writeFile(`${directory}/root-key`, 'root:example-secret', { mode: 0o600 });
-  guideCluster = await RealCluster.create({
-    usesCompiledBuild: true,
-    flags: ['--root-key-file', `${directory}/root-key`],
-  });
-  guideNode = await guideCluster.startNew([]);
+  server = await startDhtServer({ id: 'root', secret: 'example-secret' });
 });
 
 afterAll(async () => {
-  await guideCluster.stop();
+  await server.stop();
   await rm(directory, { recursive: true, force: true });
 });
 
@@ -50,10 +47,10 @@ function toPattern(output: string): RegExp {
 }
 
 /**
- * Runs the examples and checks their output. The documented ports 8080 and 9464 are redirected to `node`, and port 8084
- * to `otherNode`.
+ * Runs the examples and checks their output. The documented ports 8080, 9000 and 9464 are redirected to `node`, and
+ * port 8084 to `otherNode`.
  */
-async function checkExamples(examples: readonly Example[], node: RealNode, otherNode = node): Promise<void> {
+async function checkExamples(examples: readonly Example[], node: Endpoints, otherNode = node): Promise<void> {
   // After each example, the shell prints its status between two NUL bytes.
   const script = [
     `exec 2>&1; set -o pipefail; trap 'status=failed' ERR`,
@@ -61,6 +58,7 @@ async function checkExamples(examples: readonly Example[], node: RealNode, other
   ]
     .join('\n')
     .replaceAll('http://localhost:8080', node.url)
+    .replaceAll('http://localhost:9000', node.url)
     .replaceAll('http://localhost:8084', otherNode.url)
     .replaceAll('http://localhost:9464', node.adminUrl);
   const cwd = await mkdtemp(path.join(directory, 'page-'));
@@ -90,7 +88,8 @@ test('finds the examples of the feature guides', () => {
 });
 
 test.concurrent.each(pages)('the examples in %s produce the documented output', async (page) => {
-  await checkExamples([...(await readExamples(SETUP_PAGE)), ...(await readExamples(page))], guideNode);
+  const endpoints = { url: `http://${server.host}`, adminUrl: server.adminUrl };
+  await checkExamples([...(await readExamples(SETUP_PAGE)), ...(await readExamples(page))], endpoints);
 });
 
 test('the README quick start stores an object in a bucket that the console lists', async () => {

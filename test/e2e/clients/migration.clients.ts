@@ -132,7 +132,7 @@ function runNextBlock(text: string): Promise<string> {
   const script = (blocks.shift() ?? '')
     .replaceAll('http://minio:9000', sourceUrl)
     .replaceAll('http://dht:9000', targetUrl)
-    .replaceAll('http://localhost:8080', targetUrl)
+    .replaceAll('http://localhost:9000', targetUrl)
     .replaceAll(/\b(?:\w+_ACCESS_)?KEY\b/g, KEY)
     .replaceAll(/\b(?:\w+_SECRET_KEY|SECRET)\b/g, SECRET);
   return run('sh', ['-ec', `dht() { "${process.execPath}" "${MAIN}" "$@"; }\n${script}`], {
