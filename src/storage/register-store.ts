@@ -172,8 +172,8 @@ export interface StoreTotals {
    */
   readonly bodyBytes: number;
   /**
-   * Indexed by k: the live coded bodies and their whole size. Index 1 has the full copies that are stored in files,
-   * except those of the system position, which are never coded.
+   * Indexed by k: the live coded bodies and their whole size. Index 1 has the full copies that a code would divide,
+   * which are those in files and the larger inline ones, except at the system position.
    */
   readonly fileBodies: readonly { readonly count: number; readonly bytes: number }[];
   /** Live coded bodies whose local shard is missing or known to be corrupt. */

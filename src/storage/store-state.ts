@@ -9,7 +9,7 @@
  */
 import { hash } from 'node:crypto';
 import { assertNever } from '../common/domain/assert.ts';
-import type { BodyLimits } from '../common/domain/body-limits.ts';
+import { getMinCodedBytes, type BodyLimits } from '../common/domain/body-limits.ts';
 import { equalBallots, formatBallot, maxBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
 import { getShardSize, type ShardId } from '../common/domain/erasure-code.ts';
 import type { MonotonicMs } from '../common/domain/instant.ts';
@@ -106,7 +106,7 @@ export class StoreState {
 
   constructor(options: StoreStateOptions) {
     this.#keyBits = options.keyBits;
-    this.index = new KeyIndex(options.keyBits);
+    this.index = new KeyIndex(options.keyBits, getMinCodedBytes(options.bodies));
     this.#rules = options.rules ?? ALL_RULES;
     this.pinsMax = options.stagedBodiesMax;
     const hashName = (name: string): ObjectKey => computeObjectKey(name, options.keyBits);

@@ -22,7 +22,7 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutRange, RecoveryRecord } from '../../common/domain/layout.ts';
-import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
+import { MIN_CODED_BODY_BYTES } from '../../common/domain/limits.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
 import { getAllReplicaSets, findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../ring/placement.ts';
@@ -250,7 +250,7 @@ export function describeRecoveryCost(layout: Layout, lostIds: ReadonlySet<NodeId
   if (undecodableShare > 0)
     sentences.push(
       `Too few shards survive for ${formatPercent(undecodableShare)} of the key space; every erasure-coded object ` +
-        `there is lost, which normally means every object or part above ${MAX_INLINE_BODY_BYTES / 1024} KiB. The ` +
+        `there is lost, which normally means every object or part from ${MIN_CODED_BODY_BYTES / 1024} KiB. The ` +
         'objects stay listed, and dht fsck names them. Keep the lost disks, because their shards can still complete ' +
         'these objects.',
     );

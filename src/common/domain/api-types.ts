@@ -914,7 +914,7 @@ export type PreviewJson = InferJson<typeof previewSchema>;
 
 const conversionSchema = z.object({
   code: string.describe('Such as "4+2", or "none" for full copies.'),
-  overhead: number.describe('Stored bytes per byte of an object above 128 KiB.'),
+  overhead: number.describe('Stored bytes per byte of a large object.'),
   toleratedLosses: int.describe('Nodes that can be lost without losing data.'),
   toleratedOutages: int.describe('Nodes that can be down without failing requests.'),
   bytesToRewrite: int.describe('Size of the objects that must be recoded, counted once.'),

@@ -8,12 +8,15 @@ import {
   BODY_STALL_TIMEOUT_MS,
   CHUNK_BYTES,
   MAX_INLINE_BODY_BYTES,
+  MIN_CODED_BODY_BYTES,
   STAGING_TTL_MS,
 } from './limits.ts';
 
 export interface BodyLimits {
   /** Largest body that is sent in one RPC frame and stored in the log instead of its own file. At most `chunkBytes`. */
   readonly inlineBytesMax: number;
+  /** With an erasure code, a body of at least this size is stored as shard files even if it could be inline. */
+  readonly codedBytesMin: number;
   /** The unit of transfers, checksums and failover between replicas. */
   readonly chunkBytes: number;
   /** A replica that lags an upload by more than this is dropped from the upload and repaired later. */
@@ -30,6 +33,7 @@ export interface BodyLimits {
 
 export const BODY_LIMITS: BodyLimits = {
   inlineBytesMax: MAX_INLINE_BODY_BYTES,
+  codedBytesMin: MIN_CODED_BODY_BYTES,
   chunkBytes: CHUNK_BYTES,
   lagBytesMax: MAX_BODY_LAG_BYTES,
   progressTimeoutMs: BODY_STALL_TIMEOUT_MS,
@@ -37,3 +41,8 @@ export const BODY_LIMITS: BodyLimits = {
   stagingTtlMs: STAGING_TTL_MS,
   handlesMax: 64,
 };
+
+/** Returns the size in bytes from which an erasure code applies. A body that cannot be inline is always coded. */
+export function getMinCodedBytes({ codedBytesMin, inlineBytesMax }: BodyLimits): number {
+  return Math.min(codedBytesMin, inlineBytesMax + 1);
+}

@@ -12,6 +12,8 @@ export const MAX_OBJECT_NAME_BYTES = 63 + 1 + MAX_OBJECT_KEY_BYTES;
 export const MAX_NAME_BYTES = 1280;
 /** Largest body that is sent in one frame and stored in the log (protocol#large-bodies). */
 export const MAX_INLINE_BODY_BYTES = 128 * 1024;
+/** Smallest body that an erasure code divides into shards. It takes precedence over MAX_INLINE_BODY_BYTES. */
+export const MIN_CODED_BODY_BYTES = 32 * 1024;
 /** The unit of checksums, range reads and failover between replicas. */
 export const CHUNK_BYTES = 256 * 1024;
 /** 5 TiB, as in S3. An object must also fit on the disk of each replica. */

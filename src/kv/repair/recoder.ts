@@ -1,6 +1,7 @@
 /**
- * Rewrites the file bodies whose k differs from the layout's: after a change of the code, and after writes that
- * lowered k during an outage. Each node recodes the token ranges that it owns, while all their replicas are usable.
+ * Rewrites the bodies whose k differs from the layout's: after a change of the code, and after writes that lowered k
+ * during an outage. That includes inline bodies that are large enough to be coded. Each node recodes the token ranges
+ * that it owns, while all their replicas are usable.
  *
  * The index is the only state, so a restart resumes the work. A pass runs only while the store's totals show such a
  * body. Source: docs/internals/erasure-coding.md#recoding, C7.
@@ -56,7 +57,8 @@ export interface RecoderOptions {
   readonly intervalMaxMs: number;
   /** Bodies that one node rewrites at a time. 0 disables recoding. */
   readonly concurrency: number;
-  readonly inlineBytesMax: number;
+  /** Smaller bodies stay inline. */
+  readonly codedBytesMin: number;
 }
 
 /** A page takes less than a millisecond, so a scan that finds nothing uses under a tenth of a core. */
@@ -127,7 +129,7 @@ export class Recoder {
     for (const range of filterRanges(layout, (sets) => sets.new[0] === self && this.#canRecode(sets.end, dataShards)))
       for await (const page of this.#scan(range)) {
         if (this.#deps.views.current()?.layout.epoch !== layout.epoch) return;
-        const pending = page.filter((entry) => this.#isFileBody(entry) && entry.dataShards !== dataShards);
+        const pending = page.filter((entry) => this.#isCodable(entry) && entry.dataShards !== dataShards);
         const batches = Map.groupBy(pending, ({ key }) => getKeyPosition(key, layout.keyBits)).entries();
         const work = async (): Promise<void> => {
           for (const [position, entries] of batches)
@@ -149,8 +151,8 @@ export class Recoder {
     }
   }
 
-  #isFileBody({ kind, size }: ScanEntry): boolean {
-    return kind === 'object' && size > this.#options.inlineBytesMax;
+  #isCodable({ kind, size }: ScanEntry): boolean {
+    return kind === 'object' && size >= this.#options.codedBytesMin;
   }
 
   /** Whether `dataShards` is still wanted at the position, and every remaining replica is responsive. */
@@ -234,7 +236,7 @@ export class Recoder {
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     if (found.kind === 'absent') return;
     const { body } = found.record;
-    if (body.where !== 'file' || (body.dataShards ?? 1) === dataShards) return;
+    if (body.size < this.#options.codedBytesMin || (body.dataShards ?? 1) === dataShards) return;
     const freesSpace = await this.#needsReserve(key, body, dataShards);
     const contentId = getContentId(name, body);
     const source = sources.get(contentId);

@@ -1,11 +1,12 @@
 /**
- * Prepares bodies for the updates that commit them. An inline body stays in memory and travels with PREPARE. A large
- * one is streamed to its replicas (a fan-out), or hard-linked there from another register's body.
+ * Prepares bodies for the updates that commit them. An inline body stays in memory and travels with PREPARE. Any
+ * other is streamed to its replicas (a fan-out), or hard-linked there from another register's body.
  *
  * All uploads share one memory budget for lagging replicas. With more concurrent uploads, a lagging replica is dropped
  * sooner. Source: protocol#large-bodies, R6.
  */
 import { hash } from 'node:crypto';
+import { getMinCodedBytes } from '../../common/domain/body-limits.ts';
 import { getDataShardsFor } from '../../common/domain/domain-survival.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
 import { createFileBodyId, deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
@@ -13,6 +14,7 @@ import type { BodySource } from '../../common/domain/object-operation.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { CopyBodyRequest, NotApplied, StagedBody, StageOutcome } from '../../common/domain/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
+import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findReplicasOfName, isRemoved, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { BodyHolds } from '../bodies/body-holds.ts';
@@ -25,7 +27,9 @@ import { UploadFanOut, type UploadFanOutOptions, type UploadTask } from '../bodi
 import { chooseDataShards, createShardQuorum } from '../register/shard-count.ts';
 import {
   checkCapacity,
+  createDeadline,
   getBodySourceDeps,
+  getRemainingMs,
   listWriteDomains,
   rankReplicas,
   type OperationContext,
@@ -51,6 +55,12 @@ export type BodyLocation =
 /** A coded upload buffers at least one chunk per replica, and an upload of copies about this many in total. */
 const MIN_CHUNKS_PER_UPLOAD = 3;
 
+/**
+ * Shards of small bodies that one coordinator writes at a time. If every node does so, each replica has about as many
+ * files open for them, which must stay below its limit of 512 writers.
+ */
+const MAX_SMALL_SHARD_WRITES = 256;
+
 const NOT_READY: NotApplied = {
   kind: 'not-applied',
   code: 'DHT_ERR_NOT_READY',
@@ -71,6 +81,7 @@ export class BodyStager {
   readonly #options: BodyStagerOptions;
   readonly #holds: BodyHolds;
   readonly #fileDeps: StagedFileDeps;
+  readonly #smallUploads: FairSemaphore;
   /** An upload with a wide code counts as several. */
   #uploadCount = 0;
 
@@ -78,21 +89,21 @@ export class BodyStager {
     this.#holds = holds;
     this.#context = context;
     this.#options = options;
+    this.#smallUploads = new FairSemaphore(context.clock, MAX_SMALL_SHARD_WRITES);
     this.#fileDeps = { context, holds, upload: (plan, source) => this.#upload(plan, source) };
   }
 
   /** See `Registers.stage`. */
   async stage(name: string, data: Buffer | BodySource): Promise<StageOutcome> {
     const { inlineBytesMax } = this.#context.options.bodies;
-    // The update checks the capacity for these bytes, because only it knows whether the write frees space.
-    if (Buffer.isBuffer(data) && data.length <= inlineBytesMax) return this.#stageInline(name, data);
+    if (Buffer.isBuffer(data) && data.length <= inlineBytesMax) return await this.#stageSmall(name, data);
     const rejection = checkCapacity(this.#context, name);
     if (rejection !== null) return rejection;
     if (Buffer.isBuffer(data)) return await this.#stageFile(name, toSource(data));
     const collected = await readInline(data, inlineBytesMax);
     if (collected.kind === 'aborted')
       return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'the client aborted the upload' };
-    if (collected.kind === 'small') return this.#stageInline(name, collected.bytes, data.getSha256?.());
+    if (collected.kind === 'small') return await this.#stageSmall(name, collected.bytes, data.getSha256?.());
     return await this.#stageFile(name, collected.source);
   }
 
@@ -103,7 +114,7 @@ export class BodyStager {
     const view = this.#context.views.current();
     if (view === null) return NOT_READY;
     const sets = findReplicasOfName(view.layout, sourceName);
-    if (body.where === 'file' && request.recode !== undefined) return await this.#recode(request, request.recode);
+    if (request.recode !== undefined) return await this.#recode(request, request.recode);
     if (body.where === 'file') return await this.#link(request, view, sets);
     let missCount = 0;
     const deps = { ...getBodySourceDeps(this.#context), onMissing: () => missCount++ };
@@ -132,6 +143,36 @@ export class BodyStager {
     }
   }
 
+  /** Stages a body of at most `inlineBytesMax`, which is already in memory. */
+  #stageSmall(name: string, bytes: Buffer, sha256?: string): StageOutcome | Promise<StageOutcome> {
+    const { views, options } = this.#context;
+    const layout = views.current()?.layout;
+    const isCoded =
+      bytes.length >= getMinCodedBytes(options.bodies) &&
+      layout?.code !== undefined &&
+      layout.code.dataShards > 1 &&
+      getNamePosition(name, layout.keyBits) !== SYSTEM_POSITION;
+    // The update checks the capacity for an inline body, because only it knows whether the write frees space.
+    if (!isCoded) return this.#stageInline(name, bytes, sha256);
+    return checkCapacity(this.#context, name) ?? this.#stageSmallShards(name, toSource(bytes, sha256), layout.replicas);
+  }
+
+  /** Small uploads hold no upload slot, so a burst of them is queued instead of rejected. */
+  #stageSmallShards(name: string, source: BodySource, shardCount: number): Promise<StageOutcome> {
+    const { largeBodies, options } = this.#context;
+    const deadline = createDeadline(this.#context);
+    return new Promise((resolve, reject) => {
+      const run = async (): Promise<void> => {
+        if (getRemainingMs(this.#context, deadline) === 0)
+          return resolve({ kind: 'not-applied', code: 'DHT_ERR_OVERLOADED', detail: 'too many queued uploads' });
+        const staging = this.#stageFile(name, source, true).then(resolve, reject);
+        // An upload that waits for unresponsive replicas must not block those to other replica sets.
+        await largeBodies.sleeper.withTimeout(staging, options.callTimeoutMs);
+      };
+      this.#smallUploads.run('', shardCount, run).catch(reject);
+    });
+  }
+
   #stageInline(name: string, bytes: Buffer, sha256 = hash('sha256', bytes, 'hex')): StageOutcome {
     const bodyId = this.#context.random.hex(16) as BodyId;
     const descriptor = { bodyId, size: bytes.length, sha256, where: 'inline', chunkCrcs: [] } as const;
@@ -139,7 +180,7 @@ export class BodyStager {
     return { kind: 'staged', body: { name, descriptor, location } };
   }
 
-  async #stageFile(name: string, source: BodySource): Promise<StageOutcome> {
+  async #stageFile(name: string, source: BodySource, isSmall = false): Promise<StageOutcome> {
     const plan = {
       name,
       purpose: 'upload',
@@ -147,7 +188,7 @@ export class BodyStager {
       isExcluded: () => false,
       freesSpace: false,
     } as const;
-    const upload = await this.#upload(plan, source);
+    const upload = await this.#upload(plan, source, isSmall);
     if ('code' in upload) return { kind: 'not-applied', ...upload };
     const file = new StagedFile(this.#fileDeps, upload);
     if (upload.hasSpareShard) return toStaged(name, file);
@@ -172,13 +213,14 @@ export class BodyStager {
     return toStaged(name, new StagedFile(this.#fileDeps, upload, { isRecode: true }));
   }
 
-  async #upload(plan: UploadPlan, source: BodySource): Promise<Upload | WriteRejection> {
+  /** @param isSmall - The body needs no buffers beyond its own size, so it does not count toward `fanOutsMax`. */
+  async #upload(plan: UploadPlan, source: BodySource, isSmall = false): Promise<Upload | WriteRejection> {
     const { views, caller, largeBodies, random, rules } = this.#context;
     const { name, purpose, freesSpace } = plan;
     const view = views.current();
     if (view === null) return NOT_READY;
     // Restaging completes a request that was already admitted.
-    if (this.#uploadCount >= this.#options.fanOutsMax * (purpose === 'restage' ? 2 : 1))
+    if (!isSmall && this.#uploadCount >= this.#options.fanOutsMax * (purpose === 'restage' ? 2 : 1))
       return { code: 'DHT_ERR_OVERLOADED', detail: 'too many concurrent large uploads' };
     const { layout } = view;
     const sets = findReplicasOfName(view.layout, name);
@@ -187,7 +229,7 @@ export class BodyStager {
     const { dataShards } = shards;
     if (isRecode && dataShards !== plan.maxDataShards)
       return { code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas are available for the code' };
-    const weight = getUploadWeight(dataShards, sets.old.length);
+    const weight = isSmall ? 0 : getUploadWeight(dataShards, sets.old.length);
     this.#uploadCount += weight;
     const bodyId = createFileBodyId(largeBodies.sleeper.clock.wallNow(), random.hex(16));
     const fanOut = new UploadFanOut(
@@ -210,7 +252,7 @@ export class BodyStager {
   #getUploadOptions(dataShards: number, weight: number): UploadFanOutOptions {
     const { chunkBytes, lagBytesMax, progressTimeoutMs } = this.#context.options.bodies;
     const { fanOutBytesMax, senderRetryTimeoutMs, senderRetryMs } = this.#options;
-    const budgetBytes = Math.min(lagBytesMax, (weight * fanOutBytesMax) / this.#uploadCount);
+    const budgetBytes = Math.min(lagBytesMax, (weight * fanOutBytesMax) / Math.max(1, this.#uploadCount));
     const lagBytes = Math.max(2 * chunkBytes, Math.floor(budgetBytes / dataShards));
     return {
       chunkBytes,
@@ -306,7 +348,8 @@ function isAvailable({ layout, unreachable, overload }: ClusterView, nodeId: Nod
   return freesSpace || !overload.full.has(nodeId);
 }
 
-function toSource(bytes: Buffer): BodySource {
+function toSource(bytes: Buffer, sha256?: string): BodySource {
   const chunks = [bytes];
-  return { next: () => Promise.resolve(chunks.shift() ?? null) };
+  const next = (): Promise<Buffer | null> => Promise.resolve(chunks.shift() ?? null);
+  return sha256 === undefined ? { next } : { next, getSha256: () => sha256 };
 }

@@ -6,6 +6,7 @@
  * Source: protocol#writes; [CASPaxos] "The protocol".
  */
 import { ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { getMinCodedBytes } from '../../common/domain/body-limits.ts';
 import type { BodyId, Epoch } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type {
@@ -165,7 +166,7 @@ export class Coordinator implements Registers {
   copyBody(request: CopyBodyRequest): Promise<StageOutcome> {
     const outcome = this.#admit(() => this.#stager.copy(request));
     const mayBeRecoded = this.#context.views.current()?.layout.code !== undefined && request.recode === undefined;
-    if (!mayBeRecoded || request.source.body.where !== 'file') return outcome;
+    if (!mayBeRecoded || request.source.body.size < getMinCodedBytes(this.#context.options.bodies)) return outcome;
     return outcome.then(async (first) => {
       const body = first.kind === 'staged' ? null : await this.#findRecoded(request.sourceName, request.source.body);
       if (body === null) return first;

@@ -8,7 +8,9 @@
  * metadata again. Source: protocol#reads, R8.
  */
 import { assertDefined } from '../../common/domain/assert.ts';
+import { getMinCodedBytes } from '../../common/domain/body-limits.ts';
 import { freeBody } from '../../common/domain/body-memory.ts';
+import { getShardSize } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
@@ -23,7 +25,7 @@ import { RemoteBodyReader, type ChunkSource } from '../bodies/body-reader.ts';
 import { CopySource, type CopyTask } from '../bodies/copy-source.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
 import { CellFetcher } from '../bodies/cell-fetcher.ts';
-import { StripeSource, type StripeSourceOptions } from '../bodies/stripe-source.ts';
+import { deriveCell, StripeSource, type StripeSourceOptions } from '../bodies/stripe-source.ts';
 import type { OperationContext } from './operation-context.ts';
 
 export type BodyOpener = (range: ByteRange) => BodyReader;
@@ -136,7 +138,7 @@ function openReader(
       range,
       isInFile,
       isLost: () => largeBodies.isBodyLost(name, bodyId),
-      reopen: isInFile ? reopen : undefined,
+      reopen: isInFile || size >= getMinCodedBytes(options.bodies) ? reopen : undefined,
     },
   );
 }
@@ -144,6 +146,8 @@ function openReader(
 export interface LocatedBody {
   readonly open: BodyOpener;
   readonly isDamaged: boolean;
+  /** Set if the whole body has been read. */
+  readonly body?: Buffer;
 }
 
 export interface LocateOptions {
@@ -157,7 +161,8 @@ export interface LocateOptions {
  * Finds a replica that has the body, preferably without known damage. Returns null if none is found. The probe is an
  * empty read: it opens the file without reading data, and keeps it readable if the object is overwritten.
  *
- * If the caller reads the whole body and one fetch covers it, that fetch replaces the first probe.
+ * If the caller reads the whole body and one fetch covers it, that fetch replaces the first probe. A small coded body
+ * is always read whole, like an inline one.
  */
 export async function locateBody(
   context: OperationContext,
@@ -252,6 +257,10 @@ async function locateShards(
 ): Promise<LocatedBody | null> {
   // The reader shares the fetcher, and so avoids the nodes that have failed the probe.
   const fetcher = createFetcher(context, name, body, []);
+  if (body.size <= context.options.bodies.inlineBytesMax) {
+    const bytes = await readSmallBody(context, name, fetcher, timeoutMs);
+    if (bytes !== null) return { open: createMemoryBodyOpener(bytes), isDamaged: false, body: bytes };
+  }
   const open = openStripes(context, name, body, fetcher);
   const probe = { wanted: [...Array(fetcher.dataShards).keys()], offset: 0, length: 0, timeoutMs };
   if ((await fetcher.fetch(probe)).cells !== null) return { open, isDamaged: false };
@@ -260,6 +269,29 @@ async function locateShards(
   for (const { nodeId } of rankTargets(context, name, []))
     if (nodeId !== null && !silent.includes(nodeId)) onMissing?.(nodeId);
   return null;
+}
+
+/** Reads a body of one stripe in one round. Returns null if fewer than k shards were supplied. */
+async function readSmallBody(
+  context: OperationContext,
+  name: string,
+  fetcher: CellFetcher,
+  timeoutMs: number,
+): Promise<Buffer | null> {
+  const { body, dataShards } = fetcher;
+  const view = context.views.current();
+  const dataIndexes = [...Array(dataShards).keys()];
+  // Decoding a small cell costs less than fetching one from another node, so the local shard is used even if it is parity.
+  const ownIndex = (view && findReplicasOfName(view.layout, name).slots?.get(view.self)) ?? 0;
+  const wanted = ownIndex < dataShards ? dataIndexes : dataIndexes.with(-1, ownIndex);
+  const { cells } = await fetcher.fetch({ wanted, offset: 0, length: getShardSize(body.size, dataShards), timeoutMs });
+  if (cells === null) return null;
+  if (cells.some(({ index }) => !wanted.includes(index))) context.onDegradedRead?.();
+  const sources = cells.slice(0, dataShards);
+  const data = dataIndexes.map((i) => cells.find(({ index }) => index === i)?.bytes ?? deriveCell(sources, i));
+  const bytes = Buffer.concat(data, body.size);
+  for (const cell of new Set([...data, ...cells.map((each) => each.bytes)])) freeBody(cell);
+  return bytes;
 }
 
 /** Ranks the replicas: this node, known holders, other replicas, slow nodes, and finally unreachable nodes. */

@@ -448,8 +448,9 @@ export class QuorumRead {
     const onMissing = (id: NodeId): number => round.bodyMisses.push(id);
     const options = { onMissing, wholeFetchTimeoutMs };
     void locateBody(this.#context, this.#name, record, holders, timeoutMs, options).then((located) => {
-      if (located !== null) this.#completeStreamed(record, located.open, located.isDamaged);
-      else this.#retryUnlessBodyLost(round, record);
+      if (located === null) this.#retryUnlessBodyLost(round, record);
+      else if (located.body === undefined) this.#completeStreamed(record, located.open, located.isDamaged);
+      else this.#completeInline(record, located.body);
     });
   }
 

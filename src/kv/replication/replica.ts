@@ -125,7 +125,7 @@ const READ_RETRY_DELAY_MS = 50;
 
 /** Concurrent reads. A disk of 5 MiB/s completes them within half of their timeout. */
 const MAX_FETCHES = 8;
-const MAX_INLINE_READS = 16;
+const MAX_SMALL_READS = 16;
 
 export class Replica {
   readonly #deps: ReplicaDeps;
@@ -137,7 +137,7 @@ export class Replica {
   /** Never full. It refuses the probes of a hung file, each of which would hold a request slot of its connection. */
   readonly #probes: ReadQueue;
   /** Separate, so that small objects do not wait behind large reads. */
-  readonly #inlineReads: ReadQueue;
+  readonly #smallReads: ReadQueue;
 
   constructor(deps: ReplicaDeps, options: ReplicaOptions) {
     this.#deps = deps;
@@ -146,7 +146,7 @@ export class Replica {
     this.#turns = new TurnQueues(deps.sleeper);
     this.#fetches = new ReadQueue(deps.sleeper.clock, MAX_FETCHES);
     this.#probes = new ReadQueue(deps.sleeper.clock, Infinity);
-    this.#inlineReads = new ReadQueue(deps.sleeper.clock, MAX_INLINE_READS);
+    this.#smallReads = new ReadQueue(deps.sleeper.clock, MAX_SMALL_READS);
     this.#pendingDownloads = new PendingDownloads(
       { ...deps, retryAccept: (request) => this.accept(request, NO_DEADLINE) },
       options.pendingDownloads,
@@ -286,7 +286,7 @@ export class Replica {
     if (register.kind !== 'admitted') return register;
     const { key, summary, state } = register;
     const startedAt = operations.begin();
-    const wantsBody = request.wantBody && summary?.kind === 'object' && summary.size <= this.#options.inlineBytesMax;
+    const wantsBody = request.wantBody && this.#hasSmallBody(summary) && summary.dataShards === 1;
     const { bodyId = null, size = 0 } = wantsBody ? summary : {};
     const body = bodyId === null ? null : this.#readInline(key, bodyId, size, remainingMs).catch(() => null);
     const accepted = await this.#loadAccepted(key, request.name, summary, store.whenDurable(key));
@@ -307,11 +307,15 @@ export class Replica {
     };
   }
 
+  #hasSmallBody(summary: RegisterSummary | null): summary is RegisterSummary {
+    return summary?.kind === 'object' && summary.size <= this.#options.inlineBytesMax;
+  }
+
   /** A cached body does not wait, or the reads of a frequently overwritten key would always come too late. */
   #readInline(key: ObjectKey, bodyId: BodyId, size: number, remainingMs: number): Promise<BodyBytes | null> {
     const { store } = this.#deps;
     const read = (): Promise<BodyBytes | null> => store.readBody(key, bodyId, 0, size);
-    return store.isBodyCached(key, bodyId) ? read() : this.#inlineReads.run(bodyId, remainingMs, read);
+    return store.isBodyCached(key, bodyId) ? read() : this.#smallReads.run(bodyId, remainingMs, read);
   }
 
   /** Returns accepted ballots from the in-memory index, for reads that get the record from another replica. */
@@ -360,9 +364,11 @@ export class Replica {
    * it meanwhile. A transient read error is a fault, because callers conclude from `absent` that the data is lost.
    */
   readChunks(request: ChunkFetchRequest, remainingMs: number): Promise<ChunkFetchReply | FaultReply> {
-    const { bodyId, offset, length } = request;
-    const queue = length === 0 ? this.#probes : this.#fetches;
-    if (offset === 0 && length > 0 && queue.isFull) void this.readChunks({ ...request, length: 0 }, remainingMs);
+    const { key, bodyId, shardBytes, offset, length } = request;
+    const isSmall = shardBytes !== null && shardBytes <= length && this.#hasSmallBody(this.#deps.store.getSummary(key));
+    const queue = length === 0 ? this.#probes : isSmall ? this.#smallReads : this.#fetches;
+    if (offset === 0 && queue === this.#fetches && queue.isFull)
+      void this.readChunks({ ...request, length: 0 }, remainingMs);
     const read = (): Promise<ChunkFetchReply | FaultReply> =>
       serveChunkFetch(this.#deps, request).catch(() => buildReadFault('read-failed'));
     return queue.run(bodyId, remainingMs, read).then((reply) => reply ?? BUSY_DISK_FAULT);

@@ -1,4 +1,5 @@
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { GetOutcome, GetRequest } from '../../common/domain/object-operation.ts';
 import type { Registers, UpdateOutcome, UpdateRequest } from '../../common/domain/register-update.ts';
@@ -57,7 +58,8 @@ export function createClientOperations(node: NodeContext, status: StatusReporter
   function update(request: UpdateRequest): Promise<UpdateOutcome> {
     const outcome = getComponents().coordinator.update(request);
     // Idempotent updates are mostly background work, and the commit of a large body may wait for a download.
-    const indicatesLoad = request.isIdempotent !== true && request.body?.descriptor.where !== 'file';
+    const indicatesLoad =
+      request.isIdempotent !== true && (request.body?.descriptor.size ?? 0) <= MAX_INLINE_BODY_BYTES;
     return indicatesLoad ? recordLatency('write', outcome) : outcome;
   }
 

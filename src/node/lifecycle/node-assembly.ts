@@ -3,6 +3,7 @@
  * through the peer client, which passes requests for the local node back to the core. To break this cycle, the
  * reference to the core is resolved lazily.
  */
+import { getMinCodedBytes } from '../../common/domain/body-limits.ts';
 import { getVolumeWeight } from '../../common/domain/topology.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -277,7 +278,7 @@ function createRecoder(
   const registers = replication.coordinator;
   return new Recoder(
     { ...deps, registers, views: member.driver, lostItems, lostBodies, sleeper, throttle, auditShards },
-    { ...tuning.recoder, inlineBytesMax: tuning.bodies.inlineBytesMax },
+    { ...tuning.recoder, codedBytesMin: getMinCodedBytes(tuning.bodies) },
   );
 }
 

@@ -53,7 +53,7 @@ export interface NodeTuning extends BackgroundRateOptions {
   readonly shardSweeper: ShardSweeperOptions;
   readonly pendingDownloads: PendingDownloadsOptions;
   readonly keyRepair: Omit<KeyRepairOptions, keyof RangeSyncOptions>;
-  readonly recoder: Omit<RecoderOptions, 'inlineBytesMax'>;
+  readonly recoder: Omit<RecoderOptions, 'codedBytesMin'>;
   readonly hints: HintStoreOptions & Pick<HintSenderOptions, 'intervalMs'>;
   /** Tick interval of the membership state machine. Must be a fraction of the ping interval. */
   readonly tickMs: number;

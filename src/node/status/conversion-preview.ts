@@ -10,6 +10,7 @@ import { sumShares } from '../../cluster/ring/shares.ts';
 import type { ConversionJson } from '../../common/domain/api-types.ts';
 import { formatCode, getCodeWidth, getLayoutCode, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
+import { MIN_CODED_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { computeSpaceLevel, isAtLeast } from '../../common/domain/space-level.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
@@ -174,7 +175,9 @@ function describeRisks(current: Contents, code: ErasureCode): readonly string[] 
       : `Losing ${parityShards + 1} nodes at once can destroy far more objects than with full copies.`,
   );
   if (width > layout.replicas)
-    risks.push(`Objects up to 128 KiB and the index get ${width} copies instead of ${layout.replicas}.`);
+    risks.push(
+      `Objects below ${MIN_CODED_BODY_BYTES / 1024} KiB and the index get ${width} copies instead of ${layout.replicas}.`,
+    );
   const finalBytes = width * (copiedBytes + sum(fileBodies.map(({ bytes }) => bytes)) / dataShards);
   if (before.dataShards === 1 && finalBytes > layout.replicas * getReplicaBytes(current))
     risks.push('Small objects hold so much of the data that this code takes more space than the present copies.');

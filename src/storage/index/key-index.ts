@@ -89,13 +89,16 @@ export class KeyIndex {
   #bodyBytes = 0;
   /** The first 48 bits of a key at the system position are below this value. */
   readonly #systemKeyEnd: number;
+  readonly #codedBytesMin: number;
   #fileBytes = 0;
   #missingShards = 0;
   #missingBodies = 0;
   readonly #fileBodies = Array.from({ length: MAX_CODE_WIDTH }, () => ({ count: 0, bytes: 0 }));
   #beforeChange: ((bucket: number) => void) | null = null;
 
-  constructor(keyBits = MAX_KEY_BITS) {
+  /** @param codedBytesMin - Inline bodies of at least this size count among `fileBodies`. */
+  constructor(keyBits = MAX_KEY_BITS, codedBytesMin = Infinity) {
+    this.#codedBytesMin = codedBytesMin;
     this.#systemKeyEnd = 2 ** (MAX_KEY_BITS - keyBits);
   }
 
@@ -366,7 +369,7 @@ export class KeyIndex {
     if (bodyAt === 0 && size > 0) this.#missingBodies += sign;
     if (bodyAt === BODY_IN_FILE) this.#fileBytes += sign * storedBytes;
     else if (dataShards > 1) this.#missingShards += sign;
-    else return;
+    else if (bodyAt === 0 || size < this.#codedBytesMin) return;
     if (getU16(this.#lookupKey, 0) * 2 ** 32 + getU32(bytes, at) < this.#systemKeyEnd) return;
     const totals = (this.#fileBodies[dataShards] ??= { count: 0, bytes: 0 });
     totals.count += sign;

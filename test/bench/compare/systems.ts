@@ -56,7 +56,7 @@ export function listSystems(): System[] {
       id: 'dht-coded',
       name: 'dht, 2+1',
       comparedWith: ['MinIO, 2+2'],
-      configuration: '3 nodes, erasure coding 2+1 above 128 KiB (1.5 bytes stored per byte), TLS between nodes; fsync',
+      configuration: '3 nodes, erasure coding 2+1 from 32 KiB (1.5 bytes stored per byte), TLS between nodes; fsync',
       readVersion: readDhtVersion,
       start: (sandbox, key) => startDht(sandbox, key, ['--code', '2+1']),
     },

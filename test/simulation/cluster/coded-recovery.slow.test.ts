@@ -75,7 +75,7 @@ test('2+1 loses its large objects with one survivor, until a lost disk returns',
   run('2+1', 1, async (scenario, survivors, [returning, lost]) => {
     const [survivor] = survivors;
     lost?.destroyPermanently();
-    expect(await recover(scenario, survivors)).toMatch(/Too few shards survive for 100.0 %.*above 128 KiB/);
+    expect(await recover(scenario, survivors)).toMatch(/Too few shards survive for 100.0 %.*from 32 KiB/);
     await expectLost(scenario, survivor);
     const members = [survivor, scenario.join('node:4'), scenario.join('node:5')];
     await waitUntilStable(scenario, members);

@@ -1,6 +1,6 @@
 /** Settings that the simulations of complete nodes share. */
 import { assertDefined } from '../../../src/common/domain/assert.ts';
-import type { BodyLimits } from '../../../src/common/domain/body-limits.ts';
+import { BODY_LIMITS, type BodyLimits } from '../../../src/common/domain/body-limits.ts';
 import { CODE_SYNTAX, getCodeWidth, parseCode, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
 import { STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
@@ -15,6 +15,7 @@ const TARGET_CODES = ['2+1', '2+2', '3+1', '3+2', '4+2', '6+2', '6+3'];
 /** Bodies of a few kilobytes count as large, and a replica is dropped from an upload when it lags by a few chunks. */
 export const SIM_BODIES: BodyLimits = {
   inlineBytesMax: 8192,
+  codedBytesMin: BODY_LIMITS.codedBytesMin,
   chunkBytes: 16_384,
   lagBytesMax: 49_152,
   progressTimeoutMs: 5_000,

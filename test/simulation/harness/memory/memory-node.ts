@@ -2,6 +2,7 @@
  * Runs the production node core on a MemoryStore and a MemoryNetwork. The log survives a crash; timers and in-flight
  * replies do not.
  */
+import { getMinCodedBytes } from '../../../../src/common/domain/body-limits.ts';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
@@ -177,7 +178,7 @@ export class MemoryNode implements ShardNode {
         auditShards: () => Promise.resolve(),
         isRestoring: () => false,
       },
-      { ...options, inlineBytesMax: bodies.inlineBytesMax },
+      { ...options, codedBytesMin: getMinCodedBytes(bodies) },
     );
     for (; !sleeper.isStopped; recoder.runIfDue()) await sleeper.wait(RECODER_TICK_MS);
   }

@@ -1,0 +1,123 @@
+/** Bodies that could be inline, but are coded to save space. Source: docs/internals/erasure-coding.md#small-bodies. */
+import { expect, test } from '@jest/globals';
+import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
+import { SYSTEM_PREFIX } from '../../../src/common/domain/partition.ts';
+import type { Registers } from '../../../src/common/domain/register-update.ts';
+import { Documents } from '../../../src/documents/documents.ts';
+import { CodedScenario, generateText, type CodedScenarioOptions } from '../../support/coded-scenario.ts';
+import {
+  commitBody,
+  copyToRow,
+  getRowName,
+  readRegister,
+  readText,
+  requireStaged,
+  stageText,
+} from '../../support/staged-writes.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+import { FAST_RECODER } from '../harness/sim-tuning.ts';
+
+const MIN_CODED_BYTES = 32 * 1024;
+const TEXT = generateText('thumbnail', MIN_CODED_BYTES + 1);
+
+interface Cast {
+  readonly scenario: CodedScenario;
+  readonly nodes: readonly SimNode[];
+  readonly registers: Registers;
+}
+
+async function run(code: string, script: (cast: Cast) => Promise<void>, options?: CodedScenarioOptions): Promise<void> {
+  const scenario = new CodedScenario(code, { ...options, tuning: { bodies: BODY_LIMITS, ...FAST_RECODER } });
+  const violations = await scenario.runOnCluster((nodes) =>
+    script({ scenario, nodes, registers: scenario.getInstance(nodes[0] as SimNode).service.objects }),
+  );
+  expect(violations).toEqual([]);
+}
+
+async function write(registers: Registers, name: string, text: string): Promise<void> {
+  expect((await commitBody(registers, await stageText(registers, name, text))).kind).toBe('written');
+}
+
+test('a body is coded from exactly 32 KiB, whether it is buffered or streamed', () =>
+  run('2+2', async ({ registers }) => {
+    for (const size of [MIN_CODED_BYTES - 1, MIN_CODED_BYTES, MAX_INLINE_BODY_BYTES]) {
+      const text = generateText('body', size);
+      const chunks = [text.slice(0, 100), text.slice(100)].map((chunk) => Buffer.from(chunk));
+      const streamed = await registers.stage('streamed', { next: () => Promise.resolve(chunks.shift() ?? null) });
+      await commitBody(registers, requireStaged(streamed));
+      await write(registers, 'buffered', text);
+      const expected = { text, dataShards: size < MIN_CODED_BYTES ? 1 : 2 };
+      expect(await readText(registers, 'buffered')).toEqual(expected);
+      expect(await readText(registers, 'streamed')).toEqual(expected);
+    }
+  }));
+
+test('a system record stays inline', () =>
+  run('2+1', async ({ registers }) => {
+    const name = `${SYSTEM_PREFIX}example`;
+    await new Documents(registers).write(name, TEXT, { kind: 'none' });
+    expect((await readRegister(registers, name)).record.body.where).toBe('inline');
+  }));
+
+test('every node reads a small body with one fetch per shard that it lacks', () =>
+  run('2+2', async ({ scenario, nodes, registers }) => {
+    await write(registers, 'x', TEXT);
+    await scenario.waitUntilComplete('x');
+    let fetchCount = 0;
+    scenario.hold(({ kind }) => {
+      if (kind === 'chunk-fetch') fetchCount++;
+      return false;
+    });
+    for (const node of nodes) expect((await readText(scenario.getInstance(node).service.objects, 'x')).text).toBe(TEXT);
+    expect(fetchCount).toBe(nodes.length);
+  }));
+
+test('a small body is decoded while a data shard is down', () =>
+  run('2+1', async ({ scenario, registers }) => {
+    await write(registers, 'x', TEXT);
+    const [first, second, parity] = scenario.listReplicas('x') as [SimNode, SimNode, SimNode];
+    first.crash();
+    for (const node of [second, parity])
+      expect((await readText(scenario.getInstance(node).service.objects, 'x')).text).toBe(TEXT);
+  }));
+
+test('a burst of small uploads beyond the limits on large ones is queued', () =>
+  run('2+1', async ({ registers }) => {
+    const data = Buffer.from(TEXT);
+    const outcomes = await Promise.all(Array.from({ length: 600 }, (_, i) => registers.stage(`${i}`, data)));
+    expect(new Set(outcomes.map(({ kind }) => kind))).toEqual(new Set(['staged']));
+  }));
+
+test('a small body that was written during an outage is recoded', () =>
+  run('2+1', async ({ scenario, nodes, registers }) => {
+    const victim = nodes[2] as SimNode;
+    victim.crash();
+    await scenario.sleep(6_000);
+    await write(registers, 'x', TEXT);
+    victim.start();
+    await scenario.waitUntilComplete('x');
+    expect(await readText(registers, 'x')).toEqual({ text: TEXT, dataShards: 2 });
+  }));
+
+test('a conversion codes the inline bodies from 32 KiB, and a copy follows its recoded source', () =>
+  run(
+    '2+1',
+    async ({ scenario, nodes, registers }) => {
+      await write(registers, 'x', TEXT);
+      await write(registers, 'smaller', TEXT.slice(2));
+      const { record: source } = await readRegister(registers, 'x');
+      expect(source.body.where).toBe('inline');
+      await scenario.waitUntilHealthy(nodes[0] as SimNode);
+      await scenario
+        .getInstance(nodes[0] as SimNode)
+        .service.changeTopology({ code: '2+1', acceptFewerReplicas: true });
+      await scenario.waitUntilComplete('x');
+      await scenario.waitUntilSwept();
+      expect(await readText(registers, 'x')).toEqual({ text: TEXT, dataShards: 2 });
+      expect((await readRegister(registers, 'smaller')).record.body.where).toBe('inline');
+      await commitBody(registers, requireStaged(await copyToRow(registers, 'x', { source })));
+      expect(await readText(registers, getRowName('x'))).toEqual({ text: TEXT, dataShards: 2 });
+    },
+    { isReplicated: true },
+  ));
