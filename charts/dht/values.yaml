@@ -42,7 +42,7 @@ cluster:
   # -- Erasure code K+M, such as `4+2`, in place of replicationFactor. Needs at least K + M nodes. Applies only at
   # bootstrap; for an existing cluster, run `dht topology code` first. See docs/operations/erasure-coding.md.
   code: ""
-  # -- Weight with which a node joins: a number, or `auto` for the usable GiB of its volume. Empty means 1.
+  # -- Weight with which a node joins: a number, or `auto` for the usable GiB of its volume. Empty follows the cluster.
   weight: ""
   # -- Tokens (virtual nodes) per node on the hash ring.
   tokens: 16

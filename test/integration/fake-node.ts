@@ -216,6 +216,7 @@ export class FakeNode implements NodeService {
       tolerance: { ...NO_TOLERANCE, isAvailable: true },
       safety: 'Healthy.',
       isSettled: true,
+      isWeightedBySize: false,
       usableCapacity: null,
       lostItems: this.lostItems.length,
       isRemovable: false,

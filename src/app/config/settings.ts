@@ -168,8 +168,9 @@ export const settingsSchema = z.object({
   }),
   weight: setting(WEIGHT, 1, {
     help:
-      'Capacity of this node relative to the others; auto is the usable GiB of its volume. Applies only when the ' +
-      'node joins; change it later with "dht topology weights".',
+      'Capacity of this node relative to the others; auto derives it from the size of its volume. If unset, a ' +
+      'joining node follows the cluster, and a new cluster of "dht server" uses auto. Applies only when the node ' +
+      'joins; change it later with "dht topology weights".',
   }),
   outAfter: setting(seconds(0, MONTH_SECONDS), 600, {
     help:

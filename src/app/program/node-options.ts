@@ -13,7 +13,7 @@ import { getIndexMemoryBudget } from '../../platform/runtime/memory-limit.ts';
 /** Converts user-facing settings to the options of a DhtNode. */
 export function toNodeOptions(
   settings: NodeSettings,
-  { volumes }: ServerOptions,
+  { volumes, defaultWeight }: ServerOptions,
   listenHost: string,
   transport: 'tls-psk' | 'plaintext',
   acceptedConnectionsMax: number,
@@ -48,7 +48,7 @@ export function toNodeOptions(
     },
     zone: settings.zone,
     machine: settings.machine,
-    weight: settings.weight,
+    weight: isExplicit('weight') ? settings.weight : defaultWeight,
     // `outAfter` is the public setting for how many seconds a member may be down before it is removed automatically.
     outAfterMs: settings.outAfter === 0 ? null : settings.outAfter * 1000,
     metricsPerPeer: settings.metricsPerPeer,

@@ -75,7 +75,7 @@ export function registerTopologyCommands(program: Command, context: CommandConte
     });
   addCommand('weights', 'set the relative capacities of nodes')
     .argument('[weights...]', 'HOST:PORT=WEIGHT')
-    .option('--auto', 'weight all other nodes by the usable GiB of their volumes')
+    .option('--auto', 'weight all other nodes, and those that join later, by the size of their volumes')
     .action(async (assignments: string[], options: ChangeOptions) =>
       change(context, { weights: await resolveWeights(context, assignments, options) }, options),
     );

@@ -6,7 +6,7 @@
 import { getCodeVersion, getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS, SIZE_WEIGHTS_VERSION } from '../../common/domain/protocol-versions.ts';
 import { allocateTokens, isWeighted, type TokenAllocationOptions } from '../ring/token-allocation.ts';
 import { balanceTokens } from '../ring/token-balancing.ts';
 import { computeInitialRanges } from './layout-ranges.ts';
@@ -29,14 +29,15 @@ export interface BootstrapRingOptions extends TokenAllocationOptions {
   readonly code?: ErasureCode;
 }
 
-export interface InitialLayoutOptions extends BootstrapRingOptions {
+export interface InitialLayoutOptions extends BootstrapRingOptions, Pick<Layout, 'isWeightedBySize'> {
   readonly clusterId: ClusterId;
   /** At least one node, in the order of the initial node list. */
   readonly members: readonly JoiningNode[];
 }
 
 export function createInitialLayout(requested: InitialLayoutOptions): Layout {
-  const { code } = requested;
+  const { code, isWeightedBySize } = requested;
+  const minVersion = Math.max(getCodeVersion(code), isWeightedBySize ? SIZE_WEIGHTS_VERSION : 0);
   const options = code === undefined ? requested : { ...requested, replicas: getCodeWidth(code) };
   const { clusterId, keyBits, replicas, tokensPerNode, candidatesPerToken } = options;
   const joined: LayoutMember[] = [];
@@ -49,7 +50,8 @@ export function createInitialLayout(requested: InitialLayoutOptions): Layout {
     keyBits,
     replicas,
     ...(code && { code }),
-    ...(getCodeVersion(code) > PROTOCOL_VERSIONS.min && { minVersion: getCodeVersion(code) }),
+    ...(minVersion > PROTOCOL_VERSIONS.min && { minVersion }),
+    ...(isWeightedBySize && { isWeightedBySize }),
     tokensPerNode,
     candidatesPerToken,
     members,

@@ -12,7 +12,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { formatCode, getCodeVersion, getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import { getMinVersion } from '../../common/domain/protocol-versions.ts';
+import { getMinVersion, SIZE_WEIGHTS_VERSION } from '../../common/domain/protocol-versions.ts';
 import { isWeighted } from '../ring/token-allocation.ts';
 import { balanceTokens } from '../ring/token-balancing.ts';
 import { inheritRecoveries } from './lineage.ts';
@@ -29,6 +29,8 @@ export interface LayoutUpdate {
   /** Raises the layout's minimum version. Request it on its own, because its message carries nothing else. */
   readonly minVersion?: number;
   readonly weights: readonly { readonly nodeId: NodeId; readonly weight: number }[];
+  /** Whether joining nodes are weighted by size from now on. Request it together with `weights`, and without `code`. */
+  readonly isWeightedBySize?: boolean | undefined;
   readonly locations: readonly (MemberLocation & { readonly nodeId: NodeId })[];
   /** Starts a new epoch even if nothing changes. Not sent to other voters, so only a voter can request it. */
   readonly isForced?: true;
@@ -49,7 +51,11 @@ export function isWeightUpdate({ replicas, code, minVersion, weights, locations 
 
 /** Returns the protocol version that every member must support. The update raises the layout's minimum to it. */
 export function getRequiredVersion(update: LayoutUpdate): number {
-  return Math.max(getMinVersion(update), getCodeVersion(update.code));
+  return Math.max(
+    getMinVersion(update),
+    getCodeVersion(update.code),
+    update.isWeightedBySize ? SIZE_WEIGHTS_VERSION : 0,
+  );
 }
 
 /** Combines two updates. Where both set a value, `later` wins. */
@@ -58,11 +64,13 @@ export function mergeUpdates(earlier: LayoutUpdate, later: LayoutUpdate): Layout
     ...new Map(entries.map((entry) => [entry.nodeId, entry])).values(),
   ];
   const code = later.code ?? earlier.code;
+  const isWeightedBySize = later.isWeightedBySize ?? earlier.isWeightedBySize;
   const minVersion = Math.max(earlier.minVersion ?? 0, later.minVersion ?? 0);
   return {
     replicas: later.replicas ?? earlier.replicas,
     ...(code && { code }),
     ...(minVersion > 0 && { minVersion }),
+    ...(isWeightedBySize !== undefined && { isWeightedBySize }),
     weights: keepLatest([...earlier.weights, ...later.weights]),
     locations: keepLatest([...earlier.locations, ...later.locations]),
     ...((earlier.isForced ?? later.isForced) && { isForced: true }),
@@ -82,9 +90,18 @@ export function findUnappliedUpdate(layout: Layout, update: LayoutUpdate): Layou
   );
   const minVersion = getRequiredVersion(update);
   const raisesVersion = minVersion > getMinVersion(layout);
-  const unapplied = { replicas, ...(code && { code }), ...(raisesVersion && { minVersion }), weights, locations };
+  const { isWeightedBySize } = update;
+  const changesWeighting = isWeightedBySize === !layout.isWeightedBySize;
+  const unapplied = {
+    ...(changesWeighting && { isWeightedBySize }),
+    replicas,
+    ...(code && { code }),
+    ...(raisesVersion && { minVersion }),
+    weights,
+    locations,
+  };
   if (update.isForced) return { ...unapplied, isForced: true };
-  if (raisesVersion) return unapplied;
+  if (raisesVersion || changesWeighting) return unapplied;
   return replicas === null && code === undefined && weights.length + locations.length === 0 ? null : unapplied;
 }
 
@@ -110,6 +127,10 @@ function resolveRedundancy(
   return { replicas: mayNarrow ? width : Math.max(width, layout.replicas), code };
 }
 
+function withWeighting({ isWeightedBySize, ...layout }: Layout, update: LayoutUpdate): Layout {
+  return (update.isWeightedBySize ?? isWeightedBySize) ? { ...layout, isWeightedBySize: true } : layout;
+}
+
 /** Sets the code. The first one numbers the slots, which is safe because no shard exists yet. */
 function withCode(layout: Layout, code: ErasureCode | undefined): Layout {
   if (code === undefined) return layout;
@@ -129,7 +150,14 @@ export function applyUpdate(layout: Layout, requested: LayoutUpdate): Layout | n
   const recoveries = inheritRecoveries(layout, members);
   const replicas = update.replicas ?? layout.replicas;
   const version = update.minVersion !== undefined && { minVersion: update.minVersion };
-  const next = { ...withCode(layout, update.code), ...version, epoch: layout.epoch + 1, replicas, members, recoveries };
+  const next = {
+    ...withWeighting(withCode(layout, update.code), update),
+    ...version,
+    epoch: layout.epoch + 1,
+    replicas,
+    members,
+    recoveries,
+  };
   const hasNewDomain = members.some(
     ({ zone, machine }, i) => zone !== layout.members[i]?.zone || machine !== layout.members[i].machine,
   );

@@ -17,7 +17,7 @@
  *
  * A rebalance batches all pending changes. If the batch is not feasible, only the first feasible change is
  * applied. Changes that arrive during a rebalance wait for the next one. An automatic removal (automatic-removal.ts) is
- * handled like a leave. A new nodeId with an existing name inherits that member's tokens and weight.
+ * handled like a leave. A new nodeId with an existing name inherits that member's tokens; see weights.ts.
  * The last member cannot leave.
  * The effective replication factor is the configured one, capped at the number of members. A rebalance also starts
  * without a membership change if the present replica lists differ from the wanted ones, as they may after an update
@@ -309,7 +309,8 @@ function buildTransitionalLayout(
     const replacedMember = layout.members.find((member) => member.name === joiningNode.name);
     remaining = remaining.filter((member) => member !== replacedMember);
     const tokens = replacedMember?.tokens ?? allocateTokensCached(joiningNode, [...remaining, ...joining], layout);
-    joining.push({ ...joiningNode, tokens, weight: (replacedMember ?? joiningNode).weight, state: 'joining' });
+    const { weight } = layout.isWeightedBySize ? joiningNode : (replacedMember ?? joiningNode);
+    joining.push({ ...joiningNode, tokens, weight, state: 'joining' });
   }
   if (remaining.length + joining.length === 0) return null;
   const after = balanceTokensCached([...remaining, ...joining], layout);
@@ -350,11 +351,11 @@ function allocateTokensCached(
 
 const balancedCache = new WeakMap<Layout, Map<string, readonly LayoutMember[]>>();
 
-/** Restores the balance of a weighted cluster that gains or loses a name. Replacing a member moves only its data. */
+/** Restores the balance of a weighted cluster whose names or weights change. An equal replacement changes neither. */
 function balanceTokensCached(members: readonly LayoutMember[], layout: Layout): readonly LayoutMember[] {
-  const names = new Set(layout.members.map(({ name }) => name));
-  const hasSameNames = members.length === names.size && members.every(({ name }) => names.has(name));
-  if (hasSameNames || !isWeighted(members, layout)) return members;
+  const names = new Map(layout.members.map(({ name, weight }) => [name, weight]));
+  const isUnchanged = members.length === names.size && members.every(({ name, weight }) => names.get(name) === weight);
+  if (isUnchanged || !isWeighted(members, layout)) return members;
   const cache = balancedCache.get(layout) ?? new Map<string, readonly LayoutMember[]>();
   balancedCache.set(layout, cache);
   if (cache.size >= MAX_CACHED_ALLOCATIONS) cache.clear();

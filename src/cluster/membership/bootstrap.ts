@@ -22,7 +22,9 @@ import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { isSameAddress } from '../../common/domain/node-address.ts';
-import { createInitialLayout, type JoiningNode } from '../layout/initial-layout.ts';
+import { SIZE_WEIGHTS_VERSION } from '../../common/domain/protocol-versions.ts';
+import { createInitialLayout } from '../layout/initial-layout.ts';
+import { resolveInitialWeights, type Applicant } from '../layout/weights.ts';
 import type { WhoAreYouReply } from '../../rpc/protocol/message.ts';
 import type { EffectTracker } from './effect-tracker.ts';
 import type { MembershipOptions } from './membership-options.ts';
@@ -157,22 +159,24 @@ export class Bootstrap {
       return null;
     }
     return this.createLayout(
-      members.map(({ from, zone, machine, weight }) => ({
+      members.map(({ from, zone, machine, weight, weightRequest }) => ({
         nodeId: from.nodeId,
         name: from.name,
         advertise: from.advertise,
         zone,
         machine,
         weight,
+        weightRequest,
       })),
     );
   }
 
   /** Builds the initial layout for this node and `others`. */
-  createLayout(others: readonly JoiningNode[]): Layout {
+  createLayout(others: readonly Applicant[]): Layout {
     const { self, zone, machine, weight, ring } = this.#deps.options;
     const clusterId = self.nodeId as string as ClusterId;
-    return createInitialLayout({ ...ring, clusterId, members: [{ ...self, zone, machine, weight }, ...others] });
+    const applicants = [{ ...self, zone, machine, weight, ...this.#getWeightRequest() }, ...others];
+    return createInitialLayout({ ...ring, clusterId, ...resolveInitialWeights(applicants) });
   }
 
   /** @param isJoining - Whether this node is about to adopt the layout of an existing cluster. */
@@ -190,10 +194,17 @@ export class Bootstrap {
       machine,
       weight,
       keyBits: ring.keyBits,
+      ...this.#getWeightRequest(),
     };
     effectTracker.afterWrites(() => {
       effectTracker.emit({ kind: 'reply', id, reply });
     }, now);
+  }
+
+  /** A node that could not run in a cluster that weights by size withholds its request, which prevents one. */
+  #getWeightRequest(): Pick<Applicant, 'weightRequest'> {
+    const { weightRequest, versionMax } = this.#deps.options;
+    return weightRequest && versionMax >= SIZE_WEIGHTS_VERSION ? { weightRequest } : {};
   }
 
   #log(message: string, fields: Readonly<Record<string, string | number>>): void {

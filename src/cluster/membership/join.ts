@@ -412,11 +412,19 @@ export class Join {
 
   #sendJoin(contact: JoinContact): void {
     const { effectTracker, metrics, options, failureDetector } = this.#deps;
-    const { self, zone, machine, weight, ring, times } = options;
+    const { self, zone, machine, weight, weightRequest, ring, times } = options;
     failureDetector.ping(contact.target, () => undefined);
     effectTracker.request<'join'>(
       contact.target,
-      { kind: 'join', node: self, zone, machine, weight, keyBits: ring.keyBits },
+      {
+        kind: 'join',
+        node: self,
+        zone,
+        machine,
+        weight,
+        keyBits: ring.keyBits,
+        ...(weightRequest && { weightRequest }),
+      },
       times.requestTimeoutMs,
       (result) => {
         if (this.#contact !== contact || this.#task === null) return;

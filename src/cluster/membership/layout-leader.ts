@@ -16,7 +16,6 @@ import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { getMinVersion } from '../../common/domain/protocol-versions.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { JoiningNode } from '../layout/initial-layout.ts';
 import {
   findMembersDueForRemoval,
   decideRemovals,
@@ -39,6 +38,7 @@ import {
   waitsForSpace,
   type LayoutPlanInput,
 } from '../layout/next-layout.ts';
+import { resolveJoinWeights, type Applicant } from '../layout/weights.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type {
   CaughtUpRequest,
@@ -54,7 +54,7 @@ import type { LayoutPaxosDriver } from './layout-paxos-driver.ts';
 import type { EffectTracker } from './effect-tracker.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
-import type { MembershipTimes } from './membership-options.ts';
+import type { MembershipOptions, MembershipTimes } from './membership-options.ts';
 import { RemovalSpaceCheck } from './removal-space-check.ts';
 
 /** Join requests beyond this limit are not queued, and their senders retry. */
@@ -69,7 +69,7 @@ const REPLAN_DELAY_MS = 250;
 
 const NO_NODES: ReadonlySet<NodeId> = new Set();
 
-export interface LayoutLeaderDeps {
+export interface LayoutLeaderDeps extends Pick<MembershipOptions, 'getDrives'> {
   readonly self: NodeRef;
   readonly versionMax: number;
   readonly effectTracker: EffectTracker;
@@ -85,7 +85,7 @@ export interface LayoutLeaderDeps {
 }
 
 interface PendingJoin {
-  readonly joiningNode: JoiningNode;
+  readonly joiningNode: Applicant;
   lastRequestAt: MonotonicMs;
 }
 
@@ -161,11 +161,12 @@ export class LayoutLeader {
     if (layout.members.length >= MAX_MEMBERS)
       return buildJoinReply('rejected', `the cluster has reached the limit of ${MAX_MEMBERS} members`);
     const { nodeId, name, advertise } = request.node;
+    const { zone, machine, weight, weightRequest } = request;
     const pendingJoin = this.#joins.get(nodeId);
     if (pendingJoin === undefined) {
       if (this.#joins.size >= MAX_PENDING_JOINS) return buildJoinReply('accepted', '');
       this.#joins.set(nodeId, {
-        joiningNode: { nodeId, name, advertise, zone: request.zone, machine: request.machine, weight: request.weight },
+        joiningNode: { nodeId, name, advertise, zone, machine, weight, weightRequest },
         lastRequestAt: now,
       });
       this.#nextPlanAt = now;
@@ -445,8 +446,10 @@ export class LayoutLeader {
     // The leave of a member that is down restores redundancy, so it never waits.
     const selectDue = (leaves: ReadonlyMap<NodeId, MonotonicMs>): ReadonlySet<NodeId> =>
       new Set([...leaves.keys()].filter((nodeId) => !this.#defersLeaves || !isUp(nodeId)));
+    const applicants = [...this.#joins.values()].map((pending) => pending.joiningNode);
     return {
-      joins: [...this.#joins.values()].map((pending) => pending.joiningNode),
+      joins:
+        applicants.length === 0 ? [] : resolveJoinWeights(layout, applicants, this.#deps.getDrives?.() ?? new Map()),
       leaves: selectDue(this.#leaves),
       checkedLeaves: selectDue(this.#checkedLeaves),
       removals,

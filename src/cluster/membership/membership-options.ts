@@ -2,6 +2,8 @@
 import { PING_INTERVAL_MS, MAX_PING_MISSES, PING_TIMEOUT_MS } from '../../common/domain/limits.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
+import type { MemberDrive } from '../../common/domain/member-drive.ts';
+import type { WeightRequest } from '../../common/domain/topology.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { BootstrapRingOptions } from '../layout/initial-layout.ts';
@@ -26,6 +28,10 @@ export interface MembershipOptions {
   readonly zone: string;
   readonly machine: string;
   readonly weight: number;
+  /** Absent if `weight` is explicit. */
+  readonly weightRequest?: WeightRequest | undefined;
+  /** Returns the known drives of the members. */
+  readonly getDrives?: (() => ReadonlyMap<NodeId, MemberDrive>) | undefined;
   /** Ring parameters for a cluster that this node bootstraps. To join a cluster, `keyBits` must match the cluster's. */
   readonly ring: BootstrapRingOptions;
   readonly needsBootstrapAuthorization: boolean;

@@ -146,6 +146,7 @@ export class Membership {
         ...commonDeps,
         isUp,
         versionMax: options.versionMax,
+        getDrives: options.getDrives,
         paxos: this.#paxos,
         unreachable: () => failureDetector.unreachable,
         full: () => failureDetector.overload.full,

@@ -571,6 +571,7 @@ export const ringSchema = z.object({
   hosts: z.array(hostSchema).describe('The drives, grouped by host and sorted by name.'),
   voters: strings,
   isSettled: boolean.describe('False while a rebalance or a change of voters is running or due.'),
+  isWeightedBySize: boolean.describe('Whether a joining drive is weighted by its size.'),
   usableCapacity,
   tolerance: toleranceSchema.describe('What the worst token range can spare. A lower bound.'),
   coding: codingSchema.optional().describe('Absent unless the cluster uses erasure coding.'),

@@ -85,6 +85,8 @@ export interface Layout {
   readonly code?: ErasureCode;
   /** The peer protocol version that every member must support. Absent until the version gate first raises it. */
   readonly minVersion?: number;
+  /** Set if a weight stands for usable GiB, so that joining nodes are weighted by their size. */
+  readonly isWeightedBySize?: true;
   readonly tokensPerNode: number;
   readonly candidatesPerToken: number;
   /** Sorted by nodeId. */

@@ -22,6 +22,9 @@ export const LEADING_SLASH_VERSION = 11;
 /** The first version whose nodes decode the layouts, records and shards of a code wider than 9. */
 export const WIDE_CODE_VERSION = 11;
 
+/** The first version whose layouts record that the cluster weights by size. */
+export const SIZE_WEIGHTS_VERSION = 11;
+
 /** Returns the lowest version that a member must support, given a layout or the identity of a data directory. */
 export function getMinVersion(source: { readonly minVersion?: number | undefined } | null | undefined): number {
   return source?.minVersion ?? PROTOCOL_VERSIONS.min;

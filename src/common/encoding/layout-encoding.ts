@@ -31,6 +31,8 @@ const SYSTEM_RESTORE_FLAG = 4;
 const MACHINE_FLAG = 0x80;
 /** In the phase byte: each recovery record ends with its lost share. */
 const LOST_SHARES_FLAG = 64;
+/** In the phase byte. Release 0.4.0 rejects it. */
+const SIZE_WEIGHTS_FLAG = 32;
 export const MAX_LAYOUT_LIST_LENGTH = 100_000;
 
 export const erasureCode: Codec<ErasureCode> = {
@@ -87,6 +89,7 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
   writer.u8(
     (layout.phase === 'stable' ? 0 : REBALANCING_FLAG) +
       (layout.recoveries.length === 0 ? 0 : RECOVERIES_FLAG) +
+      (layout.isWeightedBySize ? SIZE_WEIGHTS_FLAG : 0) +
       (hasLostShares ? LOST_SHARES_FLAG : 0) +
       (layout.restoresSystemRecords === true ? SYSTEM_RESTORE_FLAG : 0),
   );
@@ -145,7 +148,7 @@ export function readLayout(reader: BinaryReader): Layout {
   const tokensPerNode = reader.u16();
   const candidatesPerToken = reader.u16();
   const phase = reader.u8();
-  if ((phase & ~LOST_SHARES_FLAG) > (REBALANCING_FLAG | RECOVERIES_FLAG | SYSTEM_RESTORE_FLAG))
+  if ((phase & ~(LOST_SHARES_FLAG | SIZE_WEIGHTS_FLAG)) > (REBALANCING_FLAG | RECOVERIES_FLAG | SYSTEM_RESTORE_FLAG))
     throw new DecodeError(`invalid layout phase ${phase}`);
   const readPosition = (r: BinaryReader): Position => {
     const position = r.u64();
@@ -187,6 +190,7 @@ export function readLayout(reader: BinaryReader): Layout {
     keyBits,
     replicas,
     ...header,
+    ...((phase & SIZE_WEIGHTS_FLAG) !== 0 && { isWeightedBySize: true }),
     tokensPerNode,
     candidatesPerToken,
     members,

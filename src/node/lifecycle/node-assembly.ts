@@ -8,7 +8,7 @@ import { getVolumeWeight } from '../../common/domain/topology.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { formatAddress, type NodeAddress } from '../../common/domain/node-address.ts';
-import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
+import type { RingMember, RingMemberOptions } from '../../cluster/membership/driver/ring-member.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import { replaceWallTime } from '../../common/ports/cluster-time.ts';
@@ -144,7 +144,7 @@ export async function assembleNode(
       getSweeper: () => sweeper,
       isRestoring,
     },
-    { ...options, weight: options.weight === 'auto' ? getVolumeWeight(store.spaceView().totalBytes) : options.weight },
+    { ...options, ...describeWeight(options, store), getDrives: drives?.list.bind(drives) },
     names,
   );
   coreRef.core = core;
@@ -230,6 +230,17 @@ export async function assembleNode(
       await closeStorage(storage);
     },
   };
+}
+
+function describeWeight(
+  { weight: policy, drive }: NodeOptions,
+  store: LocalStore,
+): Pick<RingMemberOptions, 'weight' | 'weightRequest'> {
+  if (typeof policy === 'number') return { weight: policy };
+  const { totalBytes } = store.spaceView();
+  const directoryCount = drive?.directoryCount ?? 1;
+  const weight = policy === 'auto' ? getVolumeWeight(totalBytes, directoryCount) : 1;
+  return { weight, weightRequest: { policy, totalBytes, directoryCount } };
 }
 
 function createMemberDrives(

@@ -5,7 +5,7 @@
 import type { NodeActivity } from '../../common/domain/activity.ts';
 import type { ChangeReader } from '../../common/domain/change-feed.ts';
 import type { DownloadCheck } from '../../common/ports/download-probe.ts';
-import type { WeightSetting } from '../../common/domain/topology.ts';
+import type { WeightPolicy } from '../../common/domain/topology.ts';
 import type { ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { MemberDrive } from '../../common/domain/member-drive.ts';
@@ -86,7 +86,7 @@ export interface NodeOptions {
   /** Null keeps the zone that the stored layout records for this node. */
   readonly zone: string | null;
   readonly machine: string;
-  readonly weight: WeightSetting;
+  readonly weight: number | WeightPolicy;
   /** The --out-after setting: how long a member may be down before it is removed. Null disables automatic removal. */
   readonly outAfterMs: number | null;
   /** Export per-peer metrics, which adds n² series in a cluster of n nodes. */

@@ -218,6 +218,7 @@ export class StatusReporter {
       isUp: (nodeId) => isLive(this.liveness(nodeId)),
       isRestarting: (nodeId) => this.liveness(nodeId) === 'restarting',
       capacity,
+      drives: this.#components.drives?.list(),
     };
   }
 

@@ -4,6 +4,7 @@ import type { TopologyChangeJson } from '../../common/domain/api-types.ts';
 import { formatCode, getLayoutCode } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
+import { SIZE_WEIGHTS_VERSION } from '../../common/domain/protocol-versions.ts';
 import type { VersionGate } from '../../common/ports/version-gate.ts';
 import type { ChangePreviewInput } from '../status/change-preview.ts';
 import type { TopologyRequest } from '../status/node-service.ts';
@@ -20,9 +21,13 @@ export async function changeTopology(
   input: ChangePreviewInput,
 ): Promise<TopologyChangeJson> {
   const { layout } = input;
-  const update = planUpdate(request, input);
+  const { update, risks } = await planWeighting(deps.versionGate, layout, planUpdate(request, input));
   const planned = previewUpdate(update, input);
-  const preview = { ...planned, refusal: planned.refusal ?? (await describeBlockers(deps.versionGate, update)) };
+  const preview = {
+    ...planned,
+    risks: [...planned.risks, ...risks],
+    refusal: planned.refusal ?? (await describeBlockers(deps.versionGate, update)),
+  };
   if (findUnappliedUpdate(layout, update) === null) return { ...preview, outcome: 'unchanged', epoch: layout.epoch };
   const loss = describeLossOfRedundancy(layout, update);
   if (request.dryRun === true)
@@ -40,6 +45,26 @@ export async function changeTopology(
     'DHT_ERR_OUTCOME_UNKNOWN',
     'The voters have not confirmed the change. Check "dht status"; repeating the command is safe.',
   );
+}
+
+/** New weights may be urgent, so they apply even if a member is too old for the cluster to record their scale. */
+async function planWeighting(
+  gate: VersionGate,
+  layout: Layout,
+  update: LayoutUpdate,
+): Promise<{ readonly update: LayoutUpdate; readonly risks: readonly string[] }> {
+  const { isWeightedBySize, ...rest } = update;
+  if (isWeightedBySize === undefined || isWeightedBySize === (layout.isWeightedBySize ?? false))
+    return { update, risks: [] };
+  if (!isWeightedBySize)
+    return { update, risks: ['Drives that join later get the median weight. Add --auto to keep weighting by size.'] };
+  const blockers = await gate.findBlockers(SIZE_WEIGHTS_VERSION);
+  if (blockers.length > 0) {
+    const advice = `Upgrade ${blockers.join(', ')}, remove --protocol-max, and repeat the command.`;
+    return { update: rest, risks: [`Drives that join later are not weighted by size. ${advice}`] };
+  }
+  const isGated = gate.isEnabled(SIZE_WEIGHTS_VERSION);
+  return { update, risks: isGated ? [] : ['The cluster can no longer return to release 0.4.0.'] };
 }
 
 /** The voters would ignore the update, and one of release 0.4.0 could not even decode it. */

@@ -10,6 +10,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
+import type { MemberDrive } from '../../common/domain/member-drive.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
 import type { JoiningNode } from '../../cluster/layout/initial-layout.ts';
 import { planNextLayout, type LayoutPlanInput } from '../../cluster/layout/next-layout.ts';
@@ -46,6 +47,7 @@ export interface ChangePreviewInput {
   readonly capacity: ReadonlyMap<NodeId, MemberCapacity>;
   /** The status reports of the members that replied. The risks count no other member. */
   readonly reports?: ReadonlyMap<NodeId, MemberReport>;
+  readonly drives?: ReadonlyMap<NodeId, MemberDrive> | undefined;
   /** Of the cluster as it is now. */
   readonly tolerance?: ToleranceJson;
 }

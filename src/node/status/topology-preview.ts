@@ -9,6 +9,7 @@ import {
 } from '../../cluster/layout/layout-update.ts';
 import { suspendForWeights } from '../../cluster/layout/next-layout.ts';
 import { estimateReplicaBytes, isVolumeFull } from '../../cluster/layout/rebalance-space.ts';
+import { equalizeWeights } from '../../cluster/layout/weights.ts';
 import { sumShares } from '../../cluster/ring/shares.ts';
 import type { TopologyChangeJson } from '../../common/domain/api-types.ts';
 import { formatCode, getCodeWidth, parseCode, type ErasureCode } from '../../common/domain/erasure-code.ts';
@@ -31,22 +32,41 @@ const DEFAULT_COPIES = 3;
  * @throws DhtError if a member does not exist, if the size of its volume is needed and unknown, or if the code rules
  *   out the replication factor.
  */
-export function planUpdate(request: TopologyRequest, { layout, capacity }: ChangePreviewInput): LayoutUpdate {
-  const weights = Object.entries(request.weights ?? {}).map(([name, weight]) => {
-    const nodeId = layout.members.find((member) => member.name === name)?.nodeId;
-    if (nodeId === undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', `Unknown member "${name}".`);
-    if (weight !== 'auto') return { nodeId, weight };
-    const totalBytes = capacity.get(nodeId)?.totalBytes ?? 0;
-    if (totalBytes > 0) return { nodeId, weight: getVolumeWeight(totalBytes) };
-    throw new DhtError('DHT_ERR_CONFLICT', `${name} did not report the size of its volume. Restart it if it is down.`);
-  });
+export function planUpdate(request: TopologyRequest, input: ChangePreviewInput): LayoutUpdate {
+  const { layout } = input;
+  const weights = planWeights(request.weights ?? {}, input);
   const code = resolveCode(request, layout);
-  if (code !== null) return { ...EMPTY_UPDATE, code, weights };
+  if (code !== null) return { ...EMPTY_UPDATE, code, ...weights };
   const replicas = request.replicationFactor ?? null;
   const refusal = describeUpdateRefusal(layout, { ...EMPTY_UPDATE, replicas });
   if (refusal !== null) throw new DhtError('DHT_ERR_CONFLICT', refusal);
   // With a code, the factor may fall only after recoding (narrowing.ts).
-  return { ...EMPTY_UPDATE, replicas: layout.code === undefined ? replicas : null, weights };
+  return { ...EMPTY_UPDATE, replicas: layout.code === undefined ? replicas : null, ...weights };
+}
+
+/** `auto` with a weight for every member turns weighting by size on. Any other number may change the scale, and ends it. */
+function planWeights(
+  settings: NonNullable<TopologyRequest['weights']>,
+  { layout, capacity, drives }: ChangePreviewInput,
+): Pick<LayoutUpdate, 'weights' | 'isWeightedBySize'> {
+  const entries = Object.entries(settings).map(([name, weight]) => {
+    const nodeId = layout.members.find((member) => member.name === name)?.nodeId;
+    if (nodeId === undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', `Unknown member "${name}".`);
+    if (weight !== 'auto') return { nodeId, weight, isAuto: false };
+    const totalBytes = capacity.get(nodeId)?.totalBytes ?? 0;
+    if (totalBytes > 0)
+      return { nodeId, weight: getVolumeWeight(totalBytes, drives?.get(nodeId)?.directoryCount), isAuto: true };
+    throw new DhtError('DHT_ERR_CONFLICT', `${name} did not report the size of its volume. Restart it if it is down.`);
+  });
+  const sizes = entries.filter(({ isAuto }) => isAuto).map(({ weight }) => weight);
+  const kept = layout.members.filter(({ name }) => !Object.hasOwn(settings, name)).map(({ weight }) => weight);
+  const equalized = equalizeWeights(sizes, kept);
+  const weights = entries.map(({ nodeId, weight, isAuto }) => ({
+    nodeId,
+    weight: isAuto ? (equalized[sizes.indexOf(weight)] ?? weight) : weight,
+  }));
+  if (sizes.length > 0 && kept.length === 0) return { weights, isWeightedBySize: true };
+  return sizes.length < entries.length && layout.isWeightedBySize ? { weights, isWeightedBySize: false } : { weights };
 }
 
 /** Once a cluster has had a code, its number of copies is a code too, because shards may remain. */

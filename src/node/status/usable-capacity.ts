@@ -3,6 +3,7 @@ import { sumShares } from '../../cluster/ring/shares.ts';
 import type { RingJson } from '../../common/domain/api-types.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
+import type { MemberDrive } from '../../common/domain/member-drive.ts';
 import { getUnusableBytes } from '../../common/domain/space-level.ts';
 import { getVolumeWeight } from '../../common/domain/topology.ts';
 
@@ -49,12 +50,17 @@ export function computeUsableCapacity(
 }
 
 /** Suggests weights if the volumes differ so much from them that some nodes fill long before the others. */
-export function listWeightWarnings(layout: Layout, volumes: ReadonlyMap<NodeId, VolumeUsage>): string[] {
+export function listWeightWarnings(
+  layout: Layout,
+  volumes: ReadonlyMap<NodeId, VolumeUsage>,
+  drives?: ReadonlyMap<NodeId, MemberDrive>,
+): string[] {
   // If every node stores everything, weights have no effect.
   if (layout.members.length <= layout.replicas) return [];
   const ratios = layout.members.flatMap(({ nodeId, weight }) => {
     const totalBytes = volumes.get(nodeId)?.totalBytes ?? 0;
-    return totalBytes === 0 ? [] : [getVolumeWeight(totalBytes) / weight];
+    const directoryCount = layout.isWeightedBySize && drives?.get(nodeId)?.directoryCount;
+    return totalBytes === 0 ? [] : [getVolumeWeight(totalBytes, directoryCount) / weight];
   });
   if (Math.max(...ratios) < MAX_SIZE_TO_WEIGHT_SPREAD * Math.min(...ratios)) return [];
   return ['The node weights do not match the volume sizes. Run "dht topology weights --auto --dry-run".'];

@@ -1,6 +1,7 @@
 /** Membership messages: pings, gossip, joins and leaves. They use the control connection. */
 import { MAX_FRAME_METADATA_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
+import { WEIGHT_POLICIES } from '../../common/domain/topology.ts';
 import { erasureCode } from '../../common/encoding/layout-encoding.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
@@ -49,6 +50,12 @@ export type DiskHealth = Pick<NodeHealth, 'diskUsed' | 'space' | 'isDiskSlow'>;
 const MAX_RANGE_ENDS = MAX_FRAME_METADATA_BYTES / 8;
 const gossip = field.list(gossipEntry, MAX_MEMBERS, 41);
 const weight = field.checked(field.f64, 'weight', (value) => value > 0 && value < Infinity);
+/** Overrides `weight`, which release 0.4.0 uses instead. Absent if the weight is explicit. */
+const weightRequest = field.struct({
+  policy: field.oneOf(WEIGHT_POLICIES),
+  totalBytes: field.u64,
+  directoryCount: field.checked(field.u16, 'directory count', (value) => value > 0),
+});
 
 /** Release 0.4.0 sends an empty reply, which stands for its highest version. */
 const UNSTATED_VERSION = 10;
@@ -114,6 +121,7 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
       weight,
       keyBits: field.u8,
     },
+    appended: { weightRequest },
   },
   'find-successor': {
     type: 0x16,
@@ -134,6 +142,7 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
       /** The number of bits in a ring position on the joining node, which must match the cluster's. */
       keyBits: field.u8,
     },
+    appended: { weightRequest },
   },
   'join-reply': {
     type: 0x19,
@@ -160,6 +169,7 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
     channel: 'control',
     replies: ['layout-update-reply'],
     fields: layoutUpdateFields,
+    appended: { isWeightedBySize: field.bool },
   },
   'layout-update-reply': { type: 0x38, fields: {} },
   /** A `layout-update` that also sets the code. */

@@ -53,6 +53,8 @@ interface MessageDefinition extends Partial<MessageEntry<never, unknown>>, Parti
   readonly fields?: Fields;
   /** Names an optional boolean that follows the fields only if it is true. Older builds ignore it. */
   readonly appendedFlag?: string;
+  /** Optional fields that follow the others. An absent one must end the message. Older builds ignore them. */
+  readonly appended?: Readonly<Record<string, Codec<never, unknown>>>;
   /** Checks constraints between decoded fields, and throws DecodeError if one is violated. */
   readonly validate?: (message: never) => void;
 }
@@ -61,10 +63,14 @@ type FlagOf<Definition> = Definition extends { appendedFlag: infer Name extends 
   ? Partial<Readonly<Record<Name, boolean>>>
   : unknown;
 
+type AppendedOf<Definition> = Definition extends { appended: infer F }
+  ? { readonly [Name in keyof F]?: (F[Name] extends Codec<never, infer Value> ? Value : never) | undefined }
+  : unknown;
+
 type MessageOf<Kind, Definition> = Definition extends { read: (...args: never) => infer Message }
   ? Message
   : Definition extends { fields: infer F }
-    ? FieldValues<{ kind: { read: () => Kind } } & F> & FlagOf<Definition>
+    ? FieldValues<{ kind: { read: () => Kind } } & F> & FlagOf<Definition> & AppendedOf<Definition>
     : never;
 
 type Entries<T> = {
@@ -80,9 +86,10 @@ export function defineMessages<const T extends Record<string, MessageDefinition>
 
 function buildEntry(
   kind: string,
-  { fields = {}, appendedFlag, validate, ...overrides }: MessageDefinition,
+  { fields = {}, appended = {}, appendedFlag, validate, ...overrides }: MessageDefinition,
 ): MessageEntry<never, unknown> {
   const codecs = Object.entries(fields) as [string, Codec<unknown> | BodyCodec<unknown>][];
+  const appendedCodecs = Object.entries(appended) as [string, Codec<unknown>][];
   return {
     minVersion: PROTOCOL_VERSIONS.min,
     metadataBytesMax: MAX_FRAME_METADATA_BYTES,
@@ -94,12 +101,14 @@ function buildEntry(
         else codec.write(metadata, message[name]);
       }
       if (appendedFlag !== undefined && message[appendedFlag] === true) metadata.bool(true);
+      for (const [name, codec] of appendedCodecs) if (message[name] !== undefined) codec.write(metadata, message[name]);
       return body;
     },
     read: (metadata, body) => {
       const message: Record<string, unknown> = { kind };
       for (const [name, codec] of codecs) message[name] = codec.read(metadata, body);
       if (appendedFlag !== undefined && metadata.remaining > 0) message[appendedFlag] = metadata.bool();
+      for (const [name, codec] of appendedCodecs) if (metadata.remaining > 0) message[name] = codec.read(metadata);
       validate?.(message as never);
       return message;
     },

@@ -42,7 +42,10 @@ export interface RingMemberDeps {
   readonly events: MembershipDriverEvents;
 }
 
-export interface RingMemberOptions extends Pick<MembershipOptions, 'machine' | 'weight' | 'ring'> {
+export interface RingMemberOptions extends Pick<
+  MembershipOptions,
+  'machine' | 'weight' | 'weightRequest' | 'getDrives' | 'ring'
+> {
   readonly versions: VersionSpan;
   /** Null keeps the zone that the stored layout records for this node. */
   readonly zone: string | null;
@@ -84,7 +87,18 @@ export class RingMember {
 
   #buildMembership(
     { clock, random, meter, rules, store, authorizeBootstrap, events }: RingMemberDeps,
-    { versions, zone, machine, weight, ring, outAfterMs, metricsPerPeer, tuning }: RingMemberOptions,
+    {
+      versions,
+      zone,
+      machine,
+      weight,
+      weightRequest,
+      getDrives,
+      ring,
+      outAfterMs,
+      metricsPerPeer,
+      tuning,
+    }: RingMemberOptions,
     names: Pick<PeerIdentity, 'name' | 'advertise'>,
   ): Membership {
     const detectorMetrics = registerFailureDetectorMetrics(meter, { isPerPeer: metricsPerPeer }, () => ({
@@ -112,6 +126,8 @@ export class RingMember {
         zone: zone ?? store.layout()?.members.find(({ nodeId }) => nodeId === store.nodeId)?.zone ?? '',
         machine,
         weight,
+        weightRequest,
+        getDrives,
         ring,
         needsBootstrapAuthorization: authorizeBootstrap !== null,
         times: { ...tuning.membership, tickMs: tuning.tickMs, outAfterMs },

@@ -1,3 +1,4 @@
+import type { WeightPolicy } from '../../../common/domain/topology.ts';
 import type { ProviderConfig } from '../../../iam/oidc/provider-config.ts';
 import type { BucketSettings, CorsRule } from '../../../model/buckets/bucket.ts';
 import type { ExternalKeySetting } from '../../../model/encryption/external-key.ts';
@@ -42,6 +43,8 @@ export interface ServerOptions {
   readonly extendsSessionExclusions: boolean;
   /** Whether a supervised drive whose node has left stays out after a restart. */
   readonly marksDecommissioned: boolean;
+  /** Applies without --weight. */
+  readonly defaultWeight: Exclude<WeightPolicy, 'auto'>;
 }
 
 /** The options of `dht node`. */
@@ -62,4 +65,5 @@ export const DEFAULT_SERVER_OPTIONS: ServerOptions = {
   reservesMinioHost: false,
   extendsSessionExclusions: false,
   marksDecommissioned: false,
+  defaultWeight: 'default-equal',
 };

@@ -42,6 +42,7 @@ const MINIO_OPTIONS = {
   reservesMinioHost: true,
   extendsSessionExclusions: true,
   marksDecommissioned: true,
+  defaultWeight: 'default-size',
   portSettings: PORT_SETTINGS,
 } as const satisfies Partial<ServerOptions>;
 

@@ -15,6 +15,7 @@ import type { BodyId, ClusterId, NodeId, OpId } from '../../../../src/common/dom
 import { MAX_EPOCH, MAX_OBJECT_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { ObjectKey, Position } from '../../../../src/common/domain/ring-position.ts';
+import { WEIGHT_POLICIES } from '../../../../src/common/domain/topology.ts';
 import type { ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
 import type { Hello } from '../../../../src/rpc/protocol/hello.ts';
 import type { PeerMessage, TransferredRecord } from '../../../../src/rpc/protocol/message.ts';
@@ -45,6 +46,11 @@ const driveRecord = fc.record({
   nodeId,
   revision: u64,
   drive: fc.record({ host: address, path: text, totalBytes: u64, directoryCount: fc.integer({ min: 1, max: 64 }) }),
+});
+const weightRequest = fc.record({
+  policy: fc.constantFrom(...WEIGHT_POLICIES),
+  totalBytes: u64,
+  directoryCount: fc.integer({ min: 1, max: 64 }),
 });
 const bootPosition = fc.record({ bootCount: u64, position: u64 });
 const health = fc.record({
@@ -242,6 +248,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     machine: text,
     weight: fc.double({ min: 0.1, max: 10, noNaN: true }),
     keyBits: fc.integer({ min: 8, max: 48 }),
+    weightRequest,
   }),
   'find-successor': fc.record({ kind: literal('find-successor'), position, hops: u16 }),
   'find-successor-reply': fc.record({ kind: literal('find-successor-reply'), node, hops: u16 }),
@@ -252,6 +259,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     machine: text,
     weight: fc.double({ min: 0.1, max: 10, noNaN: true }),
     keyBits: fc.integer({ min: 8, max: 48 }),
+    weightRequest,
   }),
   'join-reply': fc.record({
     kind: literal('join-reply'),
@@ -269,6 +277,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     replicas: orNull(fc.integer({ min: 1, max: 7 })),
     weights: list(fc.record({ nodeId, weight: fc.double({ min: 0.1, max: 10, noNaN: true }) })),
     locations: list(fc.record({ nodeId, advertise: address, zone: text, machine: text })),
+    isWeightedBySize: fc.boolean(),
   }),
   'code-update': fc.record({
     kind: literal('code-update'),

@@ -1,0 +1,124 @@
+/**
+ * Chooses the weights of the nodes for which the operator has given no number.
+ *
+ * Weights are relative, so a node cannot know its own: 1 is a full share in one cluster, and nothing in another. It
+ * reports its volume instead, and the bootstrap node or the layout leader decides. Source: protocol#weights-by-size.
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import type { MemberDrive } from '../../common/domain/member-drive.ts';
+import { getVolumeWeight, roundWeight, type WeightRequest } from '../../common/domain/topology.ts';
+import type { JoiningNode } from './initial-layout.ts';
+
+/** Weights within this factor become equal. It covers the drives of one class, such as 3.84 TB and 4 TB. */
+const MAX_EQUAL_RATIO = 1.1;
+
+/** Without a request, the node has an explicit weight or runs release 0.4.0. */
+export interface Applicant extends JoiningNode {
+  readonly weightRequest?: WeightRequest | undefined;
+}
+
+/**
+ * Makes nearly equal weights equal. A weight that is near one of the `existing` ones takes that. The others are split
+ * into groups at their widest gaps, because fixed steps would separate some close neighbors. A group gets its lowest
+ * weight.
+ */
+export function equalizeWeights(weights: readonly number[], existing: readonly number[] = []): number[] {
+  const unmatched = weights.filter((weight) => findNearWeight(weight, existing) === undefined);
+  const lowest = listGroupMinimums([...new Set(unmatched)].sort((a, b) => a - b));
+  return weights.map((weight) => findNearWeight(weight, existing) ?? lowest.findLast((it) => it <= weight) ?? weight);
+}
+
+function listGroupMinimums(sorted: readonly number[]): number[] {
+  const [first, last] = [sorted[0], sorted.at(-1)];
+  if (first === undefined || last === undefined) return [];
+  if (last / first <= MAX_EQUAL_RATIO) return [first];
+  const gaps = sorted.map((weight, i) => weight / (sorted[i - 1] ?? weight));
+  const split = gaps.indexOf(Math.max(...gaps));
+  return [...listGroupMinimums(sorted.slice(0, split)), ...listGroupMinimums(sorted.slice(split))];
+}
+
+function findNearWeight(weight: number, candidates: readonly number[]): number | undefined {
+  const getRatio = (other: number): number => Math.max(other / weight, weight / other);
+  return candidates.filter((other) => getRatio(other) <= MAX_EQUAL_RATIO).sort((a, b) => getRatio(a) - getRatio(b))[0];
+}
+
+/** A new cluster weights by size if a node asks for that, and none has an explicit weight or an unknown size. */
+export function resolveInitialWeights(
+  applicants: readonly Applicant[],
+): { readonly members: readonly JoiningNode[] } & Pick<Layout, 'isWeightedBySize'> {
+  const requests = applicants.flatMap(({ weightRequest }) => (weightRequest?.totalBytes ? [weightRequest] : []));
+  if (requests.length < applicants.length || requests.every(({ policy }) => policy === 'default-equal'))
+    return { members: applicants.map((applicant) => withWeight(applicant)) };
+  const weights = equalizeWeights(requests.map(getSizeWeight));
+  return { members: applicants.map((applicant, i) => withWeight(applicant, weights[i])), isWeightedBySize: true };
+}
+
+/**
+ * Returns the joining nodes with weights on the cluster's scale. A node is weighted by its size if the cluster is, or
+ * if it asks for `auto`. Otherwise it gets its explicit weight, or else the median one. A replacement keeps the weight
+ * of its predecessor, unless the cluster weights by size and its own differs.
+ */
+export function resolveJoinWeights(
+  layout: Layout,
+  applicants: readonly Applicant[],
+  drives: ReadonlyMap<NodeId, MemberDrive>,
+): JoiningNode[] {
+  const existing = layout.members.map(({ weight }) => weight);
+  const scale = layout.isWeightedBySize ? 1 : estimateScale(layout, drives);
+  const weights = new Map<Applicant, number>();
+  const sized = new Map<Applicant, number>();
+  for (const applicant of applicants) {
+    const { weightRequest: request, name } = applicant;
+    const replaced = layout.members.find((member) => member.name === name);
+    const wantsSize = layout.isWeightedBySize ?? (request?.policy === 'auto' && replaced === undefined);
+    if (!wantsSize || !request?.totalBytes) {
+      weights.set(applicant, replaced?.weight ?? (request && findMedian(existing)) ?? applicant.weight);
+      continue;
+    }
+    const weight = roundWeight(getSizeWeight(request) * scale);
+    const kept =
+      (replaced && findNearWeight(weight, [replaced.weight])) ?? findSibling(layout, applicant, drives)?.weight;
+    if (kept === undefined) sized.set(applicant, weight);
+    else weights.set(applicant, kept);
+  }
+  const equalized = equalizeWeights([...sized.values()], existing);
+  for (const [i, applicant] of [...sized.keys()].entries()) weights.set(applicant, equalized[i] ?? applicant.weight);
+  return applicants.map((applicant) => withWeight(applicant, weights.get(applicant)));
+}
+
+/** Returns the typical weight per usable GiB. Release 0.4.0 did not record whether `auto` had made it 1. */
+function estimateScale({ members }: Layout, drives: ReadonlyMap<NodeId, MemberDrive>): number {
+  const scales = members.flatMap(({ nodeId, weight }) => {
+    const drive = drives.get(nodeId);
+    return drive?.totalBytes ? [weight / getSizeWeight(drive)] : [];
+  });
+  return findMedian(scales) ?? 1;
+}
+
+/** Returns a member on the applicant's file system. It was weighted when fewer directories shared that. */
+function findSibling(
+  { members }: Layout,
+  { machine, name, weightRequest }: Applicant,
+  drives: ReadonlyMap<NodeId, MemberDrive>,
+): LayoutMember | undefined {
+  if (weightRequest === undefined || weightRequest.directoryCount === 1) return undefined;
+  return members.find((member) => {
+    const drive = drives.get(member.nodeId);
+    const isSameVolume =
+      drive?.totalBytes === weightRequest.totalBytes && drive.directoryCount === weightRequest.directoryCount;
+    return isSameVolume && member.machine === machine && member.name !== name;
+  });
+}
+
+function getSizeWeight({ totalBytes, directoryCount }: Pick<MemberDrive, 'totalBytes' | 'directoryCount'>): number {
+  return getVolumeWeight(totalBytes, directoryCount);
+}
+
+function findMedian(values: readonly number[]): number | undefined {
+  return values.toSorted((a, b) => a - b)[(values.length - 1) >> 1];
+}
+
+function withWeight({ weightRequest: _, ...node }: Applicant, weight = node.weight): JoiningNode {
+  return { ...node, weight };
+}
