@@ -122,6 +122,11 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
     allowed: [...DIRECT_ADMINS, 'operator token'],
     routes: ['POST /v1/fsck/results', 'PUT /v1/lost/adopt', 'POST /v1/lost/discard', 'POST /v1/lost/discard-record'],
   },
+  {
+    port: 'admin',
+    allowed: [...ADMINS, 'operator token'],
+    routes: ['offline', 'online', 'replace'].map((action) => `POST /v1/drives/${action}`),
+  },
   // The operator token has no user to whom the session could belong.
   { port: 'admin', allowed: ['admin'], routes: ['POST /v1/sign-in-link'] },
   {

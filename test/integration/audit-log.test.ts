@@ -285,6 +285,17 @@ test('administrative operations record their target', async () => {
   ]);
 });
 
+test('a drive command records its drive, and whether it was forced', async () => {
+  const post = (key: typeof ROOT, action: string, body: string): Promise<Response> =>
+    fixture.fetchAdmin(`/v1/drives/${action}`, { method: 'POST', headers: { authorization: bearer(key) }, body });
+  await post(ROOT, 'offline', '{"drive":"a:/d1","force":true}');
+  await post(ANNA, 'replace', '{"drive":"a:/d1"}');
+  expect(takeEntries()).toMatchObject([
+    { ...ALLOWED_FIELDS, user: 'root', operation: 'TakeDriveOffline', member: 'a:/d1', change: 'force' },
+    { ...DENIED_FIELDS, operation: 'ReplaceDrive' },
+  ]);
+});
+
 test('a console session is audited from sign-in to sign-out', async () => {
   let cookie = '';
   const sendConsoleRequest = (method: string, path: string, body: object = {}): Promise<Response> =>

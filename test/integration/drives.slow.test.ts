@@ -84,6 +84,53 @@ test('a drive that fails under load affects only its own node, and the nodes die
   );
 });
 
+test('a drive stays offline across a restart, until it is brought back or replaced', async () => {
+  const drives = ['a', 'b', 'c'].map((name) => path.join(directory, name));
+  const [first = ''] = drives;
+  for (const drive of drives) fs.mkdirSync(drive);
+  const port = await reservePortRange(drives.length + 1);
+  const adminPort = port + drives.length;
+  const ports = ['--port', String(port), '--http-port', '0', '--admin-port', String(adminPort)];
+  const start = (): Program => new Program(['node', ...ports, '--data-dir', drives.join()]);
+  let host = start();
+  const waitFor = (route: string, text: string, init: RequestInit = {}): Promise<void> =>
+    waitUntil(
+      () =>
+        fetch(`http://127.0.0.1:${adminPort}${route}`, init).then(
+          async (response) => (await response.text()).includes(text),
+          () => false,
+        ),
+      () => `${route} lacks ${text}\n${host.stderr}`,
+    );
+  const run = (action: string, text: string): Promise<void> =>
+    waitFor(`/v1/drives/${action}`, text, { method: 'POST', body: JSON.stringify({ drive: `localhost:${first}` }) });
+  await waitFor('/v1/ring', 'Healthy:');
+  await run('replace', 'it is in service');
+
+  await run('offline', '"state": "offline"');
+  const pid = Number(new RegExp(`"node":"localhost:${port}","pid":(\\d+)`).exec(host.stderr)?.[1]);
+  expect([pid > 0, isAlive(pid)]).toEqual([true, false]);
+  host.process.kill('SIGTERM');
+  await once(host.process, 'exit');
+  host = start();
+  await waitFor(
+    '/readyz',
+    `2 of 3 drives are serving. Drive ${first} (localhost:${port}) is not serving: it was taken`,
+  );
+  await run('replace', 'it still holds the data of its node');
+  await run('online', '"drive"');
+  await waitFor('/v1/ring', 'Healthy:');
+
+  await run('offline', '"state": "offline"');
+  fs.renameSync(first, `${first}-old`);
+  fs.mkdirSync(path.join(first, 'photos'), { recursive: true });
+  await run('online', 'it holds no data');
+  await run('replace', 'it holds other data (photos)');
+  fs.renameSync(path.join(first, 'photos'), path.join(first, 'lost+found'));
+  await run('replace', '"drive"');
+  await waitFor('/readyz', '3 of 3 drives');
+});
+
 test('a connection is closed if its node dies during the handoff', async () => {
   for (const name of ['a', 'b']) fs.mkdirSync(path.join(directory, name));
   const ports = ['--port', String(await reservePortRange(2)), '--http-port', '0', '--admin-port', '0'];

@@ -1,4 +1,5 @@
 /** In-memory NodeService for HTTP-layer tests. Records the requests it receives and supports stubbed outcomes. */
+import type { DriveServiceJson } from '../../src/common/domain/api-types.ts';
 import { NO_TOLERANCE } from '../../src/node/status/tolerance.ts';
 import { assertDefined } from '../../src/common/domain/assert.ts';
 import { DhtError } from '../../src/common/domain/error-catalog.ts';
@@ -26,6 +27,7 @@ import { EventLog } from '../../src/node/status/event-log.ts';
 import type {
   CapacityView,
   ChangePreview,
+  DriveServiceRequest,
   ExplainView,
   FilesPage,
   HealthView,
@@ -266,6 +268,10 @@ export class FakeNode implements NodeService {
   join(seeds: readonly string[]): Promise<JoinOutcome> {
     this.joins.push(seeds);
     return Promise.resolve(this.joinOutcome);
+  }
+
+  serviceDrive({ action, drive }: DriveServiceRequest): Promise<DriveServiceJson> {
+    return Promise.resolve({ drive, member: null, state: action === 'offline' ? 'offline' : 'stopped' });
   }
 
   recover(acceptDataLoss: boolean): Promise<RecoverOutcome> {

@@ -13,6 +13,7 @@ import { addOperations, implement, requireAccess } from '../http/dispatcher.ts';
 import { createListener, createRouter } from '../http/router.ts';
 import { implementOpenApi } from '../http/openapi.ts';
 import { getContext, type RequestContext } from '../http/request-context.ts';
+import { implementDriveService } from './drive-handlers.ts';
 import { createHealthChecks, implementHealthChecks, type HealthDeps } from './health.ts';
 import { implementLostItems } from './lost-items.ts';
 import { implementMembershipChanges, type DeploymentPlatform } from './membership-changes.ts';
@@ -49,6 +50,7 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
     ...implementLostItems(services),
     ...implementActivity(services),
     ...implementMembershipChanges(services),
+    ...implementDriveService(services),
     implement(CreateSignInLink, (_input, context) => createSignInLink(deps, context)),
   ];
   const router = createRouter();

@@ -16,6 +16,8 @@ export interface DeploymentPlatform {
   describeNextNode(host: string, members: readonly string[]): NextNode;
   /** Returns null if the cluster can remove the member without an external command. */
   describeRemoval(member: string, members: readonly string[]): Removal | null;
+  /** Returns what to do instead of `dht drive`. Absent unless the platform manages the drives. */
+  describeDriveService?(drive: string): string;
 }
 
 export interface NextNode {

@@ -107,6 +107,15 @@ function createKubernetesPlatform(statefulSet: string, namespace: string, port: 
         isElsewhere: false,
       };
     },
+    describeDriveService: (drive) => {
+      const ordinal = parseOrdinal(drive.split(':', 1)[0] ?? '', statefulSet);
+      const pod = `${statefulSet}-${ordinal ?? 'N'}`;
+      return (
+        'On Kubernetes, each pod has one volume. To replace it, check that "dht status" tolerates an outage, and run ' +
+        `"kubectl delete --namespace ${namespace} --wait=false pvc/data-${pod} pod/${pod}". ` +
+        'See docs/operations/kubernetes.md.'
+      );
+    },
     describeRemoval: (member, members) => {
       const last = findHighestOrdinal(members);
       if (parseOrdinal(parseAddress(member)?.host ?? '', statefulSet) === last)

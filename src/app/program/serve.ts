@@ -165,6 +165,7 @@ export async function serve(
     { ...settings, bootstrapExpect },
     { clock, random, log, meter, connections, installation, secret, services, network, disk, options, refuse },
     state,
+    supervisor,
   );
   node.setPorts(ports);
   node.setFsckSource(() => services.fsckResults.getCached());
@@ -319,6 +320,7 @@ async function startNode(
   settings: NodeSettings,
   { clock, random, log, meter, connections, installation, secret, services, network, disk, options, refuse }: StartDeps,
   state: ServerState,
+  supervisor: SupervisorLink | null,
 ): Promise<DhtNode> {
   const transportSecret = settings.insecureTransport ? null : secret;
   const loopDelay = new LoopDelayMonitor(HEALTH_SAMPLE_MS);
@@ -349,6 +351,7 @@ async function startNode(
     countStuckDeliveries: () => services.store.jobs.countStuckDeliveries(),
     readChanges: (feed: string, cursor: number) => services.store.changeFeed.read(feed, cursor),
     isDownloading: (name: string, uploadId: string) => services.store.uploadData.leases.isLeased(name, uploadId),
+    controlDrive: supervisor?.controlDrive,
     rules: ALL_RULES,
     authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),
     authorizeJoin: createJoinCheck(options.parity, refuse),

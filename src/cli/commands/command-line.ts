@@ -17,6 +17,7 @@ import { CommandFailure, createUsageError, EXIT, ReportedFailure, type ExitCode 
 import { registerFsckCommand } from './fsck-command.ts';
 import { registerLostCommands } from './lost-commands.ts';
 import { registerGetCommand } from './get-command.ts';
+import { registerDriveCommand } from './drive-command.ts';
 import { registerImportCommand } from './import-command.ts';
 import { registerKmsCommands } from './kms-command.ts';
 import { registerLsCommand } from './ls-command.ts';
@@ -143,6 +144,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   registerConfigCommands(program, context);
   registerDeclarationCommands(program, context);
   registerClusterCommands(program.commandsGroup('Cluster:'), context);
+  registerDriveCommand(program, context);
   registerTopologyCommands(program, context);
   registerFsckCommand(program, context);
   registerLostCommands(program, context);

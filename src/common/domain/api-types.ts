@@ -3,6 +3,7 @@
  * from these schemas. The console page must use `import type`, to keep zod out of its bundle.
  */
 import { z } from 'zod';
+import { SERVICE_STATES } from './drive-control.ts';
 import { ERRORS } from './error-catalog.ts';
 import { MAX_OBJECT_NAME_BYTES } from './limits.ts';
 import { RING_EVENT_KINDS } from './ring-events.ts';
@@ -534,6 +535,13 @@ const hostSchema = z.object({
   drives: z.array(driveSchema).describe('Sorted by path. A member and its replacement are one drive.'),
 });
 export type HostJson = InferJson<typeof hostSchema>;
+
+export const driveServiceSchema = z.object({
+  drive: string.describe('HOST:/path'),
+  member: string.nullable().describe('Null if the drive has never had a node.'),
+  state: z.enum(SERVICE_STATES).describe('No process uses an "offline" drive. A "stopped" one is being restarted.'),
+});
+export type DriveServiceJson = InferJson<typeof driveServiceSchema>;
 
 export const ringSchema = z.object({
   clusterId: string.nullable(),

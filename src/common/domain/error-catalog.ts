@@ -100,6 +100,12 @@ export const ERRORS = {
     title: 'The request conflicts with the current state',
     remedy: 'See the error detail. "dht status" shows the node state.',
   },
+  DHT_ERR_DRIVE_NEEDED: {
+    status: 409,
+    retryable: false,
+    title: 'The cluster cannot spare the drive',
+    remedy: 'Restore the drives that "dht status" names and let them catch up, or use --force.',
+  },
   DHT_ERR_LENGTH_REQUIRED: {
     status: 411,
     retryable: false,

@@ -3,6 +3,7 @@ import * as buckets from './buckets.ts';
 import * as cluster from './cluster.ts';
 import * as configuration from './configuration.ts';
 import * as consoleOperations from './console.ts';
+import * as drives from './drives.ts';
 import * as identities from './identities.ts';
 import * as objects from './objects.ts';
 import type { Operation } from './operation.ts';
@@ -14,6 +15,7 @@ export const OPERATIONS: readonly Operation[] = [
   identities,
   configuration,
   cluster,
+  drives,
   processOperations,
   consoleOperations,
 ].flatMap((module) => Object.values<Operation>(module));

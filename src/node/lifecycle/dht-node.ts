@@ -10,7 +10,7 @@
  * - A disk failure terminates the node as `failed`.
  * - If its log has lost acknowledged writes, the node terminates as `identity-lost` and needs a new node ID.
  */
-import type { UnusedSpaceJson } from '../../common/domain/api-types.ts';
+import type { DriveServiceJson, UnusedSpaceJson } from '../../common/domain/api-types.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout, RecoveryRecord } from '../../common/domain/layout.ts';
@@ -20,6 +20,7 @@ import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
+import type { Random } from '../../common/ports/random.ts';
 import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-checker.ts';
 import type { VersionGate } from '../../common/ports/version-gate.ts';
 import { getUploadWeight } from '../../kv/replication/body-stager.ts';
@@ -28,6 +29,7 @@ import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
 import type {
   CapacityView,
   ChangePreview,
+  DriveServiceRequest,
   ExplainView,
   FilesPage,
   HealthView,
@@ -43,6 +45,7 @@ import type {
   TopologyChange,
   TopologyRequest,
 } from '../status/node-service.ts';
+import { indexReports } from '../status/report-collector.ts';
 import { registerRepairGauges } from '../status/repair-gauges.ts';
 import { registerClockMetrics } from '../status/clock-report.ts';
 import { registerClusterHealthMetrics } from '../status/cluster-health-metrics.ts';
@@ -58,6 +61,7 @@ import { fetchUnusedSpace } from '../status/unused-space.ts';
 import { fetchActivity, type ClusterActivity } from '../status/activity.ts';
 import { fetchLostItems, type LostItemPage } from '../status/lost-item-pages.ts';
 import { confirmNoDownloads } from './download-probe.ts';
+import { serviceDrive } from './drive-service.ts';
 import { assembleNode, type NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import { registerNodeCounters, type NodeCounters } from './node-counters.ts';
@@ -90,6 +94,7 @@ export class DhtNode implements NodeService {
   #termination: NodeTermination | null = null;
   #localReplica: LocalReplica | null = null;
   #versionGate: VersionGate | null = null;
+  #driveRandom: Random | null = null;
   #stopPromise: Promise<void> | null = null;
   #ports: Pick<NodeView, 'httpPort' | 'adminPort'> = { httpPort: null, adminPort: null };
 
@@ -461,6 +466,14 @@ export class DhtNode implements NodeService {
 
   remove(name?: string, acceptDataLoss?: boolean): Promise<LeaveOutcome> {
     return this.#commands.remove(name, acceptDataLoss);
+  }
+
+  serviceDrive(request: DriveServiceRequest): Promise<DriveServiceJson> {
+    const { caller, collector, transfers } = this.#components;
+    const fetchReports = () => collector.refresh().then(() => indexReports(collector.reports));
+    const getView = () => this.#status.requireClusterView();
+    const random = (this.#driveRandom ??= this.#deps.random.fork('drive-service'));
+    return serviceDrive({ caller, sleeper: transfers.sleeper, random, getView, fetchReports }, request);
   }
 
   recover(acceptDataLoss: boolean, acceptSystemRecordLoss = false): Promise<RecoverOutcome> {

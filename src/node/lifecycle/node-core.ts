@@ -5,6 +5,7 @@
 import type { NodeActivity } from '../../common/domain/activity.ts';
 import type { ChangeReader } from '../../common/domain/change-feed.ts';
 import type { DownloadCheck } from '../../common/ports/download-probe.ts';
+import type { DriveControl } from '../../common/domain/drive-control.ts';
 import { LostItems } from '../../common/domain/lost-items.ts';
 import type { BodySweeper } from '../../kv/bodies/body-sweeper.ts';
 import { Transfers } from '../../kv/bodies/transfers.ts';
@@ -23,6 +24,7 @@ import { Replication } from '../../kv/replication/replication.ts';
 import type { CapacityReply, PeersReply } from '../../rpc/protocol/message.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import { ClockMonitor } from './clock-monitor.ts';
+import { DriveAgent } from './drive-agent.ts';
 import type { NodeTuning } from './node-tuning.ts';
 import { RequestRouter, type HealthService, type RequestRouterDeps } from './request-router.ts';
 
@@ -37,6 +39,7 @@ export interface NodeCoreDeps extends Omit<RingMemberDeps, 'prepareJoin'> {
   readonly getActivity?: () => NodeActivity;
   readonly readChanges?: ChangeReader;
   readonly isDownloading?: DownloadCheck;
+  readonly controlDrive?: DriveControl | undefined;
   /** Absent if the store has no body sweeper. */
   readonly getSweeper?: () => BodySweeper;
   /** Returns this node's reply to a `capacity` request. */
@@ -130,6 +133,7 @@ export function buildCore(
     getSystemRecords,
     capacity,
     health,
+    drives: new DriveAgent(clock, deps.controlDrive),
     isRestoring,
     getSweeper,
     listPeers: deps.listPeers,

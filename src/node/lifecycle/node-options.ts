@@ -6,6 +6,8 @@ import type { NodeActivity } from '../../common/domain/activity.ts';
 import type { ChangeReader } from '../../common/domain/change-feed.ts';
 import type { DownloadCheck } from '../../common/ports/download-probe.ts';
 import type { WeightPolicy } from '../../common/domain/topology.ts';
+import type { WeightSetting } from '../../common/domain/topology.ts';
+import type { DriveControl } from '../../common/domain/drive-control.ts';
 import type { ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { MemberDrive } from '../../common/domain/member-drive.ts';
@@ -43,6 +45,8 @@ export interface NodeDeps {
   readonly countStuckDeliveries?: () => number;
   readonly readChanges?: ChangeReader;
   readonly isDownloading?: DownloadCheck;
+  /** Absent if the node has no drive supervisor. */
+  readonly controlDrive?: DriveControl | undefined;
   /** Always `ALL_RULES`, except in tests. */
   readonly rules: Rules;
 }

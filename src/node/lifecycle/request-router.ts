@@ -32,6 +32,7 @@ import { createRestorePendingError } from '../../kv/repair/system/system-source.
 import type { Replication, ReplicationRequest } from '../../kv/replication/replication.ts';
 import type { ClockMonitor } from './clock-monitor.ts';
 import type { MemberDrives } from './member-drives.ts';
+import type { DriveAgent } from './drive-agent.ts';
 
 export interface HealthService {
   /** Returns this node's report, optionally after starting an anti-entropy pass. */
@@ -52,6 +53,7 @@ export interface RequestRouterDeps {
   readonly getSystemRecords: () => SystemRecordService;
   readonly capacity: () => Promise<CapacityReply>;
   readonly health: HealthService;
+  readonly drives: DriveAgent;
   readonly getSweeper: (() => BodySweeper) | undefined;
   readonly listPeers: (from: PeerIdentity) => PeersReply;
   readonly dialBack: PeerServer['dialBack'];
@@ -216,6 +218,10 @@ export class RequestRouter implements RequestHandler {
       case 'restore-record':
       case 'restore-shard':
         throw new DhtError('DHT_ERR_NOT_READY', 'this node is not merging snapshots');
+      case 'drive-control':
+        return this.#deps.drives.control(request);
+      case 'drive-claim':
+        return this.#deps.drives.claim(request);
       case 'capacity':
         return capacity();
       case 'report':

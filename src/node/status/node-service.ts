@@ -7,6 +7,7 @@
  */
 import type { RingEventKind } from '../../common/domain/ring-events.ts';
 import type {
+  DriveServiceJson,
   ExplanationJson,
   NodeJson,
   PreviewJson,
@@ -15,6 +16,7 @@ import type {
   UnusedSpaceJson,
 } from '../../common/domain/api-types.ts';
 import type { WeightSetting } from '../../common/domain/topology.ts';
+import type { DriveAction } from '../../common/domain/drive-control.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { ReplicaChecker } from '../../common/ports/replica-checker.ts';
@@ -79,6 +81,14 @@ export interface TopologyRequest {
 }
 
 export type TopologyChange = TopologyChangeJson;
+
+export interface DriveServiceRequest {
+  readonly action: DriveAction;
+  /** `HOST:/path`, or a member name. */
+  readonly drive: string;
+  /** Proceeds even if the tolerance cannot spare the drive. */
+  readonly isForced: boolean;
+}
 
 /** Capacity as reported by one member. */
 export interface MemberCapacity {
@@ -168,6 +178,13 @@ export interface NodeService extends ReplicaChecker {
    * reports the progress. The process exits after the handoff.
    */
   leave(): Promise<LeaveOutcome>;
+  /**
+   * Takes a drive of any host offline, brings it online or accepts its replacement. Does not wait for its node to exit
+   * or to start. Needs no quorum if it is forced.
+   *
+   * @throws DhtError with DHT_ERR_DRIVE_NEEDED if some data is not known to be available without the drive.
+   */
+  serviceDrive(request: DriveServiceRequest): Promise<DriveServiceJson>;
   /**
    * Forces a layout of only the surviving nodes after a quorum has been lost permanently. Without `acceptDataLoss`,
    * fails with a description of what would be lost.

@@ -114,6 +114,11 @@ export function computeShareAtRisk(input: Evidence): number {
   return Math.min(1, Math.max(...[...failures.values()].map(sumShare)));
 }
 
+/** Whether all data stays readable, and every quorum reachable, without these members. */
+export function isAvailableWithout(input: Evidence, lost: ReadonlySet<NodeId>): boolean {
+  return takeSamples(input).every((sample) => survives(sample, (nodeId) => lost.has(nodeId)));
+}
+
 /** Returns a lower bound on the copies or shards that every stored body has. */
 export function countCompleteReplicas(input: Evidence): number {
   return Math.max(

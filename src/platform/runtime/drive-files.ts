@@ -12,6 +12,8 @@ export const MANIFEST_FILE = 'drives.json';
 export const SECRET_FILE = 'cluster-secret';
 /** In a data directory of `dht server` whose node has left the cluster. */
 const DECOMMISSIONED_FILE = 'decommissioned';
+/** What an empty drive may hold. */
+const NEUTRAL_ENTRIES = [CONFIRMATION_FILE, 'lost+found'];
 const MAX_FILE_BYTES = 1024 * 1024;
 
 interface DriveLocation {
@@ -20,6 +22,8 @@ interface DriveLocation {
   /** Device and inode. Distinguishes the directory from the mount point that an unmount leaves at its path. */
   readonly directoryId: string;
   readonly isOnRootDevice: boolean;
+  /** Of the directory's file system. "/" if the system has no mount table. */
+  readonly mountPoint?: string;
   /** Whether /etc/fstab lists a file system for this directory that is not mounted. */
   readonly isUnmounted: boolean;
   readonly isWritable: boolean;
@@ -29,7 +33,9 @@ export interface DriveContents extends DriveLocation {
   readonly isConfirmed: boolean;
   /** The entries that are named like a node directory, `<host>_<port>`. */
   readonly nodeDirectories: readonly string[];
-  /** Whether any of them has an identity file and a log. */
+  /** Everything else in the data directory and its volume, except what a new file system has. */
+  readonly otherEntries?: readonly string[];
+  /** Whether any node directory has an identity file and a log. */
   readonly hasNodeData: boolean;
   readonly manifestText: string | null;
   readonly secret: string | null;
@@ -54,6 +60,7 @@ export async function readDrive(directory: string): Promise<DriveContents> {
     ...(await readLocation(realPath)),
     isConfirmed: names.includes(CONFIRMATION_FILE),
     nodeDirectories,
+    otherEntries: names.filter((name) => !nodeDirectories.includes(name) && !NEUTRAL_ENTRIES.includes(name)),
     hasNodeData: await hasNodeData(realPath, nodeDirectories),
     manifestText: await readManifestText(realPath),
     secret: await readIfPresent(path.join(realPath, SECRET_FILE)),
@@ -67,10 +74,19 @@ export async function readVolumeDrive(dataDirectory: string, readTable = readMou
   let existing = dataDirectory;
   while (!(await exists(existing))) existing = path.dirname(existing);
   const volume = { directory, existing, needsSetUp: isConfirmed || existing !== dataDirectory };
+  // The server's user needs no permission to list the volume.
+  const neighbors = (await fs.readdir(directory).catch(() => [])).filter(
+    (name) => name !== path.basename(dataDirectory) && !NEUTRAL_ENTRIES.includes(name),
+  );
   if (existing === dataDirectory) {
     const contents = await readDrive(dataDirectory);
     const isDecommissioned = !isConfirmed && (await exists(path.join(dataDirectory, DECOMMISSIONED_FILE)));
-    return { ...contents, isConfirmed: isConfirmed || contents.isConfirmed, volume: { ...volume, isDecommissioned } };
+    return {
+      ...contents,
+      isConfirmed: isConfirmed || contents.isConfirmed,
+      otherEntries: [...neighbors, ...(contents.otherEntries ?? [])],
+      volume: { ...volume, isDecommissioned },
+    };
   }
   const location = await readLocation(await fs.realpath(existing));
   const realPath = path.join(location.realPath, path.relative(existing, dataDirectory));
@@ -82,6 +98,7 @@ export async function readVolumeDrive(dataDirectory: string, readTable = readMou
     realPath,
     isUnmounted: await isUnmounted(realPath, readTable),
     isConfirmed,
+    otherEntries: neighbors,
     volume,
   };
 }
@@ -97,7 +114,7 @@ export async function setUpDrive(dataDirectory: string, { directoryId, volume }:
   await fs.writeFile(path.join(dataDirectory, CONFIRMATION_FILE), '');
   await fs.rm(path.join(dataDirectory, DECOMMISSIONED_FILE), { force: true });
   await disk.syncDirectory(dataDirectory);
-  await fs.rm(path.join(path.dirname(dataDirectory), CONFIRMATION_FILE), { force: true });
+  if (volume !== undefined) await fs.rm(path.join(volume.directory, CONFIRMATION_FILE), { force: true });
 }
 
 /** Durably records that the node of a data directory has left its cluster. */
@@ -124,6 +141,7 @@ async function readLocation(realPath: string): Promise<DriveLocation> {
     device,
     directoryId,
     isOnRootDevice: device === (await fs.stat('/')).dev,
+    mountPoint: findMountPoint(realPath, await readMountTable('/proc/self/mounts')),
     isUnmounted: await isUnmounted(realPath),
     isWritable: await fs.access(realPath, fs.constants.W_OK).then(
       () => true,
@@ -238,13 +256,12 @@ async function isUnmounted(directory: string, readTable = readMountTable): Promi
 
 /** Whether `fstab` has a mount point for the directory that `mounts` lacks. Both have the format of fstab(5). */
 export function lacksMount(directory: string, fstab: string, mounts: string): boolean {
-  const findDepth = (table: string): number =>
-    Math.max(
-      1,
-      ...Array.from(table.matchAll(/^[ \t]*[^#\s]\S*[ \t]+(\/\S*)/gm), ([, mountPoint = '']) => mountPoint)
-        .map((mountPoint) => path.resolve(mountPoint.replaceAll('\\040', ' ')))
-        .filter((mountPoint) => isWithinDirectory(directory, mountPoint))
-        .map(({ length }) => length),
-    );
-  return findDepth(fstab) > findDepth(mounts);
+  return findMountPoint(directory, fstab).length > findMountPoint(directory, mounts).length;
+}
+
+function findMountPoint(directory: string, table: string): string {
+  return Array.from(table.matchAll(/^[ \t]*[^#\s]\S*[ \t]+(\/\S*)/gm), ([, mountPoint = '']) => mountPoint)
+    .map((mountPoint) => path.resolve(mountPoint.replaceAll('\\040', ' ')))
+    .filter((mountPoint) => isWithinDirectory(directory, mountPoint))
+    .reduce((deepest, mountPoint) => (mountPoint.length > deepest.length ? mountPoint : deepest), '/');
 }

@@ -8,6 +8,7 @@ import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { ACTIVITY_MESSAGES } from './activity-messages.ts';
 import { CHANGE_MESSAGES } from './change-messages.ts';
 import { CAPACITY_MESSAGES } from './capacity-messages.ts';
+import { DRIVE_MESSAGES } from './drive-messages.ts';
 import { TRANSFER_MESSAGES } from './transfer-messages.ts';
 import { TOMBSTONE_GC_MESSAGES } from './tombstone-gc-messages.ts';
 import { HEALTH_MESSAGES } from './health-messages.ts';
@@ -51,6 +52,7 @@ export const MESSAGES = {
   ...ACTIVITY_MESSAGES,
   ...CHANGE_MESSAGES,
   ...CAPACITY_MESSAGES,
+  ...DRIVE_MESSAGES,
   ...HEALTH_MESSAGES,
   ...SYSTEM_MESSAGES,
 };

@@ -1,4 +1,5 @@
 /** Runs `DhtNode` instances directly on simulated ports, for tests that manage the disks themselves. */
+import type { DriveControl } from '../../../src/common/domain/drive-control.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import type { NodeOptions } from '../../../src/node/lifecycle/node-options.ts';
@@ -25,6 +26,8 @@ export class MachineCluster {
   );
   readonly logLines: string[] = [];
   rules = ALL_RULES;
+  /** The drive supervisor of the nodes that start from now on. */
+  controlDrive: DriveControl | undefined;
   #bootCount = 0;
 
   createMachine(host: string, port: number): Machine {
@@ -55,6 +58,7 @@ export class MachineCluster {
         meter: SIM_METER,
         loopDelayMs: () => 0,
         authorizeBootstrap: null,
+        controlDrive: this.controlDrive,
         rules: this.rules,
       },
       {

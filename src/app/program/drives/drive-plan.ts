@@ -30,6 +30,8 @@ const manifestSchema = z.object({
   nodes: z.array(z.object({ port: z.number(), directory: z.string().nullable() })).readonly(),
   /** The member that admitted this host, if the settings do not list it. */
   seed: z.string().optional(),
+  /** The directories that `dht drive offline` has taken out of service. */
+  offline: z.array(z.string()).readonly().optional(),
 });
 export type Manifest = z.infer<typeof manifestSchema>;
 type NodeRecord = Manifest['nodes'][number];
@@ -128,13 +130,35 @@ export function recordSeed(manifest: Manifest, seed: string): Manifest {
   return reviseManifest(manifest, { ...manifest, seed });
 }
 
+/** Records the drives that are out of service. Their own copies are not updated, so the others must remember. */
+export function recordOffline(manifest: Manifest, offline: readonly string[]): Manifest {
+  return reviseManifest(manifest, { ...manifest, offline });
+}
+
+/**
+ * Returns the directories that stay out of service after a restart. The confirmation file ends that, because
+ * `dht drive` needs a running node on the host.
+ */
+export function listOfflineDirectories(drives: readonly Inspection[]): readonly string[] {
+  const readable = drives.filter((drive) => drive.kind === 'readable');
+  const { offline = [] } = mergeManifests(readable.map(({ manifestText }) => parseManifest(manifestText))) ?? {};
+  return offline.filter((path) => !readable.some(({ directory, isConfirmed }) => directory === path && isConfirmed));
+}
+
 function reviseManifest(
   previous: Manifest | null,
-  { basePort, initialPorts, nodes, seed }: Omit<Manifest, 'generation'>,
+  { basePort, initialPorts, nodes, seed, offline = [] }: Omit<Manifest, 'generation'>,
 ): Manifest {
   const generation = previous?.generation ?? 0;
   const sorted = nodes.toSorted((a, b) => a.port - b.port);
-  const next = { generation, basePort, initialPorts, nodes: sorted, ...(seed !== undefined && { seed }) };
+  const next = {
+    generation,
+    basePort,
+    initialPorts,
+    nodes: sorted,
+    ...(seed !== undefined && { seed }),
+    ...(offline.length > 0 && { offline }),
+  };
   return JSON.stringify(next) === JSON.stringify(previous) ? next : { ...next, generation: generation + 1 };
 }
 

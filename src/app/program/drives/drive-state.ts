@@ -1,4 +1,6 @@
 /** The messages between the supervisor and its nodes, and the routing and restart decisions. Does no I/O. */
+import type { DriveRequest, SupervisedDrive } from '../../../common/domain/drive-control.ts';
+import type { ErrorCode } from '../../../common/domain/error-catalog.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import type { ExternalKeyId } from '../../../model/encryption/object-cipher.ts';
 import type { NodeSettings } from '../../config/settings.ts';
@@ -35,8 +37,12 @@ export type NodeCommand =
   | { readonly kind: 'connection'; readonly server: 'gateway' | 'console' }
   | { readonly kind: 'warnings'; readonly warnings: readonly string[] }
   | { readonly kind: 'check-root-key'; readonly id: number }
+  | { readonly kind: 'drive-reply'; readonly id: number; readonly outcome: DriveOutcome }
   /** The steps of a shutdown, in order. */
   | { readonly kind: 'drain' | 'close-gateway' | 'stop' };
+
+export type DriveOutcome =
+  { readonly drive: SupervisedDrive | null } | { readonly code: ErrorCode; readonly detail: string };
 
 /** According to a quorum. `unknown` if there is none, or the node has yet to store its key. */
 export type RootKeyVerdict = 'current' | 'revoked' | 'unknown';
@@ -58,6 +64,8 @@ export interface NodeReport {
   readonly rootKeyCheck?: RootKeyCheck & { readonly id: number };
   /** The cluster's parity. Accompanies `rootKeyCheck`. */
   readonly parity?: number;
+  /** The supervisor responds with `drive-reply`. */
+  readonly driveRequest?: DriveRequest & { readonly id: number };
   /** Whether the root key and the configured buckets are stored. */
   readonly isProvisioned?: boolean;
   /** Whether the failure applies to the nodes of all drives, so that the supervisor must exit. */
@@ -70,7 +78,7 @@ export interface DriveStatus {
   readonly directory: string;
   /** Null until a node is assigned. */
   readonly name: string | null;
-  readonly state: NodeReport['state'] | 'starting' | 'unresponsive';
+  readonly state: NodeReport['state'] | 'starting' | 'unresponsive' | 'offline';
   readonly reason: string;
   readonly adminPort: number | null;
   readonly restarts: number;

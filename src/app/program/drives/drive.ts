@@ -1,5 +1,7 @@
 /** One drive of the supervisor: its files, its node process and its restart backoff. */
+import { dirname, resolve as resolvePath } from 'node:path';
 import type { NodeSettings } from '../../config/settings.ts';
+import type { DriveRequest, SupervisedDrive } from '../../../common/domain/drive-control.ts';
 import { formatAddress } from '../../../common/domain/node-address.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
@@ -21,6 +23,7 @@ import {
   assessNode,
   DRIVE_NODE_COMMAND,
   getRestartDelayMs,
+  type DriveOutcome,
   type DriveStatus,
   type NodeCommand,
   type NodeReport,
@@ -35,6 +38,8 @@ const HANDOFF_TIMEOUT_MS = 15_000;
 /** Loading the program is slow when all nodes start at once on a busy host. */
 const STARTUP_TIMEOUT_FACTOR = 5;
 const ROOT_KEY_CHECK_TIMEOUT_MS = 3_000;
+const OFFLINE_REASON =
+  'it was taken offline. Run "dht drive replace" for a new drive, or "dht drive online" for the same one';
 
 export interface DriveDeps {
   readonly clock: Clock;
@@ -44,6 +49,8 @@ export interface DriveDeps {
   readonly minio?: ServerOptions | undefined;
   readonly onReport: (report: NodeReport) => void;
   readonly onExit: () => void;
+  /** Never rejects. */
+  readonly onDriveRequest?: (request: DriveRequest) => Promise<DriveOutcome>;
 }
 
 export class Drive {
@@ -61,6 +68,8 @@ export class Drive {
   #exitCode: number | null = null;
   #isKilled = false;
   #isStopping = false;
+  #isOffline = false;
+  #killAtMs = Infinity;
   #hasPendingIo = false;
   #secret: string | null = null;
   readonly #rootKeyChecks = new Map<number, (report: NodeReport) => void>();
@@ -83,7 +92,36 @@ export class Drive {
 
   /** Whether it is time to try starting the node. */
   get isDue(): boolean {
-    return this.#process === null && this.#report?.state !== 'left' && this.#deps.clock.monotonicNow() >= this.#dueAtMs;
+    if (this.#process !== null || this.#isOffline || this.#report?.state === 'left') return false;
+    return this.#deps.clock.monotonicNow() >= this.#dueAtMs;
+  }
+
+  /** The absolute path that the operator gave. */
+  get path(): string {
+    return resolvePath(this.#deps.minio === undefined ? this.directory : dirname(this.directory));
+  }
+
+  /** `offline` only once neither the node nor the supervisor can have a file open. */
+  get serviceState(): SupervisedDrive['state'] {
+    if (this.#isOffline) return this.#process !== null || this.#hasPendingIo ? 'stopping' : 'offline';
+    return this.isRunning ? 'running' : 'stopped';
+  }
+
+  /** Stops the node, kills it after `timeoutMs`, and keeps it stopped. */
+  takeOffline(timeoutMs: number): void {
+    this.#isOffline = true;
+    this.#killAtMs = this.#deps.clock.monotonicNow() + timeoutMs;
+    this.send({ kind: 'stop' });
+  }
+
+  /** Makes the node due, as soon as any previous process has exited. */
+  resume(): void {
+    this.#isOffline = false;
+    this.#killAtMs = Infinity;
+    this.#dueAtMs = 0;
+    this.#restartDelayMs = 0;
+    this.#report = null;
+    this.#failure = null;
   }
 
   /** Whether the node is running and has no cluster. */
@@ -111,13 +149,20 @@ export class Drive {
   }
 
   #assess(): Pick<DriveStatus, 'state' | 'reason'> {
+    if (this.#isOffline) return { state: 'offline', reason: OFFLINE_REASON };
     if (this.#process !== null) return assessNode(this.#report, this.#getSilentMs());
     if (this.#report?.state === 'left') return assessNode(this.#report, 0);
     return this.#failure === null ? assessNode(null, 0) : { state: 'failed', reason: this.#failure };
   }
 
-  /** Never rejects. */
+  /** Does not touch an offline drive, which would make an unmount fail. Never rejects. */
   async inspect(): Promise<Inspection> {
+    const { directory } = this;
+    return this.#isOffline ? { directory, kind: 'unreadable', detail: OFFLINE_REASON } : await this.read();
+  }
+
+  /** Like `inspect`, but also for an offline drive. */
+  async read(): Promise<Inspection> {
     const { directory } = this;
     const read = this.#deps.minio === undefined ? readDrive : readVolumeDrive;
     try {
@@ -152,9 +197,14 @@ export class Drive {
     return releaseIfConfirmed(verdict, offer);
   }
 
+  /** Names a node that has not run since the supervisor started. */
+  setName(name: string | null): void {
+    this.#name ??= name;
+  }
+
   /** Records why the node cannot start. */
   block(reason: string, name: string | null): void {
-    this.#name ??= name;
+    this.setName(name);
     if (reason !== this.#failure) this.#deps.log.error('Drive is unusable', { drive: this.directory, detail: reason });
     this.#failure = reason;
     this.#dueAtMs = this.#deps.clock.monotonicNow() + RECHECK_MS;
@@ -177,6 +227,10 @@ export class Drive {
       this.#report = report;
       this.#heardAtMs = clock.monotonicNow();
       if (report.rootKeyCheck) this.#rootKeyChecks.get(report.rootKeyCheck.id)?.(report);
+      if (report.driveRequest) {
+        const { id, ...request } = report.driveRequest;
+        void this.#deps.onDriveRequest?.(request).then((outcome) => child.send({ kind: 'drive-reply', id, outcome }));
+      }
       onReport(report);
     });
     this.#process = child;
@@ -185,6 +239,7 @@ export class Drive {
     this.#name = formatAddress(settings);
     this.#secret = settings.clusterSecret;
     this.#isKilled = false;
+    this.#isStopping = false;
     this.#sentWarnings = '';
     this.#starts++;
     child.send({ kind: 'start', settings, minio, directoryId, ports, proxyToken });
@@ -204,11 +259,11 @@ export class Drive {
     this.send({ kind: 'warnings', warnings });
   }
 
-  /** Kills the node if it has sent no heartbeat for `timeoutMs`. */
+  /** Kills the node if it has sent no heartbeat for `timeoutMs`, or is overdue to go offline. */
   checkHeartbeat(timeoutMs: number): void {
     if (this.#getSilentMs() > HANDOFF_TIMEOUT_MS) this.#process?.dropQueuedConnections();
     const limitMs = this.#report === null ? STARTUP_TIMEOUT_FACTOR * timeoutMs : timeoutMs;
-    if (this.#getSilentMs() > limitMs) this.kill();
+    if (this.#getSilentMs() > limitMs || this.#deps.clock.monotonicNow() > this.#killAtMs) this.kill();
   }
 
   /** Does nothing unless the node is running. */

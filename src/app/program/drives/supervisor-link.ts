@@ -3,6 +3,8 @@ import { isSameToken } from '../../../api/http/credentials.ts';
 import type { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { assertNever } from '../../../common/domain/assert.ts';
+import type { DriveControl } from '../../../common/domain/drive-control.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { ignoreLost } from '../../../common/domain/lost-record.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import type { AuthRequirement } from '../../../iam/identity/auth-requirement.ts';
@@ -16,6 +18,7 @@ import type { App, Servers, ServerState, Supervision } from '../servers.ts';
 import {
   HEARTBEAT_MS,
   PROXY_TOKEN_HEADER,
+  type DriveOutcome,
   type NodeCommand,
   type NodeReport,
   type PublicPorts,
@@ -39,6 +42,8 @@ export class SupervisorLink implements Supervision {
   warnings: readonly string[] = [];
   readonly #proxyToken: string;
   readonly #send: (report: NodeReport) => void;
+  readonly #driveRequests = new Map<number, (outcome: DriveOutcome) => void>();
+  #nextRequestId = 0;
   #node: SupervisedNode | null = null;
   #isDraining = false;
   #finalState: Pick<NodeReport, 'state' | 'reason'> | null = null;
@@ -75,6 +80,18 @@ export class SupervisorLink implements Supervision {
     node.scope.every(HEARTBEAT_MS, 'heartbeat', () => this.#report(), { startsNow: true });
   }
 
+  /** Needs no timeout: the supervisor bounds its own work, and this process exits with it. */
+  readonly controlDrive: DriveControl = async (request) => {
+    const id = this.#nextRequestId++;
+    const { promise, resolve } = Promise.withResolvers<DriveOutcome>();
+    this.#driveRequests.set(id, resolve);
+    this.#report({ driveRequest: { id, ...request } });
+    const outcome = await promise;
+    this.#driveRequests.delete(id);
+    if ('code' in outcome) throw new DhtError(outcome.code, outcome.detail);
+    return outcome.drive;
+  };
+
   hasForwarded({ headers }: Parameters<App>[0]): boolean {
     return isSameToken(String(headers[PROXY_TOKEN_HEADER]), this.#proxyToken);
   }
@@ -99,7 +116,7 @@ export class SupervisorLink implements Supervision {
     this.#report();
   }
 
-  #report(reply: Pick<NodeReport, 'rootKeyCheck'> = {}): void {
+  #report(reply: Pick<NodeReport, 'rootKeyCheck' | 'driveRequest'> = {}): void {
     if (this.#node === null) return;
     const { state, servers } = this.#node;
     const health = this.#finalState ?? assessHealth(state, this.minio !== null);
@@ -128,6 +145,8 @@ export class SupervisorLink implements Supervision {
         return void checkRootKey(this.#node).then((check) =>
           this.#report({ rootKeyCheck: { id: command.id, ...check } }),
         );
+      case 'drive-reply':
+        return this.#driveRequests.get(command.id)?.(command.outcome);
       case 'drain':
         this.#isDraining = true;
         return this.#report();

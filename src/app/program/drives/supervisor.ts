@@ -1,8 +1,10 @@
 /** Runs one node process per drive, restarts those that fail, and hands each connection to one that can serve it. */
+import { basename, resolve } from 'node:path';
 import { EXIT } from '../../../cli/commands/exit-code.ts';
 import { TaskScope } from '../../../common/pacing/task-scope.ts';
 import { findDirectoryOverlap, listDataDirectories } from '../../config/data-directories.ts';
 import type { NodeSettings } from '../../config/settings.ts';
+import type { DriveRequest } from '../../../common/domain/drive-control.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { generateClusterSecret } from '../../../common/domain/new-cluster-secret.ts';
 import { formatAddress } from '../../../common/domain/node-address.ts';
@@ -13,12 +15,14 @@ import type { Random } from '../../../common/ports/random.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import { selectVolume } from '../../../compat/minio/server/server-plan.ts';
 import { identifyKey } from '../../../model/encryption/external-key.ts';
+import { getNodeDirectory } from '../../../node/lifecycle/node-storage.ts';
 import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts';
 import type { Connection } from '../../../platform/runtime/supervised-process.ts';
 import type { Admission, Grant } from '../enrollment/enrollment-rules.ts';
 import type { EnrollingDrives, EnrollmentOptions } from '../enrollment/enrollment.ts';
 import { checkKmsKey, checkParity } from '../refusal.ts';
 import { Drive } from './drive.ts';
+import { findOnlineProblem, findReplacementProblem } from './drive-checks.ts';
 import {
   deriveNodeSettings,
   findSharedDevices,
@@ -26,8 +30,10 @@ import {
   hasDataDrive,
   isUnusedHost,
   listFirstStartProblems,
+  listOfflineDirectories,
   markBootstrapped,
   planDrives,
+  recordOffline,
   recordSeed,
   type DriveDecision,
   type Inspection,
@@ -38,6 +44,7 @@ import {
   listDriveWarnings,
   listRoutable,
   selectPrimary,
+  type DriveOutcome,
   type DriveStatus,
   type NodeCommand,
   type PublicPorts,
@@ -49,7 +56,15 @@ const POLL_MS = 20;
 const HEARTBEAT_TIMEOUT_MS = 60_000;
 /** Time that each step of a shutdown waits for a node, in addition to --http-drain. */
 const STOP_TIMEOUT_MS = 10_000;
+/** Time that a drive command waits for a reconciliation or another command. */
+const COMMAND_WAIT_MS = 12_000;
 const PROXY_TOKEN_BYTES = 32;
+
+const FAILURES = {
+  offline: (path: string) => `Cannot take ${path} offline`,
+  online: (path: string) => `Cannot bring ${path} online`,
+  replace: (path: string) => `Cannot accept ${path} as a new drive`,
+};
 
 export interface SupervisorDeps {
   readonly clock: Clock;
@@ -84,7 +99,9 @@ export class Supervisor implements EnrollingDrives {
   #hasDataDrive = false;
   #isProvisioned = false;
   #hasFatalFailure = false;
-  #isReconciling = false;
+  /** Whether a reconciliation or a drive command is running. They exclude each other. */
+  #isBusy = false;
+  #waitingCommands = 0;
   readonly #scope: TaskScope;
 
   constructor(settings: NodeSettings, deps: SupervisorDeps) {
@@ -106,6 +123,7 @@ export class Supervisor implements EnrollingDrives {
             this.#exitIfClustersDiffer();
           },
           onExit: () => this.#handleExit(),
+          onDriveRequest: (request) => this.#controlDrive(request),
         }),
     );
   }
@@ -161,8 +179,8 @@ export class Supervisor implements EnrollingDrives {
       });
     const prepared = this.#deps.minio === undefined ? inspections : await this.#prepareServer(inspections);
     if (prepared === null) return;
-    await this.#reconcile(prepared, ports);
-    if (!this.#scope.isStopped && this.#drives.every(({ state }) => state === 'failed'))
+    await this.#reconcile(this.#restoreOffline(prepared), ports);
+    if (!this.#scope.isStopped && this.#drives.every(({ state }) => state === 'failed' || state === 'offline'))
       throw new DhtError(
         'DHT_ERR_DISK_FAILED',
         `no drive is usable. ${listDriveWarnings(this.listStatuses()).join('. ')}`,
@@ -248,21 +266,121 @@ export class Supervisor implements EnrollingDrives {
     const warnings = listDriveWarnings(this.listStatuses());
     for (const drive of this.#drives) drive.sendWarnings(warnings);
     const isManifestStale = this.#hasMember && this.#manifest?.initialPorts.length !== 0;
-    if (this.#isReconciling || !(isManifestStale || this.#drives.some(({ isDue }) => isDue))) return;
-    this.#isReconciling = true;
+    if (this.#isBusy || this.#waitingCommands > 0) return;
+    if (!isManifestStale && !this.#drives.some(({ isDue }) => isDue)) return;
+    this.#isBusy = true;
     void this.#inspect()
       .then((inspections) => this.#reconcile(inspections, ports))
-      .then(() => (this.#isReconciling = false));
+      .then(() => (this.#isBusy = false));
   }
 
-  #inspect(): Promise<readonly Inspection[]> {
-    return Promise.all(this.#drives.map((drive) => drive.inspect()));
+  /** Keeps the drives offline that were so before this start. Returns the inspections with theirs masked. */
+  #restoreOffline(inspections: readonly Inspection[]): readonly Inspection[] {
+    const offline = listOfflineDirectories(inspections);
+    for (const drive of this.#drives) if (offline.includes(drive.directory)) drive.takeOffline(0);
+    return inspections.map((it) =>
+      offline.includes(it.directory) ? { directory: it.directory, kind: 'unreadable', detail: 'offline' } : it,
+    );
+  }
+
+  /** Never rejects. Source: protocol#drive-service. */
+  async #controlDrive({ action, drive: name }: DriveRequest): Promise<DriveOutcome> {
+    const drive = this.#drives.find((it) =>
+      name.startsWith('/') ? [it.path, it.directory].includes(resolve(name)) : this.#getMemberName(it) === name,
+    );
+    if (drive === undefined) return { drive: null };
+    if (action !== 'find') {
+      this.#waitingCommands++;
+      const isIdle = await this.#lock();
+      this.#waitingCommands--;
+      if (!isIdle) return { code: 'DHT_ERR_NOT_READY', detail: 'The drive supervisor is busy or stopping. Try again.' };
+      const running = action === 'offline' ? this.#takeOffline(drive) : this.#resume(drive, action);
+      const problem = await running.catch(String);
+      this.#isBusy = false;
+      if (problem !== null) return { code: 'DHT_ERR_CONFLICT', detail: `${FAILURES[action](drive.path)}: ${problem}.` };
+      this.#deps.log.info('Drive command accepted', { drive: drive.directory, action });
+    }
+    return { drive: { path: drive.path, member: this.#getMemberName(drive), state: drive.serviceState } };
+  }
+
+  /** Resolves to whether it has set `#isBusy`. */
+  async #lock(): Promise<boolean> {
+    let isLocked = false;
+    const tryLock = (): boolean => {
+      if (!this.#isBusy && !this.#scope.isStopped) this.#isBusy = isLocked = true;
+      return isLocked;
+    };
+    await this.#waitUntil(tryLock, COMMAND_WAIT_MS);
+    return isLocked;
+  }
+
+  /** Resolves to the reason for a rejection, or to null. */
+  async #takeOffline(drive: Drive): Promise<string | null> {
+    if (drive.state === 'offline') return null;
+    // No node would be left to receive the command that brings a drive back.
+    if (!this.#drives.some((other) => other !== drive && other.serviceState === 'running'))
+      return 'it is the only running drive of its host. Stop the server on that host instead';
+    const others = await this.#inspect(drive);
+    const problem = await this.#saveOffline([...this.#listOffline(), drive.directory], others);
+    if (problem === null) drive.takeOffline(this.#settings.httpDrain * 1000 + STOP_TIMEOUT_MS);
+    return problem;
+  }
+
+  /** Resolves to the reason for a rejection, or to null. The next tick starts the node. */
+  async #resume(drive: Drive, action: 'online' | 'replace'): Promise<string | null> {
+    if (drive.serviceState === 'running')
+      return action === 'online' ? null : 'it is in service. Run "dht drive offline" first';
+    if (drive.serviceState === 'stopping') return 'a process still uses the old drive. Wait for it to exit';
+    const [inspection, others] = await Promise.all([drive.read(), this.#inspect(drive)]);
+    const port = this.#findPort(drive);
+    const own = port === undefined ? null : basename(getNodeDirectory('', { host: this.#settings.host, port }));
+    const problem =
+      action === 'online' ? findOnlineProblem(inspection, own) : findReplacementProblem(inspection, others, own);
+    if (problem !== null || inspection.kind !== 'readable') return problem;
+    if (action === 'replace') await drive.setUp(inspection);
+    const offline = this.#listOffline().filter((directory) => directory !== drive.directory);
+    const saveProblem = drive.state === 'offline' ? await this.#saveOffline(offline, others) : null;
+    if (saveProblem === null) drive.resume();
+    return saveProblem;
+  }
+
+  /** Writes the manifest to the drives of running nodes. Resolves to null if it is durable on any of them. */
+  async #saveOffline(offline: readonly string[], inspections: readonly Inspection[]): Promise<string | null> {
+    if (this.#manifest === null) return 'the host has not started yet';
+    const manifest = recordOffline(this.#manifest, offline);
+    // Even after a failure, some copy may have this generation, so the next one must be higher.
+    this.#manifest = manifest;
+    const writes = inspections.flatMap((it) => {
+      const drive = this.#drives.find(({ directory }) => directory === it.directory);
+      const isMounted = it.kind === 'readable' && it.hasNodeData && drive?.isRunning === true;
+      return isMounted ? [drive.write(it.directoryId, `${JSON.stringify(manifest)}\n`, null)] : [];
+    });
+    const isSaved = (await Promise.allSettled(writes)).some(({ status }) => status === 'fulfilled');
+    return isSaved ? null : 'no other drive of its host could record that. Free some space, or stop the server instead';
+  }
+
+  #listOffline(): readonly string[] {
+    return this.#drives.filter(({ state }) => state === 'offline').map(({ directory }) => directory);
+  }
+
+  #findPort({ directory }: Drive): number | undefined {
+    return this.#manifest?.nodes.find((node) => node.directory === directory)?.port;
+  }
+
+  #getMemberName(drive: Drive): string | null {
+    const port = this.#findPort(drive);
+    return port === undefined ? null : formatAddress({ host: this.#settings.host, port });
+  }
+
+  #inspect(except?: Drive): Promise<readonly Inspection[]> {
+    return Promise.all(this.#drives.filter((drive) => drive !== except).map((drive) => drive.inspect()));
   }
 
   /** Updates the manifest on every usable drive, and starts the nodes that are due. */
   async #reconcile(inspections: readonly Inspection[], ports: PublicPorts): Promise<void> {
     const { decisions, manifest: planned } = planDrives(this.#settings, inspections, this.#manifest);
-    const manifest = planned !== null && this.#seed !== null ? recordSeed(planned, this.#seed) : planned;
+    const seeded = planned !== null && this.#seed !== null ? recordSeed(planned, this.#seed) : planned;
+    const manifest = seeded && recordOffline(seeded, this.#listOffline());
     this.#manifest = manifest !== null && this.#hasMember ? markBootstrapped(manifest) : manifest;
     this.#secret = this.#findLocalSecret(inspections, decisions);
     const shared = findSharedDevices(inspections.filter((_, index) => decisions[index]?.kind === 'run'));
@@ -283,9 +401,9 @@ export class Supervisor implements EnrollingDrives {
     const { directory, isDue } = drive;
     const manifest = this.#manifest;
     const block = (reason: string): void => {
-      const port = manifest?.nodes.find((node) => node.directory === directory)?.port;
-      if (isDue) drive.block(reason, port === undefined ? null : formatAddress({ host: this.#settings.host, port }));
+      if (isDue) drive.block(reason, this.#getMemberName(drive));
     };
+    if (drive.state === 'offline') return drive.setName(this.#getMemberName(drive));
     if (decision?.kind === 'blocked') return block(decision.reason);
     if (decision === undefined || manifest === null || inspection?.kind !== 'readable') return;
     const { directoryId } = inspection;

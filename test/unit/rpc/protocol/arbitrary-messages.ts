@@ -6,6 +6,7 @@
  * (confirms replication before cleanup), `erase` (tombstone purge), `missed` (hinted handoff) and `accusers`
  * (nodes that suspect a member).
  */
+import { SERVICE_STATES } from '../../../../src/common/domain/drive-control.ts';
 import { fc } from '../../../support/property-testing.ts';
 import { SPACE_LEVELS } from '../../../../src/common/domain/space-level.ts';
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
@@ -493,6 +494,30 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   }),
   'download-lease': fc.record({ kind: literal('download-lease'), name, uploadId: name }),
   'download-lease-reply': fc.record({ kind: literal('download-lease-reply'), isLeased: fc.boolean() }),
+  'drive-control': fc.record({
+    kind: literal('drive-control'),
+    action: fc.constantFrom('find', 'offline', 'online', 'replace'),
+    drive: name,
+  }),
+  'drive-control-reply': fc.record({
+    kind: literal('drive-control-reply'),
+    isSupervised: fc.boolean(),
+    drive: fc.option(
+      fc.record({
+        path: name,
+        member: fc.constantFrom('a:7400', null),
+        state: fc.constantFrom(...SERVICE_STATES),
+      }),
+      { nil: null },
+    ),
+  }),
+  'drive-claim': fc.record({
+    kind: literal('drive-claim'),
+    action: fc.constantFrom('claim', 'release', 'clear'),
+    member: literal('a:7400'),
+    commandId: literal('0123456789abcdef'),
+  }),
+  'drive-claim-reply': fc.record({ kind: literal('drive-claim-reply'), members: fc.subarray(['a:7400', 'b:7401']) }),
   'unused-space': fc.record({ kind: literal('unused-space') }),
   'unused-space-reply': fc.record({
     kind: literal('unused-space-reply'),
