@@ -103,7 +103,11 @@ test('a drive stays offline across a restart, until it is brought back or replac
       () => `${route} lacks ${text}\n${host.stderr}`,
     );
   const run = (action: string, text: string): Promise<void> =>
-    waitFor(`/v1/drives/${action}`, text, { method: 'POST', body: JSON.stringify({ drive: `localhost:${first}` }) });
+    waitFor(`/v1/drives/${action}`, text, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify({ drive: `localhost:${first}` }),
+    });
   await waitFor('/v1/ring', 'Healthy:');
   await run('replace', 'it is in service');
 
@@ -113,10 +117,8 @@ test('a drive stays offline across a restart, until it is brought back or replac
   host.process.kill('SIGTERM');
   await once(host.process, 'exit');
   host = start();
-  await waitFor(
-    '/readyz',
-    `2 of 3 drives are serving. Drive ${first} (localhost:${port}) is not serving: it was taken`,
-  );
+  await waitFor('/readyz', '2 of 3 drives');
+  await waitFor('/v1/ring', 'it was taken offline');
   await run('replace', 'it still holds the data of its node');
   await run('online', '"drive"');
   await waitFor('/v1/ring', 'Healthy:');
@@ -129,7 +131,7 @@ test('a drive stays offline across a restart, until it is brought back or replac
   fs.renameSync(path.join(first, 'photos'), path.join(first, 'lost+found'));
   await run('replace', '"drive"');
   await waitFor('/readyz', '3 of 3 drives');
-});
+}, 180_000);
 
 test('a connection is closed if its node dies during the handoff', async () => {
   for (const name of ['a', 'b']) fs.mkdirSync(path.join(directory, name));

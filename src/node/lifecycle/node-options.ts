@@ -6,7 +6,6 @@ import type { NodeActivity } from '../../common/domain/activity.ts';
 import type { ChangeReader } from '../../common/domain/change-feed.ts';
 import type { DownloadCheck } from '../../common/ports/download-probe.ts';
 import type { WeightPolicy } from '../../common/domain/topology.ts';
-import type { WeightSetting } from '../../common/domain/topology.ts';
 import type { DriveControl } from '../../common/domain/drive-control.ts';
 import type { ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';

@@ -10,19 +10,19 @@ const drive = field.struct({ path, member: field.optional(field.address), state:
 
 export const DRIVE_MESSAGES = defineMessages({
   'drive-control': {
-    type: 0xcc,
+    type: 0xc4,
     minVersion: 11,
     channel: 'data',
     replies: ['drive-control-reply'],
     fields: { action: field.oneOf(['find', ...DRIVE_ACTIONS]), drive: path },
   },
   'drive-control-reply': {
-    type: 0xcd,
+    type: 0xc5,
     minVersion: 11,
     fields: { isSupervised: field.bool, drive: field.optional(drive) },
   },
   'drive-claim': {
-    type: 0xce,
+    type: 0xc6,
     minVersion: 11,
     channel: 'data',
     replies: ['drive-claim-reply'],
@@ -30,7 +30,7 @@ export const DRIVE_MESSAGES = defineMessages({
     fields: { action: field.oneOf(['claim', 'release', 'clear']), member: field.address, commandId: field.hex(8) },
   },
   'drive-claim-reply': {
-    type: 0xcf,
+    type: 0xc7,
     minVersion: 11,
     fields: { members: field.list(field.address, MAX_DRIVE_CLAIMS, 2) },
   },
