@@ -74,6 +74,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       [...JEST, 'observability/rules.slow', 'node-loss.slow', 'memory-attacks.slow', 'full-cluster.slow'],
       [...JEST, 'cluster/authentication.slow', 'histories/real-processes.slow', 'slot-map.slow'],
       [...JEST, 'must-fail/domain-rules.slow'],
+      [...JEST, 'layout/many-drives.slow'],
       [...JEST, 'misconfigured-node.release', 'tool-arguments.release'],
       [...JEST, 'object-write-cost.release', 'multipart-availability.release', 'dashboards-on-prometheus.release'],
       [...JEST, '--runInBand', 'clients/s3.clients', 'console/console.browser'],

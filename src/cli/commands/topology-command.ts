@@ -30,6 +30,7 @@ interface ChangeOptions {
 }
 
 const POLL_INTERVAL_MS = 1000;
+const ALREADY_BALANCED = 'The cluster is as balanced as its hosts and zones allow.';
 const namesSchema = z.object({ members: z.array(z.object({ name: z.string() })) });
 const settledSchema = ringSchema.pick({ epoch: true, isSettled: true });
 const codeSchema = ringSchema
@@ -43,7 +44,7 @@ const transfersSchema = z.object({
 export function registerTopologyCommands(program: Command, context: CommandContext): void {
   const topology = program
     .command('topology')
-    .description('change the replication factor, the erasure code or the node weights');
+    .description('change the replication factor, the erasure code or the node weights, or rebalance');
   const addCommand = (name: string, description: string): Command =>
     topology
       .command(name)
@@ -79,6 +80,9 @@ export function registerTopologyCommands(program: Command, context: CommandConte
     .action(async (assignments: string[], options: ChangeOptions) =>
       change(context, { weights: await resolveWeights(context, assignments, options) }, options),
     );
+  addCommand('rebalance', 'move data from the fullest drives to the emptiest').action((options: ChangeOptions) =>
+    change(context, { rebalance: true }, options),
+  );
 }
 
 function parseCodeArgument(text: string): string {
@@ -130,7 +134,8 @@ async function change(
   const result = await new NodeClient(context).call(ChangeTopology, { body });
   const isUnconfirmed = result.needsConfirmation === true && acceptFewerReplicas !== true;
   const advice = isUnconfirmed ? ['To apply this change, add --accept-fewer-replicas.'] : [];
-  printResult(context, result, [...formatResult(result), ...advice]);
+  const isBalanced = values.rebalance === true && result.outcome === 'unchanged';
+  printResult(context, result, isBalanced ? [ALREADY_BALANCED] : [...formatResult(result), ...advice]);
   if (result.outcome === 'previewed' || dryRun === true || wait === 0) return;
   const isConversion = values.code !== undefined || result.conversion !== undefined;
   await followChange(context, result, isConversion, wait).catch((error: unknown) => {

@@ -1,15 +1,17 @@
 /**
  * Builds a new cluster's first layout (the assignment of token ranges to nodes). Unlike later layouts, it is not chosen
- * by Paxos; see protocol#bootstrap. Tokens are allocated in member order, so the ring is the same as if the nodes had
- * joined one by one.
+ * by Paxos; see protocol#bootstrap. Tokens are allocated one member at a time, as if the nodes had joined one by one,
+ * and then balanced if that is not enough.
  */
 import { getCodeVersion, getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { PROTOCOL_VERSIONS, SIZE_WEIGHTS_VERSION } from '../../common/domain/protocol-versions.ts';
-import { allocateTokens, isWeighted, type TokenAllocationOptions } from '../ring/token-allocation.ts';
-import { balanceTokens } from '../ring/token-balancing.ts';
-import { computeInitialRanges } from './layout-ranges.ts';
+import { runToEnd, type Steps } from '../../common/domain/steps.ts';
+import { getMachineKey } from '../ring/failure-domains.ts';
+import { allocateTokensInSteps, isWeighted, type TokenAllocationOptions } from '../ring/token-allocation.ts';
+import { balanceTokens, needsBalancing } from '../ring/token-balancing.ts';
+import { computeInitialRangesInSteps } from './layout-ranges.ts';
 import { chooseInitialVoters } from './voter-selection.ts';
 
 /** A node that has requested to join. */
@@ -35,15 +37,30 @@ export interface InitialLayoutOptions extends BootstrapRingOptions, Pick<Layout,
   readonly members: readonly JoiningNode[];
 }
 
+/** More candidates take longer than the balancing that they save. */
+const CANDIDATES_BEFORE_BALANCING = 3;
+
+/** The blocking form of `createInitialLayoutInSteps`. */
 export function createInitialLayout(requested: InitialLayoutOptions): Layout {
+  return runToEnd(createInitialLayoutInSteps(requested));
+}
+
+export function* createInitialLayoutInSteps(requested: InitialLayoutOptions): Steps<Layout> {
   const { code, isWeightedBySize } = requested;
   const minVersion = Math.max(getCodeVersion(code), isWeightedBySize ? SIZE_WEIGHTS_VERSION : 0);
   const options = code === undefined ? requested : { ...requested, replicas: getCodeWidth(code) };
   const { clusterId, keyBits, replicas, tokensPerNode, candidatesPerToken } = options;
   const joined: LayoutMember[] = [];
-  for (const joiningNode of options.members)
-    joined.push({ ...joiningNode, tokens: allocateTokens(joiningNode, joined, options), state: 'member' });
-  const members = isWeighted(joined, options) ? balanceTokens(joined, options) : joined.sort(compareByNodeId);
+  const isBalanced = needsBalancing(options.members, options);
+  const allocation = isBalanced ? { ...options, candidatesPerToken: CANDIDATES_BEFORE_BALANCING } : options;
+  for (const joiningNode of isBalanced ? interleaveDomains(options.members) : options.members)
+    joined.push({
+      ...joiningNode,
+      tokens: yield* allocateTokensInSteps(joiningNode, joined, allocation),
+      state: 'member',
+    });
+  const members =
+    isBalanced || isWeighted(joined, options) ? yield* balanceTokens(joined, options) : joined.sort(compareByNodeId);
   return {
     clusterId,
     epoch: 1,
@@ -57,9 +74,19 @@ export function createInitialLayout(requested: InitialLayoutOptions): Layout {
     members,
     voters: chooseInitialVoters(members, replicas),
     phase: 'stable',
-    ranges: computeInitialRanges(members, options),
+    ranges: yield* computeInitialRangesInSteps(members, options),
     recoveries: [],
   };
+}
+
+/** Orders the nodes round-robin over zones and machines, so that each prefix is spread like the whole cluster. */
+function interleaveDomains(nodes: readonly JoiningNode[]): JoiningNode[] {
+  const interleave = (list: readonly JoiningNode[], getDomain: (node: JoiningNode) => string): JoiningNode[] =>
+    [...Map.groupBy(list, getDomain).values()]
+      .flatMap((domain) => domain.map((node, i) => ({ node, rank: i / domain.length })))
+      .sort((a, b) => a.rank - b.rank)
+      .map(({ node }) => node);
+  return interleave(interleave(nodes, getMachineKey), ({ zone }) => zone);
 }
 
 export function compareByNodeId(a: { readonly nodeId: NodeId }, b: { readonly nodeId: NodeId }): number {

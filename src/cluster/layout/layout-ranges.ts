@@ -15,11 +15,15 @@ import type { Layout, LayoutRange, LayoutMember } from '../../common/domain/layo
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
+import { runToEnd, type Steps } from '../../common/domain/steps.ts';
 import { findReplicaSets, type ReplicaSets } from '../ring/placement.ts';
 import { buildPreferenceList } from '../ring/preference-list.ts';
 import { buildSystemReplicas, getSystemRange } from '../ring/system-range.ts';
 import { buildTokenRing } from '../ring/token-ring.ts';
 import { chooseCodedReplicas, inheritSlots, listSlotHolders, numberSlots } from './slots.ts';
+
+/** Estimated CPU time to compute one replica of one range. */
+const MICROSECONDS_PER_REPLICA = 2;
 
 /** The placement that a set of members should have. */
 interface WantedPlacement {
@@ -36,14 +40,14 @@ interface WantedPlacement {
  * @param members - The members that hold data after the rebalance.
  * @param persistedEpochs - The highest epoch that each node has reported as persisted.
  */
-export function computeTransitionalRanges(
+export function* computeTransitionalRanges(
   current: Layout,
   members: readonly LayoutMember[],
   persistedEpochs: ReadonlyMap<NodeId, Epoch>,
   rules: Pick<Rules, 'inheritSlot'> = ALL_RULES,
-): LayoutRange[] {
+): Steps<LayoutRange[]> {
   const wanted = computeNextPlacement(members, current);
-  return buildRanges(
+  return yield* buildRanges(
     current,
     [...wanted.boundaries, ...listRangeEnds(current)],
     (end) => ({ old: findReplicaSets(current, end).old, new: wanted.getReplicas(end) }),
@@ -57,7 +61,7 @@ export function computeStableRanges(
   current: Layout,
   keptSet: 'old' | 'new',
   persistedEpochs: ReadonlyMap<NodeId, Epoch>,
-): LayoutRange[] {
+): Steps<LayoutRange[]> {
   const getSets = (end: Position): Pick<LayoutRange, 'old' | 'new'> => {
     const replicas = findReplicaSets(current, end)[keptSet];
     return { old: replicas, new: replicas };
@@ -70,7 +74,7 @@ export function computeCommittedRanges(
   current: Layout,
   committed: ReadonlySet<Position>,
   persistedEpochs: ReadonlyMap<NodeId, Epoch>,
-): LayoutRange[] {
+): Steps<LayoutRange[]> {
   const getSets = (end: Position): Pick<LayoutRange, 'old' | 'new'> => {
     const sets = findReplicaSets(current, end);
     return { old: committed.has(end) ? sets.new : sets.old, new: sets.new };
@@ -102,28 +106,26 @@ export function isPlacedAsWanted(layout: Layout): boolean {
  *
  * @param boundaries - The current range ends, plus every position at which the replica sets change.
  */
-export function buildRanges(
+export function* buildRanges(
   current: Layout,
   boundaries: readonly Position[],
   getSets: (end: Position) => Pick<LayoutRange, 'old' | 'new'>,
   persistedEpochs: ReadonlyMap<NodeId, Epoch>,
   { inheritSlot }: Pick<Rules, 'inheritSlot'> = ALL_RULES,
-): LayoutRange[] {
+): Steps<LayoutRange[]> {
   const getReplicaStartEpochs = createStartEpochLookup(current);
-  return mergeAdjacentRanges(
-    sortUnique(boundaries).map((end): LayoutRange => {
-      const sets = getSets(end);
-      const currentReplicas = new Set(findReplicaSets(current, end).all);
-      const replicaStartEpochs = new Map<NodeId, Epoch>();
-      for (const nodeId of new Set([...sets.old, ...sets.new])) {
-        const startEpoch = currentReplicas.has(nodeId)
-          ? (getReplicaStartEpochs(end).get(nodeId) ?? 0)
-          : current.epoch + 1;
-        if (startEpoch > (persistedEpochs.get(nodeId) ?? 0)) replicaStartEpochs.set(nodeId, startEpoch);
-      }
-      return withSlots({ end, ...sets, replicaStartEpochs }, current, inheritSlot);
-    }),
-  );
+  return yield* mapBoundaries(boundaries, (end): LayoutRange => {
+    const sets = getSets(end);
+    const currentReplicas = new Set(findReplicaSets(current, end).all);
+    const replicaStartEpochs = new Map<NodeId, Epoch>();
+    for (const nodeId of new Set([...sets.old, ...sets.new])) {
+      const startEpoch = currentReplicas.has(nodeId)
+        ? (getReplicaStartEpochs(end).get(nodeId) ?? 0)
+        : current.epoch + 1;
+      if (startEpoch > (persistedEpochs.get(nodeId) ?? 0)) replicaStartEpochs.set(nodeId, startEpoch);
+    }
+    return withSlots({ end, ...sets, replicaStartEpochs }, current, inheritSlot);
+  });
 }
 
 /**
@@ -189,19 +191,34 @@ function chooseRestoredReplicas(
   return wanted.some((nodeId) => present.includes(nodeId)) ? wanted : [...wanted, ...present];
 }
 
+/** The blocking form of `computeInitialRangesInSteps`. */
+export function computeInitialRanges(...input: Parameters<typeof computeInitialRangesInSteps>): LayoutRange[] {
+  return runToEnd(computeInitialRangesInSteps(...input));
+}
+
 /** Computes the ranges of the initial layout. */
-export function computeInitialRanges(
+export function* computeInitialRangesInSteps(
   members: readonly LayoutMember[],
   options: Pick<Layout, 'replicas' | 'keyBits' | 'code'>,
-): LayoutRange[] {
+): Steps<LayoutRange[]> {
   const { boundaries, getReplicas } = computeWantedPlacement(members, options);
-  return mergeAdjacentRanges(
-    sortUnique(boundaries).map((end) => {
-      const replicaSet = getReplicas(end);
-      const slots = options.code && { slots: numberSlots(replicaSet) };
-      return { end, old: replicaSet, new: replicaSet, replicaStartEpochs: new Map(), ...slots };
-    }),
-  );
+  return yield* mapBoundaries(boundaries, (end) => {
+    const replicaSet = getReplicas(end);
+    const slots = options.code && { slots: numberSlots(replicaSet) };
+    return { end, old: replicaSet, new: replicaSet, replicaStartEpochs: new Map(), ...slots };
+  });
+}
+
+/** Builds the range that ends at each boundary, and merges those that are equal. */
+function* mapBoundaries(boundaries: readonly Position[], build: (end: Position) => LayoutRange): Steps<LayoutRange[]> {
+  const ranges: LayoutRange[] = [];
+  yield boundaries.length;
+  for (const end of sortUnique(boundaries)) {
+    const range = build(end);
+    ranges.push(range);
+    yield MICROSECONDS_PER_REPLICA * range.new.length;
+  }
+  return mergeAdjacentRanges(ranges);
 }
 
 /** Adds the slots to a range of the layout that follows `current`, if that is coded. */
@@ -257,7 +274,8 @@ function mergeAdjacentRanges(ranges: readonly LayoutRange[]): LayoutRange[] {
   return merged.length > 0 ? merged : ranges.slice(-1);
 }
 
-function isEqualRange(a: LayoutRange, b: LayoutRange): boolean {
+/** Compares everything but the ends. */
+export function isEqualRange(a: LayoutRange, b: LayoutRange): boolean {
   return (
     isEqualList(a.old, b.old) &&
     isEqualList(a.new, b.new) &&

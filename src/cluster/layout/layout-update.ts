@@ -1,5 +1,5 @@
 /**
- * Changes the replication factor, the erasure code, the minimum version and the attributes of members.
+ * Changes the replication factor, the erasure code, the minimum version, and the attributes and tokens of members.
  *
  * An update produces a stable layout with the same token ranges, so it moves no data and needs only the voters. If the
  * ranges then differ from the wanted placement, the leader starts an ordinary rebalance (next-layout.ts). An aborted
@@ -13,8 +13,8 @@ import { formatCode, getCodeVersion, getCodeWidth, type ErasureCode } from '../.
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { getMinVersion, SIZE_WEIGHTS_VERSION } from '../../common/domain/protocol-versions.ts';
-import { isWeighted } from '../ring/token-allocation.ts';
-import { balanceTokens } from '../ring/token-balancing.ts';
+import { runToEnd, type Steps } from '../../common/domain/steps.ts';
+import { balanceTokens, hasUnequalWeights, needsBalancing } from '../ring/token-balancing.ts';
 import { inheritRecoveries } from './lineage.ts';
 import { numberSlots } from './slots.ts';
 
@@ -32,6 +32,8 @@ export interface LayoutUpdate {
   /** Whether joining nodes are weighted by size from now on. Request it together with `weights`, and without `code`. */
   readonly isWeightedBySize?: boolean | undefined;
   readonly locations: readonly (MemberLocation & { readonly nodeId: NodeId })[];
+  /** Evens out the members' shares. Request it on its own, because its message carries nothing else. */
+  readonly rebalances?: true;
   /** Starts a new epoch even if nothing changes. Not sent to other voters, so only a voter can request it. */
   readonly isForced?: true;
 }
@@ -73,6 +75,7 @@ export function mergeUpdates(earlier: LayoutUpdate, later: LayoutUpdate): Layout
     ...(isWeightedBySize !== undefined && { isWeightedBySize }),
     weights: keepLatest([...earlier.weights, ...later.weights]),
     locations: keepLatest([...earlier.locations, ...later.locations]),
+    ...((earlier.rebalances ?? later.rebalances) && { rebalances: true }),
     ...((earlier.isForced ?? later.isForced) && { isForced: true }),
   };
 }
@@ -100,6 +103,7 @@ export function findUnappliedUpdate(layout: Layout, update: LayoutUpdate): Layou
     weights,
     locations,
   };
+  if (update.rebalances) return { ...unapplied, rebalances: true, ...(update.isForced && { isForced: true }) };
   if (update.isForced) return { ...unapplied, isForced: true };
   if (raisesVersion || changesWeighting) return unapplied;
   return replicas === null && code === undefined && weights.length + locations.length === 0 ? null : unapplied;
@@ -138,8 +142,19 @@ function withCode(layout: Layout, code: ErasureCode | undefined): Layout {
   return { ...layout, code, ranges };
 }
 
-/** Returns the layout that follows the stable layout `layout`, or null if the update changes nothing. */
+/** Whether the layouts have the same members with the same tokens. */
+export function hasSameTokens(a: Layout, b: Layout): boolean {
+  const listTokens = ({ members }: Layout): unknown => members.map(({ nodeId, tokens }) => [nodeId, tokens]);
+  return isDeepStrictEqual(listTokens(a), listTokens(b));
+}
+
+/** The blocking form of `applyUpdateInSteps`. */
 export function applyUpdate(layout: Layout, requested: LayoutUpdate): Layout | null {
+  return runToEnd(applyUpdateInSteps(layout, requested));
+}
+
+/** Returns the layout that follows the stable layout `layout`, or null if the update changes nothing. */
+export function* applyUpdateInSteps(layout: Layout, requested: LayoutUpdate): Steps<Layout | null> {
   const update = findUnappliedUpdate(layout, requested);
   if (update === null) return null;
   const members = layout.members.map((member) => ({
@@ -162,6 +177,10 @@ export function applyUpdate(layout: Layout, requested: LayoutUpdate): Layout | n
     ({ zone, machine }, i) => zone !== layout.members[i]?.zone || machine !== layout.members[i].machine,
   );
   const affectsLoad = hasNewDomain || update.replicas !== null || update.weights.length > 0;
-  const isOrWasWeighted = isWeighted(members, next) || isWeighted(layout.members, layout);
-  return affectsLoad && isOrWasWeighted ? { ...next, members: balanceTokens(members, next) } : next;
+  const isOrWasWeighted = hasUnequalWeights(members) || hasUnequalWeights(layout.members);
+  const isUneven = (affectsLoad && isOrWasWeighted) || (update.replicas !== null && needsBalancing(members, next));
+  if (!isUneven && !update.rebalances) return next;
+  const balanced = { ...next, members: yield* balanceTokens(members, next) };
+  const { rebalances: _, ...rest } = update;
+  return hasSameTokens(layout, balanced) && findUnappliedUpdate(layout, rest) === null ? null : balanced;
 }

@@ -34,6 +34,7 @@ import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
 import { isMajority } from '../../common/domain/quorum.ts';
+import { runToEnd, type Steps } from '../../common/domain/steps.ts';
 import {
   findMember,
   findReplicaSets,
@@ -42,8 +43,8 @@ import {
   isShardRecipient,
   type ReplicaSets,
 } from '../ring/placement.ts';
-import { allocateTokens, isWeighted } from '../ring/token-allocation.ts';
-import { balanceTokens } from '../ring/token-balancing.ts';
+import { allocateTokensInSteps } from '../ring/token-allocation.ts';
+import { balanceTokens, hasUnequalWeights, needsBalancing } from '../ring/token-balancing.ts';
 import { isRecoveryLayout } from './lineage.ts';
 import { compareByNodeId, type JoiningNode } from './initial-layout.ts';
 import {
@@ -52,7 +53,7 @@ import {
   computeTransitionalRanges,
   isPlacedAsWanted,
 } from './layout-ranges.ts';
-import { applyUpdate, type LayoutUpdate } from './layout-update.ts';
+import { applyUpdateInSteps, type LayoutUpdate } from './layout-update.ts';
 import { chooseVoters, hasWantedVoters } from './voter-selection.ts';
 
 export interface LayoutPlanInput {
@@ -99,16 +100,21 @@ export interface NextLayoutOptions {
  */
 export type RebalanceProgress = 'waiting' | 'quorum' | 'complete';
 
+/** The blocking form of `planNextLayoutInSteps`. */
+export function planNextLayout(...input: Parameters<typeof planNextLayoutInSteps>): Layout | null {
+  return runToEnd(planNextLayoutInSteps(...input));
+}
+
 /** Returns the layout to propose for the next epoch, or null if there is nothing to propose. */
-export function planNextLayout(
+export function* planNextLayoutInSteps(
   layout: Layout,
   input: LayoutPlanInput,
   options: NextLayoutOptions,
   rules: Rules = ALL_RULES,
-): Layout | null {
-  if (layout.phase === 'moving') return planRebalanceEnd(layout, input, options, rules);
-  const updated = input.update ? applyUpdate(layout, input.update) : null;
-  return updated ?? planRebalanceStart(layout, input, rules) ?? planVoterChange(layout, input);
+): Steps<Layout | null> {
+  if (layout.phase === 'moving') return yield* planRebalanceEnd(layout, input, options, rules);
+  const updated = input.update ? yield* applyUpdateInSteps(layout, input.update) : null;
+  return updated ?? (yield* planRebalanceStart(layout, input, rules)) ?? planVoterChange(layout, input);
 }
 
 /** Whether the layout is stable and neither its replica sets nor its voters need to change. */
@@ -212,10 +218,10 @@ function needsFullMember(
 }
 
 /** Returns the transitional layout that would remove these members, after the abort of any running rebalance. */
-export function previewRemoval(layout: Layout, removals: readonly NodeId[]): Layout | null {
+export function* previewRemoval(layout: Layout, removals: readonly NodeId[]): Steps<Layout | null> {
   const reportedEpochs = new Map<NodeId, Epoch>();
-  const stable = layout.phase === 'stable' ? layout : abort(layout, reportedEpochs);
-  return buildTransitionalLayout(
+  const stable = layout.phase === 'stable' ? layout : yield* abort(layout, reportedEpochs);
+  return yield* buildTransitionalLayout(
     stable,
     { joins: [], leaves: [], removals },
     { live: new Set(), reportedEpochs },
@@ -241,7 +247,7 @@ interface Changes {
   readonly removals: readonly NodeId[];
 }
 
-function planRebalanceStart(layout: Layout, input: LayoutPlanInput, rules: Rules): Layout | null {
+function* planRebalanceStart(layout: Layout, input: LayoutPlanInput, rules: Rules): Steps<Layout | null> {
   const { live } = input;
   const isMember = (nodeId: NodeId): boolean => layout.members.some((member) => member.nodeId === nodeId);
   const joins = input.joins.filter(
@@ -265,7 +271,7 @@ function planRebalanceStart(layout: Layout, input: LayoutPlanInput, rules: Rules
     if (isMember(nodeId)) candidates.push({ joins: [], leaves: [nodeId], removals: [] });
   if (!isPlacedAsWanted(layout)) candidates.push({ joins: [], leaves: [], removals: [] });
   for (const changes of candidates) {
-    const moving = buildTransitionalLayout(layout, changes, input, rules);
+    const moving = yield* buildTransitionalLayout(layout, changes, input, rules);
     if (moving === null) continue;
     // A coded cluster ignores forcing, because a smaller replica set cannot hold all shards.
     const isForced = [...changes.leaves, ...changes.removals].every(
@@ -295,12 +301,12 @@ function countRemainingMembers({ members }: Layout): number {
   return members.filter(({ state }) => state === 'member' || state === 'joining').length;
 }
 
-function buildTransitionalLayout(
+function* buildTransitionalLayout(
   layout: Layout,
   changes: Changes,
   { live, reportedEpochs }: Pick<LayoutPlanInput, 'live' | 'reportedEpochs'>,
   rules: Rules,
-): Layout | null {
+): Steps<Layout | null> {
   const joining: LayoutMember[] = [];
   let remaining = layout.members.filter(
     ({ nodeId }) => !changes.leaves.includes(nodeId) && !changes.removals.includes(nodeId),
@@ -308,12 +314,13 @@ function buildTransitionalLayout(
   for (const joiningNode of changes.joins) {
     const replacedMember = layout.members.find((member) => member.name === joiningNode.name);
     remaining = remaining.filter((member) => member !== replacedMember);
-    const tokens = replacedMember?.tokens ?? allocateTokensCached(joiningNode, [...remaining, ...joining], layout);
+    const tokens =
+      replacedMember?.tokens ?? (yield* allocateTokensCached(joiningNode, [...remaining, ...joining], layout));
     const { weight } = layout.isWeightedBySize ? joiningNode : (replacedMember ?? joiningNode);
     joining.push({ ...joiningNode, tokens, weight, state: 'joining' });
   }
   if (remaining.length + joining.length === 0) return null;
-  const after = balanceTokensCached([...remaining, ...joining], layout);
+  const after = yield* balanceTokensCached([...remaining, ...joining], layout);
   const isReplaced = ({ name }: LayoutMember): boolean => joining.some((member) => member.name === name);
   // A member that is down hands nothing over, so a damaged item must not wait for its reply.
   const isGone = ({ nodeId }: LayoutMember): boolean => changes.removals.includes(nodeId) || !live.has(nodeId);
@@ -325,7 +332,7 @@ function buildTransitionalLayout(
     epoch: layout.epoch + 1,
     phase: 'moving',
     members: [...after, ...departing].sort(compareByNodeId),
-    ranges: computeTransitionalRanges(layout, after, reportedEpochs, rules),
+    ranges: yield* computeTransitionalRanges(layout, after, reportedEpochs, rules),
   };
 }
 
@@ -333,46 +340,51 @@ function buildTransitionalLayout(
 const tokenCache = new WeakMap<Layout, Map<string, readonly Position[]>>();
 const MAX_CACHED_ALLOCATIONS = 100;
 
-function allocateTokensCached(
+function* allocateTokensCached(
   joiningNode: JoiningNode,
   current: readonly LayoutMember[],
   layout: Layout,
-): readonly Position[] {
+): Steps<readonly Position[]> {
   const cache = tokenCache.get(layout) ?? new Map<string, readonly Position[]>();
   tokenCache.set(layout, cache);
   const key = JSON.stringify([joiningNode, current.map(({ nodeId }) => nodeId)]);
   const cached = cache.get(key);
   if (cached !== undefined) return cached;
   if (cache.size >= MAX_CACHED_ALLOCATIONS) cache.clear();
-  const tokens = allocateTokens(joiningNode, current, layout);
+  const tokens = yield* allocateTokensInSteps(joiningNode, current, layout);
   cache.set(key, tokens);
   return tokens;
 }
 
 const balancedCache = new WeakMap<Layout, Map<string, readonly LayoutMember[]>>();
 
-/** Restores the balance of a weighted cluster whose names or weights change. An equal replacement changes neither. */
-function balanceTokensCached(members: readonly LayoutMember[], layout: Layout): readonly LayoutMember[] {
+/**
+ * Restores the balance of a cluster that gains a name, or of a weighted one whose names or weights change. An equal
+ * replacement moves only its own data. So does a removal among equal weights, to restore redundancy soon.
+ */
+function* balanceTokensCached(members: readonly LayoutMember[], layout: Layout): Steps<readonly LayoutMember[]> {
   const names = new Map(layout.members.map(({ name, weight }) => [name, weight]));
   const isUnchanged = members.length === names.size && members.every(({ name, weight }) => names.get(name) === weight);
-  if (isUnchanged || !isWeighted(members, layout)) return members;
+  const isWeighted = hasUnequalWeights(members) || hasUnequalWeights(layout.members);
+  const hasNewName = members.some(({ name }) => !names.has(name));
+  if (isUnchanged || !(isWeighted || (hasNewName && needsBalancing(members, layout)))) return members;
   const cache = balancedCache.get(layout) ?? new Map<string, readonly LayoutMember[]>();
   balancedCache.set(layout, cache);
   if (cache.size >= MAX_CACHED_ALLOCATIONS) cache.clear();
   const key = JSON.stringify(members.map(({ tokens: _, ...member }) => member));
-  const balanced = cache.get(key) ?? balanceTokens(members, layout);
+  const balanced = cache.get(key) ?? (yield* balanceTokens(members, layout));
   cache.set(key, balanced);
   return balanced;
 }
 
 // ----------------------------------------------------------------------------------------------- moving -> stable
 
-function planRebalanceEnd(
+function* planRebalanceEnd(
   layout: Layout,
   input: LayoutPlanInput,
   options: NextLayoutOptions,
   rules: Rules,
-): Layout | null {
+): Steps<Layout | null> {
   const progress = getRebalanceProgress(layout, input, rules);
   // A joining node that has not persisted the transitional layout may have died after sending its join request, so
   // do not promote it to a member yet.
@@ -386,20 +398,22 @@ function planRebalanceEnd(
     const after = layout.members.filter((member) => member.state !== 'leaving' && member.state !== 'lost');
     const voters = chooseVoters(layout, after, input.live, input.reportedEpochs);
     if (voters !== null)
-      return buildStableLayout(layout, after, voters, computeStableRanges(layout, 'new', input.reportedEpochs));
+      return buildStableLayout(layout, after, voters, yield* computeStableRanges(layout, 'new', input.reportedEpochs));
   }
-  const suspended = input.update && hasJoined ? suspendForWeights(layout, input, rules) : null;
-  const updated = suspended && input.update && applyUpdate(suspended, input.update);
+  const suspended = input.update && hasJoined ? yield* suspendForWeights(layout, input, rules) : null;
+  const updated = suspended && input.update && (yield* applyUpdateInSteps(suspended, input.update));
   if (updated) return updated;
   // A disaster recovery cannot be aborted, because the previous layout has no quorum.
   if (input.layoutAgeMs < options.abortAfterMs || isRecoveryLayout(layout)) return null;
-  if (isBlocked(layout, input.live, rules) || isMemberGone(layout, input)) return abort(layout, input.reportedEpochs);
-  const committed = rules.commitRanges && hasJoined && progress === 'waiting' ? planCommit(layout, input, rules) : null;
+  if (isBlocked(layout, input.live, rules) || isMemberGone(layout, input))
+    return yield* abort(layout, input.reportedEpochs);
+  const committed =
+    rules.commitRanges && hasJoined && progress === 'waiting' ? yield* planCommit(layout, input, rules) : null;
   if (committed !== null) return committed;
   // A removed member that has returned brings space back, like a join.
   const hasReturned = layout.members.some(({ nodeId, state }) => state === 'lost' && input.live.has(nodeId));
   return (input.joins.length > 0 || hasReturned) && waitsForSpace(layout, input)
-    ? abort(layout, input.reportedEpochs)
+    ? yield* abort(layout, input.reportedEpochs)
     : null;
 }
 
@@ -410,20 +424,27 @@ function planRebalanceEnd(
  * The fifth member comes with more replicas of the system records, so their range is handed over with it. Until that
  * range has caught up, the result is null. If it cannot be handed over, the joining nodes have to join again.
  */
-export function suspendForWeights(
+export function* suspendForWeights(
   layout: Layout,
   input: Pick<LayoutPlanInput, 'live' | 'caughtUp' | 'full'>,
   rules: Rules = ALL_RULES,
-): Layout | null {
+): Steps<Layout | null> {
   if (isRecoveryLayout(layout) || !needsFullMember(layout, { ...input, caughtUp: new Map() })) return null;
-  const suspend = (moving: Layout): Layout => ({ ...abort(moving, new Map()), epoch: layout.epoch });
   const admitted = { ...layout, members: admitJoining(layout) };
   const system = findReplicaSets(layout, SYSTEM_POSITION);
   const hasJoin = admitted.members.some((member, i) => member !== layout.members[i]);
-  if (!hasJoin || system.new.length <= Math.max(system.old.length, layout.replicas)) return suspend(admitted);
-  if (hasJoiningReplica(admitted.members, system) || needsFullMember(layout, input, [system])) return suspend(layout);
+  if (!hasJoin || system.new.length <= Math.max(system.old.length, layout.replicas)) return yield* suspend(admitted);
+  if (hasJoiningReplica(admitted.members, system) || needsFullMember(layout, input, [system]))
+    return yield* suspend(layout);
   if (!canHandOver(layout, system, input, rules)) return null;
-  return suspend({ ...admitted, ranges: computeCommittedRanges(layout, new Set([system.end]), new Map()) });
+  return yield* suspend({
+    ...admitted,
+    ranges: yield* computeCommittedRanges(layout, new Set([system.end]), new Map()),
+  });
+}
+
+function* suspend(moving: Layout): Steps<Layout> {
+  return { ...(yield* abort(moving, new Map())), epoch: moving.epoch };
 }
 
 /** Whether the range has caught up, so that its rebalance can end before that of the others. */
@@ -443,9 +464,9 @@ function hasJoiningReplica(members: readonly LayoutMember[], sets: ReplicaSets):
   return members.some(({ nodeId, state }) => state === 'joining' && sets.new.includes(nodeId));
 }
 
-function abort(layout: Layout, reportedEpochs: ReadonlyMap<NodeId, Epoch>): Layout {
+function* abort(layout: Layout, reportedEpochs: ReadonlyMap<NodeId, Epoch>): Steps<Layout> {
   const before = layout.members.filter((member) => member.state !== 'joining');
-  return buildStableLayout(layout, before, layout.voters, computeStableRanges(layout, 'old', reportedEpochs));
+  return buildStableLayout(layout, before, layout.voters, yield* computeStableRanges(layout, 'old', reportedEpochs));
 }
 
 /**
@@ -456,7 +477,7 @@ function abort(layout: Layout, reportedEpochs: ReadonlyMap<NodeId, Epoch>): Layo
  * A replacement shares its name with a member, and a change of the replication factor must apply to all ranges at once,
  * so neither is handed over early.
  */
-function planCommit(layout: Layout, input: LayoutPlanInput, rules: Rules): Layout | null {
+function* planCommit(layout: Layout, input: LayoutPlanInput, rules: Rules): Steps<Layout | null> {
   const { full = new Set() } = input;
   const moving = getMovingRanges(layout);
   if (full.size === 0 || moving.some((sets) => sets.end !== SYSTEM_POSITION && sets.old.length !== sets.new.length))
@@ -477,7 +498,7 @@ function planCommit(layout: Layout, input: LayoutPlanInput, rules: Rules): Layou
     !waitsForSpace(layout, input) &&
     needsFullMember(layout, input);
   if (!freesSpace && !admitsJoin) return null;
-  const ranges = computeCommittedRanges(layout, new Set(ready.map(({ end }) => end)), input.reportedEpochs);
+  const ranges = yield* computeCommittedRanges(layout, new Set(ready.map(({ end }) => end)), input.reportedEpochs);
   return { ...layout, epoch: layout.epoch + 1, members, ranges };
 }
 

@@ -23,7 +23,12 @@ import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { isSameAddress } from '../../common/domain/node-address.ts';
 import { SIZE_WEIGHTS_VERSION } from '../../common/domain/protocol-versions.ts';
-import { createInitialLayout } from '../layout/initial-layout.ts';
+import { runSlice, type Steps } from '../../common/domain/steps.ts';
+import {
+  createInitialLayout,
+  createInitialLayoutInSteps,
+  type InitialLayoutOptions,
+} from '../layout/initial-layout.ts';
 import { resolveInitialWeights, type Applicant } from '../layout/weights.ts';
 import type { WhoAreYouReply } from '../../rpc/protocol/message.ts';
 import type { EffectTracker } from './effect-tracker.ts';
@@ -32,6 +37,13 @@ import type { MembershipOptions } from './membership-options.ts';
 export interface BootstrapDeps {
   readonly effectTracker: EffectTracker;
   readonly options: MembershipOptions;
+}
+
+/** The initial layout for one list of nodes. A large cluster needs many slices to compute it. */
+interface InitialPlan {
+  readonly key: string;
+  readonly steps: Steps<Layout>;
+  layout: Layout | null;
 }
 
 export class Bootstrap {
@@ -46,6 +58,7 @@ export class Bootstrap {
   #missingNodes: readonly string[] = [];
   #isAuthorized: boolean;
   #denialReason: string | null = null;
+  #plan: InitialPlan | null = null;
 
   constructor(deps: BootstrapDeps, promisedNodeId: NodeId | null) {
     this.#deps = deps;
@@ -158,7 +171,7 @@ export class Bootstrap {
       });
       return null;
     }
-    return this.createLayout(
+    return this.#planLayout(
       members.map(({ from, zone, machine, weight, weightRequest }) => ({
         nodeId: from.nodeId,
         name: from.name,
@@ -171,12 +184,31 @@ export class Bootstrap {
     );
   }
 
-  /** Builds the initial layout for this node and `others`. */
-  createLayout(others: readonly Applicant[]): Layout {
+  /** Returns null until the plan is complete. Only a later round that finds the same empty nodes may then use it. */
+  #planLayout(others: readonly Applicant[]): Layout | null {
+    const cluster = this.#describeCluster(others);
+    const key = JSON.stringify(cluster);
+    if (this.#plan?.key !== key) {
+      this.#plan = { key, steps: createInitialLayoutInSteps(cluster), layout: null };
+      this.continuePlanning();
+    }
+    return this.#plan.layout;
+  }
+
+  /** Call on every tick. */
+  continuePlanning(): void {
+    if (this.#plan?.layout === null) this.#plan.layout = runSlice(this.#plan.steps)?.value ?? null;
+  }
+
+  createSingleNodeLayout(): Layout {
+    return createInitialLayout(this.#describeCluster([]));
+  }
+
+  #describeCluster(others: readonly Applicant[]): InitialLayoutOptions {
     const { self, zone, machine, weight, ring } = this.#deps.options;
     const clusterId = self.nodeId as string as ClusterId;
     const applicants = [{ ...self, zone, machine, weight, ...this.#getWeightRequest() }, ...others];
-    return createInitialLayout({ ...ring, clusterId, ...resolveInitialWeights(applicants) });
+    return { ...ring, clusterId, ...resolveInitialWeights(applicants) };
   }
 
   /** @param isJoining - Whether this node is about to adopt the layout of an existing cluster. */

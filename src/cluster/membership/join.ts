@@ -177,7 +177,7 @@ export class Join {
       this.#fail('DHT_ERR_CONFLICT', 'this node has promised to follow another bootstrap node');
     else {
       this.#start({ seeds: [], ifAlreadyMember: 'keep-cluster', deadline: null, startedAt: now }, now);
-      this.#adoptInitialLayout(bootstrap.createLayout([]), now);
+      this.#adoptInitialLayout(bootstrap.createSingleNodeLayout(), now);
     }
   }
 

@@ -7,18 +7,22 @@
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Layout, LayoutDelta } from '../../common/domain/layout.ts';
-import { encodeLayouts, tryDecodeLayout } from '../../rpc/protocol/message-fields.ts';
+import { serializeLayout, tryDecodeLayout } from '../../rpc/protocol/message-fields.ts';
 import { compareByNodeId } from '../layout/initial-layout.ts';
+import { isEqualRange } from '../layout/layout-ranges.ts';
 
 /** A range in a delta names its replicas by ID instead of by index, which makes it about this many times larger. */
 const RANGE_SIZE_FACTOR = 3;
+/** With 16 replicas, this many ranges and all members still fit in a frame. */
+const MAX_CHANGED_RANGES = 800;
 
 /** Returns null if the delta would be no smaller than `next`, or cannot express it (a new replication factor). */
 export function computeLayoutDelta(base: Layout, next: Layout): LayoutDelta | null {
-  const members = diffItems(base.members, next.members, ({ nodeId }) => nodeId);
-  const ranges = diffItems(base.ranges, next.ranges, ({ end }) => end);
+  const members = diffItems(base.members, next.members, ({ nodeId }) => nodeId, isDeepStrictEqual);
+  const ranges = diffItems(base.ranges, next.ranges, ({ end }) => end, isEqualRange);
   if (ranges.changed.length * RANGE_SIZE_FACTOR >= next.ranges.length) return null;
-  const sha256 = hash('sha256', encodeLayouts(next), 'hex');
+  if (ranges.changed.length > MAX_CHANGED_RANGES) return null;
+  const sha256 = hash('sha256', serializeLayout(next), 'hex');
   const delta = { sha256, phase: next.phase, voters: next.voters, members, ranges };
   return applyLayoutDelta(base, delta) === null ? null : delta;
 }
@@ -34,7 +38,7 @@ export function applyLayoutDelta(base: Layout, { sha256, phase, voters, members,
     ranges: patchItems(base.ranges, ranges, ({ end }) => end).sort((a, b) => a.end - b.end),
   };
   try {
-    const encoded = encodeLayouts(next);
+    const encoded = serializeLayout(next);
     // Decoding validates the result. A node that persisted an undecodable layout could not restart.
     return hash('sha256', encoded, 'hex') === sha256 ? tryDecodeLayout(encoded) : null;
   } catch (error) {
@@ -53,11 +57,15 @@ function diffItems<Item, Key>(
   before: readonly Item[],
   after: readonly Item[],
   getKey: (item: Item) => Key,
+  isEqual: (a: Item, b: Item) => boolean,
 ): Patch<Item, Key> {
   const previous = new Map(before.map((item) => [getKey(item), item]));
   const keys = new Set(after.map(getKey));
   return {
-    changed: after.filter((item) => !isDeepStrictEqual(item, previous.get(getKey(item)))),
+    changed: after.filter((item) => {
+      const earlier = previous.get(getKey(item));
+      return earlier === undefined || !isEqual(item, earlier);
+    }),
     removed: [...previous.keys()].filter((key) => !keys.has(key)),
   };
 }

@@ -12,7 +12,7 @@
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import { MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { MAX_MEMBERS, MAX_PENDING_JOINS } from '../../common/domain/limits.ts';
 import { getMinVersion } from '../../common/domain/protocol-versions.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -34,11 +34,12 @@ import {
   canSpareMember,
   getRebalanceProgress,
   isSettled,
-  planNextLayout,
+  planNextLayoutInSteps,
   waitsForSpace,
   type LayoutPlanInput,
 } from '../layout/next-layout.ts';
 import { resolveJoinWeights, type Applicant } from '../layout/weights.ts';
+import { runSlice, type Steps } from '../../common/domain/steps.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type {
   CaughtUpRequest,
@@ -50,6 +51,8 @@ import type {
   RequestOf,
 } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
+import { aimsForBalance } from '../ring/token-allocation.ts';
+import { hasDrivesOnHosts } from '../ring/token-balancing.ts';
 import type { LayoutPaxosDriver } from './layout-paxos-driver.ts';
 import type { EffectTracker } from './effect-tracker.ts';
 import type { LayoutState } from './layout-state.ts';
@@ -57,8 +60,6 @@ import type { MemberTable } from './member-table.ts';
 import type { MembershipOptions, MembershipTimes } from './membership-options.ts';
 import { RemovalSpaceCheck } from './removal-space-check.ts';
 
-/** Join requests beyond this limit are not queued, and their senders retry. */
-const MAX_PENDING_JOINS = 100;
 /**
  * Maximum token ranges in one catch-up report, which lists the ranges that a node has finished streaming. The limit
  * keeps a report below half of the maximum RPC frame header size.
@@ -66,6 +67,9 @@ const MAX_PENDING_JOINS = 100;
 const MAX_RANGES_PER_REPORT = 4_000;
 /** Delay before replanning an infeasible change, because planning is expensive. */
 const REPLAN_DELAY_MS = 250;
+
+/** How long after one drive of a new host the next may ask to join, to be part of the same rebalance. */
+const JOIN_BATCH_MS = 2_000;
 
 const NO_NODES: ReadonlySet<NodeId> = new Set();
 
@@ -86,6 +90,7 @@ export interface LayoutLeaderDeps extends Pick<MembershipOptions, 'getDrives'> {
 
 interface PendingJoin {
   readonly joiningNode: Applicant;
+  readonly firstRequestAt: MonotonicMs;
   lastRequestAt: MonotonicMs;
 }
 
@@ -112,6 +117,8 @@ export class LayoutLeader {
   /** When this node takes over if the leader has not completed the pending work. */
   #takeoverAt: MonotonicMs | null = null;
   #nextPlanAt: MonotonicMs | null = null;
+  /** A plan that needs more than one slice. Each tick runs the next. */
+  #planning: Steps<Layout | null> | null = null;
   #nextReportAt: MonotonicMs | null = null;
 
   constructor(deps: LayoutLeaderDeps, caughtUp: ReadonlySet<Position>) {
@@ -158,7 +165,10 @@ export class LayoutLeader {
         'rejected',
         `the cluster has M = ${layout.keyBits} key bits, but the joining node has M = ${request.keyBits}`,
       );
-    if (layout.members.length >= MAX_MEMBERS)
+    const pending = [...this.#joins.values()].map(({ joiningNode }) => joiningNode);
+    // A replacement takes a name that is counted already.
+    const names = new Set([...layout.members, ...pending].map(({ name }) => name));
+    if (names.size >= MAX_MEMBERS && !names.has(request.node.name))
       return buildJoinReply('rejected', `the cluster has reached the limit of ${MAX_MEMBERS} members`);
     const { nodeId, name, advertise } = request.node;
     const { zone, machine, weight, weightRequest } = request;
@@ -167,6 +177,7 @@ export class LayoutLeader {
       if (this.#joins.size >= MAX_PENDING_JOINS) return buildJoinReply('accepted', '');
       this.#joins.set(nodeId, {
         joiningNode: { nodeId, name, advertise, zone, machine, weight, weightRequest },
+        firstRequestAt: now,
         lastRequestAt: now,
       });
       this.#nextPlanAt = now;
@@ -349,6 +360,7 @@ export class LayoutLeader {
     this.#caughtUpSince = null;
     this.#takeoverAt = null;
     this.#nextPlanAt = null;
+    this.#planning = null;
     this.#update = null;
     this.#checkedLeaves.clear();
     // A node that asked to join before the version was raised may not support it. One that does will ask again.
@@ -387,11 +399,18 @@ export class LayoutLeader {
       this.#spaceCheck.tick(layout, [...this.#findRemovalCandidates(layout)], now);
     this.#expirePending(now);
     if (this.#nextReportAt === null || isAtOrAfter(now, this.#nextReportAt)) this.#sendCatchUpReport(now);
-    this.maybePropose(now);
+    this.#plan(now);
   }
 
   /** Proposes the next layout if there is work to do and this node is the leader or has taken over. */
   maybePropose(now: MonotonicMs): void {
+    if (this.#planning === null) this.#plan(now);
+  }
+
+  #plan(now: MonotonicMs): void {
+    // A plan that cannot continue now is dropped, because its input would become outdated.
+    const suspended = this.#planning;
+    this.#planning = null;
     const { paxos, layoutState, rules, self, times } = this.#deps;
     const { layout } = layoutState;
     if (layout === null || !layout.voters.includes(self.nodeId)) return;
@@ -405,15 +424,28 @@ export class LayoutLeader {
     }
     if (layout.phase === 'moving') this.#updateProgress(layout, now);
     else if (!hasPendingVote && this.#awaitsReplacement(now)) return;
+    else if (!hasPendingVote && suspended === null && this.#awaitsDrives(layout, now)) return;
     if (
       !paxos.canPropose(now) ||
       !this.#shouldPropose(layout, now) ||
       (this.#nextPlanAt !== null && !isAtOrAfter(now, this.#nextPlanAt))
     )
       return;
-    const proposal = planNextLayout(layout, this.#buildPlanInput(layout, removals, now), times, rules);
-    if (proposal !== null || hasPendingVote) paxos.propose(proposal, now);
+    const planning =
+      suspended ?? planNextLayoutInSteps(layout, this.#buildPlanInput(layout, removals, now), times, rules);
+    const proposal = runSlice(planning)?.value;
+    if (proposal === undefined) this.#planning = planning;
+    else if (proposal !== null || hasPendingVote) paxos.propose(proposal, now);
     else this.#nextPlanAt = plusMs(now, REPLAN_DELAY_MS);
+  }
+
+  /** Gives the other drives of a new host time to ask. On its own, the first would receive the share of all of them. */
+  #awaitsDrives(layout: Layout, now: MonotonicMs): boolean {
+    const hasRecentJoin = [...this.#joins.values()].some(
+      ({ joiningNode, firstRequestAt }) =>
+        elapsedMs(firstRequestAt, now) < JOIN_BATCH_MS && layout.members.every(({ name }) => name !== joiningNode.name),
+    );
+    return hasRecentJoin && aimsForBalance(layout) && hasDrivesOnHosts(layout.members);
   }
 
   /**
@@ -507,11 +539,16 @@ export class LayoutLeader {
   }
 }
 
-type UpdateRequest = RequestOf<'layout-update' | 'code-update' | 'version-update'>;
+type UpdateRequest = RequestOf<'layout-update' | 'code-update' | 'version-update' | 'rebalance-update'>;
 
-function buildUpdateRequest(epoch: Epoch, { code, minVersion, ...update }: LayoutUpdate): UpdateRequest {
+function buildUpdateRequest(epoch: Epoch, { code, minVersion, rebalances, ...update }: LayoutUpdate): UpdateRequest {
   if (minVersion !== undefined) return { kind: 'version-update', epoch, minVersion };
+  if (rebalances) return { kind: 'rebalance-update', epoch };
   return code ? { kind: 'code-update', epoch, ...update, code } : { kind: 'layout-update', epoch, ...update };
+}
+
+export function toLayoutUpdate(request: UpdateRequest): LayoutUpdate {
+  return { ...EMPTY_UPDATE, ...request, ...(request.kind === 'rebalance-update' && { rebalances: true }) };
 }
 
 function buildJoinReply(state: JoinReply['state'], detail: string): JoinReply {

@@ -15,7 +15,6 @@
  * deterministically (test/simulation/harness/membership).
  * Source: protocol#identities, protocol#liveness, protocol#layouts, protocol#bootstrap.
  */
-import { EMPTY_UPDATE } from '../layout/layout-update.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
@@ -43,7 +42,7 @@ import type { MembershipEvent } from './membership-event.ts';
 import { NOOP_MEMBERSHIP_METRICS, type MembershipMetrics, type PeerSuspicion } from './membership-metrics.ts';
 import type { DurableState, MembershipOptions } from './membership-options.ts';
 import { RecoveryCoordinator } from './recovery-coordinator.ts';
-import { LayoutLeader } from './layout-leader.ts';
+import { LayoutLeader, toLayoutUpdate } from './layout-leader.ts';
 import { SOLE_MEMBER_TICK_MS } from './membership-options.ts';
 
 export interface MembershipDeps {
@@ -349,6 +348,7 @@ export class Membership {
 
   #tick({ position, lateMs }: Extract<MembershipEvent, { kind: 'tick' }>, now: MonotonicMs): void {
     this.#failureDetector.tick(position, lateMs, now);
+    this.#bootstrap.continuePlanning();
     this.#join.tick(now);
     this.#leave.tick(now);
     this.#forkDetector.tick(now);
@@ -400,7 +400,8 @@ export class Membership {
       case 'layout-update':
       case 'code-update':
       case 'version-update':
-        this.#leader.serveUpdate(request.epoch, { ...EMPTY_UPDATE, ...request }, now);
+      case 'rebalance-update':
+        this.#leader.serveUpdate(request.epoch, toLayoutUpdate(request), now);
         this.#reply(id, { kind: 'layout-update-reply' });
         return this.#leader.maybePropose(now);
       case 'recover-prepare':

@@ -7,6 +7,7 @@
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
+import { runSlice, type Steps } from '../../common/domain/steps.ts';
 import type { RemovalDecision } from '../layout/automatic-removal.ts';
 import { previewRemoval } from '../layout/next-layout.ts';
 import { findOverfilledMembers, type MemberVolume } from '../layout/rebalance-space.ts';
@@ -27,6 +28,8 @@ export class RemovalSpaceCheck {
   readonly #deps: RemovalSpaceCheckDeps;
   #decisions = new Map<NodeId, RemovalDecision>();
   #poll: { readonly epoch: Epoch; readonly due: string; readonly expiresAt: MonotonicMs } | null = null;
+  /** Set while the replies of the latest poll are being evaluated. */
+  #deciding: Steps<Map<NodeId, RemovalDecision>> | null = null;
 
   constructor(deps: RemovalSpaceCheckDeps) {
     this.#deps = deps;
@@ -43,7 +46,9 @@ export class RemovalSpaceCheck {
     const previous = this.#poll;
     // A decision outlives its epoch, so that a removal that has aborted a rebalance is part of the next one (L6).
     if (previous?.due !== due.join()) this.#decisions.clear();
-    else if (previous.epoch === layout.epoch && !isAtOrAfter(now, previous.expiresAt)) return;
+    else if (previous.epoch === layout.epoch && (this.#deciding !== null || !isAtOrAfter(now, previous.expiresAt)))
+      return this.#continueDeciding();
+    this.#deciding = null;
     const intervalMs = Math.max(INTERVAL_MIN_MS, INTERVAL_PER_MEMBER_MS * layout.members.length);
     const poll = { epoch: layout.epoch, due: due.join(), expiresAt: plusMs(now, intervalMs) };
     this.#poll = poll;
@@ -54,21 +59,30 @@ export class RemovalSpaceCheck {
     for (const member of members)
       effectTracker.request<'capacity'>(member, { kind: 'capacity' }, CAPACITY_TIMEOUT_MS, (result) => {
         if (result.kind === 'reply') volumes.set(member.nodeId, result.reply);
-        if (--pendingCount === 0 && this.#poll === poll) this.#decisions = decideBySpace(layout, due, volumes);
+        if (--pendingCount > 0 || this.#poll !== poll) return;
+        this.#deciding = decideBySpace(layout, due, volumes);
+        this.#continueDeciding();
       });
+  }
+
+  #continueDeciding(): void {
+    const result = this.#deciding && runSlice(this.#deciding);
+    if (result === null) return;
+    this.#deciding = null;
+    this.#decisions = result.value;
   }
 }
 
 /** Each removal must fit together with the earlier ones, because one rebalance may include them all. */
-function decideBySpace(
+function* decideBySpace(
   layout: Layout,
   due: readonly NodeId[],
   volumes: ReadonlyMap<NodeId, MemberVolume>,
-): Map<NodeId, RemovalDecision> {
+): Steps<Map<NodeId, RemovalDecision>> {
   const decisions = new Map<NodeId, RemovalDecision>();
   const admitted: NodeId[] = [];
   for (const nodeId of due) {
-    const next = previewRemoval(layout, [...admitted, nodeId]);
+    const next = yield* previewRemoval(layout, [...admitted, nodeId]);
     const names = next === null ? [] : findOverfilledMembers(next, volumes).sort();
     if (names.length === 0) admitted.push(nodeId);
     decisions.set(

@@ -7,13 +7,12 @@
  * Invariants: the list is deterministic, has no duplicates and has length min(n, members). Token allocation also relies
  * on two properties: the list depends only on the tokens visited, and a walk that starts at a later token never ends at
  * an earlier one.
- * Cost: O(log T + n² × tokens visited) for T tokens.
+ * Cost: O(log T + tokens visited) for T tokens, times the most replicas that share a zone or machine.
  * Rejected alternative: hashing n times with salts, because streaming needs contiguous token ranges.
  * Source: [Dynamo] "Replication", extended with failure domains; see docs/internals/divergences.md.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
-import { SHARED_ZONE_COST } from './failure-domains.ts';
 import { findTokenIndex, type TokenRing } from './token-ring.ts';
 
 /** Returns the first min(count, members) nodes for the position. */
@@ -29,28 +28,37 @@ export function walkPreferenceList(
   from: number,
   count: number,
 ): { readonly list: number[]; readonly steps: number } {
-  const { tokenOwners, selectionCosts } = ring;
+  const { tokenOwners, selectionCosts, zones, machines, selected } = ring;
   const list: number[] = [];
   const targetCount = Math.min(count, ring.nodeIds.length);
+  const tokenCount = tokenOwners.length;
   let steps = 0;
+  let step = 0;
   while (list.length < targetCount) {
     const lowestCost = selectionCosts[list.length] as number;
-    let step = 0;
+    // A member's cost never falls, so a skipped token needs another visit only if a higher cost is now acceptable.
+    if (list.length > 0 && lowestCost !== selectionCosts[list.length - 1]) step = 0;
     let memberIndex: number;
-    do memberIndex = tokenOwners[(from + step++) % tokenOwners.length] as number;
-    while (step < tokenOwners.length && getAddedCost(ring, list, memberIndex) > lowestCost);
+    do {
+      const index = from + step++;
+      memberIndex = tokenOwners[index < tokenCount ? index : index % tokenCount] as number;
+    } while (step < tokenCount && !isSelectable(ring, memberIndex, lowestCost));
     list.push(memberIndex);
+    selected.members[memberIndex] = 1;
+    (selected.zones[zones[memberIndex] as number] as number)++;
+    (selected.machines[machines[memberIndex] as number] as number)++;
     steps = Math.max(steps, step);
+  }
+  for (const memberIndex of list) {
+    selected.members[memberIndex] = 0;
+    selected.zones[zones[memberIndex] as number] = 0;
+    selected.machines[machines[memberIndex] as number] = 0;
   }
   return { list, steps };
 }
 
-function getAddedCost({ zones, machines }: TokenRing, list: readonly number[], memberIndex: number): number {
-  let cost = 0;
-  for (const other of list) {
-    if (other === memberIndex) return Infinity;
-    if (zones[other] === zones[memberIndex]) cost += SHARED_ZONE_COST;
-    if (machines[other] === machines[memberIndex]) cost += 1;
-  }
-  return cost;
+function isSelectable({ zones, machines, zoneCost, selected }: TokenRing, memberIndex: number, cost: number): boolean {
+  const inZone = selected.zones[zones[memberIndex] as number] as number;
+  const onMachine = selected.machines[machines[memberIndex] as number] as number;
+  return inZone * zoneCost + onMachine <= cost && selected.members[memberIndex] === 0;
 }

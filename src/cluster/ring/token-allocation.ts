@@ -21,6 +21,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
 import { getRingSize, type Position } from '../../common/domain/ring-position.ts';
 import { hasher, computeNodeKey } from '../../common/domain/hasher.ts';
+import { runToEnd, type Steps } from '../../common/domain/steps.ts';
 import { walkPreferenceList } from './preference-list.ts';
 import { findTokenIndex, buildTokenRing, type TokenOwner, type TokenRing } from './token-ring.ts';
 
@@ -48,6 +49,8 @@ export interface TokenAllocationOptions extends Partial<Pick<Layout, 'code' | 'r
 
 /** Optimization passes over all tokens. A fourth pass brought no improvement. */
 const PASSES = 3;
+/** In a larger cluster, token-balancing.ts achieves more with the time that further passes would take. */
+export const MAX_MEMBERS_FOR_PASSES = 40;
 /**
  * Weight of primary ownership relative to stored load. A weight of 0.5 is too high: in a 30-node cluster, the fullest
  * node then stores over 1.10 times the mean.
@@ -62,10 +65,20 @@ const MIN_KEY_BITS_FOR_ALL_TOKENS = 20;
 const MIN_RETIRED_BOUNDARIES = 128;
 
 export const MAX_TOKENS_PER_MEMBER = 256;
-/** Weights add no tokens beyond this total, so that a layout and its successor fit in one frame. */
-export const MAX_WEIGHTED_TOKENS = 3_000;
+/** An operator who configures fewer tokens wants a simple ring, such as Chord's, more than an even one. */
+const MIN_TOKENS_FOR_BALANCE = 8;
 
-/** Whether the members' weights differ, or their token counts show that they once did. */
+/** Weights and balancing add no tokens beyond this total, so that a layout and its successor fit in one frame. */
+export function getTokenLimit(memberCount: number): number {
+  return Math.min(Math.max(3_000, 32 * memberCount), 18_000);
+}
+
+/** Whether the ring has enough tokens and positions for members of equal weight to get equal shares. */
+export function aimsForBalance({ tokensPerNode, keyBits }: TokenAllocationOptions): boolean {
+  return tokensPerNode >= MIN_TOKENS_FOR_BALANCE && keyBits >= MIN_KEY_BITS_FOR_ALL_TOKENS;
+}
+
+/** Whether the members' weights differ, or their token counts show that balancing has changed them. */
 export function isWeighted(members: readonly WeightedMember[], options: TokenAllocationOptions): boolean {
   return members.some(
     ({ weight, tokens }) =>
@@ -81,7 +94,11 @@ function getTokenCount(weight: number, members: readonly WeightedMember[], optio
   const tokenCount = members.reduce((sum, member) => sum + member.tokens.length, 0);
   const weightSum = members.reduce((sum, member) => sum + member.weight, 0);
   // The search of token-balancing.ts adds more if they help, at a bounded cost.
-  const limit = Math.min(4 * options.tokensPerNode, MAX_TOKENS_PER_MEMBER, MAX_WEIGHTED_TOKENS - tokenCount);
+  const limit = Math.min(
+    4 * options.tokensPerNode,
+    MAX_TOKENS_PER_MEMBER,
+    getTokenLimit(members.length + 1) - tokenCount,
+  );
   return Math.max(1, Math.min(Math.round((weight * tokenCount) / weightSum), Math.max(limit, options.tokensPerNode)));
 }
 
@@ -101,11 +118,16 @@ export function createCandidateSource(
   return (label) => assertDefined(retired[hasher(label, keyBits) % retired.length], 'retired boundary').end;
 }
 
-export function allocateTokens(
+/** The blocking form of `allocateTokensInSteps`. */
+export function allocateTokens(...input: Parameters<typeof allocateTokensInSteps>): Position[] {
+  return runToEnd(allocateTokensInSteps(...input));
+}
+
+export function* allocateTokensInSteps(
   joiningNode: TokenRequest,
   existingMembers: readonly WeightedMember[],
   options: TokenAllocationOptions,
-): Position[] {
+): Steps<Position[]> {
   const address = assertDefined(parseAddress(joiningNode.name), `address of ${joiningNode.name}`);
   const tokens = [computeNodeKey(address, options.keyBits)];
   const tokenCount = getTokenCount(joiningNode.weight, existingMembers, options);
@@ -120,12 +142,17 @@ export function allocateTokens(
   };
   const score = new BalanceScore([...existingMembers, self], options);
   const getCandidate = createCandidateSource(existingMembers, options);
-  const passes = tokenCount > options.tokensPerNode ? 1 : PASSES;
+  const passes = tokenCount > options.tokensPerNode || existingMembers.length > MAX_MEMBERS_FOR_PASSES ? 1 : PASSES;
   for (let pass = 0; pass < passes; pass++) {
     for (let i = 1; i < tokenCount; i++) {
       const previous = tokens[i];
       if (previous !== undefined) score.remove(previous, self.nodeId);
-      const best = findBestCandidate(score, joiningNode, (c) => getCandidate(`${joiningNode.name}#${i}.${c}`), options);
+      const best = yield* findBestCandidate(
+        score,
+        joiningNode,
+        (c) => getCandidate(`${joiningNode.name}#${i}.${c}`),
+        options,
+      );
       // No free candidate means that the ring is too small, so the remaining tokens are omitted.
       if (best === null) return tokens;
       score.insert(best, self.nodeId);
@@ -135,12 +162,12 @@ export function allocateTokens(
   return tokens;
 }
 
-function findBestCandidate(
+function* findBestCandidate(
   score: BalanceScore,
   { nodeId }: TokenRequest,
   getCandidate: (attempt: number) => Position,
   { candidatesPerToken }: TokenAllocationOptions,
-): Position | null {
+): Steps<Position | null> {
   let best: Position | null = null;
   let bestScore = Infinity;
   let freeCandidates = 0;
@@ -148,9 +175,8 @@ function findBestCandidate(
     const candidate = getCandidate(c);
     if (score.isTaken(candidate)) continue;
     freeCandidates++;
-    score.insert(candidate, nodeId);
-    const value = score.value();
-    score.remove(candidate, nodeId);
+    const value = score.evaluate('insert', candidate, nodeId, () => score.value());
+    yield score.takeMicroseconds();
     if (value < bestScore) {
       best = candidate;
       bestScore = value;
@@ -168,9 +194,10 @@ export class BalanceScore {
   readonly #replicas: number;
   readonly #ringSize: number;
   readonly #weights: readonly number[];
-  readonly #storedLoad: number[];
-  readonly #primaryLoad: number[];
+  #storedLoad: number[];
+  #primaryLoad: number[];
   #walkSteps = 0;
+  #microseconds: number;
 
   constructor(members: readonly WeightedMember[], options: TokenAllocationOptions) {
     this.#ring = buildTokenRing(members);
@@ -180,6 +207,7 @@ export class BalanceScore {
     this.#weights = this.#ring.nodeIds.map((nodeId) => weights.get(nodeId) ?? 1);
     this.#storedLoad = members.map(() => 0);
     this.#primaryLoad = members.map(() => 0);
+    this.#microseconds = this.#ring.positions.length / 2;
     this.#addLoad(0, this.#ring.positions.length, 1);
   }
 
@@ -191,6 +219,13 @@ export class BalanceScore {
   /** Tokens visited so far, as a deterministic measure of CPU time. */
   get walkSteps(): number {
     return this.#walkSteps;
+  }
+
+  /** Returns the estimated CPU time since the previous call, including one pass over the members by the caller. */
+  takeMicroseconds(): number {
+    const microseconds = this.#microseconds + this.#weights.length / 15;
+    this.#microseconds = 0;
+    return microseconds;
   }
 
   isTaken(position: Position): boolean {
@@ -216,11 +251,29 @@ export class BalanceScore {
     this.#applyTokenChange(position, this.#ring.nodeIds.indexOf(nodeId), -1);
   }
 
+  /** Returns what `rate` returns while the change is in effect, and undoes the change. */
+  evaluate(kind: 'insert' | 'remove', position: Position, nodeId: NodeId, rate: () => number): number {
+    const { nodeIds, positions, tokenOwners } = this.#ring;
+    const [storedLoad, primaryLoad] = [this.#storedLoad.slice(), this.#primaryLoad.slice()];
+    const memberIndex = nodeIds.indexOf(nodeId);
+    const index = this.#applyTokenChange(position, memberIndex, kind === 'insert' ? 1 : -1);
+    const value = rate();
+    if (kind === 'insert') {
+      positions.splice(index, 1);
+      tokenOwners.splice(index, 1);
+    } else {
+      positions.splice(index, 0, position);
+      tokenOwners.splice(index, 0, memberIndex);
+    }
+    [this.#storedLoad, this.#primaryLoad] = [storedLoad, primaryLoad];
+    return value;
+  }
+
   /**
    * Inserts or removes a token and recomputes the load of only the affected ranges: the one that ends at the token, the
-   * next one, and earlier ones whose preference-list walk reaches the token.
+   * next one, and earlier ones whose preference-list walk reaches the token. Returns the token's index.
    */
-  #applyTokenChange(position: Position, memberIndex: number, sign: 1 | -1): void {
+  #applyTokenChange(position: Position, memberIndex: number, sign: 1 | -1): number {
     const { positions, tokenOwners } = this.#ring;
     const next = findTokenIndex(this.#ring, position);
     const index = sign === -1 || (positions[next] as number) >= position ? next : positions.length;
@@ -238,18 +291,26 @@ export class BalanceScore {
       positions.splice(index, 0, position);
       tokenOwners.splice(index, 0, memberIndex);
     }
+    return index;
   }
 
-  /** Counts the preceding ranges whose preference-list walk reaches the token. */
+  /**
+   * Counts the preceding ranges whose preference-list walk reaches the token. A walk that starts earlier never ends
+   * later, which allows a binary search.
+   */
   #countAffectedRanges(index: number): number {
     const count = this.#ring.positions.length;
-    let affected = 0;
-    while (
-      affected + 1 < count &&
-      walkPreferenceList(this.#ring, (index - affected - 1 + count) % count, this.#replicas).steps > affected + 1
-    )
-      affected++;
-    return affected;
+    const reaches = (distance: number): boolean =>
+      distance < count &&
+      walkPreferenceList(this.#ring, (index - distance + count) % count, this.#replicas).steps > distance;
+    let [low, high] = [0, this.#replicas];
+    while (reaches(high)) [low, high] = [high, 2 * high];
+    while (high - low > 1) {
+      const middle = (low + high) >>> 1;
+      if (reaches(middle)) low = middle;
+      else high = middle;
+    }
+    return low;
   }
 
   #addLoad(from: number, rangeCount: number, sign: number): void {
@@ -260,10 +321,9 @@ export class BalanceScore {
       const length = this.#getRangeLength(index);
       const { list, steps } = walkPreferenceList(this.#ring, index, this.#replicas);
       this.#walkSteps += steps;
-      list.forEach((memberIndex, rank) => {
-        this.#storedLoad[memberIndex] = (this.#storedLoad[memberIndex] as number) + sign * length;
-        if (rank === 0) this.#primaryLoad[memberIndex] = (this.#primaryLoad[memberIndex] as number) + sign * length;
-      });
+      this.#microseconds += (steps + 2 * list.length) / 45;
+      for (const memberIndex of list) (this.#storedLoad[memberIndex] as number) += sign * length;
+      (this.#primaryLoad[list[0] as number] as number) += sign * length;
     }
   }
 

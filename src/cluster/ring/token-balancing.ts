@@ -7,14 +7,18 @@
  * near the minimum and needs no special case for targets that zones or the replication factor make unreachable.
  *
  * Invariants: the result is deterministic, and every member keeps its first token (its Chord key).
- * Cost: bounded by `MAX_WALK_STEPS`, because the search runs on the event loop.
+ * Cost: bounded by `MAX_ATTEMPTS_PER_MEMBER`.
  */
 import type { Position } from '../../common/domain/ring-position.ts';
+import type { Steps } from '../../common/domain/steps.ts';
+import { countMachines, type LocatedMember } from './failure-domains.ts';
 import {
+  aimsForBalance,
   BalanceScore,
   createCandidateSource,
+  getTokenLimit,
+  MAX_MEMBERS_FOR_PASSES,
   MAX_TOKENS_PER_MEMBER,
-  MAX_WEIGHTED_TOKENS,
   type TokenAllocationOptions,
   type WeightedMember,
 } from './token-allocation.ts';
@@ -26,7 +30,14 @@ const MIN_GAP = 0.02;
 const CANDIDATES_PER_STEP = 48;
 /** A member is skipped after this many consecutive attempts without a step. */
 const MAX_FAILURES = 3;
-const MAX_WALK_STEPS = 6_000_000;
+/**
+ * A skipped member this far from the mean is held there by its failure domain, like the first drive of a new host. The
+ * search does not go on for its sake.
+ */
+const MIN_FORCED_ERROR = 0.5;
+const MAX_ATTEMPTS_PER_MEMBER = 12;
+/** Attempts are cheap in a small cluster, so its search may go on until it has visited this many tokens. */
+const MIN_WALK_STEPS = 6_000_000;
 
 interface NamedMember extends WeightedMember {
   readonly name: string;
@@ -46,8 +57,29 @@ interface Step {
 }
 
 /** Returns the members, in node ID order, with adjusted tokens. */
-export function balanceTokens<T extends NamedMember>(members: readonly T[], options: TokenAllocationOptions): T[] {
-  return new TokenSearch(members, options).run();
+export function* balanceTokens<T extends NamedMember>(
+  members: readonly T[],
+  options: TokenAllocationOptions,
+): Steps<T[]> {
+  return yield* new TokenSearch(members, options).run();
+}
+
+export function hasUnequalWeights(members: readonly WeightedMember[]): boolean {
+  return members.some(({ weight }) => weight !== members[0]?.weight);
+}
+
+/**
+ * Whether token allocation alone may leave members of equal weight uneven. It places one member at a time, but each
+ * further drive of a host changes the shares of that host's other drives.
+ */
+export function needsBalancing(members: readonly LocatedMember[], options: TokenAllocationOptions): boolean {
+  return aimsForBalance(options) && (hasDrivesOnHosts(members) || members.length > MAX_MEMBERS_FOR_PASSES);
+}
+
+/** Whether there are several machines, and one of them has several members. */
+export function hasDrivesOnHosts(members: readonly LocatedMember[]): boolean {
+  const machineCount = countMachines(members);
+  return machineCount > 1 && machineCount < members.length;
 }
 
 class TokenSearch<T extends NamedMember> {
@@ -57,6 +89,7 @@ class TokenSearch<T extends NamedMember> {
   /** Load per unit of weight if the load were proportional. */
   readonly #meanUtilization: number;
   readonly #firstTokens: ReadonlySet<Position | undefined>;
+  #attempts = 0;
 
   constructor(members: readonly T[], options: TokenAllocationOptions) {
     this.#states = members
@@ -68,17 +101,19 @@ class TokenSearch<T extends NamedMember> {
     this.#firstTokens = new Set(members.map(({ tokens }) => tokens[0]));
   }
 
-  run(): T[] {
+  *run(): Steps<T[]> {
     // One member's steps can open up steps for a member that had none.
-    while (this.#runRound()) for (const state of this.#states) state.failures = 0;
+    while (yield* this.#runRound()) for (const state of this.#states) state.failures = 0;
     return this.#states.map(({ member, tokens }) => ({ ...member, tokens }));
   }
 
   /** Takes steps until no member finds one. Returns whether there was any. */
-  #runRound(): boolean {
+  *#runRound(): Steps<boolean> {
     let hasChanged = false;
     for (let state = this.#selectMember(); state !== undefined; state = this.#selectMember()) {
-      const step = this.#findBestStep(state);
+      const step = yield* this.#findBestStep(state);
+      yield this.#states.length;
+      this.#attempts++;
       state.attempts++;
       state.failures = step === null ? state.failures + 1 : 0;
       if (step === null) continue;
@@ -92,10 +127,14 @@ class TokenSearch<T extends NamedMember> {
 
   /** Returns the member that is farthest from the mean and may still improve, or undefined if the search is over. */
   #selectMember(): MemberState<T> | undefined {
-    const utilizations = this.#states.map((state) => this.#getUtilization(state));
-    const isBalanced = Math.max(...utilizations) - Math.min(...utilizations) < TOLERANCE;
-    if (isBalanced || this.#score.walkSteps > MAX_WALK_STEPS) return undefined;
     const getError = (state: MemberState<T>): number => Math.abs(this.#getUtilization(state) - 1);
+    const utilizations = this.#states
+      .filter((state) => state.failures < MAX_FAILURES || getError(state) < MIN_FORCED_ERROR)
+      .map((state) => this.#getUtilization(state));
+    const isBalanced = Math.max(...utilizations) - Math.min(...utilizations) < TOLERANCE;
+    const isExhausted =
+      this.#score.walkSteps > MIN_WALK_STEPS && this.#attempts > MAX_ATTEMPTS_PER_MEMBER * this.#states.length;
+    if (isBalanced || isExhausted) return undefined;
     return this.#states.filter(({ failures }) => failures < MAX_FAILURES).sort((a, b) => getError(b) - getError(a))[0];
   }
 
@@ -104,15 +143,14 @@ class TokenSearch<T extends NamedMember> {
     return (this.#score.storedLoad[index] as number) / member.weight / this.#meanUtilization;
   }
 
-  #findBestStep(state: MemberState<T>): Step | null {
+  *#findBestStep(state: MemberState<T>): Steps<Step | null> {
     const before = [...this.#score.storedLoad];
     let best: Step | null = null;
     let bestValue = 0;
     for (const step of this.#listSteps(state)) {
-      this.#score[step.kind](step.position, state.member.nodeId);
-      const value = this.#rateChange(before);
-      this.#score[step.kind === 'insert' ? 'remove' : 'insert'](step.position, state.member.nodeId);
+      const value = this.#score.evaluate(step.kind, step.position, state.member.nodeId, () => this.#rateChange(before));
       if (value > bestValue) [best, bestValue] = [step, value];
+      yield this.#score.takeMicroseconds();
     }
     return best;
   }
@@ -136,7 +174,7 @@ class TokenSearch<T extends NamedMember> {
     if (this.#getUtilization(state) > 1 && failures === 0)
       return tokens.filter((token) => !this.#firstTokens.has(token)).map((position) => ({ position, kind: 'remove' }));
     const total = sum(this.#states.map((other) => other.tokens.length));
-    if (tokens.length >= MAX_TOKENS_PER_MEMBER || total >= MAX_WEIGHTED_TOKENS) return [];
+    if (tokens.length >= MAX_TOKENS_PER_MEMBER || total >= getTokenLimit(this.#states.length)) return [];
     return Array.from({ length: CANDIDATES_PER_STEP }, (_, i) =>
       this.#getCandidate(`${member.name}#${total}.${attempts}.${i}`),
     )

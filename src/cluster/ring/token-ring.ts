@@ -6,7 +6,7 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
-import { getMachineKey, listSelectionCosts } from './failure-domains.ts';
+import { getMachineKey, listSelectionCosts, SHARED_ZONE_COST } from './failure-domains.ts';
 
 export interface TokenOwner {
   readonly nodeId: NodeId;
@@ -22,8 +22,12 @@ export interface TokenRing {
   readonly zones: readonly number[];
   /** Machine index of each member. */
   readonly machines: readonly number[];
-  /** The cost of each entry of a preference list (failure-domains.ts). */
+  /** The cost of sharing a zone (failure-domains.ts), or 0 if all members share one. */
+  readonly zoneCost: number;
+  /** The cost of each entry of a preference list. */
   readonly selectionCosts: readonly number[];
+  /** Scratch space of a walk, zero between walks: the selected members, by zone, machine and member index. */
+  readonly selected: Readonly<Record<'zones' | 'machines' | 'members', Uint16Array>>;
   /** Positions of the tokens, ascending. */
   readonly positions: Position[];
   /** Member index of each token. */
@@ -34,18 +38,23 @@ export function buildTokenRing(members: readonly TokenOwner[]): TokenRing {
   const sorted = [...members].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
   const tokens = sorted.flatMap((member, memberIndex) => member.tokens.map((position) => ({ position, memberIndex })));
   tokens.sort((a, b) => a.position - b.position || a.memberIndex - b.memberIndex);
+  const hasZones = sorted.some(({ zone }) => zone !== sorted[0]?.zone);
+  const createCounts = (): Uint16Array => new Uint16Array(sorted.length);
   return {
     nodeIds: sorted.map((member) => member.nodeId),
     zones: toIndexes(sorted.map(({ zone }) => zone)),
     machines: toIndexes(sorted.map(getMachineKey)),
-    selectionCosts: listSelectionCosts(sorted),
+    zoneCost: hasZones ? SHARED_ZONE_COST : 0,
+    selectionCosts: listSelectionCosts(sorted).map((cost) => (hasZones ? cost : cost % SHARED_ZONE_COST)),
+    selected: { zones: createCounts(), machines: createCounts(), members: createCounts() },
     positions: tokens.map((token) => token.position),
     tokenOwners: tokens.map((token) => token.memberIndex),
   };
 }
 
 function toIndexes(names: readonly string[]): number[] {
-  return names.map((name) => names.indexOf(name));
+  const indexes = new Map(names.map((name, index) => [name, index]));
+  return names.map((name) => indexes.get(name) as number);
 }
 
 /** Returns the index of the first token at or after the position, wrapping around. */

@@ -75,6 +75,10 @@ export const MAX_FILES_PAGE_SIZE = 10_000;
 export const MAX_EPOCH = 2 ** 32 - 1;
 /** The largest supported cluster. Every node stores the full token assignment (protocol#layouts). */
 export const MAX_MEMBERS = 1000;
+/** Nodes that one rebalance can add. Further join requests are not queued, and their senders retry. */
+export const MAX_PENDING_JOINS = 100;
+/** A transitional layout lists a replacement next to the member that it replaces. */
+export const MAX_LAYOUT_MEMBERS = MAX_MEMBERS + MAX_PENDING_JOINS;
 /** Maximum forced recoveries from quorum loss. A cluster that reaches this limit must be rebuilt. */
 export const MAX_RECOVERIES = 64;
 export const MIN_CLUSTER_SECRET_BYTES = 32;

@@ -25,6 +25,9 @@ export const WIDE_CODE_VERSION = 11;
 /** The first version whose layouts record that the cluster weights by size. */
 export const SIZE_WEIGHTS_VERSION = 11;
 
+/** The first version whose nodes read the compressed form of a layout that exceeds a frame. */
+export const COMPRESSED_LAYOUT_VERSION = 11;
+
 /** Returns the lowest version that a member must support, given a layout or the identity of a data directory. */
 export function getMinVersion(source: { readonly minVersion?: number | undefined } | null | undefined): number {
   return source?.minVersion ?? PROTOCOL_VERSIONS.min;

@@ -9,7 +9,7 @@
 import { getCodeWidth, MAX_CODE_WIDTH, type ErasureCode } from '../domain/erasure-code.ts';
 import type { ClusterId, NodeId } from '../domain/ids.ts';
 import type { Layout, LayoutRange, LayoutMember, MemberState, RecoveryRecord } from '../domain/layout.ts';
-import { MAX_MEMBERS, MAX_RECOVERIES } from '../domain/limits.ts';
+import { MAX_LAYOUT_MEMBERS, MAX_MEMBERS, MAX_RECOVERIES } from '../domain/limits.ts';
 import { MAX_KEY_BITS, MIN_KEY_BITS, type Position } from '../domain/ring-position.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';
 import type { BinaryWriter } from './binary-writer.ts';
@@ -155,7 +155,7 @@ export function readLayout(reader: BinaryReader): Layout {
     if (position >= 2 ** keyBits) throw new DecodeError(`position ${position} does not fit in ${keyBits} bits`);
     return position as Position;
   };
-  const members = reader.list(MAX_MEMBERS, 40, (r): LayoutMember => {
+  const members = reader.list(MAX_LAYOUT_MEMBERS, 40, (r): LayoutMember => {
     const nodeId = r.hex(16) as NodeId;
     const name = r.text();
     const advertise = r.text();

@@ -124,8 +124,8 @@ export const ChangeTopology = defineOperation({
   name: 'ChangeTopology',
   route: 'POST /v1/ring/topology',
   summary:
-    'Change the replication factor, the erasure code or the weights of members. Done once the cluster status has ' +
-    'isSettled, the new replicationFactor and nothing left in coding.recoding',
+    'Change the replication factor, the erasure code or the weights of members, or rebalance. Done once the ' +
+    'cluster status has isSettled, the new replicationFactor and nothing left in coding.recoding',
   ...MANAGEMENT,
   credentials: AUTHENTICATED,
   body: z
@@ -140,6 +140,7 @@ export const ChangeTopology = defineOperation({
         .record(z.string(), z.union([z.number().min(MIN_WEIGHT).max(MAX_WEIGHT), z.literal('auto')]))
         .optional()
         .describe('By member (host:port). "auto" is the usable GiB of the volume.'),
+      rebalance: z.boolean().optional().describe('Move data until the shares of the members match their weights.'),
       dryRun: z.boolean().default(false),
       acceptFewerReplicas: z
         .boolean()
@@ -147,9 +148,9 @@ export const ChangeTopology = defineOperation({
         .describe('Required if data will survive fewer losses, and for a code with M = 1.'),
     })
     .refine(
-      ({ replicationFactor, code, weights = {} }) =>
-        (replicationFactor ?? code ?? Object.keys(weights)[0]) !== undefined,
-      'Specify replicationFactor, code or weights',
+      ({ replicationFactor, code, weights = {}, rebalance = false }) =>
+        rebalance === ((replicationFactor ?? code ?? Object.keys(weights)[0]) === undefined),
+      'Specify replicationFactor, code or weights, or else rebalance',
     )
     .refine(
       ({ replicationFactor, code = 'none' }) => code === 'none' || replicationFactor === undefined,

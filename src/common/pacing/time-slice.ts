@@ -5,6 +5,7 @@
  * All callers with the same clock share one slice per turn, so concurrent requests do not multiply the bound.
  */
 import { elapsedMs, type MonotonicMs } from '../domain/instant.ts';
+import { runSlice, type Steps } from '../domain/steps.ts';
 import type { Clock } from '../ports/clock.ts';
 import { FairQueue } from './fair-queue.ts';
 
@@ -39,6 +40,15 @@ export function waitForSlice(clock: Clock, client = UNKNOWN_CLIENT): Promise<voi
  */
 export function runInSlice<T>(clock: Clock, step: () => T, client = UNKNOWN_CLIENT): T | Promise<Awaited<T>> {
   return (yieldIfDue(clock, client)?.then(step) as Promise<Awaited<T>> | undefined) ?? step();
+}
+
+/** Runs a long computation, one of its slices per turn of the event loop. */
+export async function runInSlices<T>(clock: Clock, steps: Steps<T>): Promise<T> {
+  for (;;) {
+    const result = runSlice(steps);
+    if (result !== null) return result.value;
+    await new Promise<void>((resolve) => clock.after(0, resolve));
+  }
 }
 
 function startSlice(clock: Clock): TimeSlice {

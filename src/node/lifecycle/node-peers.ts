@@ -78,6 +78,7 @@ export function createNodePeers(
     bootPosition: () => ({ bootCount: store.bootCount, position: member()?.position() ?? store.recoveredPosition }),
     epoch: () => member()?.driver.current()?.layout.epoch ?? 0,
     isMember: (nodeId) => store.layout()?.members.some((member) => member.nodeId === nodeId) === true,
+    countMembers: () => store.layout()?.members.length ?? 0,
     onPeerSeen: (peer, epoch, bootPosition) => {
       conflicts.onPeerAccepted(peer.advertise);
       member()?.onPeerSeen(peer, epoch, bootPosition);

@@ -144,7 +144,7 @@ export const NODE_TUNING: NodeTuning = {
     unresponsiveMs: 5_000,
     stallMs: 10_000,
     idleMs: 60_000,
-    acceptedConnectionsMax: 2_048,
+    acceptedConnectionsMax: 5_000,
     requestsInFlightMax: 1_024,
     bodyRequestsInFlightMax: 32,
     requestBytesInFlightMax: 64 * 1024 * 1024,

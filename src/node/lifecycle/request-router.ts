@@ -135,6 +135,7 @@ export class RequestRouter implements RequestHandler {
       case 'layout-update':
       case 'code-update':
       case 'version-update':
+      case 'rebalance-update':
       case 'version-check':
       case 'recover-prepare':
       case 'recover-adopt':

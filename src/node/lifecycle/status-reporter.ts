@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
 import { getMinVersion } from '../../common/domain/protocol-versions.ts';
+import { runInSlices } from '../../common/pacing/time-slice.ts';
 import { NO_OVERLOAD, type ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { getAllReplicaSets, getEffectiveReplicas, findMember } from '../../cluster/ring/placement.ts';
 import { computeNeighbors } from '../../cluster/ring/neighbors.ts';
@@ -203,7 +204,7 @@ export class StatusReporter {
 
   async preview(request: ChangeRequest): Promise<ChangePreview> {
     const change = planChange(request, this.requireClusterView().layout);
-    return previewChange(change, await this.fetchPreviewInput());
+    return await runInSlices(this.#node.deps.clock, previewChange(change, await this.fetchPreviewInput()));
   }
 
   async fetchPreviewInput(): Promise<ChangePreviewInput> {

@@ -1,10 +1,17 @@
-/** Changes the replication factor, the erasure code or the weights on an operator's request. Source: protocol L13. */
-import { findUnappliedUpdate, getRequiredVersion, type LayoutUpdate } from '../../cluster/layout/layout-update.ts';
+/** Changes the replication factor, the code, the weights or the balance on request. Source: protocol L13. */
+import {
+  applyUpdateInSteps,
+  findUnappliedUpdate,
+  getRequiredVersion,
+  hasSameTokens,
+  type LayoutUpdate,
+} from '../../cluster/layout/layout-update.ts';
 import type { TopologyChangeJson } from '../../common/domain/api-types.ts';
 import { formatCode, getLayoutCode } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { SIZE_WEIGHTS_VERSION } from '../../common/domain/protocol-versions.ts';
+import { runInSlices } from '../../common/pacing/time-slice.ts';
 import type { VersionGate } from '../../common/ports/version-gate.ts';
 import type { ChangePreviewInput } from '../status/change-preview.ts';
 import type { TopologyRequest } from '../status/node-service.ts';
@@ -13,6 +20,8 @@ import { type LayoutChangeDeps, requestLayoutChange } from './request-layout-cha
 
 /** The timeout allows for another voter to take over from the leader. */
 const TIMES = { timeoutMs: 10_000, pollMs: 200, resendMs: 200 };
+/** Added to the timeout, because the leader's planning takes longer in a larger cluster. */
+const PLANNING_MS_PER_MEMBER = 100;
 
 /** See `NodeService.changeTopology`. */
 export async function changeTopology(
@@ -22,13 +31,15 @@ export async function changeTopology(
 ): Promise<TopologyChangeJson> {
   const { layout } = input;
   const { update, risks } = await planWeighting(deps.versionGate, layout, planUpdate(request, input));
-  const planned = previewUpdate(update, input);
+  const { clock } = deps.sleeper;
+  const updated = await runInSlices(clock, applyUpdateInSteps(layout, update));
+  const planned = await runInSlices(clock, previewUpdate(update, updated, input));
   const preview = {
     ...planned,
     risks: [...planned.risks, ...risks],
     refusal: planned.refusal ?? (await describeBlockers(deps.versionGate, update)),
   };
-  if (findUnappliedUpdate(layout, update) === null) return { ...preview, outcome: 'unchanged', epoch: layout.epoch };
+  if (updated === null) return { ...preview, outcome: 'unchanged', epoch: layout.epoch };
   const loss = describeLossOfRedundancy(layout, update);
   if (request.dryRun === true)
     return { ...preview, outcome: 'previewed', epoch: layout.epoch, needsConfirmation: loss !== null };
@@ -36,8 +47,10 @@ export async function changeTopology(
   const rejection = preview.refusal ?? (isUnconfirmed ? `${loss} Confirm with --accept-fewer-replicas.` : null);
   if (rejection !== null) throw new DhtError('DHT_ERR_CONFLICT', rejection);
   const { epoch } = layout;
-  const next = (await requestLayoutChange(deps, epoch, { kind: 'update', epoch, update }, TIMES)) ?? layout;
-  if (findUnappliedUpdate(next, update) === null) return { ...preview, outcome: 'applied', epoch: next.epoch };
+  const times = { ...TIMES, timeoutMs: TIMES.timeoutMs + PLANNING_MS_PER_MEMBER * layout.members.length };
+  const next = (await requestLayoutChange(deps, epoch, { kind: 'update', epoch, update }, times)) ?? layout;
+  const isApplied = update.rebalances ? hasSameTokens(next, updated) : findUnappliedUpdate(next, update) === null;
+  if (isApplied) return { ...preview, outcome: 'applied', epoch: next.epoch };
   // In any later epoch, the update might have been applied and then replaced.
   if (next.epoch === layout.epoch + 1)
     throw new DhtError('DHT_ERR_CONFLICT', 'Another membership change came first. Try again.');

@@ -12,10 +12,11 @@ import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import type { MemberDrive } from '../../common/domain/member-drive.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
+import type { Steps } from '../../common/domain/steps.ts';
 import type { JoiningNode } from '../../cluster/layout/initial-layout.ts';
-import { planNextLayout, type LayoutPlanInput } from '../../cluster/layout/next-layout.ts';
+import { planNextLayoutInSteps, type LayoutPlanInput } from '../../cluster/layout/next-layout.ts';
 import { estimateReplicaBytes, findOverfilledMembers } from '../../cluster/layout/rebalance-space.ts';
-import { getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
+import { findMember, getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
 import { getRangeShare } from '../../cluster/ring/shares.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import type { ChangePreview, MemberCapacity, ChangeRequest } from './node-service.ts';
@@ -87,7 +88,7 @@ export function planChange({ kind, name, ...options }: ChangeRequest, { members 
   return { kind, member, ...options };
 }
 
-export function previewChange(change: PlannedChange, cluster: ChangePreviewInput): ChangePreview {
+export function* previewChange(change: PlannedChange, cluster: ChangePreviewInput): Steps<ChangePreview> {
   // A stopped member can neither send nor receive data, and may never return.
   const isRunning = (nodeId: NodeId): boolean => cluster.isUp(nodeId) && cluster.isRestarting?.(nodeId) !== true;
   const input = { ...cluster, isUp: isRunning };
@@ -95,7 +96,7 @@ export function previewChange(change: PlannedChange, cluster: ChangePreviewInput
   const rejection =
     change.kind === 'add' ? validateAdd(change.joiningNode, input) : validateRemove(change.member, input);
   if (rejection !== null) return { ...EMPTY_PREVIEW, name, refusal: rejection };
-  const { preview } = previewRebalance(change, input);
+  const { preview } = yield* previewRebalance(change, input);
   if (preview.refusal !== null || !mayAbandonData(change, input)) return { name, ...preview };
   const refusal =
     `Some data is not known to be available, and ${name} may have the rest. Restart it, and keep its disk. ` +
@@ -109,12 +110,12 @@ function mayAbandonData(change: PlannedChange, { isUp, tolerance }: ChangePrevie
   return !isUp(change.member.nodeId) && tolerance?.isAvailable === false;
 }
 
-export function previewRebalance(change: RebalanceCause, input: ChangePreviewInput): RebalancePreview {
+export function* previewRebalance(change: RebalanceCause, input: ChangePreviewInput): Steps<RebalancePreview> {
   const reject = (refusal: string): RebalancePreview => ({
     preview: { ...EMPTY_PREVIEW, refusal },
     transitionalLayout: null,
   });
-  const transitionalLayout = planTransitionalLayout(change, input);
+  const transitionalLayout = yield* planTransitionalLayout(change, input);
   if (transitionalLayout === null)
     return reject('Too many replicas are down for some token ranges. Restart those nodes first.');
 
@@ -171,7 +172,7 @@ export function adviseBeforeChange({ tolerance }: ChangePreviewInput): string {
 }
 
 /** Returns the layout that would apply during the rebalance, or null if the change cannot proceed. */
-function planTransitionalLayout(change: RebalanceCause, { layout, isUp }: ChangePreviewInput): Layout | null {
+function* planTransitionalLayout(change: RebalanceCause, { layout, isUp }: ChangePreviewInput): Steps<Layout | null> {
   const live = new Set(layout.members.map(({ nodeId }) => nodeId).filter(isUp));
   if (change.kind === 'add') live.add(change.joiningNode.nodeId);
   const input: LayoutPlanInput = {
@@ -184,7 +185,7 @@ function planTransitionalLayout(change: RebalanceCause, { layout, isUp }: Change
     layoutAgeMs: 0,
     caughtUpForMs: 0,
   };
-  const next = planNextLayout(layout, input, { abortAfterMs: Infinity, catchUpWaitMs: 0 });
+  const next = yield* planNextLayoutInSteps(layout, input, { abortAfterMs: Infinity, catchUpWaitMs: 0 });
   return next?.phase === 'moving' ? next : null;
 }
 
@@ -206,7 +207,7 @@ function computeReceivers(
     const newReplicas = sets.new.filter((nodeId) => !sets.old.includes(nodeId));
     if (newReplicas.length > 0) rangeCount += 1;
     for (const nodeId of newReplicas) {
-      const name = transitionalLayout.members.find((member) => member.nodeId === nodeId)?.name ?? nodeId;
+      const name = findMember(transitionalLayout, nodeId)?.name ?? nodeId;
       const receiver = receivers.get(nodeId) ?? { nodeId, name, ranges: 0, bytes: 0 };
       receiver.ranges += 1;
       receiver.bytes += getRangeShare(sets, transitionalLayout.keyBits) * replicaBytes;

@@ -3,8 +3,8 @@
  * assume that keys are uniformly distributed, and count each hard link in full.
  * Source: docs/internals/erasure-coding.md#recoding.
  */
-import { computeInitialRanges } from '../../cluster/layout/layout-ranges.ts';
-import { applyUpdate, EMPTY_UPDATE } from '../../cluster/layout/layout-update.ts';
+import { computeInitialRangesInSteps } from '../../cluster/layout/layout-ranges.ts';
+import { applyUpdateInSteps, EMPTY_UPDATE } from '../../cluster/layout/layout-update.ts';
 import { listShardDomainWarnings } from '../../cluster/ring/single-points-of-failure.ts';
 import { sumShares } from '../../cluster/ring/shares.ts';
 import type { ConversionJson } from '../../common/domain/api-types.ts';
@@ -13,6 +13,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { MIN_CODED_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { computeSpaceLevel, isAtLeast } from '../../common/domain/space-level.ts';
+import type { Steps } from '../../common/domain/steps.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { INDEX_FULL_RATIO } from '../../storage/index/index-budget.ts';
 import type { VolumeUsage } from './usable-capacity.ts';
@@ -37,7 +38,7 @@ interface Contents {
   readonly fileBodies: readonly { readonly dataShards: number; readonly bytes: number }[];
 }
 
-interface Step {
+interface ConversionStep {
   readonly after: Contents;
   readonly bytesToRewrite: number;
   readonly nodes: ConversionJson['nodes'];
@@ -49,14 +50,12 @@ interface Step {
 const NARROWEST_CODE: ErasureCode = { dataShards: 2, parityShards: 1 };
 
 /** @param reports - Must include every member. */
-export function previewConversion(layout: Layout, code: ErasureCode, reports: Reports): ConversionPreview {
+export function* previewConversion(layout: Layout, code: ErasureCode, reports: Reports): Steps<ConversionPreview> {
   const current = measureContents(layout, reports);
-  const plan = (from: Contents, to: ErasureCode): Step => planStep(current, from, to, reports);
-  const { after, bytesToRewrite, nodes, fullNodes } = plan(current, code);
-  const fitsInTwoSteps = (): boolean => {
-    const first = plan(current, NARROWEST_CODE);
-    return first.fullNodes.length + plan(first.after, code).fullNodes.length === 0;
-  };
+  const plan = (from: Contents, to: ErasureCode): Steps<ConversionStep> => planStep(current, from, to, reports);
+  const { after, bytesToRewrite, nodes, fullNodes } = yield* plan(current, code);
+  const first = fullNodes.length === 0 ? null : yield* plan(current, NARROWEST_CODE);
+  const fitsInTwoSteps = first?.fullNodes.length === 0 && (yield* plan(first.after, code)).fullNodes.length === 0;
   const detour =
     'Converting to 2+1 first would fit, but the cluster then survives only one loss until the second step.';
   const { dataShards, parityShards } = code;
@@ -75,7 +74,7 @@ export function previewConversion(layout: Layout, code: ErasureCode, reports: Re
       fullNodes.length === 0
         ? checkIndexMemory(layout, after.layout, reports)
         : `${fullNodes.join(', ')} would run out of space during the conversion. Expand the volumes or add nodes ` +
-          `first.${fitsInTwoSteps() ? ` ${detour}` : ''}`,
+          `first.${fitsInTwoSteps ? ` ${detour}` : ''}`,
     risks: [...describeRisks(current, code), ...listShardDomainWarnings(after.layout)],
   };
 }
@@ -116,12 +115,12 @@ function getReplicaBytes({ copiedBytes, fileBodies }: Omit<Contents, 'layout'>):
  * Widening adds replicas before the bodies are recoded, and narrowing drops them afterward. At the peak, a node
  * therefore has the larger of its two shares of the ring, and each body the lower of its two values of k.
  */
-function planStep(current: Contents, from: Contents, code: ErasureCode, reports: Reports): Step {
-  const coded = applyUpdate(from.layout, { ...EMPTY_UPDATE, code }) ?? from.layout;
-  const narrowed = applyUpdate(coded, { ...EMPTY_UPDATE, replicas: getCodeWidth(code) }) ?? coded;
+function* planStep(current: Contents, from: Contents, code: ErasureCode, reports: Reports): Steps<ConversionStep> {
+  const coded = (yield* applyUpdateInSteps(from.layout, { ...EMPTY_UPDATE, code })) ?? from.layout;
+  const narrowed = (yield* applyUpdateInSteps(coded, { ...EMPTY_UPDATE, replicas: getCodeWidth(code) })) ?? coded;
   const recode = (choose: (dataShards: number) => number): Contents['fileBodies'] =>
     from.fileBodies.map(({ dataShards, bytes }) => ({ dataShards: choose(dataShards), bytes }));
-  const layout = { ...narrowed, ranges: computeInitialRanges(narrowed.members, narrowed) };
+  const layout = { ...narrowed, ranges: yield* computeInitialRangesInSteps(narrowed.members, narrowed) };
   const after = { ...from, layout, fileBodies: recode(() => code.dataShards) };
   const largest = recode((dataShards) => Math.min(dataShards, code.dataShards));
   const peaks = [from, after].map((each) => projectVolumes(current, { ...each, fileBodies: largest }, reports));

@@ -75,6 +75,8 @@ export interface TopologyRequest {
   readonly code?: string | undefined;
   /** By member name. */
   readonly weights?: Readonly<Record<string, WeightSetting>> | undefined;
+  /** Evens out the members' shares. Excludes the other changes. */
+  readonly rebalance?: boolean | undefined;
   readonly dryRun?: boolean;
   /** Required if data will survive fewer losses, and for a code with one parity shard. */
   readonly acceptFewerReplicas?: boolean;

@@ -19,7 +19,7 @@ import { countLostItems } from './lost-item-pages.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
 import type { Liveness, MemberView, RepairView, RingView } from './node-service.ts';
 import { NO_TOLERANCE, type Tolerance } from './tolerance.ts';
-import { computeUsableCapacity, listWeightWarnings } from './usable-capacity.ts';
+import { computeUsableCapacity, listBalanceWarnings, listWeightWarnings } from './usable-capacity.ts';
 
 export interface RingReportInput extends HealthInput {
   readonly keyBits: number;
@@ -86,6 +86,7 @@ export function buildRingReport({
       ...(isStandalone({ layout, expectsPeers }) ? [] : listReplicationWarnings(layout, verdict.coding !== undefined)),
       ...listFailureDomainWarnings(layout),
       ...listWeightWarnings(layout, reports, drives),
+      ...listBalanceWarnings(layout),
       ...listDeliveryWarnings([...reports.values()]),
       ...listRecoveryWarnings(layout, fork),
       ...listOverloadWarnings(layout, overload),

@@ -1,7 +1,7 @@
-/** Validates and previews a change to the replication factor, the erasure code or the weights. Source: protocol L13. */
+/** Validates and previews a change of the replication factor, code, weights or balance. Source: protocol L13. */
 import { isPlacedAsWanted } from '../../cluster/layout/layout-ranges.ts';
 import {
-  applyUpdate,
+  applyUpdateInSteps,
   describeUpdateRefusal,
   EMPTY_UPDATE,
   isWeightUpdate,
@@ -18,6 +18,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { getVolumeWeight } from '../../common/domain/topology.ts';
+import type { Steps } from '../../common/domain/steps.ts';
 import { encodeLayouts } from '../../rpc/protocol/message-fields.ts';
 import { adviseBeforeChange, EMPTY_PREVIEW, previewRebalance, type ChangePreviewInput } from './change-preview.ts';
 import { previewConversion } from './conversion-preview.ts';
@@ -33,6 +34,7 @@ const DEFAULT_COPIES = 3;
  *   out the replication factor.
  */
 export function planUpdate(request: TopologyRequest, input: ChangePreviewInput): LayoutUpdate {
+  if (request.rebalance === true) return { ...EMPTY_UPDATE, rebalances: true };
   const { layout } = input;
   const weights = planWeights(request.weights ?? {}, input);
   const code = resolveCode(request, layout);
@@ -80,18 +82,25 @@ function resolveCode({ code, replicationFactor }: TopologyRequest, layout: Layou
   return { dataShards: 1, parityShards: copies - 1 };
 }
 
-export function previewUpdate(update: LayoutUpdate, input: ChangePreviewInput): TopologyPreview {
+/** @param updated - The result of applying the update to `input.layout`. */
+export function* previewUpdate(
+  update: LayoutUpdate,
+  updated: Layout | null,
+  input: ChangePreviewInput,
+): Steps<TopologyPreview> {
   const { code } = update;
-  if (code === undefined) return previewPlacement(update, isWeightUpdate(update) ? suspendIfFull(input) : input);
+  const suspended = isWeightUpdate(update) ? yield* suspendIfFull(input) : input;
+  if (suspended !== input)
+    return yield* previewPlacement(update, yield* applyUpdateInSteps(suspended.layout, update), suspended);
+  if (code === undefined) return yield* previewPlacement(update, updated, input);
   const { layout, reports = new Map() } = input;
-  const placement = previewPlacement(update, input);
-  const updated = applyUpdate(layout, update);
+  const placement = yield* previewPlacement(update, updated, input);
   const rejection = validateCode(code, input) ?? (updated && validateUpdate(updated, input));
   // Repeating the command must be able to follow a running conversion, whatever the state of the members.
   if (rejection !== null && updated === null) return { ...placement, replicationFactor: getCodeWidth(code) };
   if (rejection !== null) return { ...EMPTY_PREVIEW, ...describeResult(layout, input), refusal: rejection };
-  const weighted = applyUpdate(layout, { ...EMPTY_UPDATE, weights: update.weights }) ?? layout;
-  const { conversion, finalLayout, finalVolumes, refusal, risks } = previewConversion(weighted, code, reports);
+  const weighted = (yield* applyUpdateInSteps(layout, { ...EMPTY_UPDATE, weights: update.weights })) ?? layout;
+  const { conversion, finalLayout, finalVolumes, refusal, risks } = yield* previewConversion(weighted, code, reports);
   return {
     ...placement,
     ...describeResult(finalLayout, input),
@@ -104,12 +113,12 @@ export function previewUpdate(update: LayoutUpdate, input: ChangePreviewInput): 
 }
 
 /** New weights may interrupt a rebalance that needs a full member (L15). What that has received then counts as free. */
-function suspendIfFull(input: ChangePreviewInput): ChangePreviewInput {
+function* suspendIfFull(input: ChangePreviewInput): Steps<ChangePreviewInput> {
   const volumes = [...input.capacity];
   const full = new Set(volumes.flatMap(([nodeId, volume]) => (isVolumeFull(volume) ? [nodeId] : [])));
   // The system records are small and are streamed first.
   const caughtUp = new Map(volumes.map(([nodeId]) => [nodeId, new Set([SYSTEM_POSITION])]));
-  const layout = suspendForWeights(input.layout, { live: new Set(input.capacity.keys()), caughtUp, full });
+  const layout = yield* suspendForWeights(input.layout, { live: new Set(input.capacity.keys()), caughtUp, full });
   if (layout === null) return input;
   const [shares, replicaBytes] = [sumShares(layout, 'old'), estimateReplicaBytes(layout, input.capacity)];
   const capacity = volumes.map(([nodeId, volume]) => {
@@ -134,23 +143,26 @@ function validateCode(code: ErasureCode, input: ChangePreviewInput): string | nu
   return null;
 }
 
-function previewPlacement(update: LayoutUpdate, input: ChangePreviewInput): TopologyPreview {
+function* previewPlacement(
+  update: LayoutUpdate,
+  updated: Layout | null,
+  input: ChangePreviewInput,
+): Steps<TopologyPreview> {
   const { layout } = input;
   const reject = (refusal: string): TopologyPreview => ({
     ...EMPTY_PREVIEW,
     ...describeResult(layout, input),
     refusal,
   });
-  const updated = applyUpdate(layout, update);
   if (updated === null) return { ...EMPTY_PREVIEW, ...describeResult(layout, input), refusal: null };
   const rejection = validateUpdate(updated, input);
   if (rejection !== null) return reject(rejection);
   const risks = update.code ? [] : describeReplicationFactor(layout.replicas, updated.replicas);
   if (isPlacedAsWanted(updated)) return { ...EMPTY_PREVIEW, ...describeResult(updated, input), risks, refusal: null };
-  const { preview, transitionalLayout } = previewRebalance({ kind: 'update' }, { ...input, layout: updated });
+  const { preview, transitionalLayout } = yield* previewRebalance({ kind: 'update' }, { ...input, layout: updated });
   if (transitionalLayout === null) return reject(preview.refusal);
   // A Paxos message carries a layout and its successor.
-  if (encodeLayouts(transitionalLayout, transitionalLayout).length > MAX_FRAME_BODY_BYTES)
+  if (encodeLayouts(updated, transitionalLayout).length > MAX_FRAME_BODY_BYTES)
     return reject('The cluster has too many token ranges for this change.');
   return { ...preview, ...describeResult(transitionalLayout, input), risks: [...preview.risks, ...risks] };
 }

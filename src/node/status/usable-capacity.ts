@@ -1,13 +1,18 @@
 /** Estimates how much object data fits in the cluster, assuming that keys are uniformly distributed over the ring. */
+import { isPlacedAsWanted } from '../../cluster/layout/layout-ranges.ts';
+import { getMachineKey } from '../../cluster/ring/failure-domains.ts';
 import { sumShares } from '../../cluster/ring/shares.ts';
+import { aimsForBalance } from '../../cluster/ring/token-allocation.ts';
 import type { RingJson } from '../../common/domain/api-types.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import type { MemberDrive } from '../../common/domain/member-drive.ts';
 import { getUnusableBytes } from '../../common/domain/space-level.ts';
 import { getVolumeWeight } from '../../common/domain/topology.ts';
 
 const MAX_SIZE_TO_WEIGHT_SPREAD = 1.5;
+/** Above the 1.08 that a rebalance achieves, so that following the advice ends it. */
+const MAX_SHARE_OF_MEAN = 1.1;
 
 type UsableCapacity = NonNullable<RingJson['usableCapacity']>;
 
@@ -64,4 +69,30 @@ export function listWeightWarnings(
   });
   if (Math.max(...ratios) < MAX_SIZE_TO_WEIGHT_SPREAD * Math.min(...ratios)) return [];
   return ['The node weights do not match the volume sizes. Run "dht topology weights --auto --dry-run".'];
+}
+
+/**
+ * Suggests a rebalance if a member stores well above the mean for its weight. Zones and hosts of different sizes force
+ * different shares, so the member must also stand out among those on hosts like its own.
+ */
+export function listBalanceWarnings(layout: Layout): string[] {
+  if (!isPlacedAsWanted(layout) || !aimsForBalance(layout)) return [];
+  const shares = sumShares(layout, 'new');
+  const sumWeights = (members: readonly LayoutMember[]): number => members.reduce((sum, m) => sum + m.weight, 0);
+  const getUtilization = (members: readonly LayoutMember[]): number =>
+    members.reduce((sum, { nodeId }) => sum + (shares.get(nodeId) ?? 0), 0) / sumWeights(members);
+  const mean = getUtilization(layout.members);
+  const hosts = Map.groupBy(layout.members, getMachineKey).values();
+  const [fullest] = [...Map.groupBy(hosts, (host) => `${host.length} ${sumWeights(host)} ${host[0]?.zone}`).values()]
+    .flatMap((similarHosts) => {
+      const members = similarHosts.flat();
+      const limit = MAX_SHARE_OF_MEAN * Math.max(mean, getUtilization(members));
+      return members.filter((member) => getUtilization([member]) > limit);
+    })
+    .sort((a, b) => getUtilization([b]) - getUtilization([a]));
+  if (fullest === undefined) return [];
+  return [
+    `${fullest.name} stores ${(getUtilization([fullest]) / mean).toFixed(2)} times the mean, and will fill first. ` +
+      'Run "dht topology rebalance --dry-run".',
+  ];
 }

@@ -10,7 +10,7 @@ import type { PeerOptions } from './peer-options.ts';
 
 export interface ConnectionPool {
   readonly channel: Channel;
-  readonly connectionsMax: number;
+  connectionsMax: number;
   /** Whether the requests carry the bulk data, so that the peer should dial the connection (dial-backs.ts). */
   readonly isUpload: boolean;
   readonly connections: Set<ClientConnection>;
@@ -39,6 +39,39 @@ export function createConnectionPools({ dataConnectionsMax, bodyConnectionsMax }
   };
 }
 
+export type PoolSizes = Pick<PeerOptions, 'dataConnectionsMax' | 'bodyConnectionsMax'>;
+
+/** The rest of a node's inbound connections is left for joining nodes and for connections that are being replaced. */
+const MEMBER_CONNECTION_SHARE = 0.8;
+
+/**
+ * Returns the pool sizes with which all members together stay within a peer's limit of inbound connections, which is
+ * assumed to be this node's. Each kind of traffic keeps at least one connection.
+ */
+export function fitPoolSizes(options: PeerOptions, memberCount: number): PoolSizes {
+  const { acceptedConnectionsMax, dataConnectionsMax, bodyConnectionsMax } = options;
+  const withoutControl = Math.floor((MEMBER_CONNECTION_SHARE * acceptedConnectionsMax) / memberCount) - 1;
+  if (withoutControl >= dataConnectionsMax + 2 * bodyConnectionsMax) return options;
+  const body = Math.max(1, Math.min(bodyConnectionsMax, Math.floor(withoutControl / 4)));
+  const data = Math.max(1, Math.min(dataConnectionsMax, withoutControl - 2 * body));
+  return { dataConnectionsMax: data, bodyConnectionsMax: body };
+}
+
+/**
+ * Returns the pools to use with these sizes. The connections beyond them close when they are idle.
+ *
+ * @returns Null while an upload has calls in flight, which its later calls must not overtake on another connection.
+ */
+export function resizePools(all: PoolsByChannel, sizes: PoolSizes): PoolsByChannel | null {
+  if (all.upload.some((pool) => countCalls(pool) > 0)) return null;
+  const take = ([first, ...rest]: PoolsByChannel['body']): PoolsByChannel['body'] => [
+    first,
+    ...rest.slice(0, sizes.bodyConnectionsMax - 1),
+  ];
+  all.data[0].connectionsMax = sizes.dataConnectionsMax;
+  return { ...all, body: take(all.body), upload: take(all.upload) };
+}
+
 /**
  * Selects a pool. The requests of an upload have the same ordering key, and always use the same pool. A fetch uses the
  * least loaded pool, preferring one with an open connection.
@@ -63,8 +96,10 @@ export function selectPool(request: PeerRequest, pools: PoolsByChannel, canOpenC
  */
 export function findLeastLoaded(pool: ConnectionPool): ClientConnection | null {
   let best: ClientConnection | null = null;
+  let remaining = pool.connectionsMax;
   for (const connection of pool.connections) {
     if (!connection.isReady) continue;
+    if (remaining-- === 0) break;
     if (
       best === null ||
       (connection.isBusy === best.isBusy ? connection.inFlightCount < best.inFlightCount : best.isBusy)

@@ -200,7 +200,7 @@ export class FrameStream {
       };
     const { local, meters } = this.#deps;
     const envelope: Envelope = { reqId, epoch: local.epoch(), timeoutMs: remainingMs };
-    const outcome = encodeMessage(message, envelope);
+    const outcome = encodeMessage(message, envelope, this.#version);
     if (outcome.kind === 'too-large') return { kind: 'not-sent', detail: outcome.detail };
     if (local.clusterId() !== this.#announcedClusterId) this.#sendHello();
     meters.frames.add('out', 1);

@@ -37,6 +37,8 @@ export interface LocalNode {
   epoch(): Epoch;
   /** Whether `nodeId` is a member in the current layout. */
   isMember(nodeId: NodeId): boolean;
+  /** The size of the cluster, or 0 without a layout. Absent in a client that is not a member. */
+  countMembers?(): number;
   /**
    * Called on each accepted HELLO and whenever the epoch in a peer's frames changes, even if the peer is not the node
    * that the caller expected at that address. `position` is the boot count and log offset in the peer's HELLO.

@@ -8,7 +8,7 @@ export interface PeerOptions {
   readonly dialBackoffMinMs: number;
   /** Bounds how long a restarted peer stays unreachable. Keep it below one second. */
   readonly dialBackoffMaxMs: number;
-  /** Maximum data connections per peer (protocol#connections). */
+  /** Maximum data connections per peer (protocol#connections). A large cluster uses fewer; see `fitPoolSizes`. */
   readonly dataConnectionsMax: number;
   /**
    * Maximum connections per peer for uploading large object bodies, and likewise for fetching them. All chunks of one

@@ -14,6 +14,8 @@ import { ClientConnection, type ClientConnectionDeps } from './client-connection
 import {
   createConnectionPools,
   findLeastLoaded,
+  fitPoolSizes,
+  resizePools,
   selectPool,
   type ConnectionPool,
   type PoolsByChannel,
@@ -38,6 +40,8 @@ export class RemotePeer {
   readonly #advertise: string;
   readonly #address: NodeAddress | null;
   readonly #pools: PoolsByChannel;
+  /** The pools that take new calls, and the cluster size that they fit. */
+  #active: { readonly pools: PoolsByChannel; readonly memberCount: number };
   readonly #allPools: readonly ConnectionPool[];
   /** Closed connections whose stream has not been released yet. */
   readonly #closingConnections = new Set<ClientConnection>();
@@ -53,6 +57,7 @@ export class RemotePeer {
     this.#advertise = advertise;
     this.#address = parseAddress(advertise);
     this.#pools = createConnectionPools(options);
+    this.#active = { pools: this.#pools, memberCount: 0 };
     this.#allPools = Object.values(this.#pools).flat();
   }
 
@@ -63,7 +68,7 @@ export class RemotePeer {
 
   /** Sends the call, queues it until a connection is ready, or fails it. */
   submit(call: PendingCall): void {
-    const pool = selectPool(call.request, this.#pools, this.#mayDial('body'));
+    const pool = selectPool(call.request, this.#getActivePools(), this.#mayDial('body'));
     const leastLoaded = findLeastLoaded(pool);
     // This call cannot overtake queued calls, because calls are queued only while no connection can accept them.
     if (leastLoaded !== null && canAcceptCall(pool, leastLoaded)) {
@@ -82,6 +87,15 @@ export class RemotePeer {
     call.detach = () => {
       pool.waiting.delete(call);
     };
+  }
+
+  #getActivePools(): PoolsByChannel {
+    const memberCount = this.#deps.local.countMembers?.() ?? 0;
+    if (memberCount !== this.#active.memberCount) {
+      const pools = resizePools(this.#pools, fitPoolSizes(this.#options, memberCount));
+      if (pools !== null) this.#active = { pools, memberCount };
+    }
+    return this.#active.pools;
   }
 
   #sendOn(connection: ClientConnection, pool: ConnectionPool, call: PendingCall): void {

@@ -2,7 +2,7 @@
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutDelta } from '../../common/domain/layout.ts';
-import { MAX_FRAME_BODY_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { MAX_FRAME_BODY_BYTES, MAX_LAYOUT_MEMBERS, MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import {
@@ -61,7 +61,7 @@ const deltaFields = field.struct({
   sha256: field.sha256,
   phase: field.oneOf(['stable', 'moving']),
   voters: field.nodeIds,
-  members: field.struct({ changed: field.list(member, MAX_MEMBERS, 36), removed: field.nodeIds }),
+  members: field.struct({ changed: field.list(member, MAX_LAYOUT_MEMBERS, 36), removed: field.nodeIds }),
   ranges: field.struct({ changed: field.list(range, MAX_LAYOUT_LIST_LENGTH, 20), removed: positions }),
 });
 /** The delta of a coded layout ends with the slots of the changed ranges. */
@@ -124,7 +124,7 @@ export const LAYOUT_MESSAGES = defineMessages({
       return field.encodeLayouts(message.layout, message.value);
     },
     read: (reader, body): LayoutAccept => {
-      const layouts = new BinaryReader(body);
+      const layouts = field.openLayouts(body);
       return {
         kind: 'layout-accept',
         layout: readLayout(layouts),

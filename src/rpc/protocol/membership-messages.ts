@@ -187,6 +187,14 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
     replies: ['layout-update-reply'],
     fields: { epoch: field.u64, minVersion: field.u16 },
   },
+  /** Like `layout-update`, but evens out the members' shares. */
+  'rebalance-update': {
+    type: 0x9e,
+    minVersion: 11,
+    channel: 'control',
+    replies: ['layout-update-reply'],
+    fields: { epoch: field.u64 },
+  },
   /** Asks for the highest version that the receiver negotiates. Release 0.4.0 sends it before the first code. */
   'version-check': { type: 0x95, channel: 'control', replies: ['version-check-reply'], fields: {} },
   'version-check-reply': { type: 0x96, fields: { versionMax } },

@@ -4,10 +4,11 @@
  * A frame has metadata with the message's fields in a fixed order, and a body with bulk data. Newer builds may append
  * fields, which older readers ignore. Any other change requires a new protocol version.
  */
+import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { BodyId, ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { MAX_MEMBERS, MAX_NAME_BYTES } from '../../common/domain/limits.ts';
+import { MAX_FRAME_BODY_BYTES, MAX_MEMBERS, MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 import { MAX_KEY_BITS, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
@@ -37,6 +38,21 @@ export const COUNT_BYTES = 4;
 /** Limit for `host:port`. A DNS name has at most 253 bytes. */
 const MAX_ADDRESS_BYTES = 270;
 export const MAX_DETAIL_BYTES = 4096;
+
+/** No layout encoding starts with this byte. */
+const ZSTD_FIRST_BYTE = 0x28;
+const MAX_DECOMPRESSED_BYTES = 16 * MAX_FRAME_BODY_BYTES;
+const COMPRESSION = {
+  [constants.ZSTD_c_windowLog]: 23,
+  [constants.ZSTD_c_hashLog]: 20,
+  [constants.ZSTD_c_chainLog]: 20,
+};
+const compressedBodies = new WeakSet<Uint8Array>();
+/** A node may send one layout to every member at once, and a large one takes tens of milliseconds to encode. */
+const MIN_CACHED_LAYOUT_BYTES = 32 * 1024;
+const serializedLayouts = new WeakMap<Layout, Buffer>();
+const compressedLayouts = new WeakMap<Layout, { readonly first: Layout; readonly body: Buffer }>();
+const compressedPairs: typeof compressedLayouts = new WeakMap();
 
 export const record: Codec<ObjectRecord> = { write: writeRecord, read: readRecord };
 
@@ -119,17 +135,56 @@ export function bodyList<T>(
   };
 }
 
-/** Encodes layouts consecutively as a frame body. */
-export function encodeLayouts(...layouts: readonly Layout[]): Buffer {
+/** Returns a layout in its stored format. The caller must not modify the result. */
+export function serializeLayout(value: Layout): Buffer {
+  const cached = serializedLayouts.get(value);
+  if (cached !== undefined) return cached;
   const writer = new BinaryWriter(4096);
-  for (const value of layouts) writeLayout(writer, value);
-  return writer.finish();
+  writeLayout(writer, value);
+  const bytes = writer.finish();
+  if (bytes.length >= MIN_CACHED_LAYOUT_BYTES) serializedLayouts.set(value, bytes);
+  return bytes;
+}
+
+/**
+ * Encodes a layout, and optionally its successor, as a frame body. If they exceed a frame, the body is compressed. The
+ * window spans both, so the successor costs less than the first.
+ */
+export function encodeLayouts(first: Layout, successor?: Layout): Buffer {
+  const cache = successor === undefined ? compressedLayouts : compressedPairs;
+  const cached = cache.get(successor ?? first);
+  if (cached?.first === first) return cached.body;
+  const bytes = successor ? Buffer.concat([first, successor].map(serializeLayout)) : serializeLayout(first);
+  if (bytes.length <= MAX_FRAME_BODY_BYTES) return bytes;
+  const body = zstdCompressSync(bytes, { params: COMPRESSION });
+  compressedBodies.add(body);
+  cache.set(successor ?? first, { first, body });
+  return body;
+}
+
+/** Whether `encodeLayouts` has compressed this body, which a peer before `COMPRESSED_LAYOUT_VERSION` cannot read. */
+export function isCompressedBody(body: Uint8Array): boolean {
+  return compressedBodies.has(body);
+}
+
+/**
+ * Returns a reader of the layouts in a frame body.
+ *
+ * @throws DecodeError if the body cannot be decompressed within the limit.
+ */
+export function openLayouts(body: Buffer): BinaryReader {
+  if (body[0] !== ZSTD_FIRST_BYTE) return new BinaryReader(body);
+  try {
+    return new BinaryReader(zstdDecompressSync(body, { maxOutputLength: MAX_DECOMPRESSED_BYTES }));
+  } catch {
+    throw new DecodeError('invalid compressed layout');
+  }
 }
 
 /** Returns null if the bytes are not a valid layout. */
 export function tryDecodeLayout(bytes: Buffer): Layout | null {
   try {
-    return readLayout(new BinaryReader(bytes));
+    return readLayout(openLayouts(bytes));
   } catch (error) {
     if (error instanceof DecodeError) return null;
     throw error;
@@ -139,7 +194,7 @@ export function tryDecodeLayout(bytes: Buffer): Layout | null {
 export const layout: BodyCodec<Layout> = {
   isBody: true,
   write: (_, value) => encodeLayouts(value),
-  read: (_, body) => readLayout(new BinaryReader(body)),
+  read: (_, body) => readLayout(openLayouts(body)),
 };
 
 /** Null is encoded as an empty frame body. */

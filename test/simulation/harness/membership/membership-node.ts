@@ -48,6 +48,7 @@ export class MembershipNode {
   #wipeCount = 0;
   /** Takes effect at the next start. */
   zone = '';
+  machineLabel = '';
   disk: MembershipDisk;
   machine: Membership | null = null;
   /** Incremented on each crash, so that events for an earlier process are dropped. */
@@ -89,7 +90,7 @@ export class MembershipNode {
         self: { nodeId, name: this.name, advertise: this.name },
         bootCount,
         zone: this.zone,
-        machine: '',
+        machine: this.machineLabel,
         weight: 1,
         ring: this.#tokenOptions,
         versionMax: PROTOCOL_VERSIONS.max,

@@ -6,6 +6,7 @@
  * rebalance is in progress.
  */
 import type { ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
+import { runToEnd } from '../../../../src/common/domain/steps.ts';
 import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember, LayoutRange } from '../../../../src/common/domain/layout.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
@@ -155,11 +156,8 @@ export class LayoutOracle {
     getSets: (sets: ReplicaSets) => Pick<LayoutRange, 'old' | 'new'>,
   ): void {
     const { newestLayout: newest } = this;
-    const ranges = buildRanges(
-      newest,
-      this.#rangeEnds,
-      (end) => getSets(findReplicaSets(newest, end)),
-      this.#durableEpochs,
+    const ranges = runToEnd(
+      buildRanges(newest, this.#rangeEnds, (end) => getSets(findReplicaSets(newest, end)), this.#durableEpochs),
     );
     // A coded rebalance must know which replicas are lost, because it waits for the shards of all others.
     const lost = newest.members

@@ -1,4 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
+import { runToEnd } from '../../../../src/common/domain/steps.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, LayoutRange, LayoutMember } from '../../../../src/common/domain/layout.ts';
 import { SYSTEM_POSITION } from '../../../../src/common/domain/partition.ts';
@@ -171,7 +172,9 @@ describe('a stable layout', () => {
         };
       });
       expect(
-        computeTransitionalRanges({ ...singleNodeLayout, epoch: 9, ranges }, singleNodeLayout.members, new Map()),
+        runToEnd(
+          computeTransitionalRanges({ ...singleNodeLayout, epoch: 9, ranges }, singleNodeLayout.members, new Map()),
+        ),
       ).toEqual(ranges);
     }
   });

@@ -2,6 +2,7 @@
  * Tests the dry run of adding or removing a node.
  */
 import { describe, expect, test } from '@jest/globals';
+import { runToEnd } from '../../../../src/common/domain/steps.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { computeRingShares } from '../../../../src/cluster/ring/shares.ts';
@@ -63,7 +64,7 @@ function preview(
   const reports = indexReports(
     layout.members.map(({ nodeId, name: member }) => buildMemberReport(nodeId, deviations[member])),
   );
-  return previewChange(planChange({ kind, name }, layout), { layout, isUp, isRestarting, capacity, reports });
+  return runToEnd(previewChange(planChange({ kind, name }, layout), { layout, isUp, isRestarting, capacity, reports }));
 }
 
 describe('adding a node', () => {

@@ -1,4 +1,5 @@
 import { expect, test } from '@jest/globals';
+import { runToEnd } from '../../../../src/common/domain/steps.ts';
 import { applyUpdate, EMPTY_UPDATE } from '../../../../src/cluster/layout/layout-update.ts';
 import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
 import { sumShares } from '../../../../src/cluster/ring/shares.ts';
@@ -25,7 +26,7 @@ function preview(layout: Layout, code: string, large: number, small = 0, indexRa
     const report = { totalBytes: 100 * GIB, freeBytes: 100 * GIB - storedBytes, storedBytes, bodies };
     return [nodeId, report as unknown as MemberReport] as const;
   });
-  return previewConversion(layout, parseCode(code) ?? { dataShards: 1, parityShards: 2 }, new Map(reports));
+  return runToEnd(previewConversion(layout, parseCode(code) ?? { dataShards: 1, parityShards: 2 }, new Map(reports)));
 }
 
 function sumGib({ conversion }: ConversionPreview, field: 'peakBytes' | 'finalBytes'): number {

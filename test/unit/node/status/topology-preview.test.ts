@@ -1,4 +1,6 @@
 import { expect, test } from '@jest/globals';
+import { applyUpdate } from '../../../../src/cluster/layout/layout-update.ts';
+import { runToEnd } from '../../../../src/common/domain/steps.ts';
 import type { TopologyRequest } from '../../../../src/node/status/node-service.ts';
 import { planUpdate, previewUpdate, type TopologyPreview } from '../../../../src/node/status/topology-preview.ts';
 import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
@@ -11,7 +13,8 @@ function preview(request: TopologyRequest): TopologyPreview {
     isRestarting: (nodeId: string) => nodeId === toHashedNodeId('d:1'),
     capacity: new Map(),
   };
-  return previewUpdate(planUpdate(request, input), input);
+  const update = planUpdate(request, input);
+  return runToEnd(previewUpdate(update, applyUpdate(input.layout, update), input));
 }
 
 test.each([{ replicationFactor: 1 }, { weights: { 'a:1': 2 } }])('rejects %j while a node is stopped', (request) => {

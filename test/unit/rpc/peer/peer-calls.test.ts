@@ -197,6 +197,20 @@ describe('a successful call', () => {
     });
   });
 
+  test('opens fewer data connections once the cluster has grown', async () => {
+    await runPeerSimulation(4, {}, async ({ startNode: node, network, sleep }) => {
+      const options = { busyCallThreshold: 4, dataConnectionsMax: 8, acceptedConnectionsMax: 5_000 };
+      const [a, b] = [await node(A, '1', options), await node(B, '2')];
+      b.handle = neverReply;
+      for (let i = 0; i < 40; i++) {
+        void a.client.call(toTarget(B), READ, 60_000);
+        a.self.memberCount = 1_000;
+        await sleep(5);
+      }
+      expect(network.connectionCount(A)).toBe(1);
+    });
+  });
+
   test('to the local node bypasses the network, starts asynchronously and respects its deadline', async () => {
     await runPeerSimulation(5, {}, async ({ startNode: node, network }) => {
       const a = await node(A, '1');

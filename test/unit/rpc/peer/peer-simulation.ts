@@ -59,6 +59,7 @@ export interface PeerNode {
     epoch: number;
     versions: VersionSpan;
     isMember: boolean;
+    memberCount: number;
   };
   readonly local: LocalNode;
   readonly endpoint: ByteNetwork;
@@ -124,6 +125,7 @@ async function startNode(
     epoch: 1,
     versions: PROTOCOL_VERSIONS as VersionSpan,
     isMember: true,
+    memberCount: 0,
   };
   const seen: PeerNode['peerContacts'] = [];
   const local: LocalNode = {
@@ -135,6 +137,7 @@ async function startNode(
     bootPosition: () => ({ bootCount: self.identity.bootCount, position: 100 }),
     epoch: () => self.epoch,
     isMember: () => self.isMember,
+    countMembers: () => self.memberCount,
     onPeerSeen: (peer, epoch, bootPosition) => {
       seen.push({ peer, epoch, bootPosition });
     },

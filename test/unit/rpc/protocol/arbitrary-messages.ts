@@ -288,6 +288,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     locations: list(fc.record({ nodeId, advertise: address, zone: text, machine: text })),
     code: fc.record({ dataShards: fc.integer({ min: 1, max: 6 }), parityShards: fc.integer({ min: 0, max: 3 }) }),
   }),
+  'rebalance-update': fc.record({ kind: literal('rebalance-update'), epoch }),
   'version-update': fc.record({ kind: literal('version-update'), epoch, minVersion: fc.integer({ min: 11, max: 99 }) }),
   'version-check': fc.record({ kind: literal('version-check') }),
   'version-check-reply': fc.record({
