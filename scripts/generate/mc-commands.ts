@@ -18,13 +18,14 @@ These [work unchanged](../guides/mc-admin.md):
 | MinIO | Also available as |
 |---|---|
 | \`mc admin info\` | \`dht status\` |
-| \`mc admin trace\` | \`dht trace\` |
+| \`mc admin trace\` | [\`dht trace\`](trace.md) |
 | \`mc admin user\`, \`group\`, \`policy\` | \`dht user\`, \`dht group\`, \`dht policy\` |
 | \`mc admin accesskey\`, \`user svcacct\` | \`dht key\` |
 | \`mc admin prometheus\` | \`/metrics\` on the admin port |
 | \`mc quota\` | \`dht bucket\` |
 
-\`mc admin service restart\` succeeds without restarting; run \`systemctl restart dht\`. The following commands fail with status 501, and print this advice:
+\`mc admin service restart\` succeeds without restarting; run \`systemctl restart dht\`.
+The following commands fail with status 501, and print this advice:
 
 | MinIO | Instead |
 |---|---|

@@ -89,12 +89,12 @@ export const MUTANTS: readonly Mutant[] = [
     'src/iam/access/decision.ts',
     [...DECISION_TESTS, ...API_TESTS],
     [
-      ['decision: anonymous clients may list buckets', 'id === null ? DENIED', 'false ? DENIED'],
+      ['decision: anonymous clients may list buckets', 'id === null ? deny', 'false ? deny'],
       ['decision: any user may create buckets', '&& principal.mayCreateBuckets', ''],
       ['decision: every user owns the bucket', 'settings.owner === id', 'id !== null'],
       ['decision: any user may change the policy', 'isBucketOwner && POLICY_ACTIONS', 'POLICY_ACTIONS'],
       ['decision: Deny never applies to the owner', '&& POLICY_ACTIONS.includes(action)', ''],
-      ['decision: Deny is ignored', "if (policyResult === 'deny') return DENIED;", ''],
+      ['decision: Deny is ignored', "if (policyResult === 'deny') return deny(request, 'bucket');", ''],
       ['decision: conditions on object tags are skipped', "if (policyResult === 'unknown') return NEEDS_OBJECT;", ''],
       [
         'decision: RestrictPublicBuckets is ignored',

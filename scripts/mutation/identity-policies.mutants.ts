@@ -7,7 +7,7 @@ const GRANTS = [...UNIT, 'test/unit/iam/access/decision.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/iam/access/decision.ts', UNIT, [
-    ['a Deny is ignored', "if (result === 'deny') return DENIED;", ''],
+    ['a Deny is ignored', "if (result === 'deny') return deny(request, 'identity');", ''],
     ['conditions on object tags are skipped', "if (result === 'unknown') return NEEDS_OBJECT;", ''],
     ['a Deny in a limit is ignored', "limits.includes('deny') ||", ''],
     ['a limit need not allow', "needsAllow && limits.includes('none')", 'false'],

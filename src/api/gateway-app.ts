@@ -21,6 +21,7 @@ import { StsRoutes } from './sts/sts-routes.ts';
 import { implementBucketOperations, type BucketServices } from './v1/bucket-handlers.ts';
 import { implementConfigurationOperations, type ConfigurationServices } from './v1/configuration-handlers.ts';
 import { implementIdentityOperations, type IdentityServices } from './v1/identity-handlers.ts';
+import { implementTrace, type TraceServices } from './v1/trace-handler.ts';
 
 export interface RouteHandler {
   /** Returns false, without touching the response, for a request that belongs to another handler. */
@@ -28,7 +29,7 @@ export interface RouteHandler {
 }
 
 export interface GatewayDeps extends AdmissionDeps, OperationMetricsDeps {
-  readonly services: S3Service & StsService & BucketServices & ConfigurationServices & IdentityServices;
+  readonly services: S3Service & StsService & BucketServices & ConfigurationServices & IdentityServices & TraceServices;
   /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */
   readonly hostBucket: (req: IncomingMessage) => string;
   /** Creates the routes that imitate another server (src/compat). They take precedence over S3. */
@@ -65,6 +66,7 @@ function createJsonApp({ access, services }: GatewayDeps, version: string): Requ
     ...implementBucketOperations(services),
     ...implementIdentityOperations(services),
     ...implementConfigurationOperations(services),
+    implementTrace(services),
     implementOpenApi(GetGatewayOpenApi, version),
   ];
   addOperations(router, implementations, { access, store: services.store, identities: services.identities });

@@ -213,7 +213,7 @@ describe('cross-site request protection', () => {
     ],
   ])('allows %s', async (_label, headers) => {
     await restartFixture({ allowedHosts: ['files.example', '*.storage.svc'] });
-    for (const [port, method, target] of REQUESTS.filter(([, , path]) => path !== '/v1/events'))
+    for (const [port, method, target] of REQUESTS.filter(([, , path]) => !['/v1/events', '/v1/trace'].includes(path)))
       expect(await send(port, method, target, headers)).not.toMatch(/^HTTP\/1.1 40[13]/);
   });
 

@@ -30,6 +30,8 @@ import { Documents } from '../../src/documents/documents.ts';
 import type { AuthMode } from '../../src/iam/identity/auth-mode.ts';
 import { Identities, type Credential, type ResolvedAccessKey } from '../../src/iam/identity/identities.ts';
 import { createTestNotifications } from '../support/test-notifications.ts';
+import { createTestTracer } from '../support/test-tracer.ts';
+import type { Tracer } from '../../src/api/trace/tracer.ts';
 import { createOidcProviders } from '../../src/app/program/oidc-providers.ts';
 import { Federation } from '../../src/iam/oidc/federation.ts';
 import { SsoSessions } from '../../src/iam/oidc/sso-sessions.ts';
@@ -117,6 +119,7 @@ export class HttpFixture {
   singleSignOn!: SingleSignOnServices;
   identities!: Identities;
   store!: ObjectModel;
+  tracer!: Tracer;
   readonly #servers: HttpServer[];
   readonly #undocumentedResponses = new Set<string>();
 
@@ -210,7 +213,9 @@ export class HttpFixture {
       ssoSessions: new SsoSessions({ ...common, documents, clusterTime: store.clusterTime }),
     };
     const http = new NodeHttpClient({ bytesMax: 2 ** 20 });
+    const tracer = (fixture.tracer = createTestTracer(clock));
     const objects = {
+      tracer,
       store,
       replication: new BucketReplication({
         store,
@@ -255,7 +260,7 @@ export class HttpFixture {
     const startup = { isStarted: () => fixture.isStarted, waitReason: () => 'waiting for node-2' };
     const listen = async (app: RequestListener, identity: TlsIdentity | null): Promise<void> => {
       const listener = withRequestContext(
-        { clock, log, requestIds, audit, memoryBudget, startup, operationsMax },
+        { clock, log, requestIds, audit, memoryBudget, startup, operationsMax, trace: tracer.feed },
         (req, res) => {
           getContext(req).isExposed = isExposed;
           app(req, res);
@@ -271,6 +276,7 @@ export class HttpFixture {
       services: {
         identities,
         store,
+        tracer,
         clock,
         fetchCluster,
         region: 'us-east-1',

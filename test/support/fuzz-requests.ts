@@ -94,7 +94,8 @@ export const PATHS: Readonly<Record<Port, readonly string[]>> = {
     '/v1/objects',
     '/v1/objects',
     '/v1/objects',
-    ...listPaths('gateway'),
+    // A trace never ends.
+    ...listPaths('gateway').filter((path) => path !== '/v1/trace'),
     '/minio/health/live',
     '/minio/health/cluster',
     '/minio/admin/v3/info',

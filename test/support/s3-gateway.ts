@@ -39,6 +39,7 @@ import { trustLocalClock } from '../../src/common/ports/cluster-time.ts';
 import type { WallMs } from '../../src/common/domain/instant.ts';
 import type { Notifications } from '../../src/services/notifications/notifications.ts';
 import { createTestNotifications } from './test-notifications.ts';
+import { createTestTracer } from './test-tracer.ts';
 import { MemoryObjects } from './memory-objects.ts';
 import { MemoryReplica } from './memory-replica.ts';
 import { RecordingMeter } from './recording-meter.ts';
@@ -208,19 +209,21 @@ export class S3Gateway {
     };
     const providers = createOidcProviders({ clock, log, meter: new RecordingMeter() });
     const federation = new Federation({ providers, identities });
+    const tracer = createTestTracer(clock);
     const app = createGatewayApp(
       {
         clock,
         access: authenticator,
         meter: new RecordingMeter(),
         hostBucket,
-        services: { ...service, identities, kmsKeys, federation, configBackup, declarations },
+        services: { ...service, identities, kmsKeys, federation, configBackup, declarations, tracer },
       },
       { requestsMax: 64, uploadsMax: 16, objectBytesMax: 2 ** 30, version: '0' },
     );
     const memoryBudget = new MemoryBudget(clock);
     const audit = onAudit ? new AuditLog({ write: onAudit, wallNow: () => clock.wallNow() }) : null;
-    const server = await HttpServer.start(withRequestContext({ clock, log, requestIds, audit, memoryBudget }, app), {
+    const contextDeps = { clock, log, requestIds, audit, memoryBudget, trace: tracer.feed };
+    const server = await HttpServer.start(withRequestContext(contextDeps, app), {
       ...HTTP_SERVER_OPTIONS,
       formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
     });

@@ -37,6 +37,19 @@ export interface AuditResult {
   readonly error?: string | undefined;
   /** Whether a failed write took effect, if known. */
   readonly outcome?: 'not-applied' | 'unknown' | undefined;
+  /** The error's message. Only a trace shows it. */
+  readonly detail?: string | undefined;
+}
+
+/** What a trace needs to know about a request. */
+export interface AuditSummary {
+  readonly fields: AuditFields;
+  /** Null if the request has no outcome yet. */
+  readonly result: AuditResult | null;
+  /** Why the request or part of its batch was denied, or why the server failed. */
+  readonly reason: string | undefined;
+  /** Names and values, alternating. */
+  readonly responseHeaders: readonly string[];
 }
 
 type AuditEntry = AuditFields & {
@@ -104,6 +117,7 @@ const MAX_PARAMETERS = 20;
 const PARAMETER_NAME = /^[\w-]{1,39}$/;
 /** JSON allows these unescaped, but terminals interpret them and some tools split lines at them. */
 const UNSAFE_CHARACTERS = /[\x7f-\x9f\u2028-\u202e\u2066-\u2069]/g;
+const GENERIC_DENIAL = /^Access Denied\.?$/i;
 const SIGNATURE_KEY_ID = /(?:Credential=|AWSAccessKeyId=|^AWS )([\w.@-]{1,128})/;
 
 interface AuditedRequest {
@@ -120,11 +134,6 @@ export class AuditLog {
   constructor(deps: AuditLogDeps, { includesReads = false } = {}) {
     this.#deps = deps;
     this.includesReads = includesReads;
-  }
-
-  /** Starts a request's entry. Call it while the socket is still open. */
-  begin(request: AuditedRequest): RequestAudit {
-    return new RequestAudit(this, request);
   }
 
   recordLifecycleAction(action: LifecycleAction): void {
@@ -175,7 +184,8 @@ export class AuditLog {
 }
 
 export class RequestAudit {
-  readonly #log: AuditLog;
+  readonly #log: AuditLog | null;
+  readonly #onFinish: (() => void) | undefined;
   readonly #req: IncomingMessage;
   readonly #remoteAddress: string | null;
   readonly #isConsole: boolean;
@@ -189,10 +199,21 @@ export class RequestAudit {
   #rejectedCount = 0;
   /** Stands for the rejected items that have no entry. It is a denial if any of them is. */
   #omittedResult: AuditResult | null = null;
-  #isFinished = false;
+  #result: AuditResult | null = null;
+  #isSensitiveRead = false;
+  /** Of the latest denial by the authorizer, which may have been a mere probe. */
+  #latestCause: string | undefined;
+  #denialCause: string | undefined;
+  #responseHeaders: readonly string[] = [];
 
-  constructor(log: AuditLog, { req, remote, isConsole }: AuditedRequest) {
+  /**
+   * Create it while the socket is still open.
+   *
+   * @param log - Null if the request is only traced.
+   */
+  constructor(log: AuditLog | null, { req, remote, isConsole }: AuditedRequest, onFinish?: () => void) {
     this.#log = log;
+    this.#onFinish = onFinish;
     this.#req = req;
     this.#remoteAddress = remote.address;
     this.#isConsole = isConsole;
@@ -218,15 +239,28 @@ export class RequestAudit {
     this.#isRevoked = true;
   }
 
+  /** Logs the request even if reads are omitted. */
+  recordSensitiveRead(): void {
+    this.#isSensitiveRead = true;
+  }
+
+  /** The `onDenial` of an AccessQuery. The cause counts only if `recordDecision` follows. */
+  readonly recordCause = (cause: string): void => {
+    this.#latestCause = cause;
+  };
+
   /** Records an authorization decision. The entry lists the first action checked or, on denial, the denied action. */
   recordDecision(isAllowed: boolean, action?: Action): void {
     if (isAllowed) this.#isAuthorized = true;
     else this.#deniedAction = action;
+    if (!isAllowed) this.#denialCause = this.#latestCause;
+    this.#latestCause = undefined;
     this.set({ action: this.#fields.action ?? action });
   }
 
   /** @param headers - Response header names and values, alternating. */
   recordResponseHeaders(headers: readonly string[]): void {
+    this.#responseHeaders = headers;
     this.set(describeVersion(this.#fields, headers));
   }
 
@@ -239,6 +273,7 @@ export class RequestAudit {
   finishItem(fields: AuditFields, isAuthorized: boolean, result: AuditResult): void {
     this.#hasLoggedItems = true;
     const isRejected = !isAuthorized || isDenial(result);
+    if (isRejected) this.#denialCause ??= this.#latestCause;
     if (!isRejected || ++this.#rejectedCount <= MAX_REJECTED_ITEMS)
       this.#write({ ...this.#fields, ...fields }, isAuthorized, result);
     else if (this.#omittedResult === null || !isDenial(this.#omittedResult)) this.#omittedResult = result;
@@ -246,8 +281,9 @@ export class RequestAudit {
 
   /** Writes the request's entry, unless `finishItem` has already logged each object. Later calls are ignored. */
   finish(result: AuditResult): void {
-    if (this.#isFinished) return;
-    this.#isFinished = true;
+    if (this.#result !== null) return;
+    this.#result = result;
+    this.#onFinish?.();
     if (this.#omittedResult !== null) {
       const omittedItems = this.#rejectedCount - MAX_REJECTED_ITEMS;
       this.#write({ ...this.#fields, omittedItems }, false, this.#omittedResult);
@@ -257,17 +293,53 @@ export class RequestAudit {
     this.#write({ ...this.#fields, action }, this.#isAuthorized || this.#hasLoggedItems, result);
   }
 
+  summarize(): AuditSummary {
+    const [fields, result] = [this.#fields, this.#result];
+    const isDenied = result !== null && this.#isDenied(result);
+    return {
+      fields: { ...fields, accessKeyId: this.#getAccessKeyId(fields, isDenied) },
+      result,
+      reason: this.#explain(isDenied),
+      responseHeaders: this.#responseHeaders,
+    };
+  }
+
+  /** The messages of other errors are omitted, because they can quote any part of the request. */
+  #explain(isDenied: boolean): string | undefined {
+    const { status = null, detail } = this.#result ?? {};
+    if (this.#isRevoked) return 'Access was revoked during the request.';
+    if (isDenied && this.#denialCause === undefined) return detail ?? 'The credentials are invalid.';
+    if (isDenied) return `${detail?.replace(GENERIC_DENIAL, '') ?? ''} ${this.#denialCause ?? ''}`.trimStart();
+    if (status !== null && status >= 500) return detail;
+    if (this.#rejectedCount === 0) return undefined;
+    return `Rejected objects in the batch: ${this.#rejectedCount}. ${this.#denialCause ?? ''}`.trimEnd();
+  }
+
+  #isSuccess({ status }: AuditResult): boolean {
+    return status !== null && status < 400 && !this.#hasInvalidSession;
+  }
+
+  #isDenied(result: AuditResult): boolean {
+    return isDenial(result) || ((this.#hasFailedAuthentication || this.#isRevoked) && !this.#isSuccess(result));
+  }
+
+  /** An expired or malformed signature is rejected before the access key lookup, so this returns the claimed key ID. */
+  #getAccessKeyId({ accessKeyId, user }: AuditFields, isDenied: boolean): string | null {
+    return accessKeyId ?? (isDenied && !user ? getClaimedKeyId(this.#req) : null);
+  }
+
   #write(fields: AuditFields, isAuthorized: boolean, result: AuditResult): void {
+    if (this.#log === null) return;
     const { method = '', url = '', headers } = this.#req;
     const { path, query } = parseRequestTarget(url);
     const { requestId, status } = result;
     // STS also issues credentials in response to a GET.
     const isRead = READ_METHODS.includes(method) && fields.expiration === undefined;
-    const isSuccess = status !== null && status < 400 && !this.#hasInvalidSession;
+    const isSuccess = this.#isSuccess(result);
     const error = this.#isRevoked && !isSuccess ? 'AccessRevoked' : result.error;
-    const isDenied = isDenial(result) || ((this.#hasFailedAuthentication || this.#isRevoked) && !isSuccess);
+    const isDenied = this.#isDenied(result);
     const isScrape = fields.operation === GetMetrics.name;
-    if (isRead && !isDenied && (!this.#log.includesReads || isScrape)) return;
+    if (isRead && !isDenied && !this.#isSensitiveRead && (!this.#log.includesReads || isScrape)) return;
 
     const parameters = query
       .split('&', MAX_PARAMETERS)
@@ -282,8 +354,7 @@ export class RequestAudit {
       path,
       ...(parameters.length > 0 && { parameters }),
       ...fields,
-      // An expired or malformed signature is rejected before the access key lookup, so log the claimed key ID.
-      accessKeyId: fields.accessKeyId ?? (isDenied && !fields.user ? getClaimedKeyId(this.#req) : null),
+      accessKeyId: this.#getAccessKeyId(fields, isDenied),
       decision: isDenied ? 'deny' : isAuthorized || isSuccess ? 'allow' : null,
       outcome: isSuccess ? 'success' : !isRead && isAuthorized && mayHaveApplied(result) ? 'unknown' : 'error',
       error,

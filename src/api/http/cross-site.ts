@@ -46,10 +46,9 @@ export function checkCrossSite({ url = '', headers, socket }: IncomingMessage, h
       ? origin !== undefined && parseHost(origin).authority !== target.authority
       : site !== 'none' && site !== 'same-origin';
   if (!isCrossSite || matchesAny(parseHost(origin ?? referer ?? '').name, hosts.allowed)) return null;
-  return (
-    `Cross-site request from ${origin ?? referer ?? 'an unknown origin'} rejected. Open the URL directly, or ` +
-    'add that host to --allowed-hosts.'
-  );
+  // The rest of a Referer can be a presigned URL, and traces show this message.
+  const source = origin ?? /^https?:\/\/[\w.:[\]-]+(?=\/|$)/.exec(referer ?? '')?.[0] ?? 'an unknown origin';
+  return `Cross-site request from ${source} rejected. Open the URL directly, or ` + 'add that host to --allowed-hosts.';
 }
 
 interface Host {

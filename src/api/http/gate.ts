@@ -214,7 +214,8 @@ export function describeCaller(
 ): Omit<AccessQuery, 'action'> {
   const { principal } = context.identity;
   const getExtraValues = (key: string): readonly string[] => (extraValues[key] === undefined ? [] : [extraValues[key]]);
-  return { principal, conditionValues: createConditionValues(context, getExtraValues), clientKey: context.client.key };
+  const conditionValues = createConditionValues(context, getExtraValues);
+  return { principal, conditionValues, clientKey: context.client.key, onDenial: context.audit?.recordCause };
 }
 
 /** A route that is open only because the admin port is private needs the viewer role when the console relays it. */

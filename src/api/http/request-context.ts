@@ -12,8 +12,8 @@ import { countTransferredBytes } from '../../common/pacing/socket-progress.ts';
 import { waitForSlice, yieldIfDue } from '../../common/pacing/time-slice.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
-import type { RequestAudit, AuditLog } from './audit-log.ts';
-import { hasRequestBody, discardBody } from './body-collector.ts';
+import { RequestAudit, type AuditLog } from './audit-log.ts';
+import { getContentLength, hasRequestBody, discardBody } from './body-collector.ts';
 import { BROWSER_HEADER_LIST } from './browser-headers.ts';
 import { compactBuffer } from './chunk-queue.ts';
 import { identifyClient, type Client } from './client.ts';
@@ -29,6 +29,7 @@ import { getDirectClient, type RemoteClient } from './remote-client.ts';
 import type { RequestIds } from './request-ids.ts';
 import type { Payload, SignatureAttributes } from './signature.ts';
 import { SlotPool, Ticket } from './ticket.ts';
+import { buildTraceEntry, type TraceRecorder } from './trace-entry.ts';
 import { RequestMemory, UNCOUNTED_BYTES } from './request-memory.ts';
 import type { MemoryBudget } from './memory-budget.ts';
 import {
@@ -52,6 +53,7 @@ export interface RequestContextDeps {
   readonly operationsMax?: number;
   /** Null or omitted if auditing is off. */
   readonly audit?: AuditLog | null;
+  readonly trace?: TraceRecorder;
   /** Omitted in a process that has no node. */
   readonly startup?: {
     readonly isStarted: () => boolean;
@@ -140,13 +142,15 @@ export class RequestContext implements EvictableRequest {
   /** Derived from the identity and the address, on demand. */
   #client: Client | null = null;
   #isHandling = false;
+  /** Of a complete response, as opposed to a streamed one. */
+  #responseLength = 0;
   #keepAlive: KeepAlive | null = null;
   #remote: RemoteClient | null = null;
   readonly req: IncomingMessage;
   readonly res: ServerResponse;
   readonly requestId: string;
   readonly accessChecks: AccessChecks;
-  /** Undefined before `beginAudit`, and if auditing is off. */
+  /** Undefined before `beginAudit`, and if the request is neither audited nor traced. */
   audit: RequestAudit | undefined = undefined;
   /** Set on admission. Null for requests that the gateway's metrics do not count. */
   metering: Metering | null = null;
@@ -282,9 +286,34 @@ export class RequestContext implements EvictableRequest {
     return (principal.kind === 'anonymous' || isPresigned) && (this.isConsole || !this.isAdminOperation);
   }
 
-  /** Starts the audit entry, unless one exists. Returns undefined if auditing is off. */
+  /** Starts the audit entry, unless one exists. Returns undefined if the request is neither audited nor traced. */
   beginAudit(): RequestAudit | undefined {
-    return (this.audit ??= this.#deps.audit?.begin(this));
+    const { audit: log = null, trace } = this.#deps;
+    if (this.audit !== undefined) return this.audit;
+    if (trace?.isRecording() === true) this.audit = this.#beginTrace(log, trace);
+    else if (log !== null) this.audit = new RequestAudit(log, this);
+    return this.audit;
+  }
+
+  #beginTrace(log: AuditLog | null, trace: TraceRecorder): RequestAudit {
+    const { req, requestId } = this;
+    const measureMs = (): number => Math.round(1000 * elapsedMs(this.#receivedAt, this.clock.monotonicNow())) / 1000;
+    const remote = this.remote.address ?? '';
+    let firstByteMs: number | undefined;
+    const audit = new RequestAudit(log, this, () => (firstByteMs = measureMs()));
+    this.res.once('close', () => {
+      const durationMs = measureMs();
+      const entry = buildTraceEntry(req, audit.summarize(), {
+        ...{ requestId, remote, durationMs },
+        time: new Date(this.wallNow() - durationMs).toISOString(),
+        api: this.metering === null ? 'admin' : 's3',
+        firstByteMs: firstByteMs ?? durationMs,
+        receivedBytes: this.#bytes.received || (req.complete ? (getContentLength(req) ?? 0) : 0),
+        sentBytes: this.#bytes.sent || (req.method === 'HEAD' ? 0 : this.#responseLength),
+      });
+      trace.record(entry);
+    });
+    return audit;
   }
 
   get metrics(): GatewayMetrics | undefined {
@@ -371,6 +400,7 @@ export class RequestContext implements EvictableRequest {
    * @throws DhtError DHT_ERR_OVERLOADED, only for a GET. A write has taken effect, so its response must be sent.
    */
   holdResponse(status: number, length: number): void {
+    this.#responseLength = length;
     if ((this.#memory === null && length <= UNCOUNTED_BYTES) || this.res.closed) return;
     this.memory.holdResponse(length, this.req.method === 'GET' && status < 400);
   }
@@ -494,7 +524,7 @@ export class RequestContext implements EvictableRequest {
     const problem = { code, detail: this.redactDetail(code, detail), requestId, ...fields };
     if (code === 'DHT_ERR_NO_QUORUM' || code === 'DHT_ERR_OUTCOME_UNKNOWN')
       this.metering?.metrics.recordQuorumFailure(this.metering.route, req.method ?? '');
-    this.audit?.finish({ requestId, status: ERRORS[code].status, error: code, outcome: fields.outcome });
+    this.audit?.finish({ requestId, status: ERRORS[code].status, error: code, outcome: fields.outcome, detail });
     const body = encodeProblem(problem);
     const hasUnreadBody = !req.complete && hasRequestBody(req);
     if (shouldCloseConnection(req, code)) res.setHeader('connection', 'close');

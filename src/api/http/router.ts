@@ -74,7 +74,7 @@ export function sendProblem(
   headers: OutgoingHttpHeaders = {},
 ): void {
   const problem = { code, detail: getContext(req).redactDetail(code, detail), requestId };
-  audit?.finish({ requestId, status: ERRORS[code].status, error: code });
+  audit?.finish({ requestId, status: ERRORS[code].status, error: code, detail });
   const body = encodeProblem(problem);
   getContext(req).holdResponse(ERRORS[code].status, body.length);
   if (shouldCloseConnection(req, code)) res.setHeader('connection', 'close');

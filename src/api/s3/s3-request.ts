@@ -218,6 +218,7 @@ export class S3Request {
       conditionValues,
       versionId,
       clientKey: this.context.client.key,
+      onDenial: this.context.audit?.recordCause,
       ...options,
     };
     const authz = await store.authorizer.authorize(

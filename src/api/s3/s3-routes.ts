@@ -166,7 +166,8 @@ function authorizeServiceAction(
   { context, store, principal, conditionValues, bucket }: S3Request,
   action: Action,
 ): void {
-  const authz = store.authorizer.authorizeService({ principal, action, conditionValues }, bucket || null);
+  const query = { principal, action, conditionValues, onDenial: context.audit?.recordCause };
+  const authz = store.authorizer.authorizeService(query, bucket || null);
   context.audit?.recordDecision(authz !== null, action);
   if (authz === null) throw accessDenied();
 }
@@ -189,7 +190,7 @@ export function sendS3Error(context: RequestContext, error: unknown): void {
   const failure = mappedError ?? new S3Error('InternalError', "Internal error. See the node's log for details.");
   const { code, details, status } = failure;
   const message = context.redact(failure.message, status);
-  context.audit?.finish({ requestId, status, error: code });
+  context.audit?.finish({ requestId, status, error: code, detail: failure.message });
   const { path } = parseRequestTarget(req.url ?? '');
   const elements = Object.entries({ Code: code, Message: message, ...details, Resource: path, RequestId: requestId });
   const body = serializeXml(['Error', elements.map(([name, text]) => [name, truncate(text)] as const)]);

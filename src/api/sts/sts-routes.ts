@@ -168,7 +168,7 @@ function sendError(context: RequestContext, error: unknown): void {
     log.error('STS request failed', { requestId, error: error instanceof Error ? error.stack : String(error) });
   const { code, message, status } =
     mappedError ?? new StsError('InternalFailure', "Internal error. See the node's log for details.");
-  context.audit?.finish({ requestId, status, error: code, outcome: 'not-applied' });
+  context.audit?.finish({ requestId, status, error: code, outcome: 'not-applied', detail: message });
   const hasUnreadBody = !req.complete && hasRequestBody(req);
   const elements: XmlNode[] = [
     ['Type', status >= 500 ? 'Receiver' : 'Sender'],

@@ -9,6 +9,7 @@ import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { isSameHost } from '../../common/domain/node-address.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { AuditLog } from '../../api/http/audit-log.ts';
+import { Tracer } from '../../api/trace/tracer.ts';
 import { RequestHistory } from '../../api/http/request-history.ts';
 import type { S3Service } from '../../api/s3/s3-request.ts';
 import { BucketReplication } from '../../services/bucket-replication/bucket-replication.ts';
@@ -85,6 +86,7 @@ export interface GatewayServices extends S3Service {
   readonly declarations: Declarations;
   readonly fsckResults: FsckResultStore;
   readonly requestHistory: RequestHistory;
+  readonly tracer: Tracer;
   /** Returns the keys that wrap the keyring, the active one first. */
   readonly wrappingKeys: () => readonly Buffer[];
   /** Returns the keys that may have wrapped the keyring before the cluster had a secret. */
@@ -250,6 +252,11 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     wrappingKeys,
     formerKeys,
     fsckResults: new FsckResultStore({ registers, clock, meter }),
+    tracer: new Tracer({
+      clock,
+      fetchChanges: async (feed, cursors) => (await startedNode()?.fetchChanges(feed, cursors)) ?? new Map(),
+      listMembers: () => startedNode()?.listMembers() ?? [],
+    }),
     requestHistory: new RequestHistory(clock),
     region: settings.s3Region,
     findUser: async (name) => {

@@ -197,6 +197,7 @@ export async function serve(
   onSignal = (signal) => {
     state.drainReason = 'draining: the node received a stop signal';
     services.notifications.listeners.stop();
+    services.tracer.stop();
     shutdown.begin(signal);
   };
   const whenStopped = exitWhenStopped(node, { options, supervisor, processScope, shutdown, servers, audit, log });
@@ -349,7 +350,8 @@ async function startNode(
       webhookBacklogs: services.store.jobs.listWebhookBacklogs(),
     }),
     countStuckDeliveries: () => services.store.jobs.countStuckDeliveries(),
-    readChanges: (feed: string, cursor: number) => services.store.changeFeed.read(feed, cursor),
+    readChanges: (feed: string, cursor: number) =>
+      services.tracer.feed.read(feed, cursor) ?? services.store.changeFeed.read(feed, cursor),
     isDownloading: (name: string, uploadId: string) => services.store.uploadData.leases.isLeased(name, uploadId),
     controlDrive: supervisor?.controlDrive,
     rules: ALL_RULES,

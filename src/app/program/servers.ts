@@ -375,10 +375,10 @@ function createMinioRoutes(context: AppContext, access: Authenticator, metrics: 
 
 function createMinioAdminApi(context: AppContext, access: Authenticator, metrics: OperationMetrics): App {
   const { state, clock, random, version } = context;
-  const { identities, store, region } = context.services;
+  const { identities, store, region, tracer } = context.services;
   const startedAt = clock.monotonicNow();
   const services: AdminServices = {
-    ...{ identities, store, clock, region, version },
+    ...{ identities, store, tracer, clock, region, version },
     getUptimeSeconds: () => Math.floor(elapsedMs(startedAt, clock.monotonicNow()) / 1000),
     fetchCluster: async () => {
       const node = assertDefined(state.node, 'a started node');
@@ -412,7 +412,8 @@ async function startClientServer(
 
 function startServer(context: AppContext, app: App, listener: Listener): Promise<HttpServer> {
   const operationsMax = capConcurrentRequests(listener.connectionsMax, MAX_OPERATIONS);
-  return HttpServer.start(withRequestContext({ ...context, operationsMax }, app), {
+  const trace = context.services.tracer.feed;
+  return HttpServer.start(withRequestContext({ ...context, operationsMax, trace }, app), {
     ...listener,
     progress: HTTP_STALL_THRESHOLDS,
     formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, context.requestIds.next()),

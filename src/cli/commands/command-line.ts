@@ -30,6 +30,7 @@ import { registerWebhookCommand } from './webhook-command.ts';
 import { registerRmCommand } from './rm-command.ts';
 import { registerSalvageCommand } from './salvage-command.ts';
 import { registerStsCommands } from './sts-command.ts';
+import { registerTraceCommand } from './trace-command.ts';
 
 const EXIT_CODE_HELP = `
 Exit codes:
@@ -146,6 +147,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   registerClusterCommands(program.commandsGroup('Cluster:'), context);
   registerDriveCommand(program, context);
   registerTopologyCommands(program, context);
+  registerTraceCommand(program, context);
   registerFsckCommand(program, context);
   registerLostCommands(program, context);
   registerCanaryCommand(program, context);

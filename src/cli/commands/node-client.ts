@@ -119,6 +119,16 @@ export class NodeClient extends ApiClient {
     return await this.#execute(request, () => this.#context.deps.http.download(request));
   }
 
+  /** Opens an event stream of the gateway. Does not retry. The caller must cancel the stream. */
+  async openStream<O extends Operation>(operation: O, input: Input<O>): Promise<HttpDownload['body']> {
+    const origin = this.#gatewayUrl;
+    const request = createRequest('GET', origin + encodeRequest(operation, input).target, await this.#getUserAuth());
+    const { headers, body } = await this.#execute(request, () => this.#context.deps.http.download(request));
+    if (headers.get('content-type')?.startsWith('text/event-stream') === true) return body;
+    body.cancel();
+    throw new CommandFailure(EXIT.ERROR, `unexpected response from ${origin}; check the URL and the node's version`);
+  }
+
   /** Deletes an object and returns whether it existed. */
   async remove(name: string): Promise<boolean> {
     const url = this.#toObjectUrl(name);

@@ -1,4 +1,5 @@
-/** The recent commits that a node has coordinated, as fetched for ListenBucketNotification. */
+/** The recent commits that a node has coordinated, as fetched for ListenBucketNotification. Traces use it too. */
+import type { MemberDrive } from './member-drive.ts';
 
 export const MAX_CHANGES_PER_PAGE = 2_000;
 export const MAX_CHANGE_BYTES = 16 * 1024;
@@ -8,6 +9,13 @@ export interface ChangePage {
   readonly cursor: number;
   /** JSON documents, oldest first. Only the object model interprets them. */
   readonly changes: readonly string[];
+}
+
+export interface FeedMember {
+  readonly nodeId: string;
+  /** HOST:PORT */
+  readonly name: string;
+  readonly drive?: MemberDrive | undefined;
 }
 
 /** Starts or continues recording a feed. Cursor 0 returns no changes, only the current position. */

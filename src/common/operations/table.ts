@@ -8,12 +8,14 @@ import * as identities from './identities.ts';
 import * as objects from './objects.ts';
 import type { Operation } from './operation.ts';
 import * as processOperations from './process.ts';
+import * as trace from './trace.ts';
 
 export const OPERATIONS: readonly Operation[] = [
   objects,
   buckets,
   identities,
   configuration,
+  trace,
   cluster,
   drives,
   processOperations,

@@ -139,11 +139,20 @@ export type Authorization = IssuedAuthorization;
 
 export type Decision =
   | { readonly kind: 'granted'; readonly authorization: Authorization }
-  | { readonly kind: 'denied' }
+  | { readonly kind: 'denied'; readonly action: Action; readonly cause: keyof typeof DENIAL_REASONS }
   /** The decision depends on the object's ACL or tags. The caller must read the object and decide again. */
   | { readonly kind: 'needs-object' };
 
-const DENIED: Decision = { kind: 'denied' };
+/** Each follows the name of the action. */
+export const DENIAL_REASONS = {
+  role: 'requires the admin role',
+  limit: 'is denied, or not allowed, by the inline policy of the access key or by the session policy',
+  identity: 'is denied by a policy of the user or of a group',
+  bucket: 'is denied by the bucket policy',
+  restricted: 'is allowed only by a public bucket policy, which Block Public Access overrides',
+  implicit: 'is not allowed by any policy, grant or ACL',
+} as const;
+
 const NEEDS_OBJECT: Decision = { kind: 'needs-object' };
 
 /** No policy allows these, not even the limit of an administrator's key or session. */
@@ -221,22 +230,23 @@ function toResource(action: Action, { bucket, prefix }: Scope): Pick<PolicyReque
 
 function decideAction(request: AccessRequest): Decision {
   const { principal } = request;
-  if (ADMIN_ACTIONS.includes(request.action) && !isAdmin(principal)) return DENIED;
+  if (ADMIN_ACTIONS.includes(request.action) && !isAdmin(principal)) return deny(request, 'role');
   if (principal.kind !== 'user') return decideByResource(request, false);
   const result = evaluateUser(principal, request);
-  if (result === 'deny') return DENIED;
+  if (result === 'limited') return deny(request, 'limit');
+  if (result === 'deny') return deny(request, 'identity');
   if (result === 'unknown') return NEEDS_OBJECT;
   return hasAdminParent(principal) ? allow(request, 'user') : decideByResource(request, result === 'allow');
 }
 
-/** Evaluates the user's own policies. The result is "deny" if a limit does not allow the request. */
-function evaluateUser({ policy, sessionPolicies }: User, request: AccessRequest): PolicyResult {
+/** Evaluates the user's own policies. The result is "limited" if a limit does not allow the request. */
+function evaluateUser({ policy, sessionPolicies }: User, request: AccessRequest): PolicyResult | 'limited' {
   if (policy === undefined && sessionPolicies === undefined) return 'none';
   const policyRequest = toIdentityRequest(request);
   // ListBuckets needs no Allow, because it returns only the buckets that the policies mention.
   const needsAllow = request.mode !== 'unless-denied' && request.action !== 's3:ListAllMyBuckets';
   const limits = (sessionPolicies ?? []).map((limit) => evaluatePolicy(limit.policy, policyRequest));
-  if (limits.includes('deny') || (needsAllow && limits.includes('none'))) return 'deny';
+  if (limits.includes('deny') || (needsAllow && limits.includes('none'))) return 'limited';
   const result = evaluatePolicy(policy ?? [], policyRequest);
   return result !== 'deny' && limits.includes('unknown') ? 'unknown' : result;
 }
@@ -275,25 +285,30 @@ function decideByResource(request: AccessRequest, isGranted: boolean): Decision 
   const { principal, action, settings } = request;
   const id = getCanonicalId(principal);
   // Deny anonymous clients instead of returning a misleading empty list.
-  if (action === 's3:ListAllMyBuckets') return id === null ? DENIED : allow(request, 'user');
+  if (action === 's3:ListAllMyBuckets') return id === null ? deny(request) : allow(request, 'user');
   if (action === 's3:CreateBucket' && principal.kind === 'user' && principal.mayCreateBuckets)
     return allow(request, 'user');
 
   const isBucketOwner = settings !== null && settings.owner === id;
   const policyResult = evaluateBucketPolicy(request);
   if (isBucketOwner && POLICY_ACTIONS.includes(action)) return allow(request, 'bucket-owner');
-  if (policyResult === 'deny') return DENIED;
+  if (policyResult === 'deny') return deny(request, 'bucket');
   if (policyResult === 'unknown') return NEEDS_OBJECT;
   if (request.mode === 'unless-denied') return allow(request, 'implied');
   if (isBucketOwner) return allow(request, 'bucket-owner');
   if (isGranted || hasGrant(request)) return allow(request, 'grant');
-  if (settings === null) return DENIED;
+  if (settings === null) return deny(request);
   if (policyResult === 'allow' && !isPolicyRestricted(settings)) return allow(request, 'policy');
-  return settings.hasAcls ? decideByAcl(request, settings) : DENIED;
+  const decision = settings.hasAcls ? decideByAcl(request, settings) : deny(request);
+  return decision.kind === 'denied' && policyResult === 'allow' ? deny(request, 'restricted') : decision;
 }
 
 function allow(request: AccessRequest, source: AuthorizationSource): Decision {
   return { kind: 'granted', authorization: new IssuedAuthorization(request, source) };
+}
+
+function deny({ action }: AccessRequest, cause: keyof typeof DENIAL_REASONS = 'implicit'): Decision {
+  return { kind: 'denied', action, cause };
 }
 
 function evaluateBucketPolicy(request: AccessRequest): PolicyResult {
@@ -320,16 +335,18 @@ function decideByAcl(request: AccessRequest, settings: BucketAccess): Decision {
   const isUploadOption = request.mode === 'upload-option' && UPLOAD_OPTIONS.includes(action);
   const bucketPermission = isUploadOption ? 'WRITE' : BUCKET_PERMISSIONS[action];
   if (bucketPermission !== undefined)
-    return aclAllows(settings.acl, principal, bucketPermission, isPublicIgnored) ? allow(request, 'acl') : DENIED;
+    return aclAllows(settings.acl, principal, bucketPermission, isPublicIgnored)
+      ? allow(request, 'acl')
+      : deny(request);
   const objectPermission = key === null ? undefined : OBJECT_PERMISSIONS[action];
-  if (objectPermission === undefined || object === null) return DENIED;
+  if (objectPermission === undefined || object === null) return deny(request);
   if (object === undefined) return NEEDS_OBJECT;
   const isObjectOwner = object.owner !== null && object.owner === getCanonicalId(principal);
   if (isObjectOwner && (object.isWriterOwned || mayWriteWithoutGrant(request, settings))) return allow(request, 'acl');
   // Older releases recorded a user who wrote under a grant as the object's owner. Ignore that user's own ACL entries,
   // so that revoking the grant revokes access.
   const acl = isObjectOwner ? object.acl.filter(({ grantee }) => 'group' in grantee) : object.acl;
-  return aclAllows(acl, principal, objectPermission, isPublicIgnored) ? allow(request, 'acl') : DENIED;
+  return aclAllows(acl, principal, objectPermission, isPublicIgnored) ? allow(request, 'acl') : deny(request);
 }
 
 /** Whether the bucket's policy or ACL allows the principal to upload this key under some conditions. */

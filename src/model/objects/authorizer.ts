@@ -2,6 +2,7 @@
 import {
   ALL_BUCKETS,
   decide,
+  DENIAL_REASONS,
   findDeniedEffect,
   formatName,
   type AccessRequest,
@@ -41,6 +42,8 @@ export interface AccessQuery extends Pick<AccessRequest, 'effects' | 'isProvisio
   readonly versionId?: string | null;
   /** The client whose turn evaluates the policies (`identifyClient`). Omitted for the node's own work. */
   readonly clientKey?: string | undefined;
+  /** Receives the reason for a denial, which is for administrators and must not be sent to the client. */
+  readonly onDenial?: ((reason: string) => void) | undefined;
 }
 
 export class Authorizer {
@@ -62,7 +65,7 @@ export class Authorizer {
     const hasPolicies = bucket.policy !== null || hasIdentityPolicies(query.principal);
     const evaluate = (): Decision => decide(toAccessRequest(query, bucket, key, undefined));
     const decision = hasPolicies ? await runInSlice(this.#deps.clock, evaluate, query.clientKey) : evaluate();
-    if (decision.kind !== 'needs-object') return decision.kind === 'granted' ? decision.authorization : null;
+    if (decision.kind !== 'needs-object') return toAuthorization(query, decision);
     let version: ObjectVersion | null = null;
     try {
       if (key !== null)
@@ -91,7 +94,7 @@ export class Authorizer {
   /** Authorizes ListBuckets, or CreateBucket for `bucket`. No bucket's settings apply. */
   authorizeService(query: AccessQuery, bucket: string | null): Authorization | null {
     const decision = decide({ ...toAccessRequest(query, null, null, null), bucket });
-    return decision.kind === 'granted' ? decision.authorization : null;
+    return toAuthorization(query, decision);
   }
 
   /** Whether the principal may perform the action on a bucket that it is about to create. */
@@ -109,7 +112,7 @@ export class Authorizer {
     version: ObjectVersion | null,
   ): Authorization | null {
     const decision = decide(toAccessRequest(query, bucket, key, version));
-    return decision.kind === 'granted' ? decision.authorization : null;
+    return toAuthorization(query, decision);
   }
 
   /** Whether the principal may learn the bucket's size and object count, which cover all keys and versions. */
@@ -177,7 +180,11 @@ export class Authorizer {
     const bucket = at < 0 ? null : await this.#deps.buckets.find(prefix.slice(0, at));
     return bucket === null
       ? await this.authorize({ ...query, action: 's3:ListBucket' }, BUILT_IN_BUCKET, prefix)
-      : await this.authorize(toListingQuery(query, prefix.slice(at + 1)), bucket, null);
+      : await this.authorize(
+          { ...toListingQuery(query, prefix.slice(at + 1)), onDenial: query.onDenial },
+          bucket,
+          null,
+        );
   }
 
   /** Returns the "bucket/" prefixes among `names` that the principal may not list. For listings that span buckets. */
@@ -215,6 +222,11 @@ export class Authorizer {
     }
     return hidden;
   }
+}
+
+function toAuthorization({ onDenial }: AccessQuery, decision: Decision): Authorization | null {
+  if (decision.kind === 'denied') onDenial?.(`${decision.action} ${DENIAL_REASONS[decision.cause]}.`);
+  return decision.kind === 'granted' ? decision.authorization : null;
 }
 
 /** @param version - Undefined if the object has not been read yet. */

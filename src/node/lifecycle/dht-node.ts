@@ -53,7 +53,7 @@ import { createClientOperations } from './client-operations.ts';
 import type { FsckSource } from './local-report.ts';
 import { isSoleMember, MembershipCommands } from './membership-commands.ts';
 import { fetchChanges } from '../status/changes.ts';
-import type { ChangeFetcher } from '../../common/domain/change-feed.ts';
+import type { ChangeFetcher, FeedMember } from '../../common/domain/change-feed.ts';
 import type { LostItems } from '../../common/domain/lost-items.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { DownloadProbe } from '../../common/ports/download-probe.ts';
@@ -419,6 +419,17 @@ export class DhtNode implements NodeService {
     const view = member.driver.current();
     return view !== null && (await confirmNoDownloads(caller, view, upload));
   };
+
+  /** Returns the members that `fetchChanges` polls, each named by its current address. */
+  listMembers(): readonly FeedMember[] {
+    const members = this.#components.member.driver.current()?.layout.members ?? [];
+    const drives = this.#components.drives?.list();
+    return members.map(({ nodeId, name, advertise }) => ({
+      nodeId,
+      name: advertise || name,
+      drive: drives?.get(nodeId),
+    }));
+  }
 
   readonly fetchChanges: ChangeFetcher = async (feed, cursors) => {
     const { member, caller } = this.#components;

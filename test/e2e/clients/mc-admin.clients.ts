@@ -3,6 +3,7 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
+import { createInterface } from 'node:readline';
 import { S3 } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { reservePorts, RealCluster } from '../../support/real-cluster.ts';
@@ -88,6 +89,30 @@ test('an init script creates a user and a service account, and can be repeated',
     [true, false],
   ]);
   await expect(admin('config get store api')).rejects.toThrow('not implemented');
+});
+
+test('an unsupported command names its equivalent, even if mc discards the body of the error', async () => {
+  await expect(runAdmin('dht', 'heal store')).rejects.toThrow('dht fsck');
+  await expect(runAdmin('dht', 'cluster iam export store')).rejects.toThrow('dht config export');
+});
+
+test.each([
+  ['mc', ['admin', 'trace', '--json', '--errors', '--funcname', 's3.GetObject', 'store']],
+  ['dht', ['trace', '--errors', '--operation', 'GetObject']],
+])('the trace of %s shows why a request was denied', async (name, args) => {
+  const alias = urls.dht.replace('//', `//${KEY}:${SECRET}@`);
+  const env = { HOME: directory, MC_HOST_store: alias, DHT_URL: urls.dht, DHT_TOKEN: `${KEY}:${SECRET}` };
+  const [program, ...prefix] = name === 'mc' ? [requireProgram('mc')] : [process.execPath, MAIN];
+  const child = spawn(program, [...prefix, ...args], { env, stdio: ['ignore', 'pipe', 'inherit'] });
+  // Nothing announces that the trace has started.
+  const timer = setInterval(() => void fetch(`${urls.dht}/photos/a`).then((response) => response.text()), 200);
+  try {
+    const line = await createInterface(child.stdout)[Symbol.asyncIterator]().next();
+    expect(line.value).toContain('s3:GetObject is not allowed by any policy');
+  } finally {
+    clearInterval(timer);
+    child.kill();
+  }
 });
 
 test("dht import --iam carries over MinIO's users and lists the rest", async () => {

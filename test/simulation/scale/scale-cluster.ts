@@ -3,6 +3,7 @@ import { DEFAULT_SETTINGS } from '../../../src/app/config/settings.ts';
 import { createGatewayServices, type GatewayServices } from '../../../src/app/program/gateway-services.ts';
 import { startBackgroundWork } from '../../../src/app/program/serve.ts';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
+import type { ChangeReader } from '../../../src/common/domain/change-feed.ts';
 import type { ErasureCode } from '../../../src/common/domain/erasure-code.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
@@ -52,6 +53,8 @@ export interface ScaleOptions {
   /** Wraps the clock of each node and of its services. */
   readonly wrapClock?: (clock: Clock) => Clock;
   readonly wrapDisk?: (disk: Disk) => Disk;
+  /** Returns the reader of the node with this port. */
+  readonly readChanges?: (port: number) => ChangeReader;
 }
 
 /** Bootstraps a cluster and runs `steps` on it. @throws Error if the simulation fails. */
@@ -168,6 +171,7 @@ function createStartInstance({
   peer,
   wrapClock = (clock) => clock,
   wrapDisk = (disk) => disk,
+  readChanges,
 }: ScaleOptions): StartInstance {
   const { keyBits, tokens, candidates, outAfter } = SETTINGS;
   const { store, antiEntropy } = NODE_TUNING;
@@ -191,7 +195,12 @@ function createStartInstance({
   // SimNode appends the names of all other nodes to the seeds.
   return (adapters, config) =>
     startInstance(
-      { ...adapters, clock: wrapClock(adapters.clock), disk: wrapDisk(adapters.disk) },
+      {
+        ...adapters,
+        clock: wrapClock(adapters.clock),
+        disk: wrapDisk(adapters.disk),
+        ...(readChanges && { readChanges: readChanges(config.port) }),
+      },
       { ...config, seeds: config.seeds.slice(0, config.bootstrapExpect) },
     );
 }

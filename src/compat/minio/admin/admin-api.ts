@@ -29,6 +29,7 @@ import { QUOTA_CALLS } from './quota-calls.ts';
 import { INFO_CALLS } from './server-info.ts';
 import { SERVICE_ACCOUNT_CALLS } from './service-account-calls.ts';
 import { SERVICE_CALLS } from './service-calls.ts';
+import { TRACE_CALLS } from './trace-call.ts';
 import { USER_CALLS } from './user-calls.ts';
 
 export interface AdminApiDeps extends BodyCipherDeps {
@@ -46,6 +47,7 @@ export const CALLS: ReadonlyMap<string, AdminCall> = new Map(
     ...GROUP_CALLS,
     ...QUOTA_CALLS,
     ...SERVICE_CALLS,
+    ...TRACE_CALLS,
   }),
 );
 
@@ -131,6 +133,7 @@ class CallDispatcher {
     checkEffects(call.access, context, query as object);
     const result = await call.run({
       services,
+      context,
       caller: caller.user,
       selfServiceUser: getSelfServiceUser(context),
       authorizeKeys: (scope) => authorizeKeys(services.identities, context, scope),
@@ -140,6 +143,7 @@ class CallDispatcher {
       body,
       audit: (fields) => audit?.set(fields),
     });
+    if (call.isStreamed === true) return;
     const json = Buffer.from(result === undefined ? '' : JSON.stringify(result));
     context.holdResponse(200, json.length);
     if (call.isResponseEncrypted !== true) return sendText(context, call.status ?? 200, 'application/json', json);
@@ -158,7 +162,7 @@ function sendCallError(context: RequestContext, error: unknown, name: string): v
       error: error instanceof Error ? error.stack : String(error),
     });
   const { status, code, message } = known ?? new S3Error('InternalError', 'See the node log for details.');
-  audit?.finish({ requestId, status, error: code });
+  audit?.finish({ requestId, status, error: code, detail: message });
   const shown = context.redact(message, status);
   const text = JSON.stringify({ Code: code, Message: shown, RequestId: requestId });
   const isBodyIgnored = BODY_IGNORING_CALLS.includes(name) && MC_AGENT.test(req.headers['user-agent'] ?? '');

@@ -2,6 +2,8 @@ import { z } from 'zod';
 import type { AuditFields } from '../../../api/http/audit-log.ts';
 import type { KeyScope } from '../../../api/http/gate.ts';
 import { parseJsonBody, validate } from '../../../api/http/json-requests.ts';
+import type { RequestContext } from '../../../api/http/request-context.ts';
+import type { Tracer } from '../../../api/trace/tracer.ts';
 import type { AccessRule, StatedEffects } from '../../../common/operations/operation.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { IsClientWaiting } from '../../../common/domain/object-operation.ts';
@@ -14,6 +16,7 @@ import type { RingView } from '../../../node/status/node-service.ts';
 export interface AdminServices {
   readonly identities: Identities;
   readonly store: ObjectModel;
+  readonly tracer: Tracer;
   readonly clock: Clock;
   readonly region: string;
   readonly version: string;
@@ -24,6 +27,7 @@ export interface AdminServices {
 
 export interface CallRequest<Query = unknown> {
   readonly services: AdminServices;
+  readonly context: RequestContext;
   /** An administrator, unless the call is self-service. */
   readonly caller: User;
   /** The caller, unless they are an administrator. */
@@ -46,6 +50,8 @@ export interface AdminCall<Query = unknown> {
   readonly query: z.ZodType<Query>;
   readonly isRequestEncrypted?: boolean;
   readonly isResponseEncrypted?: boolean;
+  /** Whether `run` sends the response itself. */
+  readonly isStreamed?: boolean;
   /** The memory to reserve for the call, if it needs more than its body does. */
   readonly memoryBytes?: number;
   /** Of a successful response. Defaults to 200. */

@@ -488,7 +488,7 @@ test('fuzzed calls never cause an internal error', async () => {
     fc.uint8Array({ maxLength: 80, size: 'max' }).map((bytes) => Buffer.from(bytes)),
   );
   const property = fc.asyncProperty(
-    fc.constantFrom(...CALLS),
+    fc.constantFrom(...CALLS.entries().filter(([, call]) => call.isStreamed !== true)),
     fc.infiniteStream(text),
     body,
     async (call, texts, body) => {

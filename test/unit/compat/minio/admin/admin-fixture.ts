@@ -11,6 +11,7 @@ import { MemoryBudget } from '../../../../../src/api/http/memory-budget.ts';
 import type { DeriveArgon2Key } from '../../../../../src/common/ports/argon2.ts';
 import { BodyCipher } from '../../../../../src/compat/minio/admin/body-cipher.ts';
 import { createLazyAdminApi } from '../../../../../src/compat/minio/admin/lazy-admin-api.ts';
+import { createTestTracer } from '../../../../support/test-tracer.ts';
 import { createAdminUser, restrictUser } from '../../../../../src/iam/access/principal.ts';
 import type { Credential } from '../../../../../src/iam/identity/identities.ts';
 import { HttpServer } from '../../../../../src/platform/runtime/http-server.ts';
@@ -59,6 +60,7 @@ export async function startAdminApi() {
   const services = {
     identities,
     store,
+    tracer: createTestTracer(clock),
     clock,
     fetchCluster,
     region: 'us-east-1',
