@@ -12,6 +12,7 @@ import path from 'node:path';
 import { z } from 'zod';
 import { exitWithUsage, parseToolArguments } from '../test/support/tool-arguments.ts';
 import { formatLicenses } from './licenses.ts';
+import { writeMonitoringFiles } from './monitoring-files.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '..');
 const PLATFORMS = ['linux-x64', 'linux-arm64', 'darwin-x64', 'darwin-arm64'];
@@ -68,6 +69,7 @@ function buildArchive(npmPackage: string, platform: string): string {
   fs.mkdirSync(path.join(directory, 'packaging/completions'));
   for (const [file, script] of completions)
     fs.writeFileSync(path.join(directory, 'packaging/completions', file), script);
+  writeMonitoringFiles(path.join(directory, 'packaging/monitoring'));
   // The service's user must be able to read the files, whatever their modes in the checkout.
   run('chmod', ['-R', 'u+w,go-w,a+rX', directory]);
   const exclusions = UNUSED_FILES.map((pattern) => `--exclude=${pattern}`);

@@ -109,10 +109,12 @@ describe.each(['archive', 'npm'] as const)('installed from the %s file', (kind) 
   });
 
   if (kind === 'archive')
-    test('it includes the licenses, the completions and a valid systemd unit', async () => {
+    test('it includes the licenses, the completions, the monitoring files and a valid systemd unit', async () => {
       const licenses = fs.readFileSync(`${root}/THIRD-PARTY-LICENSES.txt`, 'utf8');
       for (const text of ['Copyright Node.js contributors', '= router ', '= preact ']) expect(licenses).toContain(text);
       expect(fs.readdirSync(`${root}/packaging/completions`).sort()).toEqual(['_dht', 'dht.bash', 'dht.fish']);
+      for (const file of ['prometheus.yml', 'rules.yaml', 'dashboards/dht-overview.json'])
+        expect(fs.existsSync(`${root}/packaging/monitoring/${file}`)).toBe(true);
       if (process.platform !== 'linux') return;
       const unit = fs.readFileSync(`${root}/packaging/systemd/dht.service`, 'utf8');
       fs.writeFileSync(`${cwd}/dht.service`, unit.replace('ExecStart=dht', `ExecStart=${cwd}/bin/dht`));
