@@ -46,7 +46,7 @@ export function planUpdate(request: TopologyRequest, input: ChangePreviewInput):
   return { ...EMPTY_UPDATE, replicas: layout.code === undefined ? replicas : null, ...weights };
 }
 
-/** `auto` with a weight for every member turns weighting by size on. Any other number may change the scale, and ends it. */
+/** Weighting by size starts with `auto` if all members are listed. Otherwise a number ends it, as it may rescale. */
 function planWeights(
   settings: NonNullable<TopologyRequest['weights']>,
   { layout, capacity, drives }: ChangePreviewInput,
