@@ -291,7 +291,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         onBodyDamaged: (bodyId) => deps.onBodyDamaged?.(bodyId),
         mayHaveShards: () => this.#identity.isCoded === true && (options.rules?.keepPrevious ?? true),
         readLog: (position, length) => this.#log.read(position, length),
-        logBodyFile: (record) => this.#commitChange(record, null, record.key),
+        logBodyFile: (record, isDeferred) =>
+          isDeferred ? this.#deferChange(record) : this.#commitChange(record, null, record.key),
       },
       {
         directory: options.directory,
@@ -990,6 +991,17 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     this.#bodies.updateInlineMarks(record);
     this.#bodies.unlinkUnreferenced(this.#options.unlinkBeforeSync ? Promise.resolve() : commitPromise);
     return this.#options.resolveBeforeSync ? Promise.resolve() : commitPromise;
+  }
+
+  /** Like `commitChange`, but leaves the fsync to a later change. */
+  #deferChange(record: LogRecord & { readonly key: ObjectKey }): Promise<void> {
+    try {
+      this.#apply(record, null, record.key);
+    } catch (error) {
+      return Promise.reject(error as Error);
+    }
+    this.#log.deferCommit();
+    return Promise.resolve();
   }
 
   /** Appends a record to the open batch and applies it. Has no side effects if it throws. */

@@ -391,6 +391,8 @@ async function dispatch(node: ReplicaNode, request: PeerRequest): Promise<PeerRe
     case 'stage-end':
     case 'shard-end':
       return node.staging.stageEnd(request);
+    case 'small-shard':
+      return node.staging.stageSmallShard(request);
     case 'stage-abort':
       return node.staging.stageAbort(request);
     case 'list':

@@ -17,6 +17,7 @@ import type {
   FaultReply,
   LinkReply,
   LinkRequest,
+  RequestOf,
   StageAbortReply,
   StageAbortRequest,
   StageEndReply,
@@ -108,7 +109,10 @@ export class UploadSessions {
     });
   }
 
-  /** Verifies the body. Replies `stored` only after the file, its directories and the log record are durable (R1). */
+  /**
+   * Verifies the body. Replies `stored` only after the file, its directories and the log record are durable (R1). The
+   * log record of a small shard becomes durable with its pin instead, before which the shard does not count (C1).
+   */
   stageEnd(request: StageEndRequest): Promise<StageEndReply | FaultReply> {
     const { bodyId, size, sha256 } = request;
     const shard = request.kind === 'shard-end' ? request.shard : undefined;
@@ -126,6 +130,16 @@ export class UploadSessions {
       this.#removeSession(bodyId, session);
       return { kind: 'stage-end-reply', state };
     });
+  }
+
+  /** Writes and commits a shard of one chunk. If the chunk is refused, so is the commit. */
+  async stageSmallShard({ body, ...fields }: RequestOf<'small-shard'>): Promise<StageEndReply | FaultReply> {
+    const { name, bodyId } = fields;
+    const [, reply] = await Promise.all([
+      this.stage({ kind: 'stage', name, bodyId, offset: 0, body }),
+      this.stageEnd({ ...fields, kind: 'shard-end' }),
+    ]);
+    return reply;
   }
 
   /** Drops a body that no record references, in whichever state it is. */

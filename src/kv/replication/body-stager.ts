@@ -235,7 +235,7 @@ export class BodyStager {
     const fanOut = new UploadFanOut(
       { caller, sleeper: largeBodies.sleeper, rules },
       this.#getUploadOptions(dataShards, weight),
-      { layout, sets, name, bodyId, ...shards, freesSpace, isRecode },
+      { layout, sets, name, bodyId, ...shards, freesSpace, isRecode, isSmall },
     );
     const result = await this.#holds.holdDuring(
       name,

@@ -69,6 +69,7 @@ export type ReplicationRequest = RequestOf<
   | 'stage-freeing'
   | 'stage-end'
   | 'shard-end'
+  | 'small-shard'
   | 'stage-abort'
   | 'link'
   | 'turn'
@@ -208,6 +209,8 @@ export class Replication {
       case 'stage-end':
       case 'shard-end':
         return this.#uploadSessions.stageEnd(request);
+      case 'small-shard':
+        return this.#uploadSessions.stageSmallShard(request);
       case 'stage-abort':
         return this.#uploadSessions.stageAbort(request);
       case 'link':

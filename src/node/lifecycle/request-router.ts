@@ -156,6 +156,7 @@ export class RequestRouter implements RequestHandler {
       case 'stage-freeing':
       case 'stage-end':
       case 'shard-end':
+      case 'small-shard':
       case 'stage-abort':
       case 'link':
       case 'turn':

@@ -65,6 +65,15 @@ export const STAGE_MESSAGES = defineMessages({
     replies: ['stage-end-reply'],
     fields: { ...END_FIELDS, shard },
   },
+  /** `stage` and `shard-end` in one message, for a shard of a single chunk. */
+  'small-shard': {
+    type: 0x7e,
+    minVersion: 11,
+    ...ORDERED_BY_BODY,
+    replies: ['stage-end-reply'],
+    freesBody: true,
+    fields: { ...END_FIELDS, shard, body: field.rawBody },
+  },
   'stage-end-reply': { type: 0x63, fields: { state: field.oneOf(['stored', 'mismatch', 'rejected']) } },
   /** Discards a body that will not be committed, whether it is partial, complete, inline or a link. */
   'stage-abort': {

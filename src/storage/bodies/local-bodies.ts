@@ -62,8 +62,11 @@ export interface LocalBodiesDeps {
   /** See `BodyFilesDeps`. */
   readonly mayHaveShards: () => boolean;
   readonly readLog: (position: number, length: number) => Promise<Buffer>;
-  /** Appends a log record stating that the body file is at its final path. Resolves when the record is durable. */
-  readonly logBodyFile: (record: Extract<LogRecord, { kind: 'body-file' }>) => Promise<void>;
+  /**
+   * Appends a log record stating that the body file is at its final path. Resolves when the record is durable, or at
+   * once if it is deferred to the log's next commit.
+   */
+  readonly logBodyFile: (record: Extract<LogRecord, { kind: 'body-file' }>, isDeferred: boolean) => Promise<void>;
 }
 
 export interface LocalBodiesOptions {
@@ -92,6 +95,7 @@ export class LocalBodies {
   readonly #files: BodyFiles;
   readonly #cache: LogCache;
   readonly #directory: string;
+  readonly #inlineBytesMax: number;
   readonly #sharedFiles = new SharedFiles();
   readonly #marks: DamageMarks;
   readonly #storedFiles: StoredFileReader;
@@ -118,6 +122,7 @@ export class LocalBodies {
     this.#files = new BodyFiles({ ...deps, beforeReplace, dropExpired: () => this.#dropExpired() }, options);
     this.#cache = new LogCache(options.cacheBytes);
     this.#directory = options.directory;
+    this.#inlineBytesMax = options.bodies.inlineBytesMax;
     const { chunkBytes } = options.bodies;
     this.#marks = new DamageMarks(deps.disk, options.directory);
     this.#storedFiles = new StoredFileReader(deps.disk, chunkBytes);
@@ -169,9 +174,12 @@ export class LocalBodies {
       this.#corruptShards.set(bodyId, key);
   }
 
-  #logFile(key: ObjectKey, bodyId: BodyId, { size, sha256, shard }: BodyContent): Promise<void> {
+  #logFile(key: ObjectKey, bodyId: BodyId, { size, sha256, shard }: BodyContent, isDeferred = false): Promise<void> {
     const fileSize = getShardSize(size, shard?.dataShards);
-    const commit = this.#deps.logBodyFile({ kind: 'body-file', key, bodyId, size: fileSize, sha256, shard });
+    const commit = this.#deps.logBodyFile(
+      { kind: 'body-file', key, bodyId, size: fileSize, sha256, shard },
+      isDeferred,
+    );
     this.#trackIfCorruptShard(key, bodyId);
     return commit;
   }
@@ -368,7 +376,9 @@ export class LocalBodies {
         if (check === 'sha256' || check === 'shard') this.links.setVerified(bodyId);
         // After a crash, a partial copy without its mark would count as a replica.
         if (check === 'partial') await this.#marks.flush();
-        await this.#logFile(key, bodyId, content);
+        // An uploaded shard counts only once its pin is durable (C1), and that commit covers this record.
+        const isSmallUpload = check === 'size' && shard !== undefined && content.size <= this.#inlineBytesMax;
+        await this.#logFile(key, bodyId, content, isSmallUpload && !isReplacement);
         if (corruptFileId !== null && mayReplaceLinks) await this.links.replaceLinks(corruptFileId, bodyId, content);
       },
       isReferenced: () => this.locate(key, bodyId) !== null,

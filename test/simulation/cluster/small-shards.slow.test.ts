@@ -73,6 +73,42 @@ test('every node reads a small body with one fetch per shard that it lacks', () 
     expect(fetchCount).toBe(nodes.length);
   }));
 
+test('a replica gets a small shard in one message, and one of release 0.4.0 in two', async () => {
+  const scenario = new CodedScenario('2+1', { tuning: { bodies: BODY_LIMITS } });
+  scenario.protocolMax.set('node:3', 10);
+  const violations = await scenario.runOnCluster(async ([coordinator]) => {
+    const received: string[] = [];
+    scenario.hold(({ kind }, _, to) => {
+      if (['small-shard', 'stage', 'shard-end'].includes(kind)) received.push(`${to} ${kind}`);
+      return false;
+    });
+    await write(scenario.getInstance(coordinator as SimNode).service.objects, 'x', TEXT);
+    expect(received.sort()).toEqual(['node:2 small-shard', 'node:3 shard-end', 'node:3 stage']);
+  });
+  expect(violations).toEqual([]);
+});
+
+test('an acknowledged small write survives a power failure of every node', () =>
+  run('2+2', async ({ scenario, nodes, registers }) => {
+    await write(registers, 'x', TEXT);
+    for (const node of nodes) node.crash();
+    for (const node of nodes) node.start();
+    await scenario.sleep(10_000);
+    await scenario.waitUntilComplete('x');
+    expect((await readText(scenario.getInstance(nodes[0] as SimNode).service.objects, 'x')).text).toBe(TEXT);
+  }));
+
+test('a small write gets all its shards although a replica crashes between the upload and the pin', () =>
+  run('2+1', async ({ scenario, nodes, registers }) => {
+    const body = await stageText(registers, 'x', TEXT);
+    nodes[1]?.crash();
+    nodes[1]?.start();
+    await scenario.sleep(3_000);
+    expect((await commitBody(registers, body)).kind).toBe('written');
+    await scenario.waitUntilComplete('x');
+    expect((await readText(registers, 'x')).text).toBe(TEXT);
+  }));
+
 test('a small body is decoded while a data shard is down', () =>
   run('2+1', async ({ scenario, registers }) => {
     await write(registers, 'x', TEXT);

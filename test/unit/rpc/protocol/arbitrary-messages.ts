@@ -469,6 +469,15 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     length: u64,
   }),
   'stage-freeing': fc.record({ kind: literal('stage-freeing'), name, bodyId, offset: u64, body }),
+  'small-shard': fc.record({
+    kind: literal('small-shard'),
+    name,
+    bodyId,
+    size: u64,
+    sha256,
+    shard: fc.record({ dataShards: fc.integer({ min: 2, max: 8 }), index: fc.nat(8) }),
+    body,
+  }),
   'shard-end': fc.record({
     kind: literal('shard-end'),
     name,
