@@ -2,6 +2,7 @@ import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import { resolve } from 'node:path';
 import type { NodeSettings } from '../config/settings.ts';
 import { getAdvertisedAddress } from '../config/parse-settings.ts';
+import { narrowToUngated } from '../../common/domain/erasure-code.ts';
 import { truncateDrivePath } from '../../common/domain/member-drive.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
 import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
@@ -20,6 +21,7 @@ export function toNodeOptions(
 ): NodeOptions {
   const { host, port, replicas, code, keyBits, tokens, candidates } = settings;
   const isExplicit = (key: keyof NodeSettings): boolean => settings.explicitKeys?.includes(key) === true;
+  const fallbackCode = code === null || isExplicit('code') ? null : narrowToUngated(code);
   return {
     address: { host, port },
     advertise: settings.advertise === null ? null : formatAddress(getAdvertisedAddress(settings)),
@@ -37,7 +39,14 @@ export function toNodeOptions(
     ...(settings.restore !== null && {
       restore: { id: settings.restore, without: settings.restoreWithout.map(formatAddress) },
     }),
-    ring: { keyBits, replicas, tokensPerNode: tokens, candidatesPerToken: candidates, ...(code && { code }) },
+    ring: {
+      keyBits,
+      replicas,
+      tokensPerNode: tokens,
+      candidatesPerToken: candidates,
+      ...(code && { code }),
+      ...(fallbackCode && { fallbackCode }),
+    },
     explicitRing: {
       ...(isExplicit('code') && code && { code }),
       ...(isExplicit('replicas') && { replicas }),

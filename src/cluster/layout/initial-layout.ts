@@ -29,6 +29,8 @@ export interface JoiningNode {
 export interface BootstrapRingOptions extends TokenAllocationOptions {
   /** If set, its width overrides `replicas`. The cluster may start with fewer members than that. */
   readonly code?: ErasureCode;
+  /** Replaces `code` if an initial node's protocol version is too low for that. Without it, bootstrap waits. */
+  readonly fallbackCode?: ErasureCode;
 }
 
 export interface InitialLayoutOptions extends BootstrapRingOptions, Pick<Layout, 'isWeightedBySize'> {

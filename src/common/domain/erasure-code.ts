@@ -60,6 +60,12 @@ export function getCodeVersion(code: ErasureCode | undefined): number {
   return code !== undefined && getCodeWidth(code) > MAX_UNGATED_CODE_WIDTH ? WIDE_CODE_VERSION : PROTOCOL_VERSIONS.min;
 }
 
+/** Returns the widest code with the same parity that release 0.4.0 supports, or null if there is none. */
+export function narrowToUngated({ dataShards, parityShards }: ErasureCode): ErasureCode | null {
+  const narrowed = Math.min(dataShards, MAX_UNGATED_CODE_WIDTH - parityShards);
+  return narrowed < parityShards ? null : { dataShards: narrowed, parityShards };
+}
+
 /** Returns a layout's code. Plain replication is the code with one data shard. */
 export function getLayoutCode(layout: { readonly code?: ErasureCode; readonly replicas: number }): ErasureCode {
   return layout.code ?? { dataShards: 1, parityShards: layout.replicas - 1 };

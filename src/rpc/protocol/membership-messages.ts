@@ -121,7 +121,7 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
       weight,
       keyBits: field.u8,
     },
-    appended: { weightRequest },
+    appended: { versionMax: field.u16, weightRequest },
   },
   'find-successor': {
     type: 0x16,

@@ -3,22 +3,28 @@
  *
  * @see docs/operations/erasure-coding.md#choose-a-code
  */
-import { formatCode, getCodeWidth, parseCode, type ErasureCode } from '../../../common/domain/erasure-code.ts';
-import { MAX_REPLICATION_FACTOR } from '../../../common/domain/topology.ts';
+import {
+  formatCode,
+  getCodeWidth,
+  MAX_CODE_WIDTH,
+  MAX_UNGATED_CODE_WIDTH,
+  parseCode,
+  type ErasureCode,
+} from '../../../common/domain/erasure-code.ts';
 import type { ServerEnvironment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
 import { countMachineDrives, type Deployment } from './server-hosts.ts';
 
 const VARIABLE = 'MINIO_STORAGE_CLASS_STANDARD';
 const REDUCED_VARIABLE = 'MINIO_STORAGE_CLASS_RRS';
-const MAX_DATA_SHARDS = 6;
 const toCode = (dataShards: number, parityShards: number): ErasureCode => ({ dataShards, parityShards });
-/** A smaller erasure set keeps a copy on each drive. */
-const MIN_CODED_SET_SIZE = 4;
+/** Fewer drives keep a copy on each. */
+const MIN_CODED_DRIVES = 4;
 /** With two hosts, only a code that spends half of the space on parity could survive one. */
 const MIN_HOSTS_TO_ADAPT = 3;
 /** The defaults of release 0.4.0, in order of preference. */
 const LEGACY_CODES = [toCode(6, 2), toCode(6, 3), toCode(4, 2), toCode(3, 2), toCode(2, 2)];
+const MAX_LEGACY_DATA_SHARDS = 6;
 
 /** The least parity that the cluster must have. */
 export interface RequiredParity {
@@ -51,7 +57,8 @@ export function readRedundancy(environment: ServerEnvironment, deployment: Deplo
   const ownSetting = ['DHT_CODE', 'DHT_REPLICAS'].find((name) => name in environment.variables);
   if (ownSetting !== undefined && parity !== null) rejectSetting(`set either ${VARIABLE} or ${ownSetting}, not both`);
   const code = ownSetting === undefined ? chooseCode(deployment, storageClass) : null;
-  const legacyCode = code && chooseLegacyCode(deployment, storageClass);
+  // Release 0.4.0 refuses a parity above 4, but hosts that differ in it must still be told apart.
+  const legacyCode = (code && chooseLegacyCode(deployment, storageClass)) ?? (parity === null ? null : code);
   const choice = {
     code,
     enrollmentCode: legacyCode === null ? '' : formatCode(legacyCode),
@@ -91,23 +98,21 @@ function readParity(environment: ServerEnvironment, name: string): number | null
 }
 
 /**
- * Returns the code with MinIO's parity that comes closest to its erasure sets. With three or more hosts, it has another
- * width if only that keeps serving without one, or else survives its loss. One data shard means full copies, and null
- * the default replication.
+ * Returns the code of MinIO's erasure sets. With three or more hosts, it is narrower if only that survives the loss of
+ * one. One data shard means full copies, and null the default replication.
  *
  * @throws DhtError DHT_ERR_SETTING_INVALID if no code has this parity.
  */
 export function chooseCode(deployment: Deployment, storageClass: StorageClass): ErasureCode | null {
+  const drives = countDrives(deployment);
+  if (storageClass.parity === null && drives < MIN_CODED_DRIVES) return drives === 2 ? toCode(1, 1) : null;
+  if (storageClass.parity === 0 && drives === 1) return null;
   const maxWidth = getMaxWidth(deployment, storageClass);
-  if (storageClass.parity === null && maxWidth < MIN_CODED_SET_SIZE) return maxWidth === 2 ? toCode(1, 1) : null;
-  if (storageClass.parity === 0 && countDrives(deployment) === 1) return null;
   const { parity, setSize } = resolveStorageClass(deployment, storageClass);
-  const codes = listCodes(parity, maxWidth);
-  const fitting = codes.filter((it) => getCodeWidth(it) <= Math.max(setSize, 2 * parity));
+  const codes = listCodes(parity, Math.min(maxWidth, Math.max(setSize, 2 * parity)));
   const machines = countMachineDrives(deployment.hosts);
-  const serving = [...fitting, ...codes.toReversed()].find((it) => toleratesHostOutage(it, machines));
-  const surviving = fitting.find((it) => survivesHostLoss(it, machines));
-  const code = (machines.length < MIN_HOSTS_TO_ADAPT ? undefined : (serving ?? surviving)) ?? fitting[0];
+  const surviving = codes.find((it) => survivesHostLoss(it, machines));
+  const code = (machines.length < MIN_HOSTS_TO_ADAPT ? undefined : surviving) ?? codes[0];
   if (code !== undefined) return code;
   const max = Math.floor(maxWidth / 2);
   const allowed = `with ${countDrives(deployment)} drives, it must be from EC:1 to EC:${max}`;
@@ -119,19 +124,21 @@ export function chooseCode(deployment: Deployment, storageClass: StorageClass): 
 /** Fills in MinIO's defaults. The first pool decides the parity of all, and our one code follows the widest set. */
 function resolveStorageClass(
   deployment: Deployment,
-  { parity, setSize }: StorageClass,
+  storageClass: StorageClass,
 ): Readonly<Record<keyof StorageClass, number>> {
-  const drives = countDrives(deployment);
-  const sizes = setSize === null ? deployment.setSizes : [Math.min(setSize, drives)];
-  const [first = drives] = sizes;
-  if (parity !== null || first >= MIN_CODED_SET_SIZE)
-    return { parity: parity ?? getDefaultParity(first), setSize: Math.max(...sizes) };
-  // Smaller sets would have one parity shard, so they are merged. Pairs survive one of two hosts, and so does m+m.
-  const merged = getDefaultParity(drives);
-  return { parity: merged, setSize: first === 2 ? 2 * merged : drives };
+  const maxWidth = getMaxWidth(deployment, storageClass);
+  const sizes = storageClass.setSize === null ? deployment.setSizes : [maxWidth];
+  const widest = Math.max(...sizes);
+  const parity = storageClass.parity ?? getDefaultParity(sizes[0] ?? maxWidth);
+  // Every drive shares objects with every other here, so one parity shard would protect less than in MinIO's small
+  // sets. Merging the sets adds parity and keeps their capacity.
+  const isMerged = storageClass.parity === null && parity === 1;
+  const count = isMerged ? Math.min(Math.floor(maxWidth / widest), getDefaultParity(maxWidth)) : 1;
+  return { parity: count * parity, setSize: count * widest };
 }
 
 function getDefaultParity(setSize: number): number {
+  if (setSize <= 3) return 1;
   if (setSize <= 5) return 2;
   return setSize <= 7 ? 3 : 4;
 }
@@ -139,10 +146,11 @@ function getDefaultParity(setSize: number): number {
 /** Returns the code that release 0.4.0 chooses. Its hosts form a cluster only with those that report the same. */
 function chooseLegacyCode(deployment: Deployment, storageClass: StorageClass): ErasureCode | null {
   const { parity } = storageClass;
-  const maxWidth = getMaxWidth(deployment, storageClass);
+  const maxWidth = Math.min(getMaxWidth(deployment, storageClass), MAX_UNGATED_CODE_WIDTH);
   const driveCounts = deployment.hosts.map(({ directories }) => directories.length);
-  const codes =
-    parity === null ? LEGACY_CODES.filter((it) => getCodeWidth(it) <= maxWidth) : listCodes(parity, maxWidth);
+  const codes = (parity === null ? LEGACY_CODES : listCodes(parity, maxWidth)).filter(
+    (it) => getCodeWidth(it) <= maxWidth && it.dataShards <= MAX_LEGACY_DATA_SHARDS,
+  );
   return codes.find((it) => toleratesHostOutage(it, driveCounts)) ?? codes[0] ?? (maxWidth === 2 ? toCode(1, 1) : null);
 }
 
@@ -151,13 +159,13 @@ function countDrives({ hosts }: Deployment): number {
 }
 
 function getMaxWidth(deployment: Deployment, { setSize }: StorageClass): number {
-  return Math.min(countDrives(deployment), setSize ?? Infinity, MAX_REPLICATION_FACTOR);
+  return Math.min(countDrives(deployment), setSize ?? Infinity, MAX_CODE_WIDTH);
 }
 
 /** Widest first. */
 function listCodes(parity: number, maxWidth: number): readonly ErasureCode[] {
-  const codes = Array.from({ length: MAX_DATA_SHARDS }, (_, i) => toCode(MAX_DATA_SHARDS - i, parity));
-  return codes.filter((code) => parity >= 1 && code.dataShards >= parity && getCodeWidth(code) <= maxWidth);
+  const codes = Array.from({ length: Math.max(0, maxWidth - parity) }, (_, i) => toCode(maxWidth - parity - i, parity));
+  return codes.filter((code) => parity >= 1 && code.dataShards >= parity);
 }
 
 function describeHostLoss(code: ErasureCode | null, { hosts }: Deployment): string | null {
@@ -180,7 +188,7 @@ function survivesHostLoss(code: ErasureCode, driveCounts: readonly number[]): bo
 }
 
 /** A request needs k shards, and a majority. */
-export function toleratesHostOutage(code: ErasureCode, driveCounts: readonly number[]): boolean {
+function toleratesHostOutage(code: ErasureCode, driveCounts: readonly number[]): boolean {
   const width = getCodeWidth(code);
   return canSpread(width, Math.min(code.parityShards, Math.floor((width - 1) / 2)), driveCounts);
 }

@@ -41,7 +41,14 @@ const bootstrapLayout = (bootstrapNode: string): Layout =>
   });
 
 function buildEmptyNodeReply(name: string, promisedBootstrapNode: NodeId | null): WhoAreYouReply {
-  const node = { from: toNodeRef(name), zone: '', machine: '', weight: 1, keyBits: RING.keyBits };
+  const node = {
+    from: toNodeRef(name),
+    zone: '',
+    machine: '',
+    weight: 1,
+    keyBits: RING.keyBits,
+    versionMax: PROTOCOL_VERSIONS.max,
+  };
   return { ...node, kind: 'who-are-you-reply', state: 'empty', clusterId: null, promisedBootstrapNode };
 }
 
@@ -470,5 +477,16 @@ describe('a leader that is asked to raise the minimum version', () => {
     machine.request(peer, request, layout.epoch);
     const kinds = machine.effects.flatMap((effect) => (effect.kind === 'send' ? [effect.request.kind] : []));
     expect(kinds.includes('layout-prepare')).toBe(isProposed);
+  });
+
+  test('checks the members for a code that needs the version', () => {
+    const machine = new MachineDriver(leader, { ...NEW_DISK, layout });
+    const update = { replicas: null, weights: [], locations: [], code: { dataShards: 12, parityShards: 4 } };
+    machine.request(peer, { kind: 'code-update', epoch: layout.epoch, ...update }, layout.epoch);
+    const kinds = machine.effects.flatMap((effect) => (effect.kind === 'send' ? [effect.request.kind] : []));
+    expect(kinds.filter((kind) => kind === 'version-check' || kind === 'layout-prepare')).toEqual([
+      'version-check',
+      'version-check',
+    ]);
   });
 });

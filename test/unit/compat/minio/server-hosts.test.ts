@@ -104,10 +104,20 @@ describe('the code', () => {
     [[4, 4], null, '4+4'],
     [[2, 2, 2, 2], null, '4+4'],
     [[3, 3, 3], null, '5+4'],
-    [[5, 5], null, '5+4'],
+    [[5, 5], null, '6+4'],
     [[6, 2, 2], null, '4+4'],
-    [[16], null, '5+4'],
-    [[17], null, '5+4'],
+    [[16], null, '12+4'],
+    [[17], null, '12+4'],
+    [[4, 4, 4, 4], null, '12+4'],
+    [[4, 4, 4], null, '8+4'],
+    [[5, 5, 5], null, '8+4'],
+    [[8, 8], null, '12+4'],
+    [[4, 2, 2], null, '4+4'],
+    [[10, 1, 1], null, '8+4'],
+    [[16], 1, '15+1'],
+    [[16], 8, '8+8'],
+    [[4, 4, 4, 4], 5, '11+5'],
+    [[6, 5, 5], 5, '10+5'],
     [[3], 1, '2+1'],
     [[4], 1, '3+1'],
     [[3, 3, 3], 2, '4+2'],
@@ -120,16 +130,20 @@ describe('the code', () => {
 
   test.each<[string, number | null, number | null, string | null]>([
     ['http://h{1...2}/d{1...9}', null, null, '3+3'],
-    ['http://h{1...3}/d{1...7}', null, null, '5+4'],
-    ['http://a/d{1...3} http://b/d{1...3}', null, null, '3+3'],
+    ['http://h{1...3}/d{1...7}', null, null, '8+4'],
+    ['http://a/d{1...3} http://b/d{1...3}', null, null, '4+2'],
     ['http://a/d{1...2} http://b/d{1...2} http://c/d{1...2}', null, null, '3+3'],
-    ['http://a/d{1...4} http://b/d{1...4} http://c/d{1...4}', null, null, '3+2'],
+    ['http://a/d{1...4} http://b/d{1...4} http://c/d{1...4}', null, null, '2+2'],
     ['http://h{1...2}/a http://h{1...2}/b http://h{1...2}/c http://h{1...2}/d http://h{1...2}/e', null, null, '4+4'],
     ['http://h{1...2}/a http://h{1...2}/b', 1, null, '1+1'],
     ['/a{1...4} /b{1...8}', null, null, '6+2'],
     ['/a{1...4} /b{1...4}', 3, null, '3+3'],
     ['/d{1...12}', null, 6, '3+3'],
-    ['/d{1...6}', null, 3, null],
+    ['/d{1...6}', null, 3, '2+1'],
+    ['/d{1...6}', null, 2, '1+1'],
+    ['/d{1...24}', null, null, '8+4'],
+    ['/d{1...32}', 2, 8, '6+2'],
+    ['/a{1...16} /b{1...16}', 6, null, '10+6'],
     ['/d{1...6}', null, 16, '3+3'],
     ['http://h:900{1...3}/d{1...3}', 2, null, '4+2'],
     ['http://h{1...3}:900{1...3}/d', 2, null, '4+2'],
@@ -152,11 +166,26 @@ describe('the code', () => {
     expect(failures).toEqual([]);
   });
 
+  test("has the capacity of MinIO's erasure sets, unless only a narrower code survives one of three or more hosts", () => {
+    const failures: string[] = [];
+    for (let hosts = 2; hosts <= 16; hosts++)
+      for (let drives = 2; drives <= 16; drives++) {
+        const pool = `http://h{1...${hosts}}/d{1...${drives}}`;
+        const [setSize = 0] = parseDeployment([pool], 9000).setSizes;
+        const parity = Math.min(4, Math.floor(setSize / 2));
+        const { dataShards = 0, parityShards = 0 } = choose([pool]) ?? {};
+        const isEqual = parityShards * setSize === parity * (dataShards + parityShards);
+        if (isEqual !== (hosts === 2 || Math.ceil(setSize / hosts) <= parity)) failures.push(pool);
+      }
+    expect(failures).toEqual([]);
+  });
+
   test.each<[number[], number]>([
     [[1], 1],
     [[4], 0],
     [[4], 3],
-    [[4, 4, 4, 4], 5],
+    [[4, 4, 4, 4], 9],
+    [[8, 8, 8, 8], 9],
   ])('of the drives %j cannot have the parity %s', (drives, parity) => {
     expect(() => choose(toUrls(drives), parity)).toThrow(`EC:${parity} cannot be honored`);
   });
