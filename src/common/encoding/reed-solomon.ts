@@ -56,14 +56,15 @@ const KNOWN_DIGEST = 'eb818c9a443409ecf7d0f49f29669c2acc84c72fb1d3a13c1b8d7854cb
 let codec: Codec | undefined;
 const solutions = new Map<string, readonly number[]>();
 
-function multiply(a: number, b: number): number {
+/** Multiplies in GF(256), where addition is XOR. */
+export function multiply(a: number, b: number): number {
   let product = 0;
   for (; b > 0; b >>= 1, a = a & 0x80 ? (a << 1) ^ POLYNOMIAL : a << 1) if (b & 1) product ^= a;
   return product;
 }
 
 /** The multiplicative group has 255 elements, so the inverse is the 254th power: a^2 * a^4 * ... * a^128. */
-function invert(a: number): number {
+export function invert(a: number): number {
   let inverse = 1;
   for (let i = 0; i < 7; i++) inverse = multiply(inverse, (a = multiply(a, a)));
   return inverse;
@@ -92,7 +93,8 @@ function solve(sources: readonly number[], target: number): number[] {
   return rows.map((row) => row[k] as number);
 }
 
-function getCoefficients(sources: readonly Cell[], target: number): readonly number[] {
+/** Returns the factor of each source in the cell of shard `target`. */
+export function getCoefficients(sources: readonly Cell[], target: number): readonly number[] {
   const indexes = sources.map(({ index }) => index);
   const key = String.fromCharCode(target, ...indexes);
   let coefficients = solutions.get(key);

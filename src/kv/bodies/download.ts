@@ -10,12 +10,12 @@
  * Of a coded body, this node rebuilds only its own shard (shard-rebuild.ts). A rebuild is never resumed.
  *
  * Concurrent requests for the same body share one download and may add source nodes to it. At most `downloadsMax`
- * downloads run at a time, each buffering `readAheadWindowBytes` plus the chunks being written. Source:
- * protocol#catch-up, R6, R10.
+ * downloads run at a time, each buffering `readAheadWindowBytes` or two stripes, plus the chunks being written.
+ * Source: protocol#catch-up, R6, R10.
  */
 import { LRUCache } from 'lru-cache';
 import { freeBody } from '../../common/domain/body-memory.ts';
-import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
+import { getShardSize, MAX_CODE_WIDTH, type ShardId } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
@@ -141,9 +141,9 @@ export class BodyDownloads {
   constructor(deps: BodyDownloadDeps, options: BodyDownloadOptions) {
     this.#deps = deps;
     this.#options = options;
-    this.#readAheadBudget = new ReadAheadBudget(
-      options.downloadsMax * (options.readAheadWindowBytes + options.fetchBytes),
-    );
+    // A rebuild without the budget for a whole stripe would fetch most cells twice.
+    const windowBytes = Math.max(options.readAheadWindowBytes, 2 * (MAX_CODE_WIDTH - 1) * options.chunkBytes);
+    this.#readAheadBudget = new ReadAheadBudget(options.downloadsMax * (windowBytes + options.fetchBytes));
     this.#cellSearch = new CellSearch(deps.views, deps.sleeper.clock);
   }
 

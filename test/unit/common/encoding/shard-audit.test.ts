@@ -38,6 +38,8 @@ test.each([
   [4, 5],
   [4, 6],
   [6, 9],
+  [12, 13],
+  [12, 16],
 ])('locates any one shard that is wrong in every stripe, with k = %i and %i shards', async (k, count) => {
   const indexes = Array.from({ length: count }, (_, index) => index);
   expect(await findWrong(k, indexes, [])).toEqual([]);
@@ -67,6 +69,29 @@ test('locates different wrong shards in different stripes', async () => {
 test('locates three wrong shards of 6+3, which leave only the last of 84 choices', async () => {
   const flips = [0, 1, 2].flatMap((holder) => [0, 1, 2].map((i) => [holder, i * CHUNK_BYTES + holder] as const));
   expect(await findWrong(6, [0, 1, 2, 3, 4, 5, 6, 7, 8], flips)).toEqual([0, 1, 2]);
+});
+
+const SIXTEEN = Array.from({ length: 16 }, (_, index) => index);
+
+test.each<[number, number[], number]>([
+  [12, [0, 7], 0],
+  [12, [0, 7, 15], 0],
+  [12, [0, 7, 15], 1],
+  [8, [0, 1, 2, 3, 4, 5, 6], 1],
+  [12, [9, 11, 13, 14], 1],
+])('with k = %i and 16 shards, locates the wrong shards %j, whose errors are %i apart', async (k, holders, step) => {
+  const flips = holders.flatMap((holder, i) => [0, 2].map((s) => [holder, s * CHUNK_BYTES + i * step] as const));
+  expect(await findWrong(k, SIXTEEN, flips)).toEqual(holders);
+});
+
+test('locates three other wrong shards of 12+4 in each stripe', async () => {
+  const holders = SIXTEEN.slice(0, 15);
+  const flips = holders.map((holder) => [holder, Math.floor(holder / 3) * CHUNK_BYTES + (holder % 3)] as const);
+  expect(await findWrong(12, SIXTEEN, flips)).toEqual(holders);
+});
+
+test('locates a wrong shard of 12+4 while a rebalance has doubled every shard', async () => {
+  expect(await findWrong(12, [...SIXTEEN, ...SIXTEEN], [[3, 0]])).toEqual([3]);
 });
 
 test('tells two holders of one shard apart', async () => {
