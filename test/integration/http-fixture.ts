@@ -307,6 +307,7 @@ export class HttpFixture {
           kmsKeys,
           federation,
           configBackup: { export: rejectAsUnavailable, import: rejectAsUnavailable },
+          getIndexCapacity: () => Promise.resolve({ index: null }),
           declarations: { getStatus: rejectAsUnavailable, plan: rejectAsUnavailable },
         },
         getUploadWeight: () => uploadWeight,

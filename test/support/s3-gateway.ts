@@ -217,6 +217,16 @@ export class S3Gateway {
         meter: new RecordingMeter(),
         hostBucket,
         services: { ...service, identities, kmsKeys, federation, configBackup, declarations, tracer },
+        services: {
+          ...service,
+          identities,
+          kmsKeys,
+          federation,
+          configBackup,
+          declarations,
+          getIndexCapacity: () =>
+            Promise.resolve({ index: { totalObjects: 1000, freeObjects: 900, limitedBy: 'a:1' } }),
+        },
       },
       { requestsMax: 64, uploadsMax: 16, objectBytesMax: 2 ** 30, version: '0' },
     );

@@ -1,5 +1,5 @@
 /** Webhooks, replication targets, KMS keys, declarations, and the export and import of the configuration. */
-import type { KmsKeyJson, WebhookJson } from '../../common/domain/api-types.ts';
+import type { IndexCapacityJson, KmsKeyJson, WebhookJson } from '../../common/domain/api-types.ts';
 import { formatWebhookArn, webhookDefinitionSchema } from '../../common/domain/webhook.ts';
 import * as operations from '../../common/operations/configuration.ts';
 import type { BucketReplication } from '../../services/bucket-replication/bucket-replication.ts';
@@ -19,6 +19,7 @@ export interface ConfigurationServices {
   readonly kmsKeys: KmsKeys;
   readonly declarations: Pick<Declarations, 'getStatus' | 'plan'>;
   readonly configBackup: Pick<ConfigBackup, 'export' | 'import'>;
+  readonly getIndexCapacity: () => Promise<IndexCapacityJson>;
 }
 
 export function implementConfigurationOperations(services: ConfigurationServices): Implementation[] {
@@ -27,6 +28,7 @@ export function implementConfigurationOperations(services: ConfigurationServices
     ...implementWebhooks(services.notifications),
     ...implementTargets(services.replication),
     ...implementKmsKeys(services.kmsKeys),
+    implement(operations.GetIndexCapacity, () => services.getIndexCapacity()),
     implement(operations.GetDeclarationStatus, () => declarations.getStatus()),
     implement(operations.ValidateDeclaration, async ({ body }, { memory }) => {
       await memory.reserve(CONFIGURATION_BYTES);

@@ -1,4 +1,5 @@
 /** Builds the gateway's object, bucket and identity services on top of the node's replicated key-value store. */
+import type { IndexCapacityJson } from '../../common/domain/api-types.ts';
 import type { VersionGate } from '../../common/ports/version-gate.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { runInSlice } from '../../common/pacing/time-slice.ts';
@@ -83,6 +84,7 @@ export interface GatewayServices extends S3Service {
   /** The stored records. Change webhooks and targets through their services, which check more. */
   readonly collections: Collections;
   readonly configBackup: ConfigBackup;
+  readonly getIndexCapacity: () => Promise<IndexCapacityJson>;
   readonly declarations: Declarations;
   readonly fsckResults: FsckResultStore;
   readonly requestHistory: RequestHistory;
@@ -241,6 +243,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     notifications,
     collections,
     configBackup,
+    getIndexCapacity: async () => (await node()?.getIndexCapacity()) ?? { index: null },
     identities,
     authRequirement,
     authMode,

@@ -1,5 +1,8 @@
 /** `dht import`: copies buckets with their history from another S3 server. See docs/internals/import.md. */
 import type { Command } from 'commander';
+import type { IndexCapacityJson } from '../../common/domain/api-types.ts';
+import { GetIndexCapacity } from '../../common/operations/configuration.ts';
+import { encodeRequest } from '../../common/operations/operation.ts';
 import type { CommandContext } from './command-context.ts';
 import {
   parseBaseUrl,
@@ -61,8 +64,19 @@ async function runImport(context: CommandContext, flags: ImportFlags): Promise<v
     if (iam !== undefined) await importIam(context, iam, { dryRun, sourceRootUser }, report);
     if (run === null) return;
     await importBuckets(run);
+    if (dryRun) report.compareIndexCapacity(await readIndexCapacity(run));
     if (iam !== undefined) await reportBucketDenials(context, iam, { sourceRootUser, policies: run.denials }, report);
   });
+}
+
+/** Returns null if the destination cannot tell, as with release 0.4.0. That does not fail a dry run. */
+async function readIndexCapacity({ target }: ImportRun): Promise<IndexCapacityJson['index']> {
+  try {
+    const { body } = await target.send('GET', { path: encodeRequest(GetIndexCapacity, {}).target.slice(1) });
+    return GetIndexCapacity.output.parse(JSON.parse(body.toString())).index;
+  } catch {
+    return null;
+  }
 }
 
 async function prepareRun(

@@ -662,6 +662,14 @@ export const capacitySchema = z.object({
   ),
 });
 
+export const indexCapacitySchema = z.object({
+  index: z
+    .object({ totalObjects: int, freeObjects: int, limitedBy: string.describe('The node whose index fills first.') })
+    .nullable()
+    .describe('Objects, noncurrent versions and parts, counted once, with keys of about 60 bytes. Null if unknown.'),
+});
+export type IndexCapacityJson = InferJson<typeof indexCapacitySchema>;
+
 export const explanationSchema = z.object({
   name: string,
   /** SHA-256 of the object key, in hex. */

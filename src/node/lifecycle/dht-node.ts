@@ -11,6 +11,7 @@
  * - If its log has lost acknowledged writes, the node terminates as `identity-lost` and needs a new node ID.
  */
 import type { DriveServiceJson, UnusedSpaceJson } from '../../common/domain/api-types.ts';
+import type { IndexCapacityJson, UnusedSpaceJson } from '../../common/domain/api-types.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout, RecoveryRecord } from '../../common/domain/layout.ts';
@@ -444,6 +445,10 @@ export class DhtNode implements NodeService {
 
   previewChange(request: ChangeRequest): Promise<ChangePreview> {
     return this.#status.preview(request);
+  }
+
+  getIndexCapacity(): Promise<IndexCapacityJson> {
+    return this.#status.getIndexCapacity();
   }
 
   readiness(): HealthView {

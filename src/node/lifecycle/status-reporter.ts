@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto';
+import type { IndexCapacityJson } from '../../common/domain/api-types.ts';
 import { getMinVersion } from '../../common/domain/protocol-versions.ts';
 import { runInSlices } from '../../common/pacing/time-slice.ts';
 import { NO_OVERLOAD, type ClusterView } from '../../cluster/ring/cluster-view.ts';
@@ -17,6 +18,7 @@ import { planChange, previewChange, type ChangePreviewInput } from '../status/ch
 import { FENCED_REASON } from '../status/cluster-conflict.ts';
 import { explain } from '../status/explain.ts';
 import { listFilesPage } from '../status/files-listing.ts';
+import { computeIndexCapacity } from '../status/index-capacity.ts';
 import type {
   AddressView,
   CapacityView,
@@ -200,6 +202,11 @@ export class StatusReporter {
   async capacity(): Promise<CapacityView> {
     const view = this.requireClusterView();
     return buildCapacityView(view, await fetchCapacity(this.#components.caller, view));
+  }
+
+  async getIndexCapacity(): Promise<IndexCapacityJson> {
+    const view = this.requireClusterView();
+    return computeIndexCapacity(view.layout, await fetchCapacity(this.#components.caller, view));
   }
 
   async preview(request: ChangeRequest): Promise<ChangePreview> {

@@ -26,6 +26,7 @@ export async function buildCapacityReply(
   history: CapacityHistory,
 ): Promise<CapacityReply> {
   const { totalBytes, freeBytes } = store.spaceView();
+  const { usedBytes, budgetBytes } = store.indexMemory();
   const incoming = catchUp.progress();
   return {
     kind: 'capacity-reply',
@@ -36,6 +37,7 @@ export async function buildCapacityReply(
     bytesLeft: (incoming?.bytesLeft ?? 0) + (cleanup.progress()?.bytesLeft ?? 0),
     copyBytesPerSecond: Math.round(catchUp.throughput ?? 0),
     samples: await history.getSamples(),
+    index: { usedBytes, budgetBytes },
   };
 }
 
@@ -50,7 +52,7 @@ export function buildCapacityView({ layout }: ClusterView, capacity: ReadonlyMap
     members: layout.members.map(({ nodeId, name }) => {
       const reply = capacity.get(nodeId);
       if (reply === undefined) return { name, capacity: null };
-      const { kind: _, samples: __, ...memberCapacity } = reply;
+      const { kind: _, samples: __, index: ___, ...memberCapacity } = reply;
       return { name, capacity: memberCapacity };
     }),
   };

@@ -141,7 +141,12 @@ class VersionImport {
     const listed = this.#listed;
     this.#hasWritten = true;
     run.report.preview('copy', toSubject(listed));
-    if (run.options.dryRun === true) return void (run.report.totals.bytes += object?.size ?? 0);
+    if (run.options.dryRun === true) {
+      run.report.totals.bytes += object?.size ?? 0;
+      // The ETag of a multipart object ends with its number of parts.
+      run.report.indexEntries += 1 + Number(/-(\d{1,5})$/.exec(object?.etag ?? '')?.[1] ?? 0);
+      return;
+    }
     const headers: Fields = {
       'x-amz-dht-last-modified': new Date(listed.modifiedMs).toISOString(),
       ...(this.#previousId !== null && { 'x-amz-dht-previous-version-id': this.#previousId }),

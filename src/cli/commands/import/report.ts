@@ -1,4 +1,5 @@
 /** The progress and the result of an import. */
+import type { IndexCapacityJson } from '../../../common/domain/api-types.ts';
 import type { CommandContext } from '../command-context.ts';
 import { EXIT, ReportedFailure } from '../exit-code.ts';
 import { formatBytes, printNotice, printResult } from '../output.ts';
@@ -28,6 +29,9 @@ export class ImportReport {
   position = '';
   /** Counts policies, groups, users and service accounts. Undefined without --iam. */
   iam: { readonly created: number; readonly unchanged: number } | undefined;
+  /** In a dry run, the versions and parts that would be added. */
+  indexEntries = 0;
+  #index: { readonly neededObjects: number; readonly capacity: IndexCapacityJson['index'] } | undefined;
 
   constructor(context: CommandContext, isDryRun: boolean) {
     this.#context = context;
@@ -50,6 +54,16 @@ export class ImportReport {
     return this.totals.failed - this.#omissionCount;
   }
 
+  /** Adds to the result whether `indexEntries` fit. @param capacity - Null if it is unknown. */
+  compareIndexCapacity(capacity: IndexCapacityJson['index']): void {
+    this.#index = { neededObjects: this.indexEntries, capacity };
+    if (capacity !== null && this.indexEntries > capacity.freeObjects)
+      this.warnings.push(
+        `the import would fill the index of ${capacity.limitedBy}, which then rejects new keys; raise the memory ` +
+          'limit or DHT_INDEX_MEMORY, or add hosts. See docs/operations/sizing.md#memory',
+      );
+  }
+
   /** Prints a change that a dry run would make. */
   preview(verb: string, subject: Subject): void {
     if (this.#isDryRun && !this.#context.flags.json)
@@ -67,9 +81,24 @@ export class ImportReport {
     await work().finally(() => timer.cancel());
     const { warnings } = this;
     const result = { dryRun: this.#isDryRun, ...this.totals, iam: this.iam, problems: this.#problems, warnings };
-    printResult(this.#context, result, [this.#summarize(), ...warnings.map((text) => `warning: ${text}`)]);
+    printResult(this.#context, { ...result, index: this.#index }, [
+      this.#summarize(),
+      ...this.#describeIndex(),
+      ...warnings.map((text) => `warning: ${text}`),
+    ]);
     if (this.totals.failed > 0)
       throw new ReportedFailure(EXIT.ERROR, 'the import is incomplete; see "not imported" above');
+  }
+
+  #describeIndex(): readonly string[] {
+    if (this.#index === undefined) return [];
+    const { neededObjects, capacity } = this.#index;
+    const format = (count: number): string => count.toLocaleString('en-US');
+    const allowed =
+      capacity === null
+        ? 'the destination did not report how many it allows'
+        : `the destination allows about ${format(capacity.freeObjects)} more, and ${format(capacity.totalObjects)} in all`;
+    return [`index memory: the import adds ${format(neededObjects)} objects, counting versions and parts; ${allowed}`];
   }
 
   #summarize(): string {
