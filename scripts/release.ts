@@ -153,6 +153,15 @@ const SUITES: Readonly<Record<string, Suite>> = {
     description: 'kills, disk replacements, bit flips and conversions on six nodes with 4+2; -- --minutes N',
     commands: [['test/e2e/soak/main.ts']],
   },
+  'wide-codes': {
+    description: 'the coded simulations, host faults, conversions and a rebuild with 12+4',
+    commands: [
+      [...JEST, 'cluster/wide-codes.slow'],
+      [...SWARM, '--code', '12+4', '--seeds', '20'],
+      ...CODED_COMPONENTS.map((part) => [...SWARM, '--part', part, '--code', '12+4', '--seeds', '20']),
+    ],
+    environment: { LONG_RUN: '1' },
+  },
   upgrade: {
     description:
       'rolling upgrades of replicated and coded clusters from release 0.4.0, under load; needs the full git history',

@@ -4,6 +4,7 @@
  */
 import { execSync } from 'node:child_process';
 import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
+import { runCodeCostsBench } from './code-costs-bench.ts';
 import { runCodecBench } from './codec-bench.ts';
 import { runCompareBench } from './compare/compare-bench.ts';
 import { listSystems } from './compare/systems.ts';
@@ -40,6 +41,7 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
   },
   s3: runS3Bench,
   scale: () => runScaleBench(nodeCounts, values.kinds),
+  'code-costs': runCodeCostsBench,
   'object-model': (report) => {
     build();
     return runObjectModelBench(report);

@@ -9,12 +9,15 @@ export const CATEGORIES = ['peer messages', 'file calls', 'syncs', 'KiB copied']
 export type Category = (typeof CATEGORIES)[number];
 
 /** The amounts by category, and then by kind of message, disk method or copying file. */
-export type Costs = Record<Category, Map<string, number>>;
+export type Costs = Record<Category, Map<string, number>> & { readonly peerBytes: number };
 
 /** Each key is written once and read once, so a GET finds no open body file. */
 type Send = (gateway: SimGateway, key: string) => Promise<unknown>;
 
-const SIZES = { '4K': 4 * 1024, '256K': 256 * 1024, '2M': 2 * 2 ** 20 };
+/** Object sizes by label. */
+type Sizes = Readonly<Record<string, number>>;
+
+const SIZES: Sizes = { '4K': 4 * 1024, '256K': 256 * 1024, '2M': 2 * 2 ** 20 };
 const PAGE_KEYS = 100;
 const SYNC_METHODS = /sync|durabl/i;
 /** Fixed, so that the order of replies does not depend on random numbers. */
@@ -43,18 +46,20 @@ const list: Send = async (gateway) => {
   if (!page.includes(`<KeyCount>${PAGE_KEYS}<`)) throw new Error('The listing page is not full');
 };
 
-const BODIES = Object.entries(SIZES).map(([label, size]) => [label, Buffer.alloc(size, 'budget')] as const);
-const REQUESTS = new Map([
-  ...BODIES.map(([label, body]) => [`PUT ${label}`, put(body)] as const),
-  ...BODIES.map(([label, body]) => [`GET ${label}`, get(body)] as const),
-  [`LIST ${PAGE_KEYS}`, list],
-]);
+function listRequests(sizes: Sizes): ReadonlyMap<string, Send> {
+  const bodies = Object.entries(sizes).map(([label, size]) => [label, Buffer.alloc(size, 'budget')] as const);
+  return new Map([
+    ...bodies.map(([label, body]) => [`PUT ${label}`, put(body)] as const),
+    ...bodies.map(([label, body]) => [`GET ${label}`, get(body)] as const),
+    [`LIST ${PAGE_KEYS}`, list],
+  ]);
+}
 
 /**
  * Returns the costs in the whole cluster, by request. Each is the mean of one request to every node, which makes it
  * independent of where the shards are placed.
  */
-export function measureCosts(nodeCount: number, code: ErasureCode | null): Promise<Map<string, Costs>> {
+export function measureCosts(nodeCount: number, code: ErasureCode | null, sizes = SIZES): Promise<Map<string, Costs>> {
   const meter = new CostMeter();
   const steps = async (cluster: ScaleCluster): Promise<Map<string, Costs>> => {
     const { clock } = cluster.sim;
@@ -73,7 +78,7 @@ export function measureCosts(nodeCount: number, code: ErasureCode | null): Promi
       }
     };
     const costs = new Map<string, Costs>();
-    for (const [label, send] of REQUESTS) {
+    for (const [label, send] of listRequests(sizes)) {
       await sendToAll(send, 'warm-up');
       costs.set(label, await meter.measure(cluster, nodeCount, () => sendToAll(send, 'measured')));
     }
@@ -118,7 +123,8 @@ class CostMeter {
 
   /** Returns the costs of `run`, divided by `requestCount`. */
   async measure(cluster: ScaleCluster, requestCount: number, run: () => Promise<void>): Promise<Costs> {
-    const costs = Object.fromEntries(CATEGORIES.map((category) => [category, new Map<string, number>()])) as Costs;
+    const entries = CATEGORIES.map((category) => [category, new Map<string, number>()]);
+    const costs = Object.fromEntries(entries) as Omit<Costs, 'peerBytes'>;
     const record = (category: Category, kind: string, amount: number): void =>
       void costs[category].set(kind, (costs[category].get(kind) ?? 0) + amount / requestCount);
     this.#record = record;
@@ -128,6 +134,6 @@ class CostMeter {
     );
     this.#record = null;
     for (const [kind, { messages }] of traffic.byKind) record('peer messages', kind, messages);
-    return costs;
+    return { ...costs, peerBytes: traffic.sum().bytes / requestCount };
   }
 }
