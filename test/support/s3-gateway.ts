@@ -216,7 +216,6 @@ export class S3Gateway {
         access: authenticator,
         meter: new RecordingMeter(),
         hostBucket,
-        services: { ...service, identities, kmsKeys, federation, configBackup, declarations, tracer },
         services: {
           ...service,
           identities,
@@ -224,6 +223,7 @@ export class S3Gateway {
           federation,
           configBackup,
           declarations,
+          tracer,
           getIndexCapacity: () =>
             Promise.resolve({ index: { totalObjects: 1000, freeObjects: 900, limitedBy: 'a:1' } }),
         },

@@ -10,8 +10,7 @@
  * - A disk failure terminates the node as `failed`.
  * - If its log has lost acknowledged writes, the node terminates as `identity-lost` and needs a new node ID.
  */
-import type { DriveServiceJson, UnusedSpaceJson } from '../../common/domain/api-types.ts';
-import type { IndexCapacityJson, UnusedSpaceJson } from '../../common/domain/api-types.ts';
+import type { DriveServiceJson, IndexCapacityJson, UnusedSpaceJson } from '../../common/domain/api-types.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout, RecoveryRecord } from '../../common/domain/layout.ts';

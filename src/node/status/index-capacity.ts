@@ -20,9 +20,9 @@ export function computeIndexCapacity(
 ): IndexCapacityJson {
   const shares = sumShares(layout, 'new');
   const limits = layout.members.flatMap(({ nodeId, name }) => {
-    const index = replies.get(nodeId)?.index ?? null;
+    const index = replies.get(nodeId)?.index;
     const share = shares.get(nodeId) ?? 0;
-    if (index === null || share === 0) return [];
+    if (index === undefined || share === 0) return [];
     const toObjects = (bytes: number): number => Math.max(0, Math.floor(bytes / BYTES_PER_OBJECT / share));
     const limitBytes = INDEX_FULL_RATIO * index.budgetBytes;
     const freeObjects = toObjects(limitBytes - index.usedBytes);

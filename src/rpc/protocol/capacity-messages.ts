@@ -16,15 +16,6 @@ export type CapacitySample = field.ValueOf<typeof sample>;
 export const MAX_CAPACITY_SAMPLES = 1_000;
 const SAMPLE_BYTES = 24;
 
-const indexMemory = field.struct({ usedBytes: field.u64, budgetBytes: field.u64 });
-/** Null from release 0.4.0, whose reply ends before it. */
-const appendedIndexMemory: field.Codec<field.ValueOf<typeof indexMemory> | null> = {
-  write: (writer, value) => {
-    if (value !== null) indexMemory.write(writer, value);
-  },
-  read: (reader) => (reader.remaining > 0 ? indexMemory.read(reader) : null),
-};
-
 export const CAPACITY_MESSAGES = defineMessages({
   capacity: { type: 0xb0, channel: 'data', replies: ['capacity-reply'], fields: {} },
   'capacity-reply': {
@@ -42,7 +33,7 @@ export const CAPACITY_MESSAGES = defineMessages({
       copyBytesPerSecond: field.u64,
       /** Oldest first. */
       samples: field.list(sample, MAX_CAPACITY_SAMPLES, SAMPLE_BYTES),
-      index: appendedIndexMemory,
     },
+    appended: { index: field.struct({ usedBytes: field.u64, budgetBytes: field.u64 }) },
   },
 });

@@ -726,7 +726,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     bytesLeft: u64,
     copyBytesPerSecond: u64,
     samples: list(fc.record({ atMs: u64, usedBytes: u64, bodyBytes: u64 })),
-    index: orNull(fc.record({ usedBytes: u64, budgetBytes: u64 })),
+    index: fc.record({ usedBytes: u64, budgetBytes: u64 }),
   }),
   report: fc.record({ kind: literal('report'), startsSync: fc.boolean() }),
   'report-reply': fc.record({ kind: literal('report-reply'), report }),
