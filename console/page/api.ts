@@ -5,9 +5,12 @@ import type { EncodedRequest, Endpoint, Port } from '../../src/common/operations
 
 export class ApiError extends Error {
   readonly status: number;
+  /** The `DHT_ERR_*` code of a JSON operation. */
+  readonly code: string | undefined;
 
-  constructor(status: number, message: string) {
+  constructor(status: number, message: string, code?: string) {
     super(message);
+    this.code = code;
     this.status = status;
   }
 }
@@ -48,7 +51,9 @@ export async function apiFetch(path: string, init: RequestInit = {}): Promise<Re
   }
   if (response.ok) return response;
   if (response.status === 401 && !SIGN_IN_PATHS.includes(path)) session.onExpired();
-  throw new ApiError(response.status, parseErrorMessage(await response.text(), response.status));
+  const text = await response.text();
+  const { code } = (text.startsWith('{') ? JSON.parse(text) : {}) as { readonly code?: string };
+  throw new ApiError(response.status, parseErrorMessage(text, response.status), code);
 }
 
 class ConsoleClient extends ApiClient {

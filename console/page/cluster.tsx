@@ -1,4 +1,4 @@
-/** Cluster page: health, nodes, capacity, rebalance and repair status, and events. */
+/** Cluster page: health, drives, the token ring, capacity, rebalance and repair status, and events. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { MemberView, NodeView, RingEvent, RingView } from '../../src/node/status/node-service.ts';
@@ -9,6 +9,7 @@ import { GetCluster, GetNode, StreamEvents } from '../../src/common/operations/c
 import { api, PORT_PREFIXES, formatError } from './api.ts';
 import { formatBytes, formatCount, formatPercent, formatDuration } from './formats.ts';
 import { Capacity } from './capacity.tsx';
+import { Hosts } from './drives.tsx';
 import { AddNode, ChangeCode, RebalanceProgress, RemoveNode } from './topology-changes.tsx';
 import { RingDiagram, getNodeStatus } from './ring-diagram.tsx';
 import { ErrorMessage } from './widgets.tsx';
@@ -17,11 +18,19 @@ import { ErrorMessage } from './widgets.tsx';
 const POLL_INTERVAL_MS = 2000;
 const MAX_EVENTS = 100;
 
-export function Cluster({ isOperator }: { readonly isOperator: boolean }): JSX.Element {
+export function Cluster({
+  isOperator,
+  isAdmin,
+  showsRing,
+}: {
+  readonly isOperator: boolean;
+  readonly isAdmin: boolean;
+  /** Selects the token ring instead of the drives. */
+  readonly showsRing: boolean;
+}): JSX.Element {
   const [state, setState] = useState<{ readonly ring: RingView; readonly node: NodeView } | null>(null);
   const [error, setError] = useState('');
   const [events, setEvents] = useState<readonly RingEvent[]>([]);
-  const [highlightedNodeId, setHighlightedNodeId] = useState<string | null>(null);
   const [dialog, setDialog] = useState<'add' | 'code' | null>(null);
   const [nodeToRemove, setNodeToRemove] = useState<MemberView | null>(null);
   useEffect(() => {
@@ -62,16 +71,34 @@ export function Cluster({ isOperator }: { readonly isOperator: boolean }): JSX.E
       <div class="cluster">
         <Health ring={ring} />
         <RebalanceProgress ring={ring} />
-        <section class="card" aria-labelledby="token-ring">
-          <h2 id="token-ring">Token ring</h2>
-          <RingDiagram ring={ring} highlightedNodeId={highlightedNodeId} />
+        <section class="card full-width" aria-labelledby="members">
+          <header>
+            <h2 id="members">{showsRing ? formatCount(ring.members.length, 'node') : formatInventory(ring)}</h2>
+            <nav class="tabs" aria-label="Cluster views">
+              <a href="#/ring" aria-current={showsRing ? undefined : 'page'}>
+                Drives
+              </a>
+              <a href="#/ring/tokens" aria-current={showsRing ? 'page' : undefined}>
+                Token ring
+              </a>
+            </nav>
+            {isOperator && (
+              <>
+                <button type="button" class="plain" onClick={() => setDialog('code')}>
+                  Erasure code
+                </button>
+                <button type="button" onClick={() => setDialog('add')}>
+                  Add node
+                </button>
+              </>
+            )}
+          </header>
+          {showsRing ? (
+            <TokenRing ring={ring} node={node} />
+          ) : (
+            <Hosts ring={ring} isAdmin={isAdmin} onRemove={isOperator ? setNodeToRemove : null} />
+          )}
         </section>
-        <NodeTable
-          ring={ring}
-          node={node}
-          onHighlight={setHighlightedNodeId}
-          actions={isOperator ? { open: setDialog, remove: setNodeToRemove } : null}
-        />
         <Capacity />
         <ToleranceStatus tolerance={ring.tolerance} />
         {ring.coding !== undefined && <CodingStatus coding={ring.coding} />}
@@ -119,21 +146,14 @@ function Health({ ring }: { readonly ring: RingView }): JSX.Element {
   );
 }
 
-function NodeTable({
-  ring,
-  node,
-  onHighlight,
-  actions,
-}: {
-  readonly ring: RingView;
-  readonly node: NodeView;
-  readonly onHighlight: (nodeId: string | null) => void;
-  /** Null if the user may not add or remove nodes. */
-  readonly actions: {
-    readonly open: (dialog: 'add' | 'code') => void;
-    readonly remove: (member: MemberView) => void;
-  } | null;
-}): JSX.Element {
+function formatInventory({ hosts }: RingView): string {
+  const drives = hosts.flatMap((host) => host.drives);
+  const onlineCount = drives.filter(({ isOnline }) => isOnline).length;
+  return `${formatCount(hosts.length, 'host')}, ${onlineCount} of ${formatCount(drives.length, 'drive')} online`;
+}
+
+function TokenRing({ ring, node }: { readonly ring: RingView; readonly node: NodeView }): JSX.Element {
+  const [highlightedNodeId, onHighlight] = useState<string | null>(null);
   const renderRow = (member: MemberView): JSX.Element => {
     const { name, text } = getNodeStatus(member);
     return (
@@ -144,59 +164,34 @@ function NodeTable({
         </th>
         <td>
           <span class={`state ${name}`}>{text}</span>
-          {/* `trouble` is the API's field name for the description of a down member. */}
-          {member.trouble !== null && <small>{member.trouble}</small>}
         </td>
-        <td class="number ownership">{formatPercent(member.ownedShare)}</td>
-        <td>{member.disk}</td>
-        {actions !== null && (
-          <td class="number">
-            {member.state === 'member' && ring.members.length > 1 && (
-              <button
-                type="button"
-                class="plain"
-                aria-label={`Remove ${member.name}`}
-                onClick={() => actions.remove(member)}
-              >
-                Remove
-              </button>
-            )}
-          </td>
-        )}
+        <td class="number">{member.key}</td>
+        <td class="number">{formatPercent(member.ownedShare)}</td>
       </tr>
     );
   };
   const members = [...ring.members].sort((a, b) => a.name.localeCompare(b.name, undefined, { numeric: true }));
   return (
-    <section class="card wide" aria-labelledby="nodes">
-      <header>
-        <h2 id="nodes">{formatCount(ring.members.length, 'node')}</h2>
-        {actions !== null && (
-          <>
-            <button type="button" class="plain" onClick={() => actions.open('code')}>
-              Erasure code
-            </button>
-            <button type="button" onClick={() => actions.open('add')}>
-              Add node
-            </button>
-          </>
-        )}
-      </header>
-      <table>
-        <thead>
-          <tr>
-            <th scope="col">Name</th>
-            <th scope="col">Status</th>
-            <th scope="col" class="number ownership">
-              Ownership
-            </th>
-            <th scope="col">Disk</th>
-            {actions !== null && <td />}
-          </tr>
-        </thead>
-        <tbody>{members.map(renderRow)}</tbody>
-      </table>
-    </section>
+    <div class="token-ring">
+      <RingDiagram ring={ring} highlightedNodeId={highlightedNodeId} />
+      <div tabIndex={0} role="region" aria-label="Ring positions">
+        <table>
+          <thead>
+            <tr>
+              <th scope="col">Name</th>
+              <th scope="col">Status</th>
+              <th scope="col" class="number">
+                Position
+              </th>
+              <th scope="col" class="number">
+                Ownership
+              </th>
+            </tr>
+          </thead>
+          <tbody>{members.map(renderRow)}</tbody>
+        </table>
+      </div>
+    </div>
   );
 }
 

@@ -175,7 +175,9 @@ function Console({
         {view === 'keys' && user !== null && <OwnKeys user={user.name} currentKey={user.accessKey} />}
         {view === 'people' && <Users isAuthDisabled={isOpen} />}
         {view === 'webhooks' && <Webhooks />}
-        {view === 'ring' && <Cluster isOperator={isOperator} />}
+        {view === 'ring' && (
+          <Cluster isOperator={isOperator} isAdmin={hasRole('admin')} showsRing={parts[0] === 'tokens'} />
+        )}
         {view === 'metrics' && <Metrics isAdmin={hasRole('admin')} />}
         {view === 'files' &&
           (bucket === '' ? (

@@ -242,6 +242,19 @@ const STATE_LABELS: Readonly<Record<MemberView['state'], string>> = {
   lost: 'is being replaced',
 };
 
+const MAX_NAMED_CHANGES = 3;
+
+/** A member and its replacement have the same name, and are one change. */
+function listChanges({ members, hosts }: RingView): readonly string[] {
+  const driveNames = new Map(hosts.flatMap(({ drives }) => drives.map(({ member, name }) => [member, name] as const)));
+  const changing = members.filter(({ state }) => state !== 'member');
+  return Array.from(
+    Map.groupBy(changing, ({ name }) => name),
+    ([name, [first, second]]) =>
+      `${driveNames.get(name) ?? name} ${STATE_LABELS[first && !second ? first.state : 'lost']}`,
+  );
+}
+
 /** Shows the progress of the current rebalance (layout phase `moving`). Renders nothing if there is none. */
 export function RebalanceProgress({ ring }: { readonly ring: RingView }): JSX.Element | null {
   const isRebalancing = ring.phase === 'moving';
@@ -261,11 +274,13 @@ export function RebalanceProgress({ ring }: { readonly ring: RingView }): JSX.El
     return () => clearInterval(timer);
   }, [isRebalancing, ring.epoch]);
   if (!isRebalancing) return null;
-  const transitioningNodes = ring.members.filter(({ state }) => state !== 'member');
+  const changes = listChanges(ring);
   return (
     <section class="card full-width" aria-labelledby="changes" aria-live="polite">
       <h2 id="changes">
-        {transitioningNodes.map(({ name, state }) => `${name} ${STATE_LABELS[state]}`).join(', ') || 'Rebalancing'}
+        {changes.length > MAX_NAMED_CHANGES
+          ? `Rebalancing: ${changes.length} drives are joining or leaving`
+          : changes.join(', ') || 'Rebalancing'}
       </h2>
       <progress
         aria-label="Rebalance progress"

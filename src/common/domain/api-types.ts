@@ -510,6 +510,7 @@ export const DRIVE_STATES = [
   'starting',
   'unresponsive',
   'down',
+  'offline',
 ] as const;
 
 const driveSchema = z.object({

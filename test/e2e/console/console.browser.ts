@@ -7,6 +7,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Page } from 'playwright-core';
+import type { DriveJson, HostJson } from '../../../src/common/domain/api-types.ts';
 import type { CapacityView } from '../../../src/node/status/node-service.ts';
 import {
   findA11yViolations,
@@ -352,7 +353,7 @@ describeWithBrowser('console', () => {
       const fourthNodeStatus = page
         .getByRole('row')
         .filter({ hasNotText: new RegExp(names.join('|')) })
-        .getByText('up');
+        .getByText('ok', { exact: true });
       await fourthNodeStatus.waitFor();
       await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
       const [name = ''] =
@@ -361,7 +362,7 @@ describeWithBrowser('console', () => {
       await page.getByText('If one fails, there is no spare node to re-replicate to').waitFor();
       await page.getByRole('button', { name: 'Remove node' }).click();
       await page.getByText(`${name} is leaving and handing off its data.`).waitFor();
-      await page.getByRole('heading', { name: '3 nodes' }).waitFor();
+      await page.getByRole('heading', { name: '3 of 3 drives online' }).waitFor();
       expect(await exitCode).toBe(0);
     } finally {
       child.kill('SIGKILL');
@@ -378,6 +379,44 @@ describeWithBrowser('console', () => {
     await page.getByText('One failed disk plus one bad sector loses an object.').waitFor();
     expect(await page.getByRole('checkbox', { name: 'loss of only 1 node' }).getAttribute('required')).not.toBeNull();
     expect(await findA11yViolations(page)).toEqual([]);
+    await page.context().close();
+  });
+
+  test('finds the dead drive among 16 hosts with 12 each, and forces a command only after a refusal', async () => {
+    const page = await fixture.openSignedIn();
+    const createDrive = (host: string, path: string): DriveJson => {
+      const drive = { name: `${host}:${path}`, path, member: null, totalBytes: 2 ** 40, rebuild: null };
+      return drive.name === 'h11:/d7'
+        ? { ...drive, state: 'down', isOnline: false, reason: 'the directory does not exist', usedBytes: null }
+        : { ...drive, state: 'ok', isOnline: true, reason: null, usedBytes: 2 ** 39 };
+    };
+    const hosts = Array.from({ length: 16 }, (_, host): HostJson => {
+      const drives = Array.from({ length: 12 }, (_, drive) => createDrive(`h${host}`, `/d${drive}`));
+      return { name: `h${host}`, zone: '', isOnline: true, drives };
+    });
+    await page.route('**/v1/ring', async (route) => {
+      const response = await route.fetch();
+      await route.fulfill({ response, json: { ...((await response.json()) as object), hosts } });
+    });
+    const requests: unknown[] = [];
+    await page.route('**/v1/drives/offline', async (route) => {
+      requests.push(route.request().postDataJSON());
+      if (requests.length > 1) await route.fulfill({ json: { state: requests.length === 2 ? 'stopping' : 'offline' } });
+      else await route.fulfill({ status: 409, json: { code: 'DHT_ERR_DRIVE_NEEDED', detail: 'Needed.' } });
+    });
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    await page.getByRole('heading', { name: '16 hosts, 191 of 192 drives online' }).waitFor();
+    expect(await page.getByRole('table').count()).toBe(1);
+    expect(await findA11yViolations(page)).toEqual([]);
+    await page.getByRole('button', { name: 'Take offline h11:/d7' }).click();
+    expect(await page.getByRole('checkbox').count()).toBe(0);
+    await page.getByRole('button', { name: 'Take drive offline' }).click();
+    await page.getByRole('checkbox', { name: 'Force' }).check();
+    await page.getByRole('button', { name: 'Take drive offline' }).click();
+    await page.getByText('h11:/d7 is offline and can be unmounted.').waitFor();
+    const drive = 'h11:/d7';
+    expect(requests).toEqual([{ drive, force: false }, { drive, force: true }, { drive }]);
+    await page.unrouteAll({ behavior: 'ignoreErrors' });
     await page.context().close();
   });
 
@@ -439,8 +478,8 @@ describeWithBrowser('console', () => {
     await page.getByRole('button', { name: 'Sign out' }).click();
     await signIn(page, reader);
     await page.getByRole('link', { name: 'Cluster' }).click();
-    await page.getByRole('heading', { name: '3 nodes' }).waitFor();
-    expect(await page.getByRole('button', { name: /Add node|Remove|Erasure code/ }).count()).toBe(0);
+    await page.getByRole('heading', { name: '3 of 3 drives online' }).waitFor();
+    expect(await page.getByRole('button', { name: /Add node|Remove|Erasure code|Take offline/ }).count()).toBe(0);
     await page.context().close();
   });
 
@@ -464,8 +503,11 @@ describeWithBrowser('console', () => {
       await checkPage();
       await page.keyboard.press('Escape');
       await page.getByRole('link', { name: 'Cluster' }).click();
-      await page.getByRole('heading', { name: '3 nodes' }).waitFor();
+      await page.getByRole('heading', { name: '3 of 3 drives online' }).waitFor();
       await page.getByText('on the fullest disk').waitFor();
+      await checkPage();
+      await page.getByRole('link', { name: 'Token ring' }).click();
+      await page.getByRole('img', { name: 'token ranges available' }).waitFor();
       await checkPage();
       await page.getByRole('link', { name: 'Users' }).click();
       await page.getByRole('button', { name: 'Create user' }).click();
