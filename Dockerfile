@@ -62,7 +62,6 @@ RUN cd /tmp \
   && rm -rf mc.list minio-client_*.deb /var/lib/apt/lists/*
 LABEL org.opencontainers.image.licenses="Apache-2.0 AND AGPL-3.0-or-later"
 COPY src/compat/minio/bin/ /usr/bin/
-ENV DHT_URL=http://localhost:9000
 WORKDIR /
 VOLUME /data
 EXPOSE 9000 9001

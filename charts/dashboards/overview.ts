@@ -106,9 +106,9 @@ function buildHealthRow(): Row {
         unit: 'short',
         steps: expectZero('orange'),
         description:
-          'Objects known to be missing a replica. Several nodes may count the same object. If this does not ' +
+          'Objects known to be missing a replica or a shard. If this does not ' +
           'return to 0 once all nodes are up, see the Repair row of dht / Ring.',
-        queries: [query(`sum by (job) (${selector('dht_replication_under_replicated_objects')})`, '{{job}}')],
+        queries: [query(`max by (job) (${selector('dht_replication_under_replicated_objects')})`, '{{job}}')],
       }),
       stat({
         title: 'Oldest pending repair',

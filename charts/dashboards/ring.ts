@@ -410,7 +410,7 @@ function buildRepairRow(): Row {
         description:
           'Rises while a node is down and falls after it returns. If it stays flat for 30 minutes with all ' +
           'nodes up, check anti-entropy and disk space.',
-        queries: [query(`sum by (instance) (${selector('dht_replication_under_replicated_objects')})`, '{{instance}}')],
+        queries: [query(`max by (job) (${selector('dht_replication_under_replicated_objects')})`, '{{job}}')],
       }),
       timeSeries({
         title: 'Queued hints',

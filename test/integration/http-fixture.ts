@@ -281,6 +281,7 @@ export class HttpFixture {
         fetchCluster,
         region: 'us-east-1',
         version: '0',
+        getGatewayOrigin: () => ({ isTls: false, port: 9000 }),
         getUptimeSeconds: () => 1,
       },
       // The fuzzer has no credentials, and fails on the resulting status 500.

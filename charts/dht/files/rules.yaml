@@ -69,7 +69,7 @@ groups:
           runbook: docs/operations/runbooks/DhtRingSplitBrain.md
       - alert: DhtMemberDown
         expr: |
-          max by (namespace, job) (sum by (namespace, job, instance) (dht_ring_members{job="dht",state=~"down|unknown"})) > 0
+          max by (namespace, job) (sum by (namespace, job, instance, drive) (dht_ring_members{job="dht",state=~"down|unknown"})) > 0
         for: 20m
         labels:
           severity: warning
@@ -139,13 +139,13 @@ groups:
           runbook: docs/operations/runbooks/DhtRangesDegraded.md
       - alert: DhtNodeNotServing
         expr: |
-          max by (namespace, job, instance) (dht_node_state{job="dht",state="serving"}) == 0
+          max by (namespace, job, instance, drive) (dht_node_state{job="dht",state="serving"}) == 0
         for: 30m
         labels:
           severity: warning
         annotations:
           summary: "A node is running but not serving."
-          description: "{{ $labels.instance }} has not been in the serving state for 30 minutes."
+          description: "{{ with $labels.drive }}{{ $labels.instance | stripPort }}:{{ reReplaceAll \"/[.]dht$\" \"\" . }}{{ else }}{{ $labels.instance }}{{ end }} has not been in the serving state for 30 minutes."
           runbook: docs/operations/runbooks/DhtNodeNotServing.md
       - alert: DhtForeignPeerRejected
         expr: |
@@ -181,7 +181,7 @@ groups:
     rules:
       - alert: DhtUnderReplicatedNotRecovering
         expr: |
-          sum by (namespace, job) (dht_replication_under_replicated_objects{job="dht"}) > 0 and sum by (namespace, job) (deriv(dht_replication_under_replicated_objects{job="dht"}[30m])) >= 0
+          max by (namespace, job) (dht_replication_under_replicated_objects{job="dht"}) > 0 and max by (namespace, job) (deriv(dht_replication_under_replicated_objects{job="dht"}[30m])) >= 0
         for: 30m
         labels:
           severity: warning
@@ -221,33 +221,33 @@ groups:
           runbook: docs/operations/runbooks/DhtRecodingStalled.md
       - alert: DhtRepairStale
         expr: |
-          max by (namespace, job, instance) (dht_resync_oldest_seconds{job="dht"}) > 3600
+          max by (namespace, job, instance, drive) (dht_resync_oldest_seconds{job="dht"}) > 3600
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "A repair has been pending for over an hour."
-          description: "{{ $labels.instance }} has been unable to fetch a missing replica for more than one hour."
+          description: "{{ with $labels.drive }}{{ $labels.instance | stripPort }}:{{ reReplaceAll \"/[.]dht$\" \"\" . }}{{ else }}{{ $labels.instance }}{{ end }} has been unable to fetch a missing replica for more than one hour."
           runbook: docs/operations/runbooks/DhtRepairStale.md
       - alert: DhtHintsStale
         expr: |
-          max by (namespace, job, instance) (time() - dht_hints_oldest_timestamp_seconds{job="dht"}) > 1800 and max by (namespace, job, instance) (dht_hints_queued{job="dht"}) > 0
+          max by (namespace, job, instance, drive) (time() - dht_hints_oldest_timestamp_seconds{job="dht"}) > 1800 and max by (namespace, job, instance, drive) (dht_hints_queued{job="dht"}) > 0
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "Hints have been undelivered for 30 minutes."
-          description: "{{ $labels.instance }} has held hints for an unreachable member for more than 30 minutes."
+          description: "{{ with $labels.drive }}{{ $labels.instance | stripPort }}:{{ reReplaceAll \"/[.]dht$\" \"\" . }}{{ else }}{{ $labels.instance }}{{ end }} has held hints for an unreachable member for more than 30 minutes."
           runbook: docs/operations/runbooks/DhtHintsStale.md
       - alert: DhtAntiEntropyStale
         expr: |
-          max by (namespace, job, instance) (time() - dht_anti_entropy_last_success_timestamp_seconds{job="dht"}) > 86400 and on (namespace, job, instance) dht_replication_factor{job="dht"} > 1
+          max by (namespace, job, instance, drive) (time() - dht_anti_entropy_last_success_timestamp_seconds{job="dht"}) > 86400 and on (namespace, job, instance, drive) dht_replication_factor{job="dht"} > 1
         for: 1h
         labels:
           severity: warning
         annotations:
           summary: "Anti-entropy has not completed for a day."
-          description: "{{ $labels.instance }} has not completed anti-entropy with all of its peer replicas in 24 hours."
+          description: "{{ with $labels.drive }}{{ $labels.instance | stripPort }}:{{ reReplaceAll \"/[.]dht$\" \"\" . }}{{ else }}{{ $labels.instance }}{{ end }} has not completed anti-entropy with all of its peer replicas in 24 hours."
           runbook: docs/operations/runbooks/DhtAntiEntropyStale.md
       - alert: DhtRebalanceStuck
         expr: |
@@ -327,73 +327,73 @@ groups:
     rules:
       - alert: DhtStorageCorruption
         expr: |
-          sum by (namespace, job, instance) (increase(dht_storage_corruptions_total{job="dht"}[15m])) > 0 or sum by (namespace, job, instance) (dht_storage_corruptions_total{job="dht",stage="startup"}) > 0 and on (namespace, job, instance) time() - process_start_time_seconds{job="dht"} < 3600
+          sum by (namespace, job, instance, drive) (increase(dht_storage_corruptions_total{job="dht"}[15m])) > 0 or sum by (namespace, job, instance, drive) (dht_storage_corruptions_total{job="dht",stage="startup"}) > 0 and on (namespace, job, instance, drive) time() - process_start_time_seconds{job="dht"} < 3600
         for: 0m
         labels:
           severity: warning
         annotations:
           summary: "Data corruption was detected on disk."
-          description: "{{ $labels.instance }} detected a checksum mismatch. Corrupt data is repaired automatically from another replica."
+          description: "{{ with $labels.drive }}{{ $labels.instance | stripPort }}:{{ reReplaceAll \"/[.]dht$\" \"\" . }}{{ else }}{{ $labels.instance }}{{ end }} detected a checksum mismatch. Corrupt data is repaired automatically from another replica."
           runbook: docs/operations/runbooks/DhtStorageCorruption.md
       - alert: DhtStorageReadOnly
         expr: |
-          max by (namespace, job, instance) (dht_storage_read_only{job="dht"}) == 1
+          max by (namespace, job, instance, drive) (dht_storage_read_only{job="dht"}) == 1
         for: 5m
         labels:
           severity: critical
         annotations:
           summary: "A node is read-only."
-          description: "{{ $labels.instance }} is rejecting new objects to protect its volume."
+          description: "{{ with $labels.drive }}{{ $labels.instance | stripPort }}:{{ reReplaceAll \"/[.]dht$\" \"\" . }}{{ else }}{{ $labels.instance }}{{ end }} is rejecting new objects to protect its volume."
           runbook: docs/operations/runbooks/DhtStorageReadOnly.md
       - alert: DhtDriveDown
         expr: |
-          min by (namespace, job, instance, drive) (dht_drive_up{job="dht"}) == 0
+          max by (namespace, job, host, path) (dht_cluster_drive_offline{job="dht"}) == 1 or (min by (namespace, job, host, path) (label_replace(label_replace(dht_drive_up{job="dht"}, "host", "$1", "instance", "(.*?)(:[0-9]+)?"), "path", "$1", "drive", "(.*?)(/[.]dht)?")) == 0 unless on (namespace, job) dht_cluster_drive_offline{job="dht"})
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "A drive is not serving."
-          description: "The node of drive {{ $labels.drive }} on {{ $labels.instance }} is down or not ready."
+          description: "{{ $labels.host }}:{{ $labels.path }} is down or not ready. The dht status command shows why."
           runbook: docs/operations/runbooks/DhtDriveDown.md
       - alert: DhtDiskNearlyFull
         expr: |
-          min by (namespace, job, instance) (dht_storage_disk_available_bytes{job="dht"} / (dht_storage_disk_capacity_bytes{job="dht"} > 0)) < 0.1 or min by (namespace, job, instance) (dht_storage_inodes_available{job="dht"} / (dht_storage_inode_capacity{job="dht"} > 0)) < 0.1
+          min by (namespace, job, instance, drive) (dht_storage_disk_available_bytes{job="dht"} / (dht_storage_disk_capacity_bytes{job="dht"} > 0)) < 0.1 or min by (namespace, job, instance, drive) (dht_storage_inodes_available{job="dht"} / (dht_storage_inode_capacity{job="dht"} > 0)) < 0.1
         for: 5m
         labels:
           severity: critical
         annotations:
           summary: "A volume is nearly full."
-          description: "Only {{ $value | humanizePercentage }} of the space or inodes is free on the volume of {{ $labels.instance }}."
+          description: "Only {{ $value | humanizePercentage }} of the space or inodes is free on the volume of {{ with $labels.drive }}{{ $labels.instance | stripPort }}:{{ reReplaceAll \"/[.]dht$\" \"\" . }}{{ else }}{{ $labels.instance }}{{ end }}."
           runbook: docs/operations/runbooks/DhtDiskNearlyFull.md
       - alert: DhtDiskFillingUp
         expr: |
-          min by (namespace, job, instance) (dht_storage_disk_available_bytes{job="dht"} / (dht_storage_disk_capacity_bytes{job="dht"} > 0)) < 0.3 and min by (namespace, job, instance) (predict_linear(dht_storage_disk_available_bytes{job="dht"}[6h], 24 * 3600)) < 0
+          min by (namespace, job, instance, drive) (dht_storage_disk_available_bytes{job="dht"} / (dht_storage_disk_capacity_bytes{job="dht"} > 0)) < 0.3 and min by (namespace, job, instance, drive) (predict_linear(dht_storage_disk_available_bytes{job="dht"}[6h], 24 * 3600)) < 0
         for: 1h
         labels:
           severity: warning
         annotations:
           summary: "A volume is predicted to fill within 24 hours."
-          description: "{{ $labels.instance }} has {{ $value | humanizePercentage }} free space and will run out within 24 hours at the rate of the last 6 hours."
+          description: "{{ with $labels.drive }}{{ $labels.instance | stripPort }}:{{ reReplaceAll \"/[.]dht$\" \"\" . }}{{ else }}{{ $labels.instance }}{{ end }} has {{ $value | humanizePercentage }} free space and will run out within 24 hours at the rate of the last 6 hours."
           runbook: docs/operations/runbooks/DhtDiskFillingUp.md
       - alert: DhtIndexNearlyFull
         expr: |
-          max by (namespace, job, instance) (dht_storage_index_bytes{job="dht"} / (dht_storage_index_max_bytes{job="dht"} > 0)) > 0.7
+          max by (namespace, job, instance, drive) (dht_storage_index_bytes{job="dht"} / (dht_storage_index_max_bytes{job="dht"} > 0)) > 0.7
         for: 5m
         labels:
           severity: critical
         annotations:
           summary: "A node's index is near its memory limit."
-          description: "The index of {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit. New keys are rejected at 80%."
+          description: "The index of {{ with $labels.drive }}{{ $labels.instance | stripPort }}:{{ reReplaceAll \"/[.]dht$\" \"\" . }}{{ else }}{{ $labels.instance }}{{ end }} uses {{ $value | humanizePercentage }} of its memory limit. New keys are rejected at 80%."
           runbook: docs/operations/runbooks/DhtIndexNearlyFull.md
       - alert: DhtStorageSlow
         expr: |
-          histogram_quantile(0.99, sum by (namespace, job, instance, le) (rate(dht_storage_operation_duration_seconds_bucket{job="dht",op="fsync"}[5m]))) > 0.5
+          histogram_quantile(0.99, sum by (namespace, job, instance, drive, le) (rate(dht_storage_operation_duration_seconds_bucket{job="dht",op="fsync"}[5m]))) > 0.5
         for: 15m
         labels:
           severity: warning
         annotations:
           summary: "A disk is slow."
-          description: "The p99 fsync latency of {{ $labels.instance }} is {{ $value }} s."
+          description: "The p99 fsync latency of {{ with $labels.drive }}{{ $labels.instance | stripPort }}:{{ reReplaceAll \"/[.]dht$\" \"\" . }}{{ else }}{{ $labels.instance }}{{ end }} is {{ $value }} s."
           runbook: docs/operations/runbooks/DhtStorageSlow.md
   - name: dht-jobs
     rules:

@@ -17,10 +17,13 @@ import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
 import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
 import { NodeLocalPorts } from '../../platform/runtime/node-local-ports.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
+import { readEndpoints } from '../../platform/runtime/process-manager.ts';
 import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
 import { getProgramCommand } from '../../platform/runtime/program-command.ts';
 import { getBuildInfo, readProgramVersion } from '../../platform/runtime/program-version.ts';
 import { MAX_ADMIN_CONNECTIONS, ADMIN_DRAIN_MS, HTTP_STALL_THRESHOLDS } from './limits.ts';
+import { describeLocalServer } from './local-server.ts';
+import { createServerFiles } from './server-files.ts';
 
 /** Large enough for a listing page in which every key has the maximum length. */
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024;
@@ -60,6 +63,7 @@ export async function runCommand(): Promise<void> {
       program: getProgramCommand(),
       version: readProgramVersion(),
       nodeFlags: SETTINGS.flatMap(({ flag }) => (flag === null ? [] : [flag])),
+      localServer: describeLocalServer(process.env, createServerFiles(), readEndpoints()),
     },
   );
 }

@@ -2,7 +2,7 @@
  * Builds the commands that add or remove a node in this deployment: local processes, separate machines, or a Kubernetes
  * StatefulSet (which recreates pods unless it is scaled down).
  */
-import { resolve } from 'node:path';
+import { dirname, resolve } from 'node:path';
 import { formatShellCommand } from '../../cli/commands/dev-processes.ts';
 import { getAdvertisedAddress } from '../config/parse-settings.ts';
 import { DEFAULT_SETTINGS, type NodeSettings } from '../config/settings.ts';
@@ -16,6 +16,8 @@ const PLACEHOLDER_HOST = 'new-node';
 interface HostingSettings extends NodeSettings {
   /** Whether the node runs under the drive supervisor. */
   readonly isDrive?: boolean;
+  /** Whether the command is `dht server`. */
+  readonly isServer?: boolean;
 }
 
 /**
@@ -34,9 +36,18 @@ export function createDeploymentPlatform(
     return createKubernetesPlatform(kubernetesStatefulSet, kubernetesNamespace ?? 'default', settings.port);
   return {
     describeNextNode: (host, members) =>
-      planNextProcess({ ...settings, keyBits: getKeyBits() }, { program, port: port(), host, members }),
+      settings.isServer === true && !isLoopback(getAdvertisedAddress(settings).host) && settings.isDrive === true
+        ? planNextPool(settings, host || PLACEHOLDER_HOST, port())
+        : planNextProcess({ ...settings, keyBits: getKeyBits() }, { program, port: port(), host, members }),
     describeRemoval: () => null,
   };
+}
+
+/** Every host of `dht server` lists all drives, so a new host is a new pool. Its drive is named like this one. */
+function planNextPool({ dataDir, httpPort, tlsCertFile }: HostingSettings, host: string, port: number): NextNode {
+  const url = `${tlsCertFile === null ? 'http' : 'https'}://${formatAddress({ host, port: httpPort })}${dirname(dataDir)}`;
+  const command = formatShellCommand(['dht', 'server', 'CURRENT_ARGUMENTS', url]);
+  return { name: formatAddress({ host, port }), command, isElsewhere: true };
 }
 
 function planNextProcess(

@@ -22,6 +22,7 @@ import { checkPortIsFree } from '../../platform/runtime/bind-server.ts';
 import { deriveAdminToken, type ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import type { ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
 import { DriveDisk, markDecommissioned, SingleDriveDisk } from '../../platform/runtime/drive-files.ts';
+import { detectProcessManager } from '../../platform/runtime/process-manager.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
 import { LoopDelayMonitor } from '../../platform/runtime/loop-delay-monitor.ts';
 import { countLookups, resolveHost } from '../../platform/runtime/name-resolver.ts';
@@ -50,6 +51,7 @@ import { warnIfMembersMissing } from './missing-members.ts';
 import { MissingRootKeyError, watchAuthMode } from './node-access.ts';
 import { configureOidc, registerKmsKey } from './provision-server.ts';
 import { checkInitialNodes, checkParity, createJoinCheck, getParity, RefusalError } from './refusal.ts';
+import { announceServer } from './local-server.ts';
 import { toNodeOptions } from './node-options.ts';
 import { watchOidcProviders } from './oidc-providers.ts';
 import { loadDeclaredWebhooks } from './declared-webhooks.ts';
@@ -130,6 +132,7 @@ export async function serve(
   );
   const { gateway } = servers;
   const ports = supervisor?.ports ?? servers.ports;
+  if (supervisor === null) announceServer(settings, ports);
   renewTls = (identity) => {
     gateway.renewTls(identity);
     servers.console?.renewTls(identity);
@@ -163,9 +166,22 @@ export async function serve(
   const { promise: whenRefused, resolve: refuse } = Promise.withResolvers<RefusalError>();
   const node = await startNode(
     { ...settings, bootstrapExpect },
-    { clock, random, log, meter, connections, installation, secret, services, network, disk, options, refuse },
+    {
+      clock,
+      random,
+      log,
+      meter,
+      connections,
+      installation,
+      secret,
+      services,
+      network,
+      disk,
+      options,
+      refuse,
+      supervisor,
+    },
     state,
-    supervisor,
   );
   node.setPorts(ports);
   node.setFsckSource(() => services.fsckResults.getCached());
@@ -315,13 +331,27 @@ interface StartDeps {
   readonly disk: NodeDisk;
   readonly options: ServerOptions;
   readonly refuse: Provisioning['refuse'];
+  readonly supervisor: SupervisorLink | null;
 }
 
 async function startNode(
   settings: NodeSettings,
-  { clock, random, log, meter, connections, installation, secret, services, network, disk, options, refuse }: StartDeps,
+  {
+    clock,
+    random,
+    log,
+    meter,
+    connections,
+    installation,
+    secret,
+    services,
+    network,
+    disk,
+    options,
+    refuse,
+    supervisor,
+  }: StartDeps,
   state: ServerState,
-  supervisor: SupervisorLink | null,
 ): Promise<DhtNode> {
   const transportSecret = settings.insecureTransport ? null : secret;
   const loopDelay = new LoopDelayMonitor(HEALTH_SAMPLE_MS);
@@ -354,6 +384,7 @@ async function startNode(
       services.tracer.feed.read(feed, cursor) ?? services.store.changeFeed.read(feed, cursor),
     isDownloading: (name: string, uploadId: string) => services.store.uploadData.leases.isLeased(name, uploadId),
     controlDrive: supervisor?.controlDrive,
+    listDriveFaults: () => supervisor?.faults ?? [],
     rules: ALL_RULES,
     authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),
     authorizeJoin: createJoinCheck(options.parity, refuse),
@@ -362,6 +393,7 @@ async function startNode(
   const transport = transportSecret === null ? 'plaintext' : 'tls-psk';
   const nodeOptions = {
     ...toNodeOptions(settings, options, getBindInterfaces(settings).listen, transport, acceptedConnectionsMax),
+    deployment: { command: options.command, isSupervised: supervisor !== null, manager: detectProcessManager() },
     zone: await resolveZone(settings, installation),
     // The chart lists the same seeds at any scale, but the bootstrap count follows the StatefulSet.
     ...(installation !== null && { hasPlannedPeers: settings.bootstrapExpect > 1 }),

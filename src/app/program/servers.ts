@@ -2,7 +2,7 @@
 import { assertDefined } from '../../common/domain/assert.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { getAdvertisedAddress, getBindInterfaces, LOOPBACK } from '../config/parse-settings.ts';
-import { isLoopback } from '../../common/domain/node-address.ts';
+import { formatAddress, isLoopback } from '../../common/domain/node-address.ts';
 import { MAX_OBJECT_BYTES } from '../../common/domain/limits.ts';
 import { createAdminApp } from '../../api/admin/admin-app.ts';
 import { createHealthChecks, type HealthDeps } from '../../api/admin/health.ts';
@@ -266,7 +266,7 @@ function createApps(
   const gateway = createGateway(context, common.access);
   const signInLinks = new SignInLinks({ clock, random: random.fork('sign-in links') });
   const platform = createDeploymentPlatform(
-    { ...settings, isDrive: context.supervisor !== null },
+    { ...settings, isDrive: context.supervisor !== null, isServer: context.options.command === 'server' },
     getProgramCommand(),
     () => state.node?.view().port ?? settings.port,
     () => state.node?.view().M ?? settings.keyBits,
@@ -353,6 +353,11 @@ function createMinioRoutes(context: AppContext, access: Authenticator, metrics: 
           ? meter
           : createSupervisorMetrics(getBindInterfaces(settings).adminListen, supervisor.ports.adminPort, meter),
       isPublic: context.options.hasPublicMetrics,
+      fetchGaugeSource: async () => {
+        const { node } = state;
+        await node?.refreshReports('scrape');
+        return node && { ring: node.ring(), self: formatAddress(node.view()), gatewayPort: getGatewayPort(context) };
+      },
     }),
     ...(context.options.consoleRedirect && {
       consoleRedirect: {
@@ -380,6 +385,7 @@ function createMinioAdminApi(context: AppContext, access: Authenticator, metrics
   const services: AdminServices = {
     ...{ identities, store, tracer, clock, region, version },
     getUptimeSeconds: () => Math.floor(elapsedMs(startedAt, clock.monotonicNow()) / 1000),
+    getGatewayOrigin: () => ({ isTls: context.tls !== null, port: getGatewayPort(context) }),
     fetchCluster: async () => {
       const node = assertDefined(state.node, 'a started node');
       await node.refreshReports();
@@ -387,6 +393,10 @@ function createMinioAdminApi(context: AppContext, access: Authenticator, metrics
     },
   };
   return createLazyAdminApi({ clock, random, access, deriveArgon2Key, services }, metrics);
+}
+
+function getGatewayPort({ state, settings }: AppContext): number {
+  return state.node?.view().httpPort ?? settings.httpPort;
 }
 
 /** Starts a server that honors the forwarding headers of trusted proxies. */

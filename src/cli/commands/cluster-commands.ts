@@ -16,6 +16,7 @@ import {
   RemoveMember,
 } from '../../common/operations/cluster.ts';
 import { sleep, type CommandContext } from './command-context.ts';
+import { formatDriveTable } from './drive-table.ts';
 import { CommandFailure, createUsageError, EXIT, ReportedFailure } from './exit-code.ts';
 import { runFsck } from './fsck-command.ts';
 import { NodeClient } from './node-client.ts';
@@ -39,11 +40,15 @@ const memberSchema = ringSchema.shape.members.element
   .pick({ name: true, state: true, liveness: true, key: true, zone: true, machine: true, trouble: true })
   .partial({ machine: true, trouble: true })
   .extend({ isVoter: z.boolean(), ownedShare: z.number(), heldShare: z.number() });
+const hostSchema = ringSchema.shape.hosts.element;
+const driveSchema = hostSchema.shape.drives.element.extend({ state: z.string() });
 // `moves` is the rebalance progress, and `safety` is the health summary.
 const statusSchema = ringSchema
   .pick({ epoch: true, phase: true, M: true, replicationFactor: true, ranges: true, moves: true })
   .extend({
     members: z.array(memberSchema),
+    hosts: z.array(hostSchema.extend({ drives: z.array(driveSchema) })).optional(),
+    repair: ringSchema.shape.repair.pick({ underReplicatedObjects: true }).optional(),
     isSafe: z.boolean().optional(),
     safety: z.string(),
     causes: z.array(z.object({ summary: z.string(), nextStep: z.string() })).optional(),
@@ -69,9 +74,10 @@ export const MAX_WAIT_SECONDS = 7 * 24 * 3600;
 export function registerClusterCommands(program: Command, context: CommandContext): void {
   program
     .command('status')
-    .description('show cluster health and membership')
+    .description('show the health of the cluster, its hosts and their drives')
+    .option('--ring', 'show the ring positions, shares and voters instead of the drives')
     .option('--wait <seconds>', 'wait until the cluster is healthy', createIntegerParser(0, MAX_WAIT_SECONDS))
-    .action(({ wait }: { wait?: number }) => showStatus(context, wait ?? null));
+    .action(({ wait, ring }: { wait?: number; ring?: boolean }) => showStatus(context, wait ?? null, ring === true));
   program
     .command('explain <key>')
     .description('show which replicas store an object and why')
@@ -128,16 +134,16 @@ async function recover(context: CommandContext, { fsck, wait, ...accepted }: Rec
   });
 }
 
-async function showStatus(context: CommandContext, waitSeconds: number | null): Promise<void> {
+async function showStatus(context: CommandContext, waitSeconds: number | null, showsRing: boolean): Promise<void> {
   const client = new NodeClient(context);
   const ring = await (waitSeconds === null
     ? client.callFor(statusSchema, GetCluster)
     : waitUntilHealthy(context, client, waitSeconds));
   const node = context.flags.json ? null : await client.callFor(neighborsSchema, GetNode).catch(() => null);
-  const lines = formatStatus(ring);
+  const lines = formatStatus(ring, showsRing);
   if (node !== null) {
     const neighbors = `successor ${formatAddress(node.successor)}, predecessor ${formatAddress(node.predecessor)}`;
-    lines.push(`Reported by ${formatAddress(node)} (${neighbors}).`);
+    lines.push(`Reported by ${formatAddress(node)}${showsRing ? ` (${neighbors})` : ''}.`);
   }
   printResult(context, ring, lines);
   if (waitSeconds !== null && ring.isSafe !== true)
@@ -228,13 +234,7 @@ export function formatUsableCapacity(capacity: RingJson['usableCapacity']): stri
 const formatAddress = ({ host, port }: { readonly host: string; readonly port: number }): string => `${host}:${port}`;
 export const formatPercent = (fraction: number): string => `${(fraction * 100).toFixed(1)}%`;
 
-function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
-  const { members, ranges, moves, coding } = ring;
-  // Next to a code K+M, Chord's M would read as the number of parity shards.
-  const parameters =
-    coding === undefined || coding.dataShards === 1
-      ? `replication factor ${ring.replicationFactor}, M = ${ring.M}`
-      : `erasure code ${coding.code}, ${ring.M} key bits`;
+function formatRingTable(members: z.infer<typeof statusSchema>['members']): string[] {
   const rows = members
     .toSorted((a, b) => a.key - b.key)
     .map((member) => [
@@ -248,6 +248,30 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
       member.zone,
       member.machine ?? '',
     ]);
+  return formatTable([['NODE', 'STATE', 'LIVENESS', 'KEY', 'OWNS', 'STORES', 'VOTER', 'ZONE', 'MACHINE'], ...rows]);
+}
+
+function formatLayout(
+  { members, epoch, phase, M, replicationFactor, coding }: z.infer<typeof statusSchema>,
+  showsRing: boolean,
+): string {
+  // Next to a code K+M, Chord's M would read as the number of parity shards.
+  const [redundancy, keyBits] =
+    coding === undefined || coding.dataShards === 1
+      ? [`replication factor ${replicationFactor}`, `M = ${M}`]
+      : [`erasure code ${coding.code}`, `${M} key bits`];
+  const count = `${members.length} ${members.length === 1 ? 'node' : 'nodes'}`;
+  return `Layout ${epoch} (${phase}), ${count}, ${redundancy}${showsRing ? `, ${keyBits}` : ''}.`;
+}
+
+function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): string[] {
+  const { members, ranges, moves, coding } = ring;
+  // Release 0.4.0 does not list its hosts.
+  const hosts = showsRing ? undefined : ring.hosts;
+  const drives = hosts?.flatMap((host) => host.drives) ?? [];
+  const getName = (member: string): string => drives.find((drive) => drive.member === member)?.name ?? member;
+  const capacity = ring.usableCapacity;
+  const affected = ring.repair?.underReplicatedObjects ?? 0;
   const lines = [
     ring.safety,
     ...(ring.causes ?? []).flatMap(({ summary, nextStep }, i) => [
@@ -255,27 +279,28 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
       `  Next step: ${nextStep}`,
     ]),
     '',
-    ...formatTable([['NODE', 'STATE', 'LIVENESS', 'KEY', 'OWNS', 'STORES', 'VOTER', 'ZONE', 'MACHINE'], ...rows]),
+    ...(hosts === undefined ? formatRingTable(members) : formatDriveTable(hosts)),
     '',
-    `Layout ${ring.epoch} (${ring.phase}), ${members.length} ${members.length === 1 ? 'node' : 'nodes'}, ` +
-      `${parameters}.`,
+    formatLayout(ring, hosts === undefined),
     `Token ranges: ${ranges.healthy} of ${ranges.total} healthy, ${ranges.degraded} degraded, ` +
       `${ranges.unavailable} unavailable.`,
-    ...formatUsableCapacity(ring.usableCapacity ?? null),
+    ...formatUsableCapacity(capacity ? { ...capacity, limitedBy: getName(capacity.limitedBy) } : null),
     ...(ring.tolerance === undefined ? [] : formatTolerance(ring.tolerance)),
-    ...(coding === undefined ? [] : formatCoding(coding)),
+    ...(coding === undefined ? formatMissingReplicas(affected) : formatCoding(coding)),
   ];
   if (moves.ranges > 0) {
     const eta = moves.estimatedSeconds === null ? '' : `, about ${Math.ceil(moves.estimatedSeconds)} s`;
     const remaining = formatRemainingWork({ 'token ranges': moves.ranges, keys: moves.keysLeft }, moves.bytesLeft);
     lines.push(`Rebalancing: ${remaining ?? ''} remaining${eta}.`);
   }
-  for (const { name, trouble } of members) if (typeof trouble === 'string') lines.push(`${name}: ${trouble}.`);
+  for (const { name, trouble } of members) if (typeof trouble === 'string') lines.push(`${getName(name)}: ${trouble}.`);
   for (const { bucket, verifiedAt, objects, pending, gaps } of ring.offsiteCopies ?? []) {
     const result = `verified at ${verifiedAt ?? ''}; objects: ${objects}, pending: ${pending}, gaps: ${gaps}`;
     lines.push(`Off-site copy of ${bucket ?? 'a bucket'}: ${verifiedAt === null ? 'not verified yet' : result}.`);
   }
-  if (ring.removal !== undefined) lines.push(`Can this node be removed? ${ring.removal}`);
+  // On a host with several drives, the responding node is an arbitrary one.
+  if (ring.removal !== undefined && drives.length === (hosts?.length ?? 0))
+    lines.push(`Can this node be removed? ${ring.removal}`);
   return [...lines, ...ring.warnings.map((warning) => `Warning: ${warning}`)];
 }
 
@@ -283,6 +308,10 @@ function formatTolerance(tolerance: RingJson['tolerance']): string[] {
   if (!tolerance.isAvailable) return ['Tolerance: none. Keep all nodes running and all disks in place.'];
   const { losses, outages } = describeTolerance(tolerance);
   return [`Further losses survived: ${losses}.`, `Further outages tolerated: ${outages}.`];
+}
+
+function formatMissingReplicas(objects: number): string[] {
+  return objects === 0 ? [] : [`Missing replicas: about ${formatObjectCount(objects)} affected.`];
 }
 
 function formatCoding(coding: CodingJson): string[] {

@@ -32,6 +32,15 @@ export interface CommandOptions {
   readonly version: string;
   /** The flags of `dht node` without the leading dashes, for shell completion. */
   readonly nodeFlags: readonly string[];
+  readonly localServer?: LocalServer;
+}
+
+/** The server whose container or environment the command shares. */
+export interface LocalServer {
+  readonly gatewayUrl: string | undefined;
+  readonly adminUrl: string | undefined;
+  /** Reads MinIO's variables as `dht server` does. @throws DhtError if they are invalid. */
+  readonly readRootKey: () => Promise<{ readonly id: string; readonly secret: string } | null>;
 }
 
 /** Flags that all commands accept. */

@@ -2,6 +2,7 @@
  * Resolves endpoints and credentials from flags, environment variables and files. Surrounding whitespace is ignored,
  * because values from Kubernetes Secrets often end with a newline.
  */
+import { isLoopback } from '../../common/domain/node-address.ts';
 import type { AccessKey } from '../../common/s3-client/signing.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
@@ -28,25 +29,29 @@ interface Setting {
 
 export function resolveGatewayUrl(context: CommandContext): string {
   const url = fromFlag('--url', context.flags.url?.at(-1)) ?? fromEnvironment(context, 'DHT_URL');
-  return url === null ? DEFAULT_GATEWAY_URL : parseBaseUrl(url);
+  return url === null ? (context.options.localServer?.gatewayUrl ?? DEFAULT_GATEWAY_URL) : parseBaseUrl(url);
 }
 
 /** Returns every `--url` value, or else the comma-separated entries of DHT_URL. */
 export function resolveGatewayUrls({ flags, options }: CommandContext): readonly string[] {
   const source = flags.url === undefined ? 'DHT_URL' : '--url';
   const urls = flags.url ?? (options.environment['DHT_URL'] ?? '').split(',').filter((url) => url.trim() !== '');
-  return urls.length === 0 ? [DEFAULT_GATEWAY_URL] : urls.map((value) => parseBaseUrl({ value, source }));
+  return urls.length === 0
+    ? [options.localServer?.gatewayUrl ?? DEFAULT_GATEWAY_URL]
+    : urls.map((value) => parseBaseUrl({ value, source }));
 }
 
 export function resolveAdminUrl(context: CommandContext): string {
   const url = fromFlag('--admin-url', context.flags.adminUrl) ?? fromEnvironment(context, 'DHT_ADMIN_URL');
-  return url === null ? DEFAULT_ADMIN_URL : parseBaseUrl(url);
+  return url === null ? (context.options.localServer?.adminUrl ?? DEFAULT_ADMIN_URL) : parseBaseUrl(url);
 }
 
 /** Returns the bearer token for a long-running command, or null for anonymous requests. */
 export async function resolveGatewayToken(context: CommandContext): Promise<string | null> {
   const credentials = await resolveGatewayCredentials(context);
   if (credentials?.sessionToken !== undefined) throw createUsageError('this command needs a permanent access key');
+  if (credentials !== null && !TOKEN_PATTERN.test(credentials.token))
+    throw createUsageError('this command needs a secret key of printable ASCII without spaces; set DHT_TOKEN');
   return credentials?.token ?? null;
 }
 
@@ -54,7 +59,9 @@ export async function resolveGatewayToken(context: CommandContext): Promise<stri
 export async function resolveDevKey(context: CommandContext): Promise<string | null> {
   const rootKey =
     findRootKey(context) ?? (await readSettingFile(context, fromEnvironment(context, 'DHT_ROOT_KEY_FILE')));
-  return rootKey?.value.trim() ?? (await resolveGatewayToken(context));
+  // Its nodes ignore MinIO's variables.
+  const { localServer: _, ...options } = context.options;
+  return rootKey?.value.trim() ?? (await resolveGatewayToken({ ...context, options }));
 }
 
 /** Returns null for anonymous requests. */
@@ -66,13 +73,19 @@ export async function resolveGatewayCredentials(context: CommandContext): Promis
     (await readSettingFile(context, fromEnvironment(context, 'DHT_TOKEN_FILE'))) ??
     findRootKey(context);
   const text = token?.value.trim() ?? '';
-  if (token === null || text === '') return null;
+  if (token === null) return await findLocalRootKey(context);
+  if (text === '') return null;
   const [, temporaryKey, sessionToken] = SESSION_PATTERN.exec(text) ?? [];
   if (temporaryKey !== undefined && sessionToken !== undefined) return { token: temporaryKey, sessionToken };
   // Never print the value: even a malformed token may contain a secret.
   if (!TOKEN_PATTERN.test(text))
     throw createUsageError(`invalid token in ${token.source}; expected ACCESS_KEY:SECRET_KEY`);
   return { token: text };
+}
+
+/** A root password of MinIO may have characters that a bearer token cannot. */
+export function formatAuthorization({ token }: GatewayCredentials): string {
+  return TOKEN_PATTERN.test(token) ? `Bearer ${token}` : `Basic ${Buffer.from(token).toString('base64')}`;
 }
 
 export async function resolveClusterSecret(context: CommandContext): Promise<string | null> {
@@ -111,6 +124,23 @@ function findRootKey(context: CommandContext): Setting | null {
   const id = fromEnvironment(context, 'DHT_ROOT_ACCESS_KEY');
   const secret = fromEnvironment(context, 'DHT_ROOT_SECRET_KEY');
   return id === null || secret === null ? null : { value: `${id.value}:${secret.value}`, source: secret.source };
+}
+
+/** These variables configure a server, so their key is never sent to a URL that names another machine. */
+async function findLocalRootKey(context: CommandContext): Promise<GatewayCredentials | null> {
+  const { flags, options } = context;
+  const { environment, localServer } = options;
+  const urls = [
+    ...(flags.url ?? environment['DHT_URL']?.split(',') ?? []),
+    flags.adminUrl ?? environment['DHT_ADMIN_URL'],
+  ];
+  const isLocal = (url = ''): boolean =>
+    url.trim() === '' || isLoopback(URL.parse(url)?.hostname.replace(/^\[(.*)\]$/, '$1') ?? '');
+  if (!urls.every((url) => isLocal(url))) return null;
+  const file = await readSettingFile(context, fromEnvironment(context, 'DHT_ROOT_KEY_FILE'));
+  if (file !== null) return { token: file.value.trim() };
+  const key = await localServer?.readRootKey();
+  return key ? { token: `${key.id}:${key.secret}` } : null;
 }
 
 function fromFlag(source: string, value: string | undefined): Setting | null {

@@ -22,6 +22,7 @@ import { signWithAccessKey } from '../../common/s3-client/signing.ts';
 import { parseXml, type XmlElement } from '../../common/s3-client/xml-response.ts';
 import type { CommandContext } from './command-context.ts';
 import {
+  formatAuthorization,
   resolveAdminUrl,
   resolveClusterSecret,
   resolveGatewayCredentials,
@@ -235,7 +236,7 @@ export class NodeClient extends ApiClient {
     const credentials = await this.#getCredentials();
     return credentials === null
       ? {}
-      : { authorization: `Bearer ${credentials.token}`, ...toSessionHeader(credentials) };
+      : { authorization: formatAuthorization(credentials), ...toSessionHeader(credentials) };
   }
 
   #getCredentials(): Promise<GatewayCredentials | null> {

@@ -487,7 +487,7 @@ const codingSchema = z.object({
   parityShards: int,
   toleratedLosses: int.describe('Further nodes that can be lost without losing data. A lower bound.'),
   toleratedOutages: int.describe('Further nodes that can be down without failing requests. A lower bound.'),
-  degradedObjects: int.describe('Estimated number of versions and parts with a missing or unreachable shard.'),
+  degradedObjects: int.describe('The same as `repair.underReplicatedObjects`.'),
   rebuild: z
     .object({ shardsLeft: int, bytesLeft: int, estimatedSeconds: number.nullable() })
     .describe('The shards that running nodes have yet to rebuild, and their stored size. Estimates.'),
@@ -498,7 +498,7 @@ const codingSchema = z.object({
 });
 export type CodingJson = InferJson<typeof codingSchema>;
 
-/** Described in docs/operations/health.md. */
+/** Described in docs/reference/cli.md. */
 export const DRIVE_STATES = [
   'ok',
   'slow',
@@ -506,6 +506,7 @@ export const DRIVE_STATES = [
   'full',
   'corrupt',
   'rebuilding',
+  'catching-up',
   'leaving',
   'starting',
   'unresponsive',
@@ -516,7 +517,7 @@ export const DRIVE_STATES = [
 const driveSchema = z.object({
   name: string.describe('HOST:/path, or the member name if the path is unknown or several members share it.'),
   path: string.nullable().describe('Null if the cluster has not recorded it.'),
-  member: string.nullable().describe('The name in `members`. Null if the drive has never had a node.'),
+  member: string.nullable().describe('The name in `members`. Null if the drive has yet to join, or has been removed.'),
   state: z.enum(DRIVE_STATES),
   isOnline: boolean.describe('Whether the drive serves requests.'),
   reason: string.nullable().describe("Why the drive is not online, such as its supervisor's finding."),
@@ -587,7 +588,7 @@ export const ringSchema = z.object({
   ranges: z.object({ total: int, healthy: int, degraded: int, unavailable: int }).describe('Token ranges by health.'),
   moves: z.object({ ranges: int, keysLeft: int, bytesLeft: int, estimatedSeconds: number.nullable() }),
   repair: z.object({
-    underReplicatedObjects: int,
+    underReplicatedObjects: int.describe('Versions and parts in the whole cluster that lack a replica or a shard.'),
     /** Missed writes queued for hinted handoff. */
     hintsQueued: int,
     /** Unix time of the oldest hint, or the current time if there is none. */

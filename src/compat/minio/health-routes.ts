@@ -82,11 +82,11 @@ function toStatus(isOk: boolean): number {
   return isOk ? 200 : 503;
 }
 
-function isWritable({ health }: ClusterHealth): boolean {
+export function isWritable({ health }: ClusterHealth): boolean {
   return health !== 'unavailable';
 }
 
-function isReadable({ causes, tolerance }: ClusterHealth): boolean {
+export function isReadable({ causes, tolerance }: ClusterHealth): boolean {
   return (
     tolerance.isAvailable && causes.every(({ health, code }) => health !== 'unavailable' || code === 'writes-rejected')
   );

@@ -1,4 +1,7 @@
-/** Serves dht's metrics at the paths that Prometheus scrapes from MinIO. No other route accepts a Prometheus token. */
+/**
+ * Serves dht's metrics and MinIO's main gauges at the paths that Prometheus scrapes from MinIO. No other route accepts a
+ * Prometheus token.
+ */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { createMetricsApp, implementMetrics, type MetricsSource } from '../../api/admin/metrics-app.ts';
 import type { RouteHandler } from '../../api/gateway-app.ts';
@@ -11,6 +14,7 @@ import { S3Error } from '../../api/http/s3-error.ts';
 import { isPossiblySigned } from '../../api/http/signature.ts';
 import { GetMetrics, GetMinioMetrics } from '../../common/operations/process.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import { findGaugeGroups, formatGauges, type GaugeSource } from './minio-gauges.ts';
 import { parsePrometheusToken } from './prometheus-token.ts';
 
 const METRICS_PATH =
@@ -24,23 +28,39 @@ export interface MetricsRouteDeps {
   readonly access: Authenticator;
   /** Whether no credentials are needed. */
   readonly isPublic: boolean;
+  /** Resolves to null while the node is starting. */
+  readonly fetchGaugeSource?: () => Promise<GaugeSource | null>;
 }
 
 export class MetricsRoute implements RouteHandler {
-  readonly #isPublic: boolean;
-  readonly #app: RequestListener;
+  readonly #deps: MetricsRouteDeps;
+  /** By the gauge groups that they serve, of which there are only a few combinations. */
+  readonly #apps = new Map<string, RequestListener>();
 
   constructor(deps: MetricsRouteDeps) {
-    this.#isPublic = deps.isPublic;
-    this.#app = deps.isPublic ? createMetricsApp(deps) : createPrivateApp(deps);
+    this.#deps = deps;
   }
 
   /** Leaves a signed request to the bucket named "minio". */
   tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
-    if (req.method !== 'GET' || !METRICS_PATH.test(parseRequestTarget(req.url ?? '').path)) return false;
-    if (isPossiblySigned(req)) return false;
-    this.#app(Object.assign(req, { url: (this.#isPublic ? GetMetrics : GetMinioMetrics).path }), res);
+    const { path } = parseRequestTarget(req.url ?? '');
+    if (req.method !== 'GET' || !METRICS_PATH.test(path) || isPossiblySigned(req)) return false;
+    const groups = findGaugeGroups(path);
+    const app = this.#apps.get(groups.join()) ?? this.#createApp(groups);
+    this.#apps.set(groups.join(), app);
+    app(Object.assign(req, { url: (this.#deps.isPublic ? GetMetrics : GetMinioMetrics).path }), res);
     return true;
+  }
+
+  #createApp(groups: readonly string[]): RequestListener {
+    const { metrics, fetchGaugeSource, isPublic } = this.#deps;
+    const text = async (): Promise<string> => {
+      // This comes first, because it also refreshes the reports behind dht's cluster-wide gauges.
+      const source = await fetchGaugeSource?.();
+      return (source ? formatGauges(groups, source) : '') + (await metrics.text());
+    };
+    const deps = { ...this.#deps, metrics: { contentType: metrics.contentType, text } };
+    return isPublic ? createMetricsApp(deps) : createPrivateApp(deps);
   }
 }
 

@@ -1,18 +1,32 @@
 /** Builds this node's status report, from which every node derives the cluster's health. Source: protocol#health. */
-import { findReplicasOf, getAllReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicasOf, getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { getRangeShare } from '../../cluster/ring/shares.ts';
 import type { FsckResultsJson } from '../../common/domain/api-types.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
+import {
+  getKeyPosition,
+  getRingSize,
+  isInTokenRange,
+  type ObjectKey,
+  type Position,
+} from '../../common/domain/ring-position.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { AwaitedBody } from '../../kv/bodies/download.ts';
 import type { SystemRecords } from '../../kv/repair/system/system-records.ts';
 import type { PeerClient } from '../../rpc/peer/peer-client.ts';
-import { MAX_REPORT_LIST_LENGTH, type BodyState } from '../../rpc/protocol/health-messages.ts';
+import {
+  MAX_REPORT_LIST_LENGTH,
+  type BodyState,
+  type DriveFault,
+  type ReportDetails,
+} from '../../rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
+import { findCountedRanges } from '../status/affected-objects.ts';
 import { getWholeRingGap, summarizeGaps, toGaps } from '../status/gaps.ts';
 import { sampleLostItems } from '../status/lost-item-pages.ts';
 import { sumRebuildShare } from '../status/shard-health.ts';
@@ -31,6 +45,7 @@ interface Components extends Pick<
   readonly dials: Pick<PeerClient, 'hasFailedDial' | 'redial' | 'isRedialing'> | null;
   readonly conflicts: ClusterConflicts;
   readonly countStuckDeliveries?: (() => number) | undefined;
+  readonly listDriveFaults?: (() => readonly DriveFault[]) | undefined;
 }
 
 /** Returns the stored results of `dht fsck`, or null until it has read them. */
@@ -145,8 +160,46 @@ export class LocalReporter {
       lostSample: sampleLostItems(this.#components.lostItems),
       stuckDeliveries: this.#components.countStuckDeliveries?.() ?? 0,
       bodies: this.#describeBodies(view),
-      ...(view === null ? { gaps: [] } : this.#describeGaps(view)),
+      ...(view === null ? { gaps: [] } : { ...this.#describeGaps(view), details: this.#describeDetails(view) }),
     };
+  }
+
+  #describeDetails({ layout, self }: ClusterView): ReportDetails {
+    const { store, repair, member, listDriveFaults } = this.#components;
+    const isUp = (nodeId: NodeId): boolean => nodeId === self || member.membership.memberLiveness(nodeId) === 'alive';
+    const counted = findCountedRanges(layout, self, isUp);
+    const gained = repair.catchUp.findGainedRanges(self);
+    const ringSize = getRingSize(layout.keyBits);
+    // Users, buckets and the like would make the count exceed the objects that the operator knows.
+    const systemRecords = store.countObjects([
+      { from: ((SYSTEM_POSITION + ringSize - 1) % ringSize) as Position, to: SYSTEM_POSITION },
+    ]);
+    const countsSystem = counted.some(({ from, to }) => isInTokenRange(SYSTEM_POSITION, from, to));
+    const lagging = this.#listOverdueHintTargets().filter(isUp);
+    return {
+      objects: Math.max(0, store.totals().objects - systemRecords),
+      degradedObjects:
+        counted.length === 0 ? 0 : Math.max(0, store.countObjects(counted) - (countsSystem ? systemRecords : 0)),
+      overdueHints: lagging.reduce((sum, nodeId) => sum + repair.hints.countForNode(nodeId), 0),
+      rebuildShare: gained.size === 0 ? 0 : sumRebuildShare(layout, self, gained),
+      rebuild: gained.size === 0 ? null : this.#describeRebuild(layout, self, gained),
+      faults: listDriveFaults?.() ?? [],
+    };
+  }
+
+  #describeRebuild(layout: Layout, self: NodeId, gained: ReadonlySet<Position>): ReportDetails['rebuild'] {
+    const { bytesLeft = 0, estimatedSeconds = null } = this.#components.repair.catchUp.progress() ?? {};
+    const sumShare = (ranges: readonly ReplicaSets[]): number =>
+      ranges.reduce((sum, sets) => sum + getRangeShare(sets, layout.keyBits), 0);
+    const own = getAllReplicaSets(layout).filter(({ end, all }) => gained.has(end) || all.includes(self));
+    const progress = sumShare(own.filter(({ end }) => !gained.has(end))) / sumShare(own) || 0;
+    return { progress, bytesLeft, estimatedSeconds: estimatedSeconds === null ? null : Math.ceil(estimatedSeconds) };
+  }
+
+  #listOverdueHintTargets(): readonly NodeId[] {
+    const { hints } = this.#components.repair;
+    const now = this.#clock.wallNow();
+    return hints.nodes().filter((id) => isBacklog(hints.countForNode(id), now - (hints.getOldestAt(id) ?? now)));
   }
 
   /** Lists the members that the failure detector takes for reachable, but to which a dial has failed. */
@@ -253,18 +306,14 @@ export class LocalReporter {
     'overdueKeys' | 'overdueHintTargets' | 'syncAgeMs' | 'hintLossAgeMs' | 'rebalanceIdleMs'
   > {
     const { repair } = this.#components;
-    const { hints, catchUp } = repair;
+    const { catchUp } = repair;
     const keys = repair.getUnrepaired();
     const syncedAt = this.#syncedAt;
     const now = this.#clock.monotonicNow();
     const getAgeMs = (at: MonotonicMs): number => Math.round(elapsedMs(at, now));
-    const isBacklog = (count: number, ageMs: number): boolean => count > REPAIR_GRACE_KEYS || ageMs > REPAIR_GRACE_MS;
-    const wallNow = this.#clock.wallNow();
-    const hasOverdueHints = (nodeId: NodeId): boolean =>
-      isBacklog(hints.countForNode(nodeId), wallNow - (hints.getOldestAt(nodeId) ?? wallNow));
     const targets = new Set([
       ...repair.listUnprotectedTargets(UNPROTECTED_WRITE_MS),
-      ...hints.nodes().filter(hasOverdueHints),
+      ...this.#listOverdueHintTargets(),
     ]);
     return {
       overdueKeys: isBacklog(keys.pendingCount, keys.oldestAgeMs ?? 0) ? keys.pendingCount : 0,
@@ -276,4 +325,8 @@ export class LocalReporter {
       rebalanceIdleMs: Math.min(getAgeMs(this.#layoutAt), getAgeMs(catchUp.progressedAt ?? this.#layoutAt)),
     };
   }
+}
+
+function isBacklog(count: number, ageMs: number): boolean {
+  return count > REPAIR_GRACE_KEYS || ageMs > REPAIR_GRACE_MS;
 }

@@ -180,6 +180,7 @@ export async function assembleNode(
     dials: deps.rules.reportFailedDials ? caller : null,
     conflicts,
     countStuckDeliveries: deps.countStuckDeliveries,
+    listDriveFaults: deps.listDriveFaults,
   });
   const collector = new ReportCollector({ clock: deps.clock, caller, views: core.member.driver });
   const scrub = new Scrub(

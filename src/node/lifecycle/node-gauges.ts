@@ -89,7 +89,7 @@ const CODING_GAUGES: readonly Gauge[] = [
   },
   {
     name: 'dht_coding_degraded_objects',
-    help: 'Estimated versions and parts with a missing or unreachable shard. Cluster-wide.',
+    help: 'Versions and parts that lack a replica or a shard. Cluster-wide.',
     value: ({ ring }) => ring.coding?.degradedObjects ?? 0,
   },
   {

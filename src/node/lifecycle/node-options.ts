@@ -7,6 +7,7 @@ import type { ChangeReader } from '../../common/domain/change-feed.ts';
 import type { DownloadCheck } from '../../common/ports/download-probe.ts';
 import type { WeightPolicy } from '../../common/domain/topology.ts';
 import type { DriveControl } from '../../common/domain/drive-control.ts';
+import type { DeploymentStyle } from '../../common/domain/deployment-style.ts';
 import type { ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { MemberDrive } from '../../common/domain/member-drive.ts';
@@ -22,6 +23,7 @@ import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { VersionSpan } from '../../common/domain/protocol-versions.ts';
+import type { DriveFault } from '../../rpc/protocol/health-messages.ts';
 import type { NodeTuning } from './node-tuning.ts';
 
 export interface NodeDeps {
@@ -42,6 +44,8 @@ export interface NodeDeps {
   /** Reports on the layers above the node. Absent if there are none. */
   readonly getActivity?: () => NodeActivity;
   readonly countStuckDeliveries?: () => number;
+  /** Returns the drives of this host that do not serve. Absent without a drive supervisor. */
+  readonly listDriveFaults?: (() => readonly DriveFault[]) | undefined;
   readonly readChanges?: ChangeReader;
   readonly isDownloading?: DownloadCheck;
   /** Absent if the node has no drive supervisor. */
@@ -75,6 +79,8 @@ export interface NodeOptions {
   readonly dataDirectory: string;
   /** If absent, the node keeps no records of the members' drives. */
   readonly drive?: Omit<MemberDrive, 'totalBytes'>;
+  /** Selects the commands in the status's advice. */
+  readonly deployment?: DeploymentStyle;
   /** Seed addresses as `host:port`. Without seeds, an empty node bootstraps its own cluster. */
   readonly join: readonly string[];
   /** The first `bootstrapExpect` nodes in `join` bootstrap the cluster together. */

@@ -134,6 +134,7 @@ export class StatusReporter {
       repair: this.getRepairView(),
       reports: indexReports(this.#node.deps.rules.statusCountsData ? reports : reports.map(assumeComplete)),
       maintenanceReason: this.#maintenanceReason,
+      deployment: this.#node.options.deployment,
       conflict: this.#components.conflicts.conflict,
       hasSecretMismatch: configuration.describeSecretMismatch() !== null,
       expectsPeers: this.#components.store.hasHadPeers || isConfiguredForPeers(this.#node.options),

@@ -1,12 +1,15 @@
 /** Exports the summary fields of GET /v1/ring as gauges: identity, health, removability and rebalance progress. */
 import { HEALTH_CAUSE_CODES, HEALTH_STATUSES } from '../../common/domain/api-types.ts';
-import type { Meter } from '../../common/ports/meter.ts';
+import type { Labels, Meter } from '../../common/ports/meter.ts';
 import type { RingView } from './node-service.ts';
 
 export interface ClusterHealthSnapshot {
   readonly nodeId: string;
   readonly ring: RingView;
 }
+
+/** Every node exports the same series, so their number must not grow with the square of the cluster's size. */
+const MAX_OFFLINE_SERIES = 100;
 
 /** @param getSnapshot - Returns null while the node is starting. */
 export function registerClusterHealthMetrics(meter: Meter, getSnapshot: () => ClusterHealthSnapshot | null): void {
@@ -36,12 +39,14 @@ export function registerClusterHealthMetrics(meter: Meter, getSnapshot: () => Cl
     help: 'Estimated time until this node has caught up; 0 if nothing is pending, NaN if there is no estimate yet.',
   });
   const setVerdict = registerVerdictGauges(meter);
+  const setOfflineDrives = registerOfflineDrives(meter);
   let previousLabels: Readonly<Record<string, string>> | null = null;
   meter.onScrape(() => {
     const status = getSnapshot();
     if (status === null) return;
     const { nodeId, ring } = status;
     setVerdict(ring);
+    setOfflineDrives(ring);
     safeGauge.set(ring.isSafe ? 1 : 0);
     removableGauge.set(ring.isRemovable ? 1 : 0);
     pendingRanges.set(ring.moves.ranges);
@@ -86,7 +91,12 @@ function registerVerdictGauges(meter: Meter): (ring: RingView) => void {
     help: 'Further drives, hosts or zones that can be down without failing reads. A cluster-wide lower bound.',
     labelNames: ['domain'],
   });
-  return ({ health, causes, lostItems, tolerance }) => {
+  const underReplicated = meter.gauge({
+    name: 'dht_replication_under_replicated_objects',
+    help: 'Versions and parts that lack a replica or a shard. Cluster-wide; aggregate with max.',
+  });
+  return ({ health, causes, lostItems, tolerance, repair }) => {
+    underReplicated.set(repair.underReplicatedObjects);
     for (const domain of ['drive', 'host', 'zone'] as const) {
       lossesGauge.set(tolerance[`${domain}s`].losses, { domain });
       outagesGauge.set(tolerance[`${domain}s`].outages, { domain });
@@ -95,5 +105,21 @@ function registerVerdictGauges(meter: Meter): (ring: RingView) => void {
     for (const status of HEALTH_STATUSES) healthGauge.set(Number(status === health), { status });
     for (const cause of HEALTH_CAUSE_CODES)
       causeGauge.set(Number(causes.some(({ code }) => code === cause)), { cause });
+  };
+}
+
+function registerOfflineDrives(meter: Meter): (ring: RingView) => void {
+  const gauge = meter.gauge({
+    name: 'dht_cluster_drive_offline',
+    help: '1 for each drive that does not serve, by host and path, up to 100. Cluster-wide; aggregate with max.',
+    labelNames: ['host', 'path'],
+  });
+  let exported: readonly Labels[] = [];
+  return ({ hosts }) => {
+    for (const labels of exported) gauge.remove(labels);
+    exported = hosts
+      .flatMap(({ name: host, drives }) => drives.flatMap((it) => (it.isOnline ? [] : { host, path: it.path ?? '' })))
+      .slice(0, MAX_OFFLINE_SERIES);
+    for (const labels of exported) gauge.set(1, labels);
   };
 }

@@ -6,12 +6,16 @@ import { hasQuorum, isMajority } from '../../common/domain/quorum.ts';
 import { findReplicaSets, getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
 import { isRemoved, isShardRecipient } from '../../cluster/ring/placement.ts';
 import type { CodingJson } from '../../common/domain/api-types.ts';
+import type { DeploymentStyle } from '../../common/domain/deployment-style.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import type { MemberDrive } from '../../common/domain/member-drive.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { isAtLeast } from '../../common/domain/space-level.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
+import { adviseOnJoin, adviseOnReplacement, adviseOnStoppedDrives, formatSetting } from './advice.ts';
 import { describeConflict, type ClusterConflict } from './cluster-conflict.ts';
+import { DriveNames, formatNames } from './drive-names.ts';
 import { countLostItems } from './lost-item-pages.ts';
 import type { HealthCause, Liveness, RingView } from './node-service.ts';
 import { buildCodingView } from './shard-health.ts';
@@ -33,6 +37,8 @@ export interface HealthInput {
   readonly conflict?: ClusterConflict | null;
   /** Whether this node has had other members, or its settings call for them. */
   readonly expectsPeers: boolean;
+  readonly drives?: ReadonlyMap<NodeId, MemberDrive>;
+  readonly deployment?: DeploymentStyle | undefined;
 }
 
 export interface HealthVerdict extends Pick<RingView, 'health' | 'causes' | 'isSafe' | 'safety' | 'coding'> {
@@ -42,6 +48,7 @@ export interface HealthVerdict extends Pick<RingView, 'health' | 'causes' | 'isS
 
 interface Cluster extends HealthInput {
   readonly layout: Layout;
+  readonly names: DriveNames;
   readonly isUp: (nodeId: NodeId) => boolean;
   /** The serving members that may lack recent writes. */
   readonly behind: ReadonlySet<NodeId>;
@@ -53,7 +60,6 @@ interface Cluster extends HealthInput {
 
 /** A rebalance is stuck if no member has received any data for this long. */
 export const REBALANCE_STUCK_MS = 120_000;
-const MAX_LISTED_NAMES = 5;
 const STATUS_LABELS = { degraded: 'Degraded', unavailable: 'Unavailable' } as const;
 const HEALTHY_SUMMARIES = {
   copies: {
@@ -68,19 +74,9 @@ const HEALTHY_SUMMARIES = {
 const KEEP_DISKS = 'Keep their disks, which may hold data that no other node has.';
 const STANDALONE_SUMMARY = 'the node is up. A single node has no redundancy, so keep a backup.';
 
-const NOT_JOINED: HealthCause = {
-  code: 'not-joined',
-  health: 'unavailable',
-  nodes: [],
-  summary: 'This node has not joined a cluster yet.',
-  nextStep:
-    'Start the other initial nodes, or correct --join. A node started with --no-join needs "dht join HOST:PORT". ' +
-    'The log shows what the node is waiting for.',
-};
-
 export function assessHealth(input: HealthInput): HealthVerdict {
   const cluster = input.layout === null ? null : describeCluster(input, input.layout);
-  const causes = cluster === null ? [NOT_JOINED] : CHECKS.flatMap((check) => check(cluster) ?? []);
+  const causes = cluster === null ? [describeNotJoined(input)] : CHECKS.flatMap((check) => check(cluster) ?? []);
   const coding = cluster?.coding ?? null;
   const tolerance = cluster && { ...cluster.tolerance, isAvailable: isAvailableHere(cluster) };
   const details = { causes, tolerance, ...(coding !== null && { coding }) };
@@ -102,6 +98,12 @@ export function isStandalone({ layout, expectsPeers }: Pick<HealthInput, 'layout
   return layout.replicas === 1 || !(expectsPeers || hasLostMembers || layout.code !== undefined);
 }
 
+function describeNotJoined(input: HealthInput): HealthCause {
+  const summary = 'This node has not joined a cluster yet.';
+  const nextStep = `${adviseOnJoin(input)} The log shows what the node is waiting for.`;
+  return { code: 'not-joined', health: 'unavailable', nodes: [], summary, nextStep };
+}
+
 function describeCluster(input: HealthInput, layout: Layout): Cluster {
   const { reports, liveness, self } = input;
   const newcomers = new Set(
@@ -113,7 +115,8 @@ function describeCluster(input: HealthInput, layout: Layout): Cluster {
   const behind = findBehindMembers(layout, reports);
   const tolerance = computeTolerance({ layout, reports, behind, newcomers, self });
   const coding = buildCodingView({ layout, reports, isUp, tolerance });
-  return { ...input, layout, isUp, behind, dataShards: findMaxDataShards(layout, reports), tolerance, coding };
+  const names = new DriveNames({ ...input, layout });
+  return { ...input, layout, names, isUp, behind, dataShards: findMaxDataShards(layout, reports), tolerance, coding };
 }
 
 /** Whether this node can read all data without the running members that it cannot connect to. */
@@ -233,7 +236,7 @@ function checkReadability(cluster: Cluster): HealthCause | null {
   };
 }
 
-function checkWritability({ layout, reports, isUp, tolerance }: Cluster): HealthCause | null {
+function checkWritability({ layout, reports, isUp, tolerance, names }: Cluster): HealthCause | null {
   const isWritable = (nodeId: NodeId): boolean => isUp(nodeId) && !isFull(reports.get(nodeId));
   const ranges = getAllReplicaSets(layout);
   const count = ranges.filter((sets) => hasQuorum(sets, isUp) && !hasQuorum(sets, isWritable)).length;
@@ -244,7 +247,7 @@ function checkWritability({ layout, reports, isUp, tolerance }: Cluster): Health
     health: 'unavailable',
     nodes,
     summary:
-      `Writes to ${count} of ${ranges.length} token ranges fail because ${formatSubject(nodes, 'is', 'are')} full.` +
+      `Writes to ${count} of ${ranges.length} token ranges fail because ${formatSubject(names, nodes, 'is', 'are')} full.` +
       (tolerance.isAvailable ? ' Reads and deletes still work.' : ''),
     nextStep: 'Free space on the full nodes, or delete objects.',
   };
@@ -260,7 +263,7 @@ function checkSplitBrain(cluster: Cluster): HealthCause | null {
     (nodes) => ({
       summary: 'This cluster and a separate one contend for the address of a current or removed member.',
       nextStep:
-        `Delete nothing. Run "dht status" on ${formatNames(nodes)}, and see ` +
+        `Delete nothing. Run "dht status" on ${cluster.names.format(nodes)}, and see ` +
         'docs/operations/runbooks/DhtRingSplitBrain.md.',
     }),
   );
@@ -301,7 +304,7 @@ function checkDownMembers(cluster: Cluster): HealthCause | null {
   if (nodes.length === 0 || !tolerance.isAvailable) return null;
   const isAnyLost = countLostItems(reports) > 0;
   const subject = isAnyLost ? 'The remaining data' : 'All data';
-  const alternative = layout.members.length > layout.replicas ? ', or run "dht leave HOST:PORT"' : '';
+  const replacement = adviseOnReplacement(cluster, listStopped(cluster), layout.members.length > layout.replicas);
   // A node that returns with an empty disk joins under the name of the member that it replaces.
   const running = listNames(layout, isUp);
   const isBeingRemoved = layout.members.every(({ name, state }) => running.includes(name) || state === 'lost');
@@ -311,8 +314,8 @@ function checkDownMembers(cluster: Cluster): HealthCause | null {
     nodes,
     summary: `${describeOutage(cluster)}. ${subject} is available with ${formatLiveReplicas(cluster)}.`,
     nextStep: isBeingRemoved
-      ? `Wait until the data of ${formatNames(nodes)} has been ${coding === null ? 're-replicated' : 'rebuilt'}.`
-      : adviseOnDownNodes(cluster, isAnyLost ? KEEP_DISKS : `Replace a permanently lost node${alternative}.`),
+      ? `Wait until the data of ${cluster.names.format(nodes)} has been ${coding === null ? 're-replicated' : 'rebuilt'}.`
+      : adviseOnDownNodes(cluster, isAnyLost ? KEEP_DISKS : replacement),
   };
 }
 
@@ -337,19 +340,19 @@ function checkVoters(cluster: Cluster): HealthCause | null {
   };
 }
 
-function checkSilentMembers({ layout, reports, isUp }: Cluster): HealthCause | null {
+function checkSilentMembers({ layout, reports, isUp, names }: Cluster): HealthCause | null {
   const nodes = listNames(layout, (nodeId) => isUp(nodeId) && reports.get(nodeId)?.isServing !== true);
   if (nodes.length === 0) return null;
   return {
     code: 'node-not-reporting',
     health: 'degraded',
     nodes,
-    summary: `${formatSubject(nodes, 'does', 'do')} not report, so the state of some replicas is unknown.`,
-    nextStep: `If this persists, check the process, load and network of ${formatNames(nodes)}.`,
+    summary: `${formatSubject(names, nodes, 'does', 'do')} not report, so the state of some replicas is unknown.`,
+    nextStep: `If this persists, check the process, load and network of ${names.format(nodes)}.`,
   };
 }
 
-function checkLinks({ layout, reports, isUp, dataShards }: Cluster): HealthCause | null {
+function checkLinks({ layout, reports, isUp, dataShards, names }: Cluster): HealthCause | null {
   const listLostPeers = (nodeId: NodeId): readonly NodeId[] =>
     reports.get(nodeId)?.unreachable.filter((peer) => reports.get(peer)?.isServing === true) ?? [];
   const sources = layout.members.filter(({ nodeId }) => listLostPeers(nodeId).length > 0);
@@ -368,8 +371,8 @@ function checkLinks({ layout, reports, isUp, dataShards }: Cluster): HealthCause
     health: 'degraded',
     nodes,
     summary:
-      `Some running nodes cannot reach each other: ${source.name} cannot reach ${formatNames(peers)}.` +
-      (isCutOff ? ` Requests sent to ${source.name} may fail with 503.` : ''),
+      `Some running nodes cannot reach each other: ${names.format([source.name])} cannot reach ${names.format(peers)}.` +
+      (isCutOff ? ` Requests sent to ${names.format([source.name])} may fail with 503.` : ''),
     nextStep: `If this persists, check the network, firewalls and DNS between ${formatNames(nodes)}.`,
   };
 }
@@ -380,8 +383,8 @@ function checkKeyring(cluster: Cluster): HealthCause | null {
     'keyring-unreadable',
     ({ hasKeyringFailure }) => hasKeyringFailure,
     (nodes) => ({
-      summary: `${formatNames(nodes)} cannot unwrap the keyring, which access keys and encrypted objects require.`,
-      nextStep: `Restart ${formatNames(nodes)} with the cluster's secret.`,
+      summary: `${cluster.names.format(nodes)} cannot unwrap the keyring, which access keys and encrypted objects require.`,
+      nextStep: `Restart ${formatNames([...new Set(nodes.map((it) => cluster.names.locate(it).host))])} with the cluster's secret.`,
     }),
   );
 }
@@ -390,17 +393,19 @@ function checkFullMembers(cluster: Cluster): HealthCause | null {
   const reports = [...cluster.reports.values()];
   const remedies = [
     ...(reports.some(({ space }) => isAtLeast(space, 'full')) ? ['Expand the volume'] : []),
-    ...(reports.some(({ isIndexFull }) => isIndexFull) ? ['Raise --index-memory'] : []),
+    ...(reports.some(({ isIndexFull }) => isIndexFull) ? [`Raise ${formatSetting(cluster, '--index-memory')}`] : []),
   ];
   const { layout } = cluster;
   const isRecipient = (nodeId: NodeId): boolean =>
     getAllReplicaSets(layout).some((sets) => isShardRecipient(sets, nodeId));
   const recipients = listNames(layout, (nodeId) => isFull(cluster.reports.get(nodeId)) && isRecipient(nodeId));
   const impact =
-    recipients.length === 0 ? '' : ` The rebalance may wait for ${formatNames(recipients)} to store more shards.`;
+    recipients.length === 0
+      ? ''
+      : ` The rebalance may wait for ${cluster.names.format(recipients)} to store more shards.`;
   const advice = recipients.length === 0 ? '' : ' If a new node does not join, see docs/operations/erasure-coding.md.';
   return checkReports(cluster, 'node-full', isFull, (nodes) => ({
-    summary: `${formatSubject(nodes, 'is', 'are')} full, so new objects get fewer replicas.${impact}`,
+    summary: `${formatSubject(cluster.names, nodes, 'is', 'are')} full, so new objects get fewer replicas.${impact}`,
     nextStep: remedies.map((remedy) => `${remedy}, add a node, or delete objects.`).join(' ') + advice,
   }));
 }
@@ -411,7 +416,7 @@ function checkCorruption(cluster: Cluster): HealthCause | null {
     'corrupt-replicas',
     ({ corruptCount }) => corruptCount > 0,
     (nodes) => ({
-      summary: `${formatSubject(nodes, 'has', 'have')} corrupt replicas that are not repaired yet.`,
+      summary: `${formatSubject(cluster.names, nodes, 'has', 'have')} corrupt replicas that are not repaired yet.`,
       nextStep: 'Check the disks. Repair is automatic; if this persists, run "dht fsck --deep".',
     }),
   );
@@ -422,7 +427,7 @@ function checkMissingShards(cluster: Cluster): HealthCause | null {
   if (count === undefined) return null;
   const amount = count === 0 ? 'shards' : `about ${count} ${count === 1 ? 'shard' : 'shards'}`;
   return checkReports(cluster, 'shards-missing', lacksShards, (nodes) => ({
-    summary: `${formatSubject(nodes, 'has', 'have')} yet to rebuild ${amount}.`,
+    summary: `${formatSubject(cluster.names, nodes, 'has', 'have')} yet to rebuild ${amount}.`,
     nextStep: 'Wait; the rebuild is automatic once the nodes have space. Do not stop another node until then.',
   }));
 }
@@ -435,11 +440,11 @@ function checkRebalance({ layout, reports }: Cluster): HealthCause | null {
     health: 'degraded',
     nodes: [],
     summary: `The rebalance has made no progress for over ${REBALANCE_STUCK_MS / 60_000} minutes.`,
-    nextStep: 'Restart any node that is down, free space on any that is full, and check the logs of the new replicas.',
+    nextStep: 'Resolve the other causes, free space on any node that is full, and check the logs of the new replicas.',
   };
 }
 
-function checkMissingWrites({ layout, reports, behind }: Cluster): HealthCause | null {
+function checkMissingWrites({ layout, reports, behind, names }: Cluster): HealthCause | null {
   // With a code, an overdue body is a missing shard.
   const awaitsCopy = (nodeId: NodeId): boolean => layout.code === undefined && reports.get(nodeId)?.awaitsBody === true;
   const nodes = listNames(layout, (nodeId) => behind.has(nodeId) || awaitsCopy(nodeId));
@@ -448,7 +453,7 @@ function checkMissingWrites({ layout, reports, behind }: Cluster): HealthCause |
     code: 'catching-up',
     health: 'degraded',
     nodes,
-    summary: `${formatSubject(nodes, 'is', 'are')} catching up and may lack recent writes.`,
+    summary: `${formatSubject(names, nodes, 'is', 'are')} catching up and may lack recent writes.`,
     nextStep: 'Wait; repair is automatic once all nodes are up and have space. Do not stop another node until then.',
   };
 }
@@ -456,14 +461,14 @@ function checkMissingWrites({ layout, reports, behind }: Cluster): HealthCause |
 function checkLostRepairs(cluster: Cluster): HealthCause | null {
   const { unverifiedRecipients, drives } = cluster.tolerance;
   if (cluster.coding === null || unverifiedRecipients.size === 0) return null;
-  const recipients = formatNames(listNames(cluster.layout, (nodeId) => unverifiedRecipients.has(nodeId)));
+  const recipients = cluster.names.format(listNames(cluster.layout, (nodeId) => unverifiedRecipients.has(nodeId)));
   return checkReports(
     cluster,
     'shards-unverified',
     ({ bodies }) => bodies.hasLostRepairs,
     (nodes) => ({
       summary:
-        `${formatNames(nodes)} restarted or dropped repairs during the rebalance, ` +
+        `${cluster.names.format(nodes)} restarted or dropped repairs during the rebalance, ` +
         `so ${recipients} may lack new shards.`,
       nextStep: `Wait for the rebalance to finish.${drives.outages === 0 ? ' Do not stop another node until then.' : ''}`,
     }),
@@ -507,28 +512,36 @@ function checkReports(
   return nodes.length === 0 ? null : { code, health: 'degraded', nodes, ...describe(nodes) };
 }
 
-function adviseOnDownNodes({ layout, reports, isUp, hasSecretMismatch }: Cluster, adviceIfLost: string): string {
+/** A node that is waiting for a majority to confirm its log is running, and a lost one is being removed. */
+function listStopped({ layout, reports, isUp }: Cluster): readonly string[] {
+  return listNames(layout, (nodeId) => !isUp(nodeId) && !reports.has(nodeId) && !isRemoved(layout, nodeId));
+}
+
+function adviseOnDownNodes(cluster: Cluster, adviceIfLost: string): string {
+  const { layout, reports, isUp, hasSecretMismatch } = cluster;
   if (hasSecretMismatch)
     return "The cluster secrets differ. Restart the node that has the wrong secret with the cluster's secret.";
-  // A node that is waiting for a majority to confirm its log is running, and a lost one is being removed.
-  const stopped = listNames(layout, (nodeId) => !isUp(nodeId) && !reports.has(nodeId) && !isRemoved(layout, nodeId));
+  const stopped = listStopped(cluster);
   if (stopped.length === 0 && layout.members.every(({ nodeId }) => isUp(nodeId) || !reports.has(nodeId)))
     return `Wait for the rebalance. If it cannot finish, start the removed nodes with their disks. ${KEEP_DISKS}`;
   if (stopped.length === 0) return 'Wait for the nodes to finish starting.';
-  return `Restart or reconnect ${formatNames(stopped)}. ${adviceIfLost}`;
+  return `${adviseOnStoppedDrives(cluster, stopped)} ${adviceIfLost}`.trimEnd();
 }
 
 function lacksShards({ bodies }: MemberReport): boolean {
   return bodies.missingShards > 0 || bodies.rebuildShare > 0;
 }
 
-function describeOutage({ layout, reports, isUp }: Cluster): string {
+function describeOutage({ layout, reports, isUp, names }: Cluster): string {
   const absent = layout.members.filter(({ nodeId }) => !isUp(nodeId));
   const state = absent.some(({ nodeId }) => reports.has(nodeId)) ? 'down or starting' : 'down';
   // A member and its replacement share a name, and count as one node.
   const countNames = (members: readonly LayoutMember[]): number => new Set(members.map(({ name }) => name)).size;
   const count = countNames(absent);
-  return `${count} of ${countNames(layout.members)} nodes ${count === 1 ? 'is' : 'are'} ${state}`;
+  const [unit, list] = names.hasMultiDriveHost
+    ? ['drives', ` (${names.format(listNames(layout, (nodeId) => !isUp(nodeId)))})`]
+    : ['nodes', ''];
+  return `${count} of ${countNames(layout.members)} ${unit} ${count === 1 ? 'is' : 'are'} ${state}${list}`;
 }
 
 /** Describes the replica set with the fewest complete members, such as "2 of 3 replicas". */
@@ -547,11 +560,6 @@ function listNames(layout: Layout, isIncluded: (nodeId: NodeId) => boolean): rea
   return layout.members.flatMap(({ nodeId, name }) => (isIncluded(nodeId) ? [name] : [])).sort();
 }
 
-function formatNames(names: readonly string[]): string {
-  const overflow = names.length > MAX_LISTED_NAMES ? ` and ${names.length - MAX_LISTED_NAMES} more` : '';
-  return names.slice(0, MAX_LISTED_NAMES).join(', ') + overflow;
-}
-
-function formatSubject(names: readonly string[], singularVerb: string, pluralVerb: string): string {
-  return `${formatNames(names)} ${names.length === 1 ? singularVerb : pluralVerb}`;
+function formatSubject(names: DriveNames, nodes: readonly string[], singularVerb: string, pluralVerb: string): string {
+  return `${names.format(nodes)} ${new Set(nodes).size === 1 ? singularVerb : pluralVerb}`;
 }

@@ -1,4 +1,5 @@
 /** User-facing status messages about down members, node removal and disaster recovery. */
+import { formatDuration } from '../../common/domain/duration-text.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { getRestoreId, SALVAGE_AUTHOR } from '../../common/domain/restore.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -100,10 +101,4 @@ export function listRecoveryWarnings(layout: Layout, fork: ClusterFork | null): 
     );
   }
   return warnings;
-}
-
-function formatDuration(ms: number): string {
-  const seconds = Math.ceil(ms / 1000);
-  if (seconds < 120) return `${seconds} s`;
-  return seconds < 7200 ? `${Math.round(seconds / 60)} min` : `${Math.round(seconds / 3600)} h`;
 }

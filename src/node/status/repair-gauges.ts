@@ -1,13 +1,9 @@
-/** Gauges for under-replication and pending repairs. */
+/** Gauges for this node's pending repairs. */
 import type { Meter } from '../../common/ports/meter.ts';
 import type { RepairView } from './node-service.ts';
 
 /** @param getRepairView - Returns null while the node is starting. */
 export function registerRepairGauges(meter: Meter, getRepairView: () => RepairView | null): void {
-  const underReplicated = meter.gauge({
-    name: 'dht_replication_under_replicated_objects',
-    help: 'Objects that this node has detected as under-replicated. May lag until the next anti-entropy round.',
-  });
   const queuedHints = meter.gauge({ name: 'dht_hints_queued', help: 'Hints queued for members that missed writes.' });
   const oldestHintTime = meter.gauge({
     name: 'dht_hints_oldest_timestamp_seconds',
@@ -28,7 +24,6 @@ export function registerRepairGauges(meter: Meter, getRepairView: () => RepairVi
   meter.onScrape(() => {
     const repair = getRepairView();
     if (repair === null) return;
-    underReplicated.set(repair.underReplicatedObjects);
     queuedHints.set(repair.hintsQueued);
     oldestHintTime.set(repair.oldestHintMs / 1000);
     pendingKeys.set(repair.keysPending);

@@ -66,6 +66,13 @@ export function buildRepairReport({
   };
 }
 
+/** Replaces this node's own count of under-replicated objects with that of the cluster. */
+export function withClusterCount(repair: RepairView, underReplicatedObjects: number): RepairView {
+  if (underReplicatedObjects === repair.underReplicatedObjects) return repair;
+  const summary = formatSummary(underReplicatedObjects, repair.comparisonsLeft, repair.oldestUnrepairedSeconds);
+  return { ...repair, underReplicatedObjects, summary };
+}
+
 function formatSummary(objects: number, peersLeft: number, oldestSeconds: number | null): string {
   const parts: string[] = [];
   if (objects > 0) parts.push(`${objects} objects are under-replicated`);

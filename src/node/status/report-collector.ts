@@ -158,7 +158,7 @@ export class ReportCollector {
     const unverified = findUnverifiedMembers(view.layout, reports).filter((member) => responders.has(member));
     await Promise.all(unverified.map((member) => this.#fetchReport(member, true)));
     let warningCount = 0;
-    return this.#listReports().map((report) =>
+    return omitRepeatedFaults(this.#listReports()).map((report) =>
       report.settingWarnings.length > 0 && ++warningCount > MAX_REPORTS_WITH_WARNINGS
         ? { ...report, settingWarnings: [] }
         : report,
@@ -218,6 +218,19 @@ export class ReportCollector {
 /** Indexes reports by member. A later report replaces an earlier one. */
 export function indexReports(reports: readonly MemberReport[]): ReadonlyMap<NodeId, MemberReport> {
   return new Map(reports.map((report) => [report.nodeId, report]));
+}
+
+/** Every node of a host reports the same faults, which would otherwise fill a collector's reply. */
+function omitRepeatedFaults(reports: readonly MemberReport[]): readonly MemberReport[] {
+  const seen = new Set<string>();
+  return reports.map((report) => {
+    if (report.details === undefined) return report;
+    // A drive without a node is identified only by the host that reports it.
+    const faults = report.details.faults.filter(
+      ({ member }) => member === '' || (!seen.has(member) && seen.add(member)),
+    );
+    return { ...report, details: { ...report.details, faults } };
+  });
 }
 
 function listReachableMembers({ layout, unreachable }: ClusterView): readonly LayoutMember[] {

@@ -11,20 +11,22 @@ import { getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/plac
 import { computeRingShares } from '../../cluster/ring/shares.ts';
 import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
+import { countAffectedObjects } from './affected-objects.ts';
 import { listClockWarnings } from './clock-report.ts';
+import { DriveNames } from './drive-names.ts';
 import { assessHealth, isStandalone, type HealthInput, type HealthVerdict } from './health-verdict.ts';
 import { listFailureDomainWarnings } from '../../cluster/ring/single-points-of-failure.ts';
 import { buildInventory } from './inventory.ts';
 import { countLostItems } from './lost-item-pages.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
 import type { Liveness, MemberView, RepairView, RingView } from './node-service.ts';
+import { withClusterCount } from './repair-report.ts';
 import { NO_TOLERANCE, type Tolerance } from './tolerance.ts';
 import { computeUsableCapacity, listBalanceWarnings, listWeightWarnings } from './usable-capacity.ts';
 
 export interface RingReportInput extends HealthInput {
   readonly keyBits: number;
   readonly down: DownMembers;
-  readonly drives?: ReadonlyMap<NodeId, MemberDrive>;
   readonly fork: ClusterFork | null;
   readonly overload: Overload;
   /** Description of a problem with the local disk, or null. */
@@ -33,30 +35,20 @@ export interface RingReportInput extends HealthInput {
   readonly repair: RepairView;
 }
 
-export function buildRingReport({
-  layout,
-  keyBits,
-  self,
-  liveness,
-  down: downMembers,
-  drives = new Map(),
-  fork,
-  overload,
-  storageProblem,
-  moves,
-  repair,
-  reports,
-  maintenanceReason,
-  hasSecretMismatch,
-  expectsPeers,
-  conflict = null,
-}: RingReportInput): RingView {
-  const input = { layout, self, reports, liveness, maintenanceReason, hasSecretMismatch, expectsPeers, conflict };
+export function buildRingReport(input: RingReportInput): RingView {
+  const { layout, keyBits, self, liveness, down, drives = new Map(), overload, moves, repair, reports } = input;
   const { tolerance, ...verdict } = assessHealth(input);
   if (layout === null || tolerance === null) return buildEmptyReport(keyBits, moves, repair, verdict);
   const isRunning = (nodeId: NodeId): boolean => liveness(nodeId) === 'alive';
   const { unavailableRanges, incomplete, unverifiedRecipients: _, ...figures } = tolerance;
-  const incompleteObjects = Math.max(repair.underReplicatedObjects, verdict.coding?.rebuild.shardsLeft ?? 0);
+  const { coding } = verdict;
+  const affected =
+    countAffectedObjects(layout, reports, isRunning) ??
+    Math.max(repair.underReplicatedObjects, coding?.degradedObjects ?? 0);
+  // Even a repair that is too recent to be reported delays a removal. So does any member that is down.
+  const isAnyDown = layout.members.some(({ nodeId }) => !isRunning(nodeId));
+  const recent = isAnyDown ? 0 : Math.max(repair.underReplicatedObjects, coding?.rebuild.shardsLeft ?? 0);
+  const incompleteObjects = affected > 0 ? affected : recent;
   const { isRemovable, removal } = assessRemoval(layout, self, isRunning, incompleteObjects, figures.isAvailable);
   return {
     clusterId: layout.clusterId,
@@ -65,8 +57,8 @@ export function buildRingReport({
     M: layout.keyBits,
     replicas: layout.replicas,
     replicationFactor: getEffectiveReplicas(layout),
-    members: buildMemberViews({ layout, liveness, down: downMembers, drives, overload, reports, incomplete }),
-    hosts: buildInventory({ layout, reports, liveness, overload }),
+    members: buildMemberViews({ layout, liveness, down, drives, overload, reports, incomplete }),
+    hosts: buildInventory({ layout, reports, drives, liveness, overload, incomplete }),
     voters: layout.members.filter((m) => layout.voters.includes(m.nodeId)).map((m) => m.name),
     isSettled: isSettled(layout),
     isWeightedBySize: layout.isWeightedBySize ?? false,
@@ -74,27 +66,35 @@ export function buildRingReport({
     tolerance: figures,
     ranges: countRangesByHealth(layout, unavailableRanges, isRunning),
     moves,
-    repair,
+    repair: withClusterCount(repair, affected),
     lostItems: countLostItems(reports),
     ...verdict,
+    ...(coding && { coding: { ...coding, degradedObjects: affected } }),
     isRemovable,
     removal,
     recoveries: layout.recoveries,
-    warnings: [
-      ...[...reports.values()].flatMap(({ nodeId, settingWarnings }) => (nodeId === self ? [] : settingWarnings)),
-      ...listClockWarnings(layout, reports),
-      ...(isStandalone({ layout, expectsPeers }) ? [] : listReplicationWarnings(layout, verdict.coding !== undefined)),
-      ...listFailureDomainWarnings(layout),
-      ...listWeightWarnings(layout, reports, drives),
-      ...listBalanceWarnings(layout),
-      ...listDeliveryWarnings([...reports.values()]),
-      ...listRecoveryWarnings(layout, fork),
-      ...listOverloadWarnings(layout, overload),
-      ...(storageProblem === null
-        ? []
-        : [`${layout.members.find(({ nodeId }) => nodeId === self)?.name ?? 'This node'}: ${storageProblem}`]),
-    ],
+    warnings: listWarnings(input, layout, coding !== undefined),
   };
+}
+
+function listWarnings(input: RingReportInput, layout: Layout, isCoded: boolean): string[] {
+  const { self, reports, fork, overload, storageProblem, expectsPeers } = input;
+  const names = new DriveNames({ ...input, layout });
+  const member = layout.members.find(({ nodeId }) => nodeId === self);
+  return [
+    ...[...reports.values()].flatMap(({ nodeId, settingWarnings }) => (nodeId === self ? [] : settingWarnings)),
+    ...listClockWarnings(layout, reports),
+    ...(isStandalone({ layout, expectsPeers }) ? [] : listReplicationWarnings(layout, isCoded)),
+    ...listFailureDomainWarnings(layout),
+    ...listWeightWarnings(layout, reports, input.drives),
+    ...listBalanceWarnings(layout),
+    ...listDeliveryWarnings([...reports.values()]),
+    ...listRecoveryWarnings(layout, fork),
+    ...listOverloadWarnings(layout, overload, names),
+    ...(storageProblem === null
+      ? []
+      : [`${member === undefined ? 'This node' : names.format([member.name])}: ${storageProblem}`]),
+  ];
 }
 
 function buildEmptyReport(
@@ -213,13 +213,10 @@ function listReplicationWarnings(layout: Layout, isCoded: boolean): string[] {
   return messages;
 }
 
-function listOverloadWarnings(layout: Layout, overload: Overload): string[] {
+function listOverloadWarnings(layout: Layout, overload: Overload, names: DriveNames): string[] {
   const messages: string[] = [];
   const formatNames = (nodes: ReadonlySet<NodeId>): string =>
-    layout.members
-      .filter(({ nodeId }) => nodes.has(nodeId))
-      .map(({ name }) => name)
-      .join(', ');
+    names.format(layout.members.flatMap(({ nodeId, name }) => (nodes.has(nodeId) ? [name] : [])));
   const full = formatNames(overload.full);
   const slow = formatNames(overload.slow);
   if (full !== '')

@@ -2,7 +2,7 @@
  * Messages that gather each member's status report for the health verdict. They use the control connection, so that
  * bulk transfers do not make a member look unresponsive. Source: protocol#health.
  */
-import { MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { MAX_FRAME_BODY_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { MAX_DRIVE_PATH_BYTES } from '../../common/domain/member-drive.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
@@ -119,6 +119,39 @@ const gapBitmap = field.struct({
 });
 export type GapBitmap = field.ValueOf<typeof gapBitmap>;
 
+export const MAX_FAULTS = 100;
+export const MAX_FAULT_TEXT_BYTES = 512;
+
+/** A drive that does not serve, according to its supervisor. */
+const driveFault = field.struct({
+  path: field.text(MAX_FAULT_TEXT_BYTES),
+  /** The name of its node, or "" if it has never had one. */
+  member: field.address,
+  reason: field.text(MAX_FAULT_TEXT_BYTES),
+  /** `starting` if its node runs but is not ready. `offline` if the operator has taken it out of service. */
+  state: field.oneOf(['starting', 'down', 'offline']),
+});
+export type DriveFault = field.ValueOf<typeof driveFault>;
+
+/** What only the status displays. No verdict depends on it. */
+const reportDetails = field.struct({
+  /** Live objects on this node. */
+  objects: field.u64,
+  /** This node's part of the objects that have a replica on a down member. */
+  degradedObjects: field.u64,
+  /** Writes that running members have missed for longer than under normal load. */
+  overdueHints: field.u64,
+  /** The fraction of the ring that this node has yet to restore in place of a removed member. */
+  rebuildShare: field.f64,
+  /** `progress` is the fraction of this node's token ranges, by size, that it has. */
+  rebuild: field.optional(
+    field.struct({ progress: field.f64, bytesLeft: field.u64, estimatedSeconds: field.optional(field.u64) }),
+  ),
+  /** Of all drives of this node's host. */
+  faults: field.list(driveFault, MAX_FAULTS, 7),
+});
+export type ReportDetails = field.ValueOf<typeof reportDetails>;
+
 export type MemberReport = field.ValueOf<typeof reportHead> &
   field.ValueOf<typeof reportTail> & {
     /**
@@ -130,6 +163,8 @@ export type MemberReport = field.ValueOf<typeof reportHead> &
     readonly awaitsBody?: true;
     /** Narrows `gaps` if they had to be merged. Omitted if the tail has no space for it. */
     readonly gapBitmap?: GapBitmap;
+    /** Follows all tails, where release 0.4.0 stops reading. Also absent if a collector's reply has no space for it. */
+    readonly details?: ReportDetails;
   };
 
 const MIN_REPORT_BYTES = 64;
@@ -157,12 +192,25 @@ function readTail(reader: BinaryReader, head: field.ValueOf<typeof reportHead>):
   };
 }
 
+/** Is sent with a length prefix, so that fields can be appended. Empty if there are no details. */
+function encodeDetails(details: ReportDetails | undefined): Buffer {
+  const writer = new BinaryWriter(MIN_REPORT_BYTES);
+  if (details !== undefined) reportDetails.write(writer, details);
+  return writer.finish();
+}
+
+function readDetails(reader: BinaryReader, value: MemberReport): MemberReport {
+  const bytes = reader.remaining > 0 ? reader.bytes(MAX_FRAME_BODY_BYTES) : null;
+  return bytes?.length ? { ...value, details: reportDetails.read(new BinaryReader(bytes)) } : value;
+}
+
 const report: field.Codec<MemberReport> = {
   write: (writer, value) => {
     reportHead.write(writer, value);
     writeTail(writer, value);
+    if (value.details !== undefined) writer.bytes(encodeDetails(value.details));
   },
-  read: (reader) => readTail(reader, reportHead.read(reader)),
+  read: (reader) => readDetails(reader, readTail(reader, reportHead.read(reader))),
 };
 
 const reports: field.BodyCodec<readonly MemberReport[]> = {
@@ -171,11 +219,17 @@ const reports: field.BodyCodec<readonly MemberReport[]> = {
     const writer = new BinaryWriter(field.COUNT_BYTES + values.length * MIN_REPORT_BYTES);
     writer.list(values, reportHead.write);
     for (const value of values) writeTail(writer, value);
+    for (const { details } of values.slice(0, values.findLastIndex((value) => value.details) + 1)) {
+      const bytes = encodeDetails(details);
+      if (writer.length + field.COUNT_BYTES + bytes.length > MAX_FRAME_BODY_BYTES) break;
+      writer.bytes(bytes);
+    }
     return writer.finish();
   },
   read: (_, body) => {
     const reader = new BinaryReader(body);
-    return reader.list(MAX_MEMBERS, MIN_REPORT_BYTES, reportHead.read).map((head) => readTail(reader, head));
+    const heads = reader.list(MAX_MEMBERS, MIN_REPORT_BYTES, reportHead.read);
+    return heads.map((head) => readTail(reader, head)).map((value) => readDetails(reader, value));
   },
 };
 

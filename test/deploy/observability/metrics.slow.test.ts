@@ -41,6 +41,8 @@ const ALLOWED_LABELS = new Set([
   'zone',
   'change',
   'peer',
+  'host',
+  'path',
 ]);
 
 let cluster: MetricsCluster;

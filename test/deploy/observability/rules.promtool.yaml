@@ -621,6 +621,14 @@ tests:
       - { series: 'dht_drive_up{namespace="s",job="dht",instance="a",drive="/b"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtDriveDown",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtDriveDown names each drive once, as HOST:/path
+    interval: 1m
+    input_series:
+      - { series: 'dht_drive_up{namespace="s",job="dht",instance="10.0.0.2:9464",drive="/d/.dht"}', values: '0x60' }
+      - { series: 'dht_cluster_drive_offline{namespace="s",job="dht",instance="a",host="b",path="/d"}', values: '1x60' }
+      - { series: 'dht_cluster_drive_offline{namespace="s",job="dht",instance="c",host="b",path="/d"}', values: '1x60' }
+    promql_expr_test:
+      - { expr: 'count by (host, path) (ALERTS{alertname="DhtDriveDown",alertstate="firing"})', eval_time: 20m, exp_samples: [{ labels: '{host="b",path="/d"}', value: 1 }] }
   - name: DhtDriveDown does not fire
     interval: 1m
     input_series:

@@ -187,3 +187,41 @@ test.each([
   });
   expect(violations).toEqual([]);
 });
+
+test('every node counts the objects of a dead drive once, including those that it does not store', async () => {
+  const scenario = new CodedScenario('2+1', { nodeCount: 5 });
+  const names = Array.from({ length: 30 }, (_, i) => `object ${i}`);
+  const violations = await scenario.runOnCluster(async (nodes) => {
+    const [first, victim, ...others] = nodes as readonly [SimNode, SimNode, ...SimNode[]];
+    for (const name of names) await scenario.put(first, name, generateText(name));
+    await scenario.waitUntilHealthy(first);
+    const count = names.filter((name) => scenario.listReplicas(name).includes(victim)).length;
+    expect(count).toBeLessThan(names.length);
+    victim.crash();
+    await scenario.sleep(5_000);
+    for (const node of [first, ...others])
+      expect(await scenario.getStatus(node)).toMatchObject({
+        repair: { underReplicatedObjects: count },
+        coding: { degradedObjects: count },
+        removal: `No: ${count} objects are under-replicated.`,
+      });
+  });
+  expect(violations).toEqual([]);
+});
+
+test('shows the progress of a replaced drive on another node', () =>
+  runWithObjects('2+1', async (scenario, first, _, victim) => {
+    const listDrives = async () =>
+      (await scenario.getStatus(first)).hosts.flatMap(({ drives }) => drives.filter((it) => it.member === victim.name));
+    const hold = holdRebuilds(scenario, victim);
+    victim.wipe([first.name]);
+    victim.start();
+    await scenario.waitUntil(() => hold.messages.length > 0, 'the rebuild starts');
+    await scenario.sleep(1_000);
+    const drives = await listDrives();
+    expect(drives).toMatchObject([{ state: 'rebuilding' }]);
+    expect(drives[0]?.rebuild?.progress).toBeLessThan(1);
+    hold.drop();
+    await expectRecovery(scenario, first);
+    expect(await listDrives()).toMatchObject([{ state: 'ok', rebuild: null }]);
+  }));

@@ -116,7 +116,13 @@ export class FakeCluster {
       waitForFlush: () => Promise.resolve(),
     } as unknown as RegisterStore;
     // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
-    const repair = { underReplicatedObjects: 0, comparisonsLeft: 0, hintsQueued: 0, summary: '' } as RepairView;
+    const repair = {
+      underReplicatedObjects: 0,
+      comparisonsLeft: 0,
+      hintsQueued: 0,
+      keysPending: 0,
+      summary: '',
+    } as RepairView;
     const objects: ObjectService = {
       put: async (request) => {
         await sleep(adapters, adapters.random.intBelow(20));

@@ -1,8 +1,10 @@
 /** The messages between the supervisor and its nodes, and the routing and restart decisions. Does no I/O. */
+import { dirname, resolve } from 'node:path';
 import type { DriveRequest, SupervisedDrive } from '../../../common/domain/drive-control.ts';
 import type { ErrorCode } from '../../../common/domain/error-catalog.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import type { ExternalKeyId } from '../../../model/encryption/object-cipher.ts';
+import { MAX_FAULT_TEXT_BYTES, MAX_FAULTS, type DriveFault } from '../../../rpc/protocol/health-messages.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 
 /** The first argument of a supervised node. Its settings, which may contain secrets, arrive as a message. */
@@ -35,7 +37,7 @@ export type NodeCommand =
       readonly proxyToken: string;
     }
   | { readonly kind: 'connection'; readonly server: 'gateway' | 'console' }
-  | { readonly kind: 'warnings'; readonly warnings: readonly string[] }
+  | { readonly kind: 'faults'; readonly faults: readonly DriveFault[]; readonly warnings: readonly string[] }
   | { readonly kind: 'check-root-key'; readonly id: number }
   | { readonly kind: 'drive-reply'; readonly id: number; readonly outcome: DriveOutcome }
   /** The steps of a shutdown, in order. */
@@ -123,6 +125,25 @@ export function listDriveWarnings(drives: readonly DriveStatus[]): readonly stri
       ({ directory, name, reason }) =>
         `Drive ${directory}${name === null ? '' : ` (${name})`} is not serving: ${reason}`,
     );
+}
+
+/**
+ * Describes the drives that do not serve to the other hosts.
+ *
+ * @param isServer - `dht server` keeps each data directory inside the drive that the operator has named.
+ */
+export function listDriveFaults(drives: readonly DriveStatus[], isServer: boolean): readonly DriveFault[] {
+  const truncate = (text: string): string =>
+    text.slice(0, new TextEncoder().encodeInto(text, new Uint8Array(MAX_FAULT_TEXT_BYTES)).read);
+  return drives
+    .filter(({ state }) => state !== 'ready')
+    .slice(0, MAX_FAULTS)
+    .map(({ directory, name, state, reason }) => ({
+      path: truncate(resolve(isServer ? dirname(directory) : directory)),
+      member: name ?? '',
+      reason: truncate(reason),
+      state: state === 'offline' ? state : ['starting', 'waiting', 'closed'].includes(state) ? 'starting' : 'down',
+    }));
 }
 
 /** The host is ready as long as any drive is. */

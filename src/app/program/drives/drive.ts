@@ -23,6 +23,8 @@ import {
   assessNode,
   DRIVE_NODE_COMMAND,
   getRestartDelayMs,
+  listDriveFaults,
+  listDriveWarnings,
   type DriveOutcome,
   type DriveStatus,
   type NodeCommand,
@@ -253,10 +255,11 @@ export class Drive {
   }
 
   /** Sends only changes, and none to an unresponsive node, for which they would accumulate. */
-  sendWarnings(warnings: readonly string[]): void {
+  sendFaults(drives: readonly DriveStatus[]): void {
+    const warnings = listDriveWarnings(drives);
     if (warnings.join() === this.#sentWarnings || this.state === 'unresponsive') return;
     this.#sentWarnings = warnings.join();
-    this.send({ kind: 'warnings', warnings });
+    this.send({ kind: 'faults', warnings, faults: listDriveFaults(drives, this.#deps.minio !== undefined) });
   }
 
   /** Kills the node if it has sent no heartbeat for `timeoutMs`, or is overdue to go offline. */

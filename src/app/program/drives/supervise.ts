@@ -40,6 +40,7 @@ import {
 } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { getConfiguredConnectionLimits, HTTP_STALL_THRESHOLDS } from '../limits.ts';
+import { announceServer } from '../local-server.ts';
 import { bindConsolePort, withPortHint, type App } from '../servers.ts';
 import { DRIVE_TIMEOUT_MS } from './drive.ts';
 import { registerDriveMetrics } from './drive-metrics.ts';
@@ -124,6 +125,7 @@ export async function supervise(settings: NodeSettings, log: Log, server?: Super
     });
   });
   const ports = { httpPort: gateway.port, adminPort, consolePort: consoleListener?.port ?? 0 };
+  announceServer(settings, ports);
   await supervisor.start(ports);
   if (supervisor.isStopping) return;
   log.info('Supervisor listening', { ...ports, drives: supervisor.listStatuses().length });

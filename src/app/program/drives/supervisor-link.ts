@@ -12,6 +12,7 @@ import type { ExternalKey } from '../../../model/encryption/external-key.ts';
 import type { NodeTermination } from '../../../node/lifecycle/node-options.ts';
 import { exitProcess } from '../../../platform/runtime/exit-process.ts';
 import { connectToParent, type Connection } from '../../../platform/runtime/supervised-process.ts';
+import type { DriveFault } from '../../../rpc/protocol/health-messages.ts';
 import type { GatewayServices } from '../gateway-services.ts';
 import { getParity } from '../refusal.ts';
 import type { App, Servers, ServerState, Supervision } from '../servers.ts';
@@ -40,6 +41,7 @@ export class SupervisorLink implements Supervision {
   readonly directoryId: string;
   readonly ports: PublicPorts;
   warnings: readonly string[] = [];
+  faults: readonly DriveFault[] = [];
   readonly #proxyToken: string;
   readonly #send: (report: NodeReport) => void;
   readonly #driveRequests = new Map<number, (outcome: DriveOutcome) => void>();
@@ -102,7 +104,8 @@ export class SupervisorLink implements Supervision {
   }
 
   reportTermination(termination: NodeTermination): void {
-    if (termination.kind === 'left') this.#finish('left', 'its node left the cluster. Remove it from --data-dir');
+    const list = this.minio === null ? '--data-dir' : 'the arguments';
+    if (termination.kind === 'left') this.#finish('left', `its node left the cluster. Remove it from ${list}`);
     else if (termination.kind === 'stopped') this.#finish('closed', 'the node is stopping');
     else this.#finish('failed', termination.detail);
   }
@@ -139,7 +142,8 @@ export class SupervisorLink implements Supervision {
     switch (command.kind) {
       case 'connection':
         return connection === undefined ? undefined : this.#node?.servers[command.server]?.adopt(connection);
-      case 'warnings':
+      case 'faults':
+        this.faults = command.faults;
         return void (this.warnings = command.warnings);
       case 'check-root-key':
         return void checkRootKey(this.#node).then((check) =>

@@ -263,8 +263,8 @@ export class Supervisor implements EnrollingDrives {
 
   #tick(ports: PublicPorts): void {
     for (const drive of this.#drives) drive.checkHeartbeat(HEARTBEAT_TIMEOUT_MS);
-    const warnings = listDriveWarnings(this.listStatuses());
-    for (const drive of this.#drives) drive.sendWarnings(warnings);
+    const statuses = this.listStatuses();
+    for (const drive of this.#drives) drive.sendFaults(statuses);
     const isManifestStale = this.#hasMember && this.#manifest?.initialPorts.length !== 0;
     if (this.#isBusy || this.#waitingCommands > 0) return;
     if (!isManifestStale && !this.#drives.some(({ isDue }) => isDue)) return;

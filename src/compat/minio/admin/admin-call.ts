@@ -22,7 +22,10 @@ export interface AdminServices {
   readonly version: string;
   /** Of this node. */
   readonly getUptimeSeconds: () => number;
-  readonly fetchCluster: () => Promise<Pick<RingView, 'clusterId' | 'members' | 'coding' | 'tolerance'>>;
+  readonly getGatewayOrigin: () => { readonly isTls: boolean; readonly port: number };
+  readonly fetchCluster: () => Promise<
+    Pick<RingView, 'clusterId' | 'members' | 'hosts' | 'replicationFactor' | 'coding' | 'tolerance'>
+  >;
 }
 
 export interface CallRequest<Query = unknown> {

@@ -1,9 +1,10 @@
-/** `mc admin info`. Each node is a server with one drive, and has the version and uptime of the responding node. */
+/** `mc admin info`. Each host is a server, and has the version and uptime of the responding node. */
 import { z } from 'zod';
+import type { DriveJson, HostJson } from '../../../common/domain/api-types.ts';
 import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
 import { ALL_BUCKETS, findDeniedEffect } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import type { RingView } from '../../../node/status/node-service.ts';
+import { getEndpoint, isHealing } from '../minio-drives.ts';
 import { ADMIN_KEY, defineCall, type CallRequest } from './admin-call.ts';
 import { BUCKET_LISTING_BYTES } from '../../../api/http/request-memory.ts';
 
@@ -46,16 +47,19 @@ async function describeUsage({ services: { store }, caller, conditionValues, isC
 }
 
 async function describeServer(request: CallRequest): Promise<object> {
-  const { fetchCluster, region, version, getUptimeSeconds } = request.services;
+  const { fetchCluster, region, version, getUptimeSeconds, getGatewayOrigin } = request.services;
   const caller = { principal: request.caller, conditionValues: request.conditionValues };
   const mayCountBuckets = findDeniedEffect(caller, ['s3:ListAllMyBuckets'], ALL_BUCKETS) === null;
-  const [{ clusterId, members, coding, tolerance }, usage] = await Promise.all([
+  const [{ clusterId, hosts, replicationFactor, coding, tolerance }, usage] = await Promise.all([
     fetchCluster(),
     mayCountBuckets ? describeUsage(request).catch(() => null) : null,
   ]);
-  const network = Object.fromEntries(members.map((member) => [member.advertise, toState(member)]));
-  const onlineDisks = members.filter((member) => toState(member) === 'online').length;
-  const code = coding !== undefined && coding.dataShards > 1 ? coding : null;
+  const { isTls, port } = getGatewayOrigin();
+  const network = Object.fromEntries(hosts.map((host) => [getEndpoint(host.name, port), toState(host)]));
+  const drives = hosts.flatMap((host) => host.drives);
+  const onlineDisks = drives.filter(({ isOnline }) => isOnline).length;
+  // Copies are a code with one data shard. `mc` shows no drives for the type "FS".
+  const code = coding ?? (drives.length > 1 ? { dataShards: 1, parityShards: replicationFactor - 1 } : null);
   const error = usage === null ? 'Usage is unavailable.' : undefined;
   return {
     mode: tolerance.isAvailable ? 'online' : 'offline',
@@ -64,19 +68,25 @@ async function describeServer(request: CallRequest): Promise<object> {
     buckets: { count: usage?.bucketsCount, error },
     objects: { count: usage?.objectsCount, error },
     usage: { size: usage?.objectsTotalSize, error },
-    backend: { ...describeBackend(code, members.length), onlineDisks, offlineDisks: members.length - onlineDisks },
-    servers: members.map((member, i) => ({
-      state: toState(member),
-      endpoint: member.advertise,
-      version: `dht ${version}`,
-      uptime: getUptimeSeconds(),
-      network,
-      drives: [{ ...describeDrive(member), ...(code !== null && locateDrive(code, i)) }],
-    })),
+    backend: { ...describeBackend(code, drives.length), onlineDisks, offlineDisks: drives.length - onlineDisks },
+    servers: hosts.map((host) => {
+      const endpoint = getEndpoint(host.name, port);
+      const origin = hosts.length === 1 ? '' : `${isTls ? 'https' : 'http'}://${endpoint}`;
+      return {
+        state: toState(host),
+        endpoint,
+        ...(host.isOnline && { version: `dht ${version}`, uptime: getUptimeSeconds(), network }),
+        poolNumber: 1,
+        poolNumbers: [1],
+        drives: host.drives.map((drive) => ({
+          ...describeDrive(drive, origin),
+          ...(code !== null && locateDrive(code, drives.indexOf(drive))),
+        })),
+      };
+    }),
   };
 }
 
-/** `mc` derives parity and capacity from the type "Erasure", which would be wrong for replication. */
 function describeBackend(code: ErasureCode | null, driveCount: number): object {
   if (code === null) return { backendType: 'FS' };
   return {
@@ -94,21 +104,21 @@ function locateDrive(code: ErasureCode, index: number): object {
   return { pool_index: 0, set_index: Math.floor(index / width), disk_index: index % width };
 }
 
-type Member = RingView['members'][number];
-
-function toState({ liveness }: Member): string {
-  return liveness === 'alive' ? 'online' : 'offline';
+function toState({ isOnline }: HostJson): string {
+  return isOnline ? 'online' : 'offline';
 }
 
-function describeDrive({ name, storage, isComplete }: Member): object {
-  if (storage === null) return { endpoint: name, state: 'offline' };
-  const { totalBytes, freeBytes } = storage;
+/** @param origin - Empty for a single host, whose drives MinIO names by their paths. */
+function describeDrive(drive: DriveJson, origin: string): object {
+  const { name, path, isOnline, totalBytes, usedBytes } = drive;
+  const location = path === null ? { endpoint: name } : { endpoint: origin + path, path };
+  if (!isOnline || totalBytes === null || usedBytes === null) return { ...location, state: 'offline' };
   return {
-    endpoint: name,
+    ...location,
     state: 'ok',
-    ...(!isComplete && { healing: true }),
+    ...(isHealing(drive) && { healing: true }),
     totalspace: totalBytes,
-    usedspace: totalBytes - freeBytes,
-    availspace: freeBytes,
+    usedspace: usedBytes,
+    availspace: totalBytes - usedBytes,
   };
 }

@@ -9,6 +9,7 @@ import type { RequiredParity } from './storage-class.ts';
  * supervisor sends it to its nodes as JSON.
  */
 export interface ServerOptions {
+  readonly command: 'node' | 'server';
   /** The interface of the console, or null if it is off. Defaults to the gateway's. */
   readonly consoleListen?: string | null;
   /** Null if browsers are not redirected to the console. A null `url` is derived from each request. */
@@ -49,6 +50,7 @@ export interface ServerOptions {
 
 /** The options of `dht node`. */
 export const DEFAULT_SERVER_OPTIONS: ServerOptions = {
+  command: 'node',
   consoleRedirect: null,
   rejectsExistingBucket: false,
   sendsUtf8Overrides: false,

@@ -25,6 +25,7 @@ const EXPOSED_HEADERS = ['ETag', 'Content-Range', 'Accept-Ranges', 'x-amz-versio
 
 /** The options that every `dht server` has. */
 const MINIO_OPTIONS = {
+  command: 'server',
   bucketDefaults: {
     leadingSlash: 'dropped',
     // MinIO ignores `x-amz-acl: public-read`, which many applications send by default. Their objects must stay private.

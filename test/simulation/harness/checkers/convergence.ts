@@ -54,7 +54,12 @@ export function checkConvergence(
   for (const { service } of nodes) {
     const { repair } = service.ring();
     // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
-    if (repair.underReplicatedObjects === 0 && repair.comparisonsLeft === 0 && repair.hintsQueued === 0) continue;
+    if (
+      [repair.underReplicatedObjects, repair.comparisonsLeft, repair.hintsQueued, repair.keysPending].every(
+        (n) => n === 0,
+      )
+    )
+      continue;
     const { host, port } = service.view();
     return `${host}:${port} reports: ${repair.summary}`;
   }

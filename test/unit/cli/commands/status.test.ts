@@ -70,3 +70,36 @@ test('dht status shows the code, the tolerance and the pending shard work', asyn
       'Unreferenced shards: 100 B awaiting the sweeper.\n',
   );
 });
+
+test('dht status groups the drives by host, and shows ring positions only with --ring', async () => {
+  const ok = { state: 'ok', isOnline: true, reason: null, totalBytes: 1024, usedBytes: 256, rebuild: null };
+  const rebuild = { progress: 0.4, bytesLeft: 512, estimatedSeconds: 600 };
+  const drives = [
+    { ...ok, name: 'a:/d1', path: '/d1', member: 'a:1', state: 'rebuilding', rebuild },
+    {
+      ...ok,
+      name: 'a:/d2',
+      path: '/d2',
+      member: 'a:2',
+      state: 'down',
+      isOnline: false,
+      reason: 'gone',
+      usedBytes: null,
+    },
+  ];
+  const ring = { ...describeRing([]), hosts: [{ name: 'a', zone: '', isOnline: true, drives }] };
+  adapters.responses = [jsonResponse(200, ring)];
+  await run('status');
+  expect(adapters.stdout).toContain(`
+  DRIVE  STATE       USED         SIZE     NODE
+Host a: 1 of 2 drives online
+  a:/d1  rebuilding  256 B (25%)  1.0 KiB  a:1
+    40% rebuilt, 512 B remaining, about 10 min
+  a:/d2  down        -            1.0 KiB  a:2
+    gone
+`);
+  expect(adapters.stdout).not.toMatch(/KEY|M = /);
+  adapters.responses = [jsonResponse(200, ring)];
+  await run('status', '--ring');
+  expect(adapters.stdout).toMatch(/KEY +OWNS[^]*M = 32/);
+});

@@ -98,11 +98,22 @@ const baseReport = fc.record({
   bodies: bodyState,
   gaps: list(fc.record({ first: position, last: position })),
 });
+const reportDetails = fc.record({
+  ...{ objects: u64, degradedObjects: u64, overdueHints: u64, rebuildShare: fc.constant(0.25) },
+  rebuild: fc.option(fc.record({ progress: fc.constant(0.5), bytesLeft: u64, estimatedSeconds: fc.option(u64) })),
+  faults: list(
+    fc.record({ path: fc.string(), member: address, reason: fc.string(), state: fc.constant('down' as const) }),
+  ),
+});
 const report = fc
   .tuple(
     baseReport,
     fc.record(
-      { awaitsBody: fc.constant(true as const), gapBitmap: fc.record({ epoch: u64, bits: list(fc.nat(255)) }) },
+      {
+        details: reportDetails,
+        awaitsBody: fc.constant(true as const),
+        gapBitmap: fc.record({ epoch: u64, bits: list(fc.nat(255)) }),
+      },
       { requiredKeys: [] },
     ),
   )

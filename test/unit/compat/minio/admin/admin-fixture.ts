@@ -56,7 +56,8 @@ export async function startAdminApi() {
     wallNow: () => clock.wallNow(),
   });
   const tolerance = { ...NO_TOLERANCE, isAvailable: true };
-  const fetchCluster = () => Promise.resolve({ clusterId: 'cluster', members: [], tolerance });
+  const fetchCluster = () =>
+    Promise.resolve({ clusterId: 'cluster', members: [], hosts: [], replicationFactor: 3, tolerance });
   const services = {
     identities,
     store,
@@ -65,6 +66,7 @@ export async function startAdminApi() {
     fetchCluster,
     region: 'us-east-1',
     version: '0',
+    getGatewayOrigin: () => ({ isTls: false, port: 9000 }),
     getUptimeSeconds: () => 1,
   };
   /** `onDerive` runs before each key derivation of the server. */

@@ -1,0 +1,120 @@
+/** Tests how the status, its advice and MinIO's gauges describe three hosts with two drives each. */
+import { describe, expect, test } from '@jest/globals';
+import type { DeploymentStyle } from '../../../../src/common/domain/deployment-style.ts';
+import { findGaugeGroups, formatGauges } from '../../../../src/compat/minio/minio-gauges.ts';
+import type { RingView } from '../../../../src/node/status/node-service.ts';
+import { indexReports } from '../../../../src/node/status/report-collector.ts';
+import { buildRingReport } from '../../../../src/node/status/ring-report.ts';
+import type { DriveFault } from '../../../../src/rpc/protocol/health-messages.ts';
+import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
+import { buildMemberReport } from './member-report-fixture.ts';
+
+const LAYOUT = buildInitialLayout(
+  ['a', 'b', 'c'].flatMap((machine) => [1, 2].map((port) => ({ ...buildJoiningNode(`${machine}:${port}`), machine }))),
+  { replicas: 3 },
+);
+const SERVER: DeploymentStyle = { command: 'server', isSupervised: true, manager: null };
+const UNMOUNTED: DriveFault = { member: 'b:2', path: '/d2', reason: 'not mounted', state: 'down' };
+
+interface Situation {
+  readonly down?: readonly string[];
+  /** What b:1 reports. */
+  readonly faults?: readonly DriveFault[];
+  readonly deployment?: DeploymentStyle;
+  readonly getPath?: (member: string) => string;
+}
+
+function getStatus({ down = [], faults = [], deployment = SERVER, getPath }: Situation): RingView {
+  const details = { objects: 0, degradedObjects: 0, overdueHints: 0, rebuildShare: 0, rebuild: null };
+  const running = LAYOUT.members.filter(({ name }) => !down.includes(name));
+  const reports = indexReports(
+    running.map(({ nodeId, name }) =>
+      buildMemberReport(nodeId, { details: { ...details, faults: name === 'b:1' ? faults : [] } }),
+    ),
+  );
+  const drives = LAYOUT.members.map(({ nodeId, name, machine: host }) => {
+    const path = getPath?.(name) ?? `/d${name.slice(-1)}`;
+    return [nodeId, { host, path, totalBytes: 1_000, directoryCount: 1 }] as const;
+  });
+  return buildRingReport({
+    ...{ layout: LAYOUT, reports, deployment, drives: new Map(drives), self: toHashedNodeId('a:1'), keyBits: 16 },
+    ...{ maintenanceReason: null, hasSecretMismatch: false, expectsPeers: true, storageProblem: null },
+    ...{ down: new Map(), fork: null, overload: { full: new Set(), slow: new Set() } },
+    liveness: (nodeId) => (reports.has(nodeId) ? 'alive' : 'down'),
+    moves: { ranges: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
+    repair: { underReplicatedObjects: 0 } as RingView['repair'],
+  });
+}
+
+const getAdvice = (situation: Situation): string => getStatus(situation).causes[0]?.nextStep ?? '';
+
+describe('the inventory', () => {
+  test("has the path, the size and the supervisor's reason of another host's dead drive", () => {
+    expect(getStatus({ down: ['b:2'], faults: [UNMOUNTED] }).hosts[1]?.drives).toMatchObject([
+      { name: 'b:/d1', state: 'ok', usedBytes: 100 },
+      { name: 'b:/d2', state: 'down', reason: 'not mounted', totalBytes: 1_000, usedBytes: null },
+    ]);
+  });
+
+  test('believes the supervisor if the node of a hung drive still reports', () => {
+    expect(getStatus({ faults: [UNMOUNTED] }).hosts[1]?.drives[1]?.state).toBe('down');
+  });
+
+  test('includes a drive that has never had a node', () => {
+    const faults = [{ ...UNMOUNTED, member: '', path: '/d10' }];
+    expect(getStatus({ faults }).hosts[1]?.drives[2]).toMatchObject({ name: 'b:/d10', member: null, state: 'down' });
+  });
+
+  test('uses the member names if nodes share a directory', () => {
+    expect(getStatus({ getPath: () => '/data' }).hosts[0]?.drives).toMatchObject([{ name: 'a:1' }, { name: 'a:2' }]);
+  });
+});
+
+describe('the advice', () => {
+  test('does not restart a node that its supervisor restarts', () => {
+    expect(getAdvice({ down: ['b:2'], faults: [UNMOUNTED] })).toMatch(/^b:\/d2: not mounted\. .*drive offline b:\/d2"/);
+    expect(getAdvice({ down: ['b:2'] })).not.toMatch(/restart/i);
+  });
+
+  test('does not take a drive offline twice', () => {
+    const status = getStatus({ down: ['b:2'], faults: [{ ...UNMOUNTED, state: 'offline' }] });
+    expect(status.hosts[1]?.drives[1]?.state).toBe('offline');
+    expect(status.causes[0]?.nextStep).toBe('b:/d2: not mounted.');
+  });
+
+  test('gives up no drive while data is unavailable', () => {
+    const advice = getAdvice({ down: ['a:2', 'b:2', 'c:1', 'c:2'], faults: [UNMOUNTED] });
+    expect(advice).toContain('Keep their disks');
+    expect(advice).not.toMatch(/dht (drive|leave)/);
+  });
+
+  test('names a dead host once', () => {
+    expect(getStatus({ down: ['c:1', 'c:2'] }).safety).toContain('2 of 6 drives are down (all 2 drives of c).');
+  });
+
+  test.each<[Partial<DeploymentStyle>, string]>([
+    [{}, '"dht server"'],
+    [{ command: 'node' }, '"dht node"'],
+    [{ manager: { kind: 'systemd', unit: 'minio' } }, '"systemctl restart minio"'],
+    [{ manager: { kind: 'container' } }, '"docker restart"'],
+    [{ manager: { kind: 'kubernetes', namespace: 's3' } }, '"kubectl describe pod c --namespace s3"'],
+  ])('for a dead host with %j names %s', (style, command) => {
+    expect(getAdvice({ down: ['c:1', 'c:2'], deployment: { ...SERVER, ...style } })).toContain(command);
+  });
+});
+
+test.each([
+  ['v2/metrics/cluster', 'minio_cluster_drive_offline_total{server="b:9000"} 3'],
+  ['v2/metrics/cluster', 'minio_cluster_nodes_offline_total{server="b:9000"} 1'],
+  ['v2/metrics/cluster', 'minio_cluster_capacity_raw_total_bytes{server="b:9000"} 3000'],
+  ['v2/metrics/cluster', 'minio_cluster_health_status{server="b:9000"} 0'],
+  ['v2/metrics/node', 'minio_node_drive_offline_total{server="b:9000"} 1'],
+  ['v2/metrics/node', 'minio_node_drive_free_bytes{drive="/d1",server="b:9000"} 900'],
+  ['metrics/v3', 'minio_cluster_health_nodes_online_count 2'],
+  ['metrics/v3/cluster/health', 'minio_cluster_health_drives_offline_count 3'],
+  ['metrics/v3/system/', 'minio_system_drive_offline_count{server="b:9000"} 1'],
+  ['prometheus/metrics', 'minio_disks_offline 3'],
+])('/minio/%s has %s', (path, sample) => {
+  const source = { ring: getStatus({ down: ['b:2', 'c:1', 'c:2'] }), self: 'b:1', gatewayPort: 9000 };
+  expect(formatGauges(findGaugeGroups(`/minio/${path}`), source).split('\n')).toContain(sample);
+});
