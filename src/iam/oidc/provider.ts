@@ -280,7 +280,9 @@ export class Provider {
 }
 
 function listSupportedScopes({ scopes_supported: scopes }: JsonObject): readonly string[] {
-  return Array.isArray(scopes) ? [...new Set(['openid', ...scopes.map(String)])] : DEFAULT_SCOPES;
+  if (!Array.isArray(scopes)) return DEFAULT_SCOPES;
+  // Keycloak advertises this scope, but rejects a sign-in with it unless the client has a service account.
+  return [...new Set(['openid', ...scopes.map(String)])].filter((scope) => scope !== 'service_account');
 }
 
 function describe(error: unknown): string {
