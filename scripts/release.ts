@@ -134,9 +134,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   chaos: {
     description: 'every local chaos scenario, replicated and coded; needs root, and an idle machine',
-    checkPrerequisites: () => {
-      if (process.getuid?.() !== 0) throw new Error('The full-disk scenario needs root.');
-    },
+    checkPrerequisites: requireRoot,
     commands: [
       ['test/e2e/chaos/main.ts', '--all'],
       ['test/e2e/chaos/main.ts', '--all', '--coded'],
@@ -252,6 +250,37 @@ const SUITES: Readonly<Record<string, Suite>> = {
     description: 'dht server on several drives and hosts: formation, wiped hosts, pools and replaced drives',
     commands: [[...JEST, 'minio-cluster.release']],
   },
+  systemd: {
+    description: 'the archive and its unit under a real systemd; needs root on Debian 12, and debootstrap',
+    checkPrerequisites: () => requireDebianRoot('debootstrap'),
+    commands: [[...JEST, 'platforms/systemd.release']],
+  },
+  docker: {
+    description: 'both images and the compose files; needs root on Debian 12, debootstrap, iptables, Compose and mc',
+    checkPrerequisites: () => {
+      requireDebianRoot('debootstrap', 'iptables');
+      (['docker-compose', 'mc'] as const).forEach(requireProgram);
+    },
+    commands: [[...JEST, 'platforms/docker.release']],
+  },
+  arm64: {
+    description: 'the arm64 archive under QEMU; needs root on Debian 12, Linux 6.7 and mc',
+    checkPrerequisites: () => {
+      requireDebianRoot();
+      requireProgram('mc');
+    },
+    commands: [[...JEST, 'platforms/arm64.release']],
+  },
+  keycloak: {
+    description: 'console sign-in and web identity with a real Keycloak; needs root, Java 17, Chromium and mc',
+    checkPrerequisites: () => {
+      requireRoot();
+      requireCommand('java', '--version');
+      if (BROWSER_PATH === null) throw new Error('Chromium is not installed.');
+      requireProgram('mc');
+    },
+    commands: [[...JEST, 'platforms/keycloak.release']],
+  },
   'coded-uploads': {
     description: 'fails a replica at every moment of a coded write, and during 1 GiB uploads; measures the disk use',
     commands: [
@@ -292,6 +321,15 @@ function requireClone(variable: string, markerFile: string, repository: string):
 
 function requireCommand(program: string, ...args: readonly string[]): void {
   if (spawnSync(program, args).status !== 0) throw new Error(`${program} is not on the PATH.`);
+}
+
+function requireRoot(): void {
+  if (process.getuid?.() !== 0) throw new Error('Run this suite as root.');
+}
+
+function requireDebianRoot(...programs: readonly string[]): void {
+  requireRoot();
+  for (const program of ['apt-get', 'curl', ...programs]) requireCommand(program, '--version');
 }
 
 function runNode(args: readonly string[], { environment, usesKubernetes = false }: Partial<Suite> = {}): boolean {

@@ -13,6 +13,7 @@ const VENV_DIRECTORY = path.join(CACHE_DIRECTORY, 'python');
 export const NODE_DIRECTORY = path.join(CACHE_DIRECTORY, 'node');
 const PROGRAMS = {
   aws: { args: ['--version'], version: /aws-cli\/2\./, source: 'version 2 of the AWS CLI (conda-forge: awscli)' },
+  'docker-compose': { args: ['version'], version: /Compose version/, source: 'Compose (conda-forge: docker-compose)' },
   mc: { args: ['--version'], version: /MinIO/, source: 'the MinIO client (conda-forge: minio-client)' },
   minio: { args: ['--version'], version: /MinIO/, source: 'the MinIO server (conda-forge: minio-server)' },
   nginx: { args: ['-v'], version: /nginx\//, source: 'nginx (Debian: nginx-light)' },

@@ -1,0 +1,147 @@
+/**
+ * Builds both images, and runs the documented `docker run` commands and compose files on a private Docker engine.
+ * The engine has a network namespace of its own for its bridges, firewall rules and published ports.
+ *
+ * The base image is assembled from Debian's packages and this Node binary, so that the check needs no registry.
+ */
+import { randomBytes } from 'node:crypto';
+import * as fs from 'node:fs';
+import path from 'node:path';
+import { afterAll, afterEach, beforeAll, expect, test } from '@jest/globals';
+import { requireProgram, run } from '../clients/installed.ts';
+import * as tools from './tools.ts';
+
+const CONTROL_GROUP = 'dht-docker-check';
+const PASSWORD = 'change-this-password';
+const IMAGE = `dht:${tools.VERSION}`;
+const COMPAT_IMAGE = 'dht:minio-compat';
+
+const directory = tools.createDirectory('docker');
+const body = randomBytes(3_000_000);
+const environment: NodeJS.ProcessEnv = {
+  HOME: directory,
+  DOCKER_HOST: `unix://${directory}/docker.sock`,
+  ...{ DHT_ROOT_ACCESS_KEY: 'admin', DHT_ROOT_SECRET_KEY: PASSWORD, DHT_CLUSTER_SECRET: 'c0ffee'.repeat(11) },
+  ...{ MINIO_ROOT_USER: 'admin', MINIO_ROOT_PASSWORD: PASSWORD },
+};
+let engine: tools.Daemon | null = null;
+
+/** Runs a command line without quoting, in the engine's network namespace. */
+async function shell(command: string): Promise<string> {
+  const options = { cwd: directory, env: environment, timeout: tools.SETUP_TIMEOUT_MS };
+  return (await run('nsenter', ['--net', '--target', engine?.pid ?? '', 'sh', '-ec', command], options)).trim();
+}
+
+const mc = (port: number, args: string): Promise<string> =>
+  shell(`MC_HOST_dht=http://admin:${PASSWORD}@127.0.0.1:${port} ${requireProgram('mc')} ${args}`);
+const waitForPort = (port: number): Promise<string> =>
+  tools.retry(() => shell(`curl -sf -m 5 http://127.0.0.1:${port}/minio/health/cluster`), 400_000);
+
+async function putObject(port: number): Promise<void> {
+  await waitForPort(port);
+  await mc(port, 'mb dht/demo');
+  await mc(port, 'cp file dht/demo/');
+}
+
+const checkObject = (port: number): Promise<string> => mc(port, 'cat dht/demo/file | cmp - file');
+
+/** Builds need the host's network, so the engine then leaves all network settings alone. */
+async function startEngine(network: 'host' | 'private'): Promise<void> {
+  await engine?.stop();
+  const settings = {
+    ...{ 'data-root': `${directory}/data`, 'exec-root': `${directory}/run`, pidfile: `${directory}/pid` },
+    ...{ hosts: [environment['DOCKER_HOST']], 'deprecated-key-path': `${directory}/key.json` },
+    'cgroup-parent': `/${CONTROL_GROUP}`,
+    ...(network === 'host' && { bridge: 'none', iptables: false, 'ip-forward': false, 'ip-masq': false }),
+  };
+  fs.writeFileSync(`${directory}/daemon.json`, JSON.stringify(settings));
+  const script = [
+    'mount -t tmpfs tmpfs /run',
+    ...(network === 'private' ? ['ip link set lo up'] : []),
+    `exec dockerd --config-file ${directory}/daemon.json`,
+  ];
+  const namespaces = network === 'private' ? ['--mount', '--net'] : ['--mount'];
+  engine = new tools.Daemon(['unshare', ...namespaces, 'sh', '-ec', script.join('\n')], environment);
+  await engine.waitUntilReady(() => shell('docker info'));
+}
+
+async function importBaseImage(): Promise<void> {
+  const root = `${directory}/base`;
+  const npm = path.resolve(await run('sh', ['-c', 'realpath "$(command -v npm)"']), '../..');
+  await tools.copyDebianSystem(root);
+  await run('chroot', [root, 'dpkg', '--purge', 'curl']);
+  fs.copyFileSync(process.execPath, `${root}/usr/local/bin/node`);
+  fs.cpSync(npm, `${root}/usr/local/lib/npm`, { recursive: true, dereference: true });
+  fs.symlinkSync('../lib/npm/bin/npm-cli.js', `${root}/usr/local/bin/npm`);
+  // The host may reach the npm registry through a proxy with its own certificate authority.
+  fs.copyFileSync('/etc/ssl/certs/ca-certificates.crt', `${root}/usr/local/etc/ca.crt`);
+  fs.writeFileSync(`${root}/usr/local/etc/npmrc`, 'cafile=/usr/local/etc/ca.crt\n');
+  const name = /^FROM (node:[\w.-]+)/m.exec(fs.readFileSync(`${tools.ROOT}/Dockerfile`, 'utf8'))?.[1];
+  await shell(`tar -C base -c . | docker import - ${name}`);
+}
+
+beforeAll(async () => {
+  const packages = await tools.unpackPackages(['docker.io', 'containerd', 'runc', 'tini']);
+  environment['PATH'] = `${packages}/usr/bin:${packages}/usr/sbin:${process.env['PATH']}:/usr/sbin`;
+  fs.writeFileSync(`${directory}/file`, body);
+  await startEngine('host');
+  await importBaseImage();
+  const build = `docker build --network host --build-arg NODE_DIGEST= ${tools.ROOT}`;
+  await shell(`${build} -t ${IMAGE}; ${build} -t ${COMPAT_IMAGE} --target minio-compat`);
+  await startEngine('private');
+}, tools.SETUP_TIMEOUT_MS);
+
+afterEach(() => shell('docker ps -aq | xargs -r docker rm --force'));
+
+afterAll(async () => {
+  await engine?.stop();
+  await tools.removeControlGroup(CONTROL_GROUP);
+  fs.rmSync(directory, { recursive: true, force: true });
+}, tools.SETUP_TIMEOUT_MS);
+
+test('the image keeps its data in a volume, stops cleanly, and needs no privileges', async () => {
+  const flags = '-d --name dht -p 8080:8080 -p 9080:9080 -v dht:/var/lib/dht';
+  const start = `docker run ${flags} -e DHT_ROOT_ACCESS_KEY -e DHT_ROOT_SECRET_KEY`;
+  await shell(`${start} ${IMAGE}`);
+  await putObject(8080);
+  expect(await shell('curl -sf http://127.0.0.1:9080/')).toContain('<script');
+  expect(await shell('docker exec dht dht status')).toContain('Healthy');
+  await tools.retry(() => shell('docker inspect --format {{.State.Health.Status}} dht | grep -x healthy'));
+  expect(await shell('docker stop dht >/dev/null; docker wait dht; docker rm dht >/dev/null')).toBe('0');
+
+  await shell(`${start} --read-only --cap-drop ALL --memory 512m ${IMAGE}`);
+  await waitForPort(8080);
+  await checkObject(8080);
+});
+
+test("the minio-compat image runs MinIO's command, health check and init script", async () => {
+  const flags = '-d --name minio -p 9000:9000 -p 9001:9001 -v dht-minio:/data';
+  await shell(`docker run ${flags} -e MINIO_ROOT_USER -e MINIO_ROOT_PASSWORD ${COMPAT_IMAGE} server /data`);
+  await putObject(9000);
+  await shell('docker exec minio timeout 60 mc ready local');
+  const script = 'mc alias set s http://localhost:9000 admin $MINIO_ROOT_PASSWORD && mc anonymous set download s/demo';
+  await shell(`docker exec minio sh -c '${script}'`);
+  await tools.retry(() => shell('curl -sf http://127.0.0.1:9000/demo/file | cmp - file'));
+  expect(await shell('docker exec minio dht status')).toContain('Healthy');
+  expect(await shell('docker stop minio >/dev/null; docker wait minio')).toBe('0');
+});
+
+test('compose.yaml forms a cluster that serves without one node', async () => {
+  const compose = `${requireProgram('docker-compose')} -p three -f ${tools.ROOT}/compose.yaml`;
+  await shell(`${compose} up -d --no-build`);
+  await putObject(8080);
+  await shell(`${compose} exec -T node1 dht status --wait 120; ${compose} stop node1`);
+  await checkObject(8082);
+});
+
+test("the migration guide's four hosts form a cluster that serves without one host", async () => {
+  const guide = fs.readFileSync(`${tools.ROOT}/docs/guides/migrate.md`, 'utf8');
+  fs.writeFileSync(`${directory}/hosts.yaml`, /^```yaml\n(.*?)^```/ms.exec(guide)?.[1] ?? '');
+  fs.writeFileSync(`${directory}/ports.yaml`, 'services: { dht1: { ports: ["9000:9000"] } }');
+  const compose = `${requireProgram('docker-compose')} -p hosts -f hosts.yaml -f ports.yaml`;
+  await shell(`${compose} up -d`);
+  await putObject(9000);
+  expect(await shell(`${compose} exec -T dht1 dht status --wait 120`)).toContain('/data2');
+  await shell(`${compose} kill dht4`);
+  await checkObject(9000);
+});
