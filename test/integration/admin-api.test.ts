@@ -290,7 +290,7 @@ describe('OpenAPI document', () => {
         for (const method of route.startsWith('/minio/') ? Object.keys(operations) : METHODS) {
           const response = await send(route.replace(/\{\w+\}/, 'here'), method);
           // The event stream never ends, so cancel it instead of reading it.
-          const isStream = route === '/v1/events' && response.status === 200;
+          const isStream = ['/v1/events', '/v1/trace'].includes(route) && response.status === 200;
           const body = isStream ? await response.body?.cancel() : await response.text();
           const isRoute = response.status !== 404 || (body !== '' && !body?.includes('DHT_ERR_ROUTE_NOT_FOUND'));
           const isServed = response.status !== 405 && isRoute;
