@@ -31,8 +31,8 @@ const CANDIDATES_PER_STEP = 48;
 /** A member is skipped after this many consecutive attempts without a step. */
 const MAX_FAILURES = 3;
 /**
- * A skipped member this far from the mean is held there by its failure domain, like the first drive of a new host. The
- * search does not go on for its sake.
+ * A skipped member this far from the mean is held there by its failure domain, like the first drive of a new host. A
+ * search that is no longer cheap does not go on for its sake.
  */
 const MIN_FORCED_ERROR = 0.5;
 const MAX_ATTEMPTS_PER_MEMBER = 12;
@@ -128,12 +128,12 @@ class TokenSearch<T extends NamedMember> {
   /** Returns the member that is farthest from the mean and may still improve, or undefined if the search is over. */
   #selectMember(): MemberState<T> | undefined {
     const getError = (state: MemberState<T>): number => Math.abs(this.#getUtilization(state) - 1);
+    const isCheap = this.#score.walkSteps <= MIN_WALK_STEPS;
     const utilizations = this.#states
-      .filter((state) => state.failures < MAX_FAILURES || getError(state) < MIN_FORCED_ERROR)
+      .filter((state) => isCheap || state.failures < MAX_FAILURES || getError(state) < MIN_FORCED_ERROR)
       .map((state) => this.#getUtilization(state));
     const isBalanced = Math.max(...utilizations) - Math.min(...utilizations) < TOLERANCE;
-    const isExhausted =
-      this.#score.walkSteps > MIN_WALK_STEPS && this.#attempts > MAX_ATTEMPTS_PER_MEMBER * this.#states.length;
+    const isExhausted = !isCheap && this.#attempts > MAX_ATTEMPTS_PER_MEMBER * this.#states.length;
     if (isBalanced || isExhausted) return undefined;
     return this.#states.filter(({ failures }) => failures < MAX_FAILURES).sort((a, b) => getError(b) - getError(a))[0];
   }
