@@ -63,7 +63,7 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
     routes: [
       ...['GET', 'HEAD', 'PUT', 'DELETE'].map((method) => `${method} /v1/objects/*`),
       ...['GET', 'PUT', 'DELETE'].map((method) => `${method} /v1/buckets/*/quota`),
-      ...['objects', 'keys', 'webhooks', 'targets', 'kms/keys', 'declaration', 'trace'].map(
+      ...['objects', 'keys', 'webhooks', 'targets', 'kms/keys', 'declaration', 'trace', 'index-capacity'].map(
         (path) => `GET /v1/${path}`,
       ),
       ...['users', 'policies', 'groups'].flatMap((path) => [`GET /v1/${path}`, `GET /v1/${path}/*`]),

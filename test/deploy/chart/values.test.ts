@@ -29,7 +29,7 @@ describe('the schema rejects', () => {
     ['shared volumes', { persistence: { accessModes: ['ReadWriteMany'] } }],
     ['a malformed digest', { image: { digest: 'latest' } }],
     ['a config variable without the DHT_ prefix', { config: { LOG_LEVEL: 'debug' } }],
-    ['a replication factor above the maximum', { cluster: { replicationFactor: 10 } }],
+    ['a replication factor above the maximum', { cluster: { replicationFactor: 17 } }],
   ])('%s', (_title, invalidValues) => {
     expect(validate(invalidValues)).toBe(false);
   });

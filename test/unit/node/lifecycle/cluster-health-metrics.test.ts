@@ -20,6 +20,8 @@ const buildSnapshot = (ring: Partial<RingView>, nodeId = 'n1'): ClusterHealthSna
     isRemovable: false,
     // `moves` is the API's field name for rebalance progress.
     moves: NO_REBALANCE,
+    hosts: [],
+    repair: { underReplicatedObjects: 0 },
     members: [{ nodeId, zone: 'a' }],
     ...ring,
   } as unknown as RingView,
