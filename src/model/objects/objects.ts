@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import { formatBallot } from '../../common/domain/ballot.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
-import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
+import { MAX_INLINE_BODY_BYTES, MIN_CODED_BODY_BYTES } from '../../common/domain/limits.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/object-operation.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
@@ -271,7 +271,7 @@ export class Objects {
     const cipher =
       encryption === null ? null : await this.#deps.ciphers.create(authz.name, encryption, request.identity?.opId);
     const size = getDeclaredSize(request.body);
-    const isInline = Buffer.isBuffer(request.body.data) && request.body.data.length <= MAX_INLINE_BODY_BYTES;
+    const isAlwaysInline = Buffer.isBuffer(request.body.data) && request.body.data.length < MIN_CODED_BODY_BYTES;
     // A retry must reach the Paxos round, because its own earlier attempt may be what fails the precondition.
     if (precondition !== null && (size ?? Infinity) > MAX_INLINE_BODY_BYTES && !request.identity?.opId)
       await this.#deps.transactions.check({ name: authz.name, bucket }, guard);
@@ -293,7 +293,7 @@ export class Objects {
         data: salt === null ? { kind: 'body' } : { kind: 'body', salt },
       };
       // Nothing has been waited for since the bucket was looked up, so a second lookup could not be more recent.
-      const isImmediate = isInline && cipher === null && reservation === null && !request.identity?.opId;
+      const isImmediate = isAlwaysInline && cipher === null && reservation === null && !request.identity?.opId;
       const [signed, identity, currentBucket] = isImmediate
         ? [content, null, bucket]
         : await Promise.all([

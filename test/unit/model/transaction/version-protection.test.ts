@@ -1,5 +1,6 @@
 /** Requests in flight, and nodes with cached bucket settings, must not destroy a version that is now protected. */
 import { describe, expect, test } from '@jest/globals';
+import { MIN_CODED_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import { ModelError } from '../../../../src/common/domain/model-error.ts';
 import { SETTINGS_CACHE } from '../../../../src/documents/document-cache.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
@@ -148,6 +149,16 @@ describe('a slow upload fails', () => {
       expect(await fixture.listVersionBodies()).toEqual(['data']);
     },
   );
+
+  test('if default encryption was enabled while the shards of its buffered body were stored', async () => {
+    const fixture = await StoreFixture.create();
+    fixture.registers.beforeOperation = async (operation, name) => {
+      if (operation !== 'stage' || name !== AUTHZ.name) return;
+      await fixture.run(fixture.peer.buckets.updateOnAllNodes(BUCKET, () => ({ encryption: { kind: 'sse-s3' } })));
+    };
+    const upload = buildPut('x'.repeat(MIN_CODED_BODY_BYTES));
+    await expect(fixture.node.objects.put(AUTHZ, upload)).rejects.toMatchObject(RETRY);
+  });
 
   test('if the bucket cannot be read after its body arrived', async () => {
     const fixture = await StoreFixture.create();
