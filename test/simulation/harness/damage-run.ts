@@ -61,7 +61,7 @@ import { SEGMENT_SUFFIX } from './sim-disk.ts';
 import { HEALTHY_NETWORK, SimNetwork } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
 import { between, chance, pick, type SimRandom } from './sim-random.ts';
-import { FAST_SWEEPERS, SMALL_CACHES, toRingOptions } from './sim-tuning.ts';
+import { codesSmallBodies, FAST_SWEEPERS, SMALL_CACHES, toRingOptions } from './sim-tuning.ts';
 import { Simulation } from './simulation.ts';
 
 const KEY_BITS = 48;
@@ -78,6 +78,7 @@ const BURST_BYTES = 6;
 const SPACE_GOSSIP_MS = 5_000;
 /** Keeps the cells of the last stripe long enough to be told apart by their bytes. */
 const MIN_CELL_BYTES = 16;
+const FILE_BYTES_MIN = 1025;
 /** The period of an object's contents. */
 const PATTERN_LENGTH = 61;
 const TIMEOUT_MS = 120_000;
@@ -426,15 +427,20 @@ class DamageRun {
     );
   }
 
+  #drawSize(k: number): number {
+    const [random, chunkBytes] = [this.#random, this.#chunkBytes];
+    if (k === 1) return chunkBytes + 1 + random.intBelow(5 * chunkBytes);
+    if (codesSmallBodies(this.#sim.seed) && chance(random, 0.5))
+      return chunkBytes - random.intBelow(chunkBytes - FILE_BYTES_MIN);
+    const minBytes = k * (chunkBytes * (1 + random.intBelow(3)) + MIN_CELL_BYTES);
+    return minBytes + random.intBelow(k * (chunkBytes - MIN_CELL_BYTES));
+  }
+
   async #store(): Promise<StoredObject> {
     const name = `object ${this.#storedCount++}`;
     const chunkBytes = this.#chunkBytes;
     const k = this.#code?.dataShards ?? 1;
-    const size =
-      k === 1
-        ? chunkBytes + 1 + this.#random.intBelow(5 * chunkBytes)
-        : k * (chunkBytes * (1 + this.#random.intBelow(3)) + MIN_CELL_BYTES) +
-          this.#random.intBelow(k * (chunkBytes - MIN_CELL_BYTES));
+    const size = this.#drawSize(k);
     const bytes = Buffer.alloc(size, this.#random.hex(PATTERN_LENGTH));
     const { offset, cellBytes } = findStripe(size, k, chunkBytes, size - 1);
     // Cells are recognized by their bytes, so one of two equal cells would count as both.
@@ -562,6 +568,7 @@ class DamageRun {
         continue;
       }
       if (failure !== LOST) this.#sim.fail(`reading the lost "${name}" gave ${failure ?? 'no error'}`);
+      if (size <= stripeBytes) continue;
       const offset = lostAt < chunkBytes ? stripeBytes : 0;
       const rangeFailure = await this.#read(
         object,
@@ -706,13 +713,14 @@ function createCluster(
   onSalvaged: SalvageListener,
 ): SimCluster {
   const { store, keyRepair, corruptions, tombstoneGc } = NODE_TUNING;
+  const inlineBytesMax = code !== null && codesSmallBodies(sim.seed) ? chunkBytes : FILE_BYTES_MIN - 1;
   const startNode = createDhtInstance({
     ring: { keyBits: KEY_BITS, ...toRingOptions(code), tokensPerNode: 2, candidatesPerToken: 2 },
     tuning: {
       ...NODE_TUNING,
       ...(code ? FAST_SWEEPERS : { shardSweeper: FAST_SWEEPERS.shardSweeper }),
       // A previous replica's unlinked file would still have a chunk that the run has destroyed everywhere else.
-      bodies: { ...BODY_LIMITS, inlineBytesMax: 1024, chunkBytes, lingerMs: 50 },
+      bodies: { ...BODY_LIMITS, inlineBytesMax, codedBytesMin: FILE_BYTES_MIN, chunkBytes, lingerMs: 50 },
       store: {
         ...store,
         ...SMALL_CACHES,

@@ -2,7 +2,7 @@
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { BODY_LIMITS, type BodyLimits } from '../../../src/common/domain/body-limits.ts';
 import { CODE_SYNTAX, getCodeWidth, parseCode, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
-import { STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
+import { MAX_INLINE_BODY_BYTES, MIN_CODED_BODY_BYTES, STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { RingOptions } from '../../../src/node/lifecycle/node-options.ts';
 import type { NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
@@ -58,6 +58,16 @@ export function selectCode(option: string | undefined, seed: number): ErasureCod
 /** Whether the code changes during the run of a seed. */
 export function changesCode(option: string | undefined, seed: number): boolean {
   return option === 'random' && seed % 3 === 0;
+}
+
+/** Whether the run of a seed also codes bodies that could be inline. The pinned seeds are lower, and keep their runs. */
+export function codesSmallBodies(seed: number): boolean {
+  return seed >= 10_000_000 && seed % 5 !== 0;
+}
+
+/** Returns the size of a run's nth body that is coded under the default limits. */
+export function getCodedBodyBytes(seed: number, n: number): number {
+  return codesSmallBodies(seed) && n % 3 !== 0 ? MIN_CODED_BODY_BYTES : MAX_INLINE_BODY_BYTES + 1;
 }
 
 /** Returns `none`, or a code of at most `widthMax` shards. */

@@ -40,6 +40,7 @@ const MAX_VIOLATIONS = 10;
 
 export class Simulation {
   readonly clock: SimClock;
+  readonly seed: number;
   readonly random: SimRandom;
   readonly transcript: Transcript;
   readonly #options: SimulationOptions;
@@ -51,6 +52,7 @@ export class Simulation {
   constructor(options: SimulationOptions) {
     this.#options = options;
     this.clock = new SimClock(this.#queue);
+    this.seed = options.seed;
     this.random = new SimRandom(`seed ${options.seed}`);
     this.transcript = new Transcript(options);
   }

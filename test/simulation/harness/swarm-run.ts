@@ -16,7 +16,15 @@ import { createDhtInstance } from './dht-program.ts';
 import { addTopologyChanges, type FaultPlanOptions } from './fault-plan.ts';
 import { MixedVersions } from './mixed-versions.ts';
 import { SimRandom, pick } from './sim-random.ts';
-import { changesCode, FAST_RECODER, FAST_SWEEPERS, selectCode, SIM_BODIES, toRingOptions } from './sim-tuning.ts';
+import {
+  changesCode,
+  codesSmallBodies,
+  FAST_RECODER,
+  FAST_SWEEPERS,
+  selectCode,
+  SIM_BODIES,
+  toRingOptions,
+} from './sim-tuning.ts';
 import { FullNodeRun } from './full-node-run.ts';
 
 /** Expiry time for uploaded but uncommitted bodies that is shorter than one Paxos round on the slowest network. */
@@ -92,6 +100,7 @@ function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCas
   const tokensPerNode = pick(random, [1, 2, 4]);
   const bodies: BodyLimits = {
     ...SIM_BODIES,
+    ...(codesSmallBodies(seed) && { codedBytesMin: 100 }),
     stagingTtlMs: pick(random, [STAGING_TTL_MS, STAGING_TTL_MS, STAGING_TTL_MS, SHORT_STAGING_TTL_MS]),
   };
   const removalDelayMs = pick(random, REMOVAL_DELAYS_MS);

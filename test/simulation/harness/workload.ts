@@ -552,10 +552,7 @@ export class Workload {
     this.#lastRead.set(name, { version: record.version, writeId });
     const expected = this.#deps.history.getDigest(writeId);
     if (expected === undefined) this.#deps.fail(`"${name}" holds a value that was never written: ${writeId}`);
-    const isBodyValid =
-      body === null
-        ? record.body.size > this.#options.bodies.inlineBytesMax
-        : hash('sha256', body) === record.body.sha256;
+    const isBodyValid = body === null ? record.body.where === 'file' : hash('sha256', body) === record.body.sha256;
     if (!isBodyValid || record.body.sha256 !== expected) {
       this.#deps.fail(
         `"${name}" returned different bytes than ${writeId.slice(0, 8)} wrote ` +

@@ -12,6 +12,7 @@ import { decidePut } from '../../../support/conditional-writes.ts';
 import { generateBody } from '../client-body.ts';
 import type { SimNode } from '../sim-node.ts';
 import { between, chance, pick, type SimRandom } from '../sim-random.ts';
+import { codesSmallBodies } from '../sim-tuning.ts';
 import type { Simulation } from '../simulation.ts';
 import { BODIES, type HostCluster } from './host-cluster.ts';
 
@@ -105,8 +106,9 @@ export class HostWorkload {
 
   async #runClient(name: string): Promise<void> {
     const { sim } = this.#deps;
+    const size = codesSmallBodies(sim.seed) ? 'small' : 'large';
     while (this.#isRunning) {
-      const operation = pick(this.#random, ['large', 'large', 'large', 'small', 'link', 'delete', 'read', 'read']);
+      const operation = pick(this.#random, ['large', size, size, 'small', 'link', 'delete', 'read', 'read']);
       if (operation === 'large') await this.put(name, this.drawLargeSize());
       if (operation === 'small') await this.put(name, 16 + this.#random.intBelow(BODIES.inlineBytesMax - 16));
       if (operation === 'link') await this.#link(name);

@@ -49,7 +49,8 @@ export class KeyPlacement {
   /** Returns the size of the body file that the new replica set assigns to this drive, or 0. */
   getAssignedBytes(driveName: string): number {
     const size = this.#key.values.at(-1)?.length ?? 0;
-    if (size <= BODIES.inlineBytesMax || this.replicaNames[1]?.includes(driveName) !== true) return 0;
+    const dataShards = this.#records[0]?.summary.size === size ? this.dataShards : 1;
+    if (!isInFile({ size, dataShards }) || this.replicaNames[1]?.includes(driveName) !== true) return 0;
     return Math.ceil(size / this.dataShards) + BODY_FOOTER_BYTES;
   }
 
@@ -63,7 +64,7 @@ export class KeyPlacement {
     const newest = this.#records.find(({ drive }) => !lost.includes(drive))?.summary;
     if (compareBallots(newest?.version ?? ZERO_BALLOT, this.#key.acknowledged?.version ?? ZERO_BALLOT) < 0)
       return 'no record remains';
-    if (newest === undefined || newest.bodyId === null || newest.size <= BODIES.inlineBytesMax) return null;
+    if (newest === undefined || newest.bodyId === null || !isInFile(newest)) return null;
     const { bodyId, dataShards } = newest;
     const holders = [...this.#findShards(bodyId, dataShards)].filter(([drive]) => !lost.includes(drive));
     const shards = new Set(holders.flatMap(([, indexes]) => indexes));
@@ -93,4 +94,9 @@ export class KeyPlacement {
     this.#shards.set(bodyId, shards);
     return shards;
   }
+}
+
+/** A small full copy is a file only if its k was lowered, which the index does not tell. */
+function isInFile({ size, dataShards }: { readonly size: number; readonly dataShards: number }): boolean {
+  return size > BODIES.inlineBytesMax || dataShards > 1;
 }

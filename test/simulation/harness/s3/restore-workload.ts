@@ -2,12 +2,12 @@
  * The clients of a snapshot restore simulation, and its invariant (I31). Each key has one writer, so the order of its
  * requests is known without a history checker.
  */
-import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import { decide, type Authorization } from '../../../../src/iam/access/decision.ts';
 import { createAdminUser } from '../../../../src/iam/access/principal.ts';
 import type { ObjectModel } from '../../../../src/model/object-model.ts';
 import { NO_PROTECTION } from '../../../../src/model/records/object-version.ts';
 import { between, chance, pick, type SimRandom } from '../sim-random.ts';
+import { getCodedBodyBytes } from '../sim-tuning.ts';
 import type { Simulation } from '../simulation.ts';
 import { Violation } from './key-checker.ts';
 import { createBody, describeError, identifyBody, readBody } from './s3-client.ts';
@@ -201,7 +201,7 @@ export class RestoreWorkload {
   }
 
   #createContent(): string {
-    return `w${++this.#labelCount}:${chance(this.#random, this.#isCoded ? 0.6 : 0.1) ? MAX_INLINE_BODY_BYTES + 1 : 20}`;
+    return `w${++this.#labelCount}:${chance(this.#random, this.#isCoded ? 0.6 : 0.1) ? getCodedBodyBytes(this.#sim.seed, this.#labelCount) : 20}`;
   }
 
   #createAttributes() {

@@ -3,7 +3,6 @@
  * random subset of the actions, because a few actions on one key race far more often than all of them together.
  */
 import type { OpId } from '../../../../src/common/domain/ids.ts';
-import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { Registers } from '../../../../src/common/domain/register-update.ts';
 import type { LocalReplica } from '../../../../src/common/ports/local-replica.ts';
 import { trustLocalClock, type ClusterTime } from '../../../../src/common/ports/cluster-time.ts';
@@ -19,6 +18,7 @@ import type { ProcessGate } from '../process-gate.ts';
 import { SimLog } from '../sim-log.ts';
 import { SIM_METER } from '../sim-meter.ts';
 import { between, chance, pick, type SimRandom } from '../sim-random.ts';
+import { getCodedBodyBytes } from '../sim-tuning.ts';
 import type { Simulation } from '../simulation.ts';
 import { BUCKET, DAY_MS, History, type Operation } from './history.ts';
 import { NO_ATTRIBUTES, type Attributes, type KeyRequest, type NewObject, type VersionSummary } from './reference.ts';
@@ -282,7 +282,9 @@ export class S3Workload {
   #createObject(): NewObject {
     const { retentionMs } = this.#profile;
     const label = `w${++this.#labelCount}`;
-    const size = chance(this.#random, this.#profile.largeBodyRate) ? MAX_INLINE_BODY_BYTES + 1 : 20;
+    const size = chance(this.#random, this.#profile.largeBodyRate)
+      ? getCodedBodyBytes(this.#sim.seed, this.#labelCount)
+      : 20;
     return {
       ...NO_ATTRIBUTES,
       ...(retentionMs > 0 && { retention: { mode: 'COMPLIANCE', untilMs: this.#sim.clock.wallNow() + retentionMs } }),
