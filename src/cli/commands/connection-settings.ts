@@ -21,6 +21,9 @@ export interface GatewayCredentials {
   readonly sessionToken?: string;
 }
 
+/** The port that receives the credentials. */
+export type TargetPort = 'gateway' | 'admin';
+
 interface Setting {
   readonly value: string;
   /** The flag, variable or file name, for error messages. */
@@ -65,7 +68,10 @@ export async function resolveDevKey(context: CommandContext): Promise<string | n
 }
 
 /** Returns null for anonymous requests. */
-export async function resolveGatewayCredentials(context: CommandContext): Promise<GatewayCredentials | null> {
+export async function resolveGatewayCredentials(
+  context: CommandContext,
+  port: TargetPort = 'gateway',
+): Promise<GatewayCredentials | null> {
   const token =
     fromFlag('--token', context.flags.token) ??
     (await readSettingFile(context, fromFlag('--token-file', context.flags.tokenFile))) ??
@@ -73,7 +79,7 @@ export async function resolveGatewayCredentials(context: CommandContext): Promis
     (await readSettingFile(context, fromEnvironment(context, 'DHT_TOKEN_FILE'))) ??
     findRootKey(context);
   const text = token?.value.trim() ?? '';
-  if (token === null) return await findLocalRootKey(context);
+  if (token === null) return await findLocalRootKey(context, port);
   if (text === '') return null;
   const [, temporaryKey, sessionToken] = SESSION_PATTERN.exec(text) ?? [];
   if (temporaryKey !== undefined && sessionToken !== undefined) return { token: temporaryKey, sessionToken };
@@ -127,7 +133,7 @@ function findRootKey(context: CommandContext): Setting | null {
 }
 
 /** These variables configure a server, so their key is never sent to a URL that names another machine. */
-async function findLocalRootKey(context: CommandContext): Promise<GatewayCredentials | null> {
+async function findLocalRootKey(context: CommandContext, port: TargetPort): Promise<GatewayCredentials | null> {
   const { flags, options } = context;
   const { environment, localServer } = options;
   const urls = [
@@ -139,6 +145,9 @@ async function findLocalRootKey(context: CommandContext): Promise<GatewayCredent
   if (!urls.every((url) => isLocal(url))) return null;
   const file = await readSettingFile(context, fromEnvironment(context, 'DHT_ROOT_KEY_FILE'));
   if (file !== null) return { token: file.value.trim() };
+  // `dht server` does not listen on the default gateway port, so any local user could.
+  const hasGatewayUrl = (flags.url ?? fromEnvironment(context, 'DHT_URL') ?? localServer?.gatewayUrl) !== undefined;
+  if (port === 'gateway' && !hasGatewayUrl) return null;
   const key = await localServer?.readRootKey();
   return key ? { token: `${key.id}:${key.secret}` } : null;
 }

@@ -28,6 +28,7 @@ import {
   resolveGatewayCredentials,
   resolveGatewayUrl,
   type GatewayCredentials,
+  type TargetPort,
 } from './connection-settings.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
 import { HttpStatusError, parseJsonResponse, toStatusError } from './node-response.ts';
@@ -67,7 +68,7 @@ export interface FileUpload {
 export class NodeClient extends ApiClient {
   readonly #context: CommandContext;
   readonly #idempotencyKeys: IdempotencyKeyGenerator;
-  #credentials: Promise<GatewayCredentials | null> | null = null;
+  readonly #credentials: Partial<Record<TargetPort, Promise<GatewayCredentials | null>>> = {};
   /** Null until a request has been sent to the admin port. */
   #adminUrl: string | null = null;
   #hasWarnedSlow = false;
@@ -200,7 +201,7 @@ export class NodeClient extends ApiClient {
     let response: HttpResponse;
     if (port !== 'admin') response = await send(await this.#getUserAuth());
     else if (permission === 'operator' && method !== 'GET')
-      response = await send((await this.#getAdminAuth()) ?? (await this.#getUserAuth()));
+      response = await send((await this.#getAdminAuth()) ?? (await this.#getUserAuth('admin')));
     else response = await this.#sendIdempotentToAdmin(send);
     return schema && parseJsonResponse(schema, response, origin);
   }
@@ -210,7 +211,7 @@ export class NodeClient extends ApiClient {
    * the user's token or responds with 503, as it does if it needs a quorum to verify that token.
    */
   async #sendIdempotentToAdmin(send: (auth: Headers) => Promise<HttpResponse>): Promise<HttpResponse> {
-    const userAuth = await this.#getUserAuth().catch(async (error: unknown) => {
+    const userAuth = await this.#getUserAuth('admin').catch(async (error: unknown) => {
       // A pod's DHT_TOKEN_FILE is missing until the root key is in the Secret, which may take a recovery.
       const { token, tokenFile } = this.#context.flags;
       const fallback = (token ?? tokenFile) === undefined ? await this.#getAdminAuth() : null;
@@ -232,15 +233,15 @@ export class NodeClient extends ApiClient {
     return (this.#adminUrl ??= resolveAdminUrl(this.#context));
   }
 
-  async #getUserAuth(): Promise<Headers> {
-    const credentials = await this.#getCredentials();
+  async #getUserAuth(port?: TargetPort): Promise<Headers> {
+    const credentials = await this.#getCredentials(port);
     return credentials === null
       ? {}
       : { authorization: formatAuthorization(credentials), ...toSessionHeader(credentials) };
   }
 
-  #getCredentials(): Promise<GatewayCredentials | null> {
-    return (this.#credentials ??= resolveGatewayCredentials(this.#context));
+  #getCredentials(port: TargetPort = 'gateway'): Promise<GatewayCredentials | null> {
+    return (this.#credentials[port] ??= resolveGatewayCredentials(this.#context, port));
   }
 
   /** Returns null if no cluster secret is configured. */

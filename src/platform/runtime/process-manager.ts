@@ -6,6 +6,8 @@ import type { ProcessManager } from '../../common/domain/deployment-style.ts';
 const ENDPOINTS_FILE = '/dev/shm/dht-endpoints';
 const NAMESPACE_FILE = '/var/run/secrets/kubernetes.io/serviceaccount/namespace';
 const CONTAINER_FILES = ['/.dockerenv', '/run/.containerenv'];
+/** The arguments of a process, which may be a shell with a script such as "mkdir /data/a && minio server /data". */
+const SERVER_COMMAND = /(?:^|[\0\s/])(?:dht(?:\.js)?|minio|docker-entrypoint\.sh)(?:\0|$| +(?:server|node)\b)/;
 
 export interface ProcessEnvironment {
   readonly variables: Readonly<Record<string, string | undefined>>;
@@ -29,8 +31,7 @@ export function detectProcessManager(
     return { kind: 'systemd', unit };
   }
   // A development container does not exist for the servers that its shell starts.
-  if (!/(?:^|[\0/])(?:dht(?:\.js)?|minio|docker-entrypoint\.sh)(?:\0|$)/.test(read('/proc/1/cmdline') ?? ''))
-    return null;
+  if (!SERVER_COMMAND.test(read('/proc/1/cmdline') ?? '')) return null;
   if (KUBERNETES_SERVICE_HOST)
     return { kind: 'kubernetes', namespace: variables['POD_NAMESPACE'] ?? read(NAMESPACE_FILE)?.trim() ?? null };
   return container || CONTAINER_FILES.some((path) => read(path) !== null) ? { kind: 'container' } : null;
@@ -43,8 +44,7 @@ export interface LocalEndpoints {
 
 /** Does nothing outside a container, or if the file cannot be written. */
 export function publishEndpoints({ gatewayUrl, adminUrl }: LocalEndpoints): void {
-  const { kind } = detectProcessManager() ?? {};
-  if (kind !== 'container' && kind !== 'kubernetes') return;
+  if (!isContainer(detectProcessManager())) return;
   try {
     rmSync(ENDPOINTS_FILE, { force: true });
     writeFileSync(ENDPOINTS_FILE, `${gatewayUrl} ${adminUrl}`, { flag: 'wx', mode: 0o644 });
@@ -53,12 +53,24 @@ export function publishEndpoints({ gatewayUrl, adminUrl }: LocalEndpoints): void
   }
 }
 
-/** Ignores a file that the owner of the main process did not write, because credentials follow these URLs. */
-export function readEndpoints(path = ENDPOINTS_FILE, mainProcess = '/proc/1'): LocalEndpoints | null {
+/**
+ * Credentials follow these URLs. So this ignores a file that the owner of the main process did not write, and any file
+ * on a host, whose /dev/shm a container may share.
+ */
+export function readEndpoints(
+  path = ENDPOINTS_FILE,
+  manager = detectProcessManager(),
+  mainProcess = '/proc/1',
+): LocalEndpoints | null {
+  if (!isContainer(manager)) return null;
   if (!existsSync(mainProcess) || lstatSync(path, { throwIfNoEntry: false })?.uid !== statSync(mainProcess).uid)
     return null;
   const [gatewayUrl, adminUrl] = readOptional(path)?.split(' ') ?? [];
   return gatewayUrl && adminUrl ? { gatewayUrl, adminUrl } : null;
+}
+
+function isContainer(manager: ProcessManager | null): boolean {
+  return manager?.kind === 'container' || manager?.kind === 'kubernetes';
 }
 
 function readOptional(path: string): string | null {

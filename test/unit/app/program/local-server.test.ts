@@ -1,7 +1,11 @@
 /** Tests the commands inside a server's container, and the detection of what runs a server. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
 import { describeLocalServer } from '../../../../src/app/program/local-server.ts';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
+import type { ProcessManager } from '../../../../src/common/domain/deployment-style.ts';
 import { detectProcessManager, readEndpoints } from '../../../../src/platform/runtime/process-manager.ts';
 import { FakeAdapters, jsonResponse, PROGRAM_OPTIONS } from '../../cli/commands/fake-adapters.ts';
 
@@ -12,11 +16,15 @@ const FILES = {
   read: (path: string) => Promise.resolve(Buffer.from(`from${path}\n`)),
 };
 
-async function sendStatus(environment: Record<string, string>, ...flags: string[]) {
+function sendStatus(environment: Record<string, string>, ...flags: string[]) {
+  return send(environment, ['status', ...flags]);
+}
+
+async function send(environment: Record<string, string>, args: string[]) {
   const adapters = new FakeAdapters();
   adapters.responses = [jsonResponse(404, {})];
   const localServer = describeLocalServer(environment, FILES, null);
-  await runCommandLine(['status', ...flags], adapters.createDeps(), { ...PROGRAM_OPTIONS, environment, localServer });
+  await runCommandLine(args, adapters.createDeps(), { ...PROGRAM_OPTIONS, environment, localServer });
   const [request] = adapters.requests;
   return { url: request?.url, authorization: request?.headers['authorization'] };
 }
@@ -40,12 +48,34 @@ test.each<[Record<string, string>, string[]]>([
   expect(await sendStatus({ ...ROOT, ...environment }, ...flags)).toEqual({ url: expect.any(String) });
 });
 
+test("the server's root key is withheld from the default gateway port, which any local user can bind", async () => {
+  expect(await send(ROOT, ['ls'])).toEqual({ url: 'http://localhost:8080/v1/objects' });
+});
+
+test.each([{ DHT_HTTP_PORT: '9000' }, { DHT_URL: 'http://localhost:9000' }])(
+  "the gateway of %j gets the server's root key",
+  async (environment) => {
+    expect(await send({ ...ROOT, ...environment }, ['ls'])).toMatchObject({ authorization: 'Bearer admin:password' });
+  },
+);
+
 test("a command uses the server's admin port", async () => {
   expect((await sendStatus({ DHT_ADMIN_PORT: '1234' })).url).toBe('http://localhost:1234/v1/ring');
 });
 
 test('a missing file announces no endpoints', () => {
-  expect(readEndpoints('/nonexistent')).toBeNull();
+  expect(readEndpoints('/nonexistent', { kind: 'container' })).toBeNull();
+});
+
+test.each<[ProcessManager | null, object | null]>([
+  [{ kind: 'container' }, { gatewayUrl: 'http://a', adminUrl: 'http://b' }],
+  [null, null],
+])('under the process manager %j, the announced endpoints are %j', (manager, endpoints) => {
+  const directory = mkdtempSync(join(tmpdir(), 'dht-'));
+  writeFileSync(join(directory, 'endpoints'), 'http://a http://b');
+  const found = readEndpoints(join(directory, 'endpoints'), manager, directory);
+  rmSync(directory, { recursive: true });
+  expect(found).toEqual(endpoints);
 });
 
 test.each<[Record<string, string>, Record<string, string>, object | null]>([
@@ -57,6 +87,8 @@ test.each<[Record<string, string>, Record<string, string>, object | null]>([
   [{ INVOCATION_ID: '1', SYSTEMD_EXEC_PID: '7' }, {}, null],
   [{}, { '/.dockerenv': '', '/proc/1/cmdline': 'node\0/opt/dht/bin/dht.js\0node\0' }, { kind: 'container' }],
   [{}, { '/.dockerenv': '', '/proc/1/cmdline': 'bash\0' }, null],
+  [{}, { '/.dockerenv': '', '/proc/1/cmdline': 'sh\0-c\0mkdir /a && minio server /a\0' }, { kind: 'container' }],
+  [{}, { '/.dockerenv': '', '/proc/1/cmdline': 'sh\0-c\0cd /src/dht && sleep 9\0' }, null],
   [
     { KUBERNETES_SERVICE_HOST: 'k' },
     { '/proc/1/cmdline': 'node\0/usr/bin/dht\0' },
