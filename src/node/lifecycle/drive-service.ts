@@ -112,7 +112,8 @@ async function sendClaim(
 function createRefusal(name: string, action: DriveAction, verdict: 'needed' | 'contended'): DhtError {
   const reason =
     verdict === 'contended'
-      ? `Another drive is being taken offline, and some data would be unavailable without both it and ${name}.`
+      ? `Another drive is being taken offline, and some data would be unavailable without both it and ${name}. ` +
+        'Try again in a minute.'
       : action === 'offline'
         ? `Some data would be unavailable without ${name}. First restore the other drives, and let them catch up.`
         : `Some data is not known to be available, and the old drive ${name} may hold it. Keep that drive, and ` +

@@ -32,6 +32,9 @@ export function findReplacementProblem(
   const { volume, directory } = drive;
   if (volume !== undefined && ![directory, volume.directory].includes(volume.existing))
     return 'the directory does not exist. Mount the new drive, and create the directory on it';
+  // The next start would reject the whole host.
+  const overlapping = others.find((other) => other.kind === 'readable' && overlaps(drive.realPath, other.realPath));
+  if (overlapping !== undefined) return `it overlaps the drive ${overlapping.directory}. Mount a separate drive`;
   if (drive.hasNodeData && drive.nodeDirectories.includes(nodeDirectory ?? ''))
     return 'it still holds the data of its node. To keep that, run "dht drive online". Otherwise, mount an empty drive';
   const override = `To use it anyway, run "touch ${volume?.directory ?? directory}/${CONFIRMATION_FILE}" and try again`;
@@ -45,6 +48,10 @@ export function findReplacementProblem(
   const examples = foreign.slice(0, MAX_LISTED_ENTRIES).join(', ');
   if (foreign.length > 0) return `it is not empty: it holds other data (${examples}). Mount an empty drive`;
   return drive.isWritable ? null : `it is not writable. ${ACCESS_ADVICE}`;
+}
+
+function overlaps(a: string, b: string): boolean {
+  return isWithinDirectory(a, b) || isWithinDirectory(b, a);
 }
 
 function describeUnreadable(detail: string): string {

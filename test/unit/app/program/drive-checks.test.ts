@@ -31,6 +31,8 @@ test.each<[Partial<DriveContents>, string]>([
   [{ mountPoint: '/mnt' }, 'not mounted: it is on the file system of /mnt'],
   [{ volume: { directory: '/mnt/b', existing: '/mnt', needsSetUp: true } }, 'does not exist'],
   [{ isWritable: false }, 'not writable'],
+  [{ realPath: '/mnt/a', isConfirmed: true }, 'overlaps the drive /mnt/a'],
+  [{ realPath: '/mnt/a/new' }, 'overlaps the drive /mnt/a'],
   [{ otherEntries: ['.minio.sys'] }, 'other data (.minio.sys)'],
   [{ nodeDirectories: ['z_7400'], isConfirmed: true }, 'other data (z_7400)'],
   [WITH_DATA, 'dht drive online'],
