@@ -41,7 +41,8 @@ const SUBRESOURCES = toSet(
 );
 const MAX_PARAMETERS = 40;
 /** A client that encodes a presigned URL twice, or drops its "?", moves the credentials into a path or a value. */
-const MISPLACED_CREDENTIALS = /(signature|credential|security-token|customer-key|AWSAccessKeyId)(?:=|%(?:25)*3d).*/is;
+const MISPLACED_CREDENTIALS =
+  /(signature|credential|security-token|IdentityToken|LDAPPassword|customer-key|AWSAccessKeyId)(?:=|%(?:25)*3d).*/is;
 const UNSAFE_CHARACTERS = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 /** A failed condition of a POST policy quotes its value, which can be a session token or an SSE-C key. */
 const POLICY_CONDITION = /\[(?:"[\w-]{1,20}", "(\$[\w-]{1,64})")?.*/s;
