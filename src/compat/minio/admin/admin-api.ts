@@ -20,7 +20,7 @@ import { collectDocument } from '../../../api/http/signed-body.ts';
 import type { AccessRule } from '../../../common/operations/operation.ts';
 import type { User } from '../../../iam/access/principal.ts';
 import { ADMIN_KEY, type AdminCall, type AdminServices } from './admin-call.ts';
-import { AdminError, createNotImplementedError, toErrorResponse } from './admin-error.ts';
+import { AdminError, createNotImplementedError, toErrorResponse, toInfoError } from './admin-error.ts';
 import { BodyCipher, type BodyCipherDeps } from './body-cipher.ts';
 import { GROUP_CALLS } from './group-calls.ts';
 import { implementIamImport } from './iam-import-route.ts';
@@ -95,7 +95,7 @@ class CallDispatcher {
       if (version !== API_VERSION) throw new AdminError('XMinioAdminVersionMismatch', 'Use admin API version 3.');
       await this.#run(call, caller, context);
     } catch (error) {
-      sendCallError(context, error, name);
+      sendCallError(context, name === 'info' ? toInfoError(error) : error, name);
     }
   }
 

@@ -10,6 +10,7 @@ const STATUS = {
   NotImplemented: 501,
   XMinioAdminGroupNotEmpty: 400,
   XMinioAdminInvalidArgument: 400,
+  XMinioAdminNoQuorum: 424,
   XMinioAdminNoSuchGroup: 404,
   XMinioAdminNoSuchPolicy: 404,
   XMinioAdminNoSuchUser: 404,
@@ -38,6 +39,12 @@ export function createNotImplementedError(name: string, query = ''): AdminError 
   const call = JSON.stringify(name.slice(0, MAX_ECHOED_LENGTH));
   const advice = findAdvice(`${name}?${query}`);
   return new AdminError('NotImplemented', `This server is dht, where the call ${call} is not implemented. ${advice}`);
+}
+
+/** `mc admin info` would retry status 503 in silence, just when the operator needs a diagnosis. */
+export function toInfoError(error: unknown): unknown {
+  if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_NO_QUORUM') return error;
+  return new AdminError('XMinioAdminNoQuorum', 'The cluster has no quorum. Run "dht status" on one of its hosts.');
 }
 
 export interface ErrorResponse {

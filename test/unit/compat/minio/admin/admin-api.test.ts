@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globa
 import { createRootStandIn, NO_PERMISSIONS, ROOT_STAND_IN } from '../../../../../src/compat/minio/admin/accounts.ts';
 import { CALLS } from '../../../../../src/compat/minio/admin/admin-api.ts';
 import { SERVICE_CALLS } from '../../../../../src/compat/minio/admin/service-calls.ts';
+import { DhtError } from '../../../../../src/common/domain/error-catalog.ts';
 import { SYSTEM_PREFIX } from '../../../../../src/common/domain/partition.ts';
 import { KEY_PREFIX } from '../../../../../src/documents/reserved-names.ts';
 import type { Credential } from '../../../../../src/iam/identity/identities.ts';
@@ -51,6 +52,11 @@ function addAccount(fields: object = {}) {
 async function tryObject(credential: Credential, method = 'GET'): Promise<number> {
   return (await api.gateway.send(method, '/photos/a', { credential })).status;
 }
+
+test('without a quorum, mc admin info gets a status that it does not retry', async () => {
+  jest.spyOn(api.identities, 'findKey').mockRejectedValue(new DhtError('DHT_ERR_NO_QUORUM', 'No quorum.'));
+  expect((await api.call('GET info')).status).toBe(424);
+});
 
 describe('authorization', () => {
   test.each([
