@@ -33,8 +33,8 @@ export function adviseOnStoppedDrives(context: AdviceContext, stopped: readonly 
 /** Gives up the members' data, so it is safe only while the other members have all of it. */
 export function adviseOnReplacement(context: AdviceContext, stopped: readonly string[], canLeave: boolean): string {
   const { names, deployment } = context;
-  // The supervisor's reason already names the next command for an offline drive.
-  const failed = stopped.filter((member) => names.locate(member).fault?.state !== 'offline');
+  // The supervisor's reason already names the next command for an offline drive, and a starting one may be new.
+  const failed = stopped.filter((member) => (names.locate(member).fault?.state ?? 'down') === 'down');
   if (failed.length === 0) return '';
   const supervised = listSupervised(context, stopped).filter((member) => failed.includes(member));
   const [member = ''] = supervised;

@@ -534,7 +534,11 @@ function lacksShards({ bodies }: MemberReport): boolean {
 
 function describeOutage({ layout, reports, isUp, names }: Cluster): string {
   const absent = layout.members.filter(({ nodeId }) => !isUp(nodeId));
-  const state = absent.some(({ nodeId }) => reports.has(nodeId)) ? 'down or starting' : 'down';
+  const running = listNames(layout, isUp);
+  // The list of drives already shows a replacement as online.
+  const isReplaced = names.hasMultiDriveHost && absent.every(({ name }) => running.includes(name));
+  const downState = absent.some(({ nodeId }) => reports.has(nodeId)) ? 'down or starting' : 'down';
+  const state = isReplaced ? 'being replaced' : downState;
   // A member and its replacement share a name, and count as one node.
   const countNames = (members: readonly LayoutMember[]): number => new Set(members.map(({ name }) => name)).size;
   const count = countNames(absent);

@@ -76,7 +76,8 @@ export function withClusterCount(repair: RepairView, underReplicatedObjects: num
 function formatSummary(objects: number, peersLeft: number, oldestSeconds: number | null): string {
   const parts: string[] = [];
   if (objects > 0) parts.push(`${objects} objects are under-replicated`);
-  if (peersLeft > 0) parts.push(`anti-entropy with ${peersLeft} peers is pending after an outage`);
+  if (peersLeft > 0)
+    parts.push(`anti-entropy with ${peersLeft} ${peersLeft === 1 ? 'peer' : 'peers'} is pending after an outage`);
   if (parts.length === 0) return 'No objects are under-replicated.';
   const age = oldestSeconds === null ? '' : `; the oldest repair has been pending for ${Math.round(oldestSeconds)} s`;
   return `Repair in progress: ${parts.join(', ')}${age}.`;

@@ -215,7 +215,7 @@ function examineDrive(
   const suspicion = isPresent ? null : suspectMountPoint(drive, expectsDataDrive, record);
   const command = `touch ${drive.volume?.directory ?? drive.directory}/${CONFIRMATION_FILE}`;
   if (suspicion !== null) {
-    const advice = `Mount the drive. If this is a new drive, run: ${command}`;
+    const advice = `Mount the drive. If this is a new drive, use "dht drive replace", or run: ${command}`;
     return { kind: 'unknown', reason: `the directory holds no data, ${suspicion}. ${advice}` };
   }
   if (drive.volume?.isDecommissioned === true) {

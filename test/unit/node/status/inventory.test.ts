@@ -1,6 +1,7 @@
 /** Tests how the status, its advice and MinIO's gauges describe three hosts with two drives each. */
 import { describe, expect, test } from '@jest/globals';
 import type { DeploymentStyle } from '../../../../src/common/domain/deployment-style.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { findGaugeGroups, formatGauges } from '../../../../src/compat/minio/minio-gauges.ts';
 import type { RingView } from '../../../../src/node/status/node-service.ts';
 import { indexReports } from '../../../../src/node/status/report-collector.ts';
@@ -22,22 +23,23 @@ interface Situation {
   readonly faults?: readonly DriveFault[];
   readonly deployment?: DeploymentStyle;
   readonly getPath?: (member: string) => string;
+  readonly layout?: Layout;
 }
 
-function getStatus({ down = [], faults = [], deployment = SERVER, getPath }: Situation): RingView {
+function getStatus({ down = [], faults = [], deployment = SERVER, getPath, layout = LAYOUT }: Situation): RingView {
   const details = { objects: 0, degradedObjects: 0, overdueHints: 0, rebuildShare: 0, rebuild: null };
-  const running = LAYOUT.members.filter(({ name }) => !down.includes(name));
+  const running = layout.members.filter(({ name, state }) => !down.includes(name) || state === 'joining');
   const reports = indexReports(
     running.map(({ nodeId, name }) =>
       buildMemberReport(nodeId, { details: { ...details, faults: name === 'b:1' ? faults : [] } }),
     ),
   );
-  const drives = LAYOUT.members.map(({ nodeId, name, machine: host }) => {
+  const drives = layout.members.map(({ nodeId, name, machine: host }) => {
     const path = getPath?.(name) ?? `/d${name.slice(-1)}`;
     return [nodeId, { host, path, totalBytes: 1_000, directoryCount: 1 }] as const;
   });
   return buildRingReport({
-    ...{ layout: LAYOUT, reports, deployment, drives: new Map(drives), self: toHashedNodeId('a:1'), keyBits: 16 },
+    ...{ layout, reports, deployment, drives: new Map(drives), self: toHashedNodeId('a:1'), keyBits: 16 },
     ...{ maintenanceReason: null, hasSecretMismatch: false, expectsPeers: true, storageProblem: null },
     ...{ down: new Map(), fork: null, overload: { full: new Set(), slow: new Set() } },
     liveness: (nodeId) => (reports.has(nodeId) ? 'alive' : 'down'),
@@ -80,6 +82,24 @@ describe('the advice', () => {
     const status = getStatus({ down: ['b:2'], faults: [{ ...UNMOUNTED, state: 'offline' }] });
     expect(status.hosts[1]?.drives[1]?.state).toBe('offline');
     expect(status.causes[0]?.nextStep).toBe('b:/d2: not mounted.');
+  });
+
+  test('does not replace a drive whose node is starting', () => {
+    const faults = [{ ...UNMOUNTED, reason: 'the node is starting', state: 'starting' as const }];
+    expect(getAdvice({ down: ['b:2'], faults })).toBe('b:/d2: the node is starting.');
+  });
+
+  test('does not call a drive down while its replacement runs', () => {
+    const members = LAYOUT.members.flatMap((member) =>
+      member.name === 'b:2'
+        ? [
+            { ...member, state: 'lost' as const },
+            { ...member, nodeId: toHashedNodeId('new'), state: 'joining' as const },
+          ]
+        : [member],
+    );
+    const { safety } = getStatus({ down: ['b:2'], layout: { ...LAYOUT, phase: 'moving', members } });
+    expect(safety).toContain('1 of 6 drives is being replaced (b:/d2).');
   });
 
   test('gives up no drive while data is unavailable', () => {
