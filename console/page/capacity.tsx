@@ -2,8 +2,9 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { GetCapacity } from '../../src/common/operations/cluster.ts';
-import type { CapacityView } from '../../src/node/status/node-service.ts';
+import type { CapacityView, RingView } from '../../src/node/status/node-service.ts';
 import { api } from './api.ts';
+import { getDriveName } from './drives.tsx';
 import { formatBytes, formatCount, formatDate, formatDuration } from './formats.ts';
 import { ErrorMessage, useRequest } from './widgets.tsx';
 
@@ -13,7 +14,7 @@ const DAY_MS = 24 * 3600_000;
 const YEAR_SECONDS = 365 * 24 * 3600;
 const TIME_RANGES = { '1 day': DAY_MS, '30 days': 30 * DAY_MS, '1 year': 365 * DAY_MS } as const;
 
-export function Capacity(): JSX.Element {
+export function Capacity({ ring }: { readonly ring: RingView }): JSX.Element {
   const { value, error, reload } = useRequest(() => api.call(GetCapacity), []);
   useEffect(() => {
     const timer = setInterval(reload, POLL_INTERVAL_MS);
@@ -23,12 +24,12 @@ export function Capacity(): JSX.Element {
     <section class="card" aria-labelledby="capacity">
       <h2 id="capacity">Capacity</h2>
       <ErrorMessage text={error} />
-      {value !== null && <Usage {...value} />}
+      {value !== null && <Usage {...value} ring={ring} />}
     </section>
   );
 }
 
-function Usage({ members, history, firstFull }: CapacityView): JSX.Element {
+function Usage({ members, history, firstFull, ring }: CapacityView & { readonly ring: RingView }): JSX.Element {
   const volumes = members.flatMap(({ name, capacity }) => (capacity === null ? [] : [{ name, ...capacity }]));
   const getUsedFraction = ({ totalBytes, freeBytes }: (typeof volumes)[number]): number =>
     1 - freeBytes / (totalBytes || 1);
@@ -41,12 +42,12 @@ function Usage({ members, history, firstFull }: CapacityView): JSX.Element {
           <meter aria-label="Usage of the fullest disk" high={0.85} value={getUsedFraction(fullest)} />
           <p>
             {formatBytes(fullest.freeBytes)} of {formatBytes(fullest.totalBytes)} free on the fullest disk (
-            {fullest.name}).
+            {getDriveName(ring, fullest.name)}).
           </p>
         </>
       )}
       <History points={history} />
-      <p>{formatForecast(firstFull)}</p>
+      <p>{formatForecast(firstFull && { ...firstFull, name: getDriveName(ring, firstFull.name) })}</p>
       {unreachableCount > 0 && <p class="muted">Excludes {formatCount(unreachableCount, 'unreachable node')}.</p>}
     </>
   );

@@ -9,7 +9,7 @@ import { GetCluster, GetNode, StreamEvents } from '../../src/common/operations/c
 import { api, PORT_PREFIXES, formatError } from './api.ts';
 import { formatBytes, formatCount, formatPercent, formatDuration } from './formats.ts';
 import { Capacity } from './capacity.tsx';
-import { Hosts } from './drives.tsx';
+import { getDriveName, Hosts } from './drives.tsx';
 import { AddNode, ChangeCode, RebalanceProgress, RemoveNode } from './topology-changes.tsx';
 import { RingDiagram, getNodeStatus } from './ring-diagram.tsx';
 import { ErrorMessage } from './widgets.tsx';
@@ -99,11 +99,11 @@ export function Cluster({
             <Hosts ring={ring} isAdmin={isAdmin} onRemove={isOperator ? setNodeToRemove : null} />
           )}
         </section>
-        <Capacity />
+        <Capacity ring={ring} />
         <ToleranceStatus tolerance={ring.tolerance} />
         {ring.coding !== undefined && <CodingStatus coding={ring.coding} />}
         <RepairStatus ring={ring} />
-        <Events events={events} />
+        <Events events={events} ring={ring} />
       </div>
       {dialog === 'add' && <AddNode onClose={() => setDialog(null)} />}
       {dialog === 'code' && <ChangeCode ring={ring} onClose={() => setDialog(null)} />}
@@ -262,15 +262,20 @@ function Figures({ rows }: { readonly rows: FigureRows }): JSX.Element {
   );
 }
 
-function Events({ events }: { readonly events: readonly RingEvent[] }): JSX.Element {
+function Events({ events, ring }: { readonly events: readonly RingEvent[]; readonly ring: RingView }): JSX.Element {
+  const formatDrive = (member: string | null): string => {
+    const name = member === null ? null : getDriveName(ring, member);
+    return name === member ? '' : ` (${name ?? ''})`;
+  };
   return (
     <section class="card" aria-labelledby="events">
       <h2 id="events">Events</h2>
       {events.length === 0 && <p class="muted">No events since this node started.</p>}
       <ol class="events" tabIndex={0} aria-label="Events, newest first">
-        {events.map(({ id, at, message }) => (
+        {events.map(({ id, at, member, message }) => (
           <li key={id}>
             <time dateTime={at}>{new Date(at).toLocaleTimeString()}</time> {message}
+            <span class="muted">{formatDrive(member)}</span>
           </li>
         ))}
       </ol>

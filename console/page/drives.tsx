@@ -34,6 +34,11 @@ function getStyle({ state }: DriveJson): 'up' | 'new' | 'warn' | 'bad' {
   return ['down', 'unresponsive', 'corrupt', 'full'].includes(state) ? 'bad' : 'warn';
 }
 
+/** Returns the HOST:/path of a member, or its own name if no drive has it. */
+export function getDriveName({ hosts }: RingView, member: string): string {
+  return hosts.flatMap(({ drives }) => drives).find((drive) => drive.member === member)?.name ?? member;
+}
+
 const formatState = (state: DriveJson['state']): string => state.replace('-', ' ');
 const needsAttention = ({ drives }: HostJson): boolean => drives.some(({ state }) => state !== 'ok');
 
@@ -145,7 +150,9 @@ function DriveRow({
         <span class={`state ${getStyle(drive)}`}>{formatState(state)}</span>
         {reason !== null && <small class="sentence">{reason}</small>}
         {/* `trouble` is the API's field name for the description of a down member. */}
-        {typeof member?.trouble === 'string' && !drive.isOnline && <small class="sentence">{member.trouble}</small>}
+        {typeof member?.trouble === 'string' && !drive.isOnline && state !== 'starting' && (
+          <small class="sentence">{member.trouble}</small>
+        )}
         {rebuild !== null && <RebuildProgress name={name} {...rebuild} />}
       </td>
       <td>
@@ -182,7 +189,7 @@ function RowButton(props: {
   );
 }
 
-function RebuildProgress({
+export function RebuildProgress({
   name,
   progress,
   bytesLeft,

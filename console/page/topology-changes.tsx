@@ -16,6 +16,7 @@ import {
 } from '../../src/common/operations/cluster.ts';
 import type { CapacityView, MemberView, RingView } from '../../src/node/status/node-service.ts';
 import { api } from './api.ts';
+import { getDriveName, RebuildProgress } from './drives.tsx';
 import { formatBytes, formatCount, formatDuration } from './formats.ts';
 import { showToast } from './toast.tsx';
 import { ActionForm, CopyField, Dialog, Field, getFormValue, ErrorMessage, useRequest } from './widgets.tsx';
@@ -245,13 +246,11 @@ const STATE_LABELS: Readonly<Record<MemberView['state'], string>> = {
 const MAX_NAMED_CHANGES = 3;
 
 /** A member and its replacement have the same name, and are one change. */
-function listChanges({ members, hosts }: RingView): readonly string[] {
-  const driveNames = new Map(hosts.flatMap(({ drives }) => drives.map(({ member, name }) => [member, name] as const)));
-  const changing = members.filter(({ state }) => state !== 'member');
+function listChanges(ring: RingView): readonly string[] {
+  const changing = ring.members.filter(({ state }) => state !== 'member');
   return Array.from(
     Map.groupBy(changing, ({ name }) => name),
-    ([name, [first, second]]) =>
-      `${driveNames.get(name) ?? name} ${STATE_LABELS[first && !second ? first.state : 'lost']}`,
+    ([name, [first, second]]) => `${getDriveName(ring, name)} ${STATE_LABELS[first && !second ? first.state : 'lost']}`,
   );
 }
 
@@ -275,6 +274,12 @@ export function RebalanceProgress({ ring }: { readonly ring: RingView }): JSX.El
   }, [isRebalancing, ring.epoch]);
   if (!isRebalancing) return null;
   const changes = listChanges(ring);
+  // Most of the ranges that all members count have nothing to copy, so they overstate the progress of a replacement.
+  const replaced = ring.members.find(
+    ({ name, state }) =>
+      state === 'joining' && ring.members.some((other) => other.name === name && other.state !== state),
+  );
+  const rebuilding = ring.hosts.flatMap(({ drives }) => drives).find(({ member }) => member === replaced?.name);
   return (
     <section class="card full-width" aria-labelledby="changes" aria-live="polite">
       <h2 id="changes">
@@ -282,6 +287,18 @@ export function RebalanceProgress({ ring }: { readonly ring: RingView }): JSX.El
           ? `Rebalancing: ${changes.length} drives are joining or leaving`
           : changes.join(', ') || 'Rebalancing'}
       </h2>
+      {rebuilding?.rebuild && changes.length === 1 ? (
+        <RebuildProgress name={rebuilding.name} {...rebuilding.rebuild} />
+      ) : (
+        <RangeProgress remaining={remaining} />
+      )}
+    </section>
+  );
+}
+
+function RangeProgress({ remaining }: { readonly remaining: RemainingWork }): JSX.Element {
+  return (
+    <>
       <progress
         aria-label="Rebalance progress"
         max={remaining.totalRanges || 1}
@@ -293,7 +310,7 @@ export function RebalanceProgress({ ring }: { readonly ring: RingView }): JSX.El
           : `Remaining: ${formatCount(remaining.ranges, 'token range')}` +
             (remaining.bytes === 0 ? '.' : `, about ${formatBytes(remaining.bytes)}.`)}
       </p>
-    </section>
+    </>
   );
 }
 

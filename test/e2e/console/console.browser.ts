@@ -8,6 +8,7 @@ import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Page } from 'playwright-core';
 import type { DriveJson, HostJson } from '../../../src/common/domain/api-types.ts';
+import type { RingView } from '../../../src/node/status/node-service.ts';
 import type { CapacityView } from '../../../src/node/status/node-service.ts';
 import {
   findA11yViolations,
@@ -379,6 +380,26 @@ describeWithBrowser('console', () => {
     await page.getByText('One failed disk plus one bad sector loses an object.').waitFor();
     expect(await page.getByRole('checkbox', { name: 'loss of only 1 node' }).getAttribute('required')).not.toBeNull();
     expect(await findA11yViolations(page)).toEqual([]);
+    await page.context().close();
+  });
+
+  test("shows a drive's own progress while it is being replaced", async () => {
+    const page = await fixture.openSignedIn();
+    await page.route('**/v1/ring', async (route) => {
+      const response = await route.fetch();
+      const ring = (await response.json()) as RingView;
+      const members = ring.members.slice(0, 1).flatMap((member) => [
+        { ...member, state: 'lost' },
+        { ...member, nodeId: 'new', state: 'joining' },
+      ]);
+      const rebuild = { progress: 0.25, bytesLeft: 2 ** 30, estimatedSeconds: null };
+      const hosts = ring.hosts.map((host) => ({ ...host, drives: host.drives.map((it) => ({ ...it, rebuild })) }));
+      await route.fulfill({ response, json: { ...ring, phase: 'moving', members, hosts } });
+    });
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    const card = page.getByRole('region', { name: 'is being replaced' });
+    expect(await card.textContent()).toMatch(/25\s%, 1\.0\sGiB left/);
+    await page.unrouteAll({ behavior: 'ignoreErrors' });
     await page.context().close();
   });
 
