@@ -163,6 +163,7 @@ describeIfHelm('rendering', () => {
   test.each([
     ...['none', '1+1', '2+0', '2+3', '13+4'].map((code) => [`cluster.code=${code}`, `must be ${CODE_SYNTAX}`]),
     ['cluster.code=4+2', 'needs at least 6 nodes'],
+    ['cluster.replicationFactor=10', 'at most 9 without cluster.code'],
     ['cluster.code=2+1,cluster.replicationFactor=5', 'remove cluster.replicationFactor'],
     ['cluster.code=2+2,replicaCount=4,podDisruptionBudget.maxUnavailable=2', 'only 1 may be down'],
     ['cluster.code=2+1,podDisruptionBudget.maxUnavailable=34%', 'allows 2 evictions'],
