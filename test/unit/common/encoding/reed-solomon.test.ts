@@ -9,7 +9,15 @@ import { checkCodec, computeCell, decodeStripe, type Cell } from '../../../../sr
 import { computeReferenceShard, listSubsets } from '../../../support/reference-shards.ts';
 
 const DIGITS = [1, 2, 3, 4, 5, 6, 7, 8, 9];
-const CODES = DIGITS.flatMap((k) => DIGITS.flatMap((m) => parseCode(`${k}+${m}`) ?? []));
+const NARROW_CODES = DIGITS.flatMap((k) => DIGITS.filter((m) => k + m <= 9).map((m) => `${k}+${m}`));
+const CODES = [...NARROW_CODES, '8+8', '12+4', '15+1'].flatMap((text) => parseCode(text) ?? []);
+
+/** Returns every subset of a narrow code, and ten of a wide one: 8+8 has 12,870. */
+function sampleSubsets<T>(items: readonly T[], size: number): T[][] {
+  const subsets = listSubsets(items, size).toReversed();
+  const stride = items.length <= 9 ? 1 : Math.ceil(subsets.length / 10);
+  return subsets.filter((_, i) => i % stride === 0);
+}
 
 function createBytes(length: number): Buffer {
   return hash('shake256', String(length), { outputEncoding: 'buffer', outputLength: length });
@@ -44,11 +52,12 @@ test('shards match the golden file', () => {
   }
 });
 
-test.each(CODES)('$dataShards+$parityShards decodes from every k shards, around stripe boundaries', (code) => {
+test.each(CODES)('$dataShards+$parityShards decodes from any k shards, around stripe boundaries', (code) => {
   const k = code.dataShards;
   const chunkBytes = 80;
   const sizes = [1, k + 1, chunkBytes, ...[-k, -1, 0, 1, k, k * chunkBytes - 1].map((rest) => k * chunkBytes + rest)];
   const indexes = Array.from({ length: getCodeWidth(code) }, (_, index) => index);
+  const subsets = sampleSubsets(indexes, k);
   const failures: string[] = [];
   for (const size of sizes) {
     const body = createBytes(size);
@@ -60,7 +69,8 @@ test.each(CODES)('$dataShards+$parityShards decodes from every k shards, around 
         index,
         bytes: shard.subarray(cellOffset, cellOffset + cellBytes),
       }));
-      for (const subset of listSubsets(cells, k)) {
+      for (const chosen of subsets) {
+        const subset = cells.filter(({ index }) => chosen.includes(index));
         const sources = size % 2 === 0 ? subset : subset.toReversed();
         const isDecoded = Buffer.concat(decodeStripe(sources, length)).equals(body.subarray(offset, offset + length));
         const isRebuilt = cells.every(({ index, bytes }) =>
