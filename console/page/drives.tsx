@@ -281,7 +281,9 @@ async function runAction(action: Action, drive: string, force: boolean): Promise
   for (let polls = 0; result.state !== 'offline'; polls++) {
     if (polls === MAX_POLLS)
       throw new Error(`A process is still blocked on the drive after ${formatCount(polls, 'second')}. Try again.`);
-    await new Promise((resolve) => void setTimeout(resolve, POLL_INTERVAL_MS));
+    await new Promise((resolve) => {
+      setTimeout(resolve, POLL_INTERVAL_MS);
+    });
     result = await api.call(TakeDriveOffline, { body: { drive } }).catch((error: unknown) => {
       // The node that was serving this console may be the one that stops.
       if (error instanceof ApiError && (error.status === 0 || error.status >= 500)) return result;

@@ -13,7 +13,8 @@ import {
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const PUBLISHED_FILES = [
   '{Dockerfile,package.json,*.md,*.yaml}',
-  '{.github,bin,charts,console,docs,k8s,loadtest,packaging,scripts,src}/**/*.{css,env,html,js,json,md,mjs,service,sh,tpl,ts,tsx,txt,yaml,yml}',
+  '{.github,bin,charts,console,docs,k8s,loadtest,packaging,scripts,src}/**/' +
+    '*.{css,env,html,js,json,md,mjs,service,sh,tpl,ts,tsx,txt,yaml,yml}',
 ];
 const FOREIGN_ACCOUNT =
   /(?:(?:github|githubusercontent|gitlab)\.com|(?:ghcr|docker|quay)\.io)[/:]dht\/|\bdht\.github\.io/i;

@@ -45,7 +45,8 @@ export function createDeploymentPlatform(
 
 /** Every host of `dht server` lists all drives, so a new host is a new pool. Its drive is named like this one. */
 function planNextPool({ dataDir, httpPort, tlsCertFile }: HostingSettings, host: string, port: number): NextNode {
-  const url = `${tlsCertFile === null ? 'http' : 'https'}://${formatAddress({ host, port: httpPort })}${dirname(dataDir)}`;
+  const scheme = tlsCertFile === null ? 'http' : 'https';
+  const url = `${scheme}://${formatAddress({ host, port: httpPort })}${dirname(dataDir)}`;
   const command = formatShellCommand(['dht', 'server', 'CURRENT_ARGUMENTS', url]);
   return { name: formatAddress({ host, port }), command, isElsewhere: true };
 }

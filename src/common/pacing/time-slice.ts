@@ -47,7 +47,9 @@ export async function runInSlices<T>(clock: Clock, steps: Steps<T>): Promise<T> 
   for (;;) {
     const result = runSlice(steps);
     if (result !== null) return result.value;
-    await new Promise<void>((resolve) => clock.after(0, resolve));
+    await new Promise<void>((resolve) => {
+      clock.after(0, resolve);
+    });
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * Serves dht's metrics and MinIO's main gauges at the paths that Prometheus scrapes from MinIO. No other route accepts a
- * Prometheus token.
+ * Serves dht's metrics and MinIO's main gauges at the paths that Prometheus scrapes from MinIO. No other route accepts
+ * a Prometheus token.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { createMetricsApp, implementMetrics, type MetricsSource } from '../../api/admin/metrics-app.ts';

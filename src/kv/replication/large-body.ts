@@ -281,7 +281,7 @@ async function readSmallBody(
   const { body, dataShards } = fetcher;
   const view = context.views.current();
   const dataIndexes = [...Array(dataShards).keys()];
-  // Decoding a small cell costs less than fetching one from another node, so the local shard is used even if it is parity.
+  // Decoding a small cell costs less than fetching one, so the local shard is used even if it is parity.
   const ownIndex = (view && findReplicasOfName(view.layout, name).slots?.get(view.self)) ?? 0;
   const wanted = ownIndex < dataShards ? dataIndexes : dataIndexes.with(-1, ownIndex);
   const { cells } = await fetcher.fetch({ wanted, offset: 0, length: getShardSize(body.size, dataShards), timeoutMs });

@@ -175,7 +175,8 @@ function describeRisks(current: Contents, code: ErasureCode): readonly string[] 
   );
   if (width > layout.replicas)
     risks.push(
-      `Objects below ${MIN_CODED_BODY_BYTES / 1024} KiB and the index get ${width} copies instead of ${layout.replicas}.`,
+      `Objects below ${MIN_CODED_BODY_BYTES / 1024} KiB and the index ` +
+        `get ${width} copies instead of ${layout.replicas}.`,
     );
   const finalBytes = width * (copiedBytes + sum(fileBodies.map(({ bytes }) => bytes)) / dataShards);
   if (before.dataShards === 1 && finalBytes > layout.replicas * getReplicaBytes(current))

@@ -247,7 +247,8 @@ function checkWritability({ layout, reports, isUp, tolerance, names }: Cluster):
     health: 'unavailable',
     nodes,
     summary:
-      `Writes to ${count} of ${ranges.length} token ranges fail because ${formatSubject(names, nodes, 'is', 'are')} full.` +
+      `Writes to ${count} of ${ranges.length} token ranges fail because ` +
+      `${formatSubject(names, nodes, 'is', 'are')} full.` +
       (tolerance.isAvailable ? ' Reads and deletes still work.' : ''),
     nextStep: 'Free space on the full nodes, or delete objects.',
   };
@@ -314,7 +315,8 @@ function checkDownMembers(cluster: Cluster): HealthCause | null {
     nodes,
     summary: `${describeOutage(cluster)}. ${subject} is available with ${formatLiveReplicas(cluster)}.`,
     nextStep: isBeingRemoved
-      ? `Wait until the data of ${cluster.names.format(nodes)} has been ${coding === null ? 're-replicated' : 'rebuilt'}.`
+      ? `Wait until the data of ${cluster.names.format(nodes)} has been ` +
+        (coding === null ? 're-replicated.' : 'rebuilt.')
       : adviseOnDownNodes(cluster, isAnyLost ? KEEP_DISKS : replacement),
   };
 }
@@ -371,7 +373,8 @@ function checkLinks({ layout, reports, isUp, dataShards, names }: Cluster): Heal
     health: 'degraded',
     nodes,
     summary:
-      `Some running nodes cannot reach each other: ${names.format([source.name])} cannot reach ${names.format(peers)}.` +
+      `Some running nodes cannot reach each other: ` +
+      `${names.format([source.name])} cannot reach ${names.format(peers)}.` +
       (isCutOff ? ` Requests sent to ${names.format([source.name])} may fail with 503.` : ''),
     nextStep: `If this persists, check the network, firewalls and DNS between ${formatNames(nodes)}.`,
   };
@@ -383,8 +386,12 @@ function checkKeyring(cluster: Cluster): HealthCause | null {
     'keyring-unreadable',
     ({ hasKeyringFailure }) => hasKeyringFailure,
     (nodes) => ({
-      summary: `${cluster.names.format(nodes)} cannot unwrap the keyring, which access keys and encrypted objects require.`,
-      nextStep: `Restart ${formatNames([...new Set(nodes.map((it) => cluster.names.locate(it).host))])} with the cluster's secret.`,
+      summary:
+        `${cluster.names.format(nodes)} cannot unwrap the keyring, ` +
+        'which access keys and encrypted objects require.',
+      nextStep:
+        `Restart ${formatNames([...new Set(nodes.map((it) => cluster.names.locate(it).host))])} ` +
+        "with the cluster's secret.",
     }),
   );
 }
@@ -470,7 +477,8 @@ function checkLostRepairs(cluster: Cluster): HealthCause | null {
       summary:
         `${cluster.names.format(nodes)} restarted or dropped repairs during the rebalance, ` +
         `so ${recipients} may lack new shards.`,
-      nextStep: `Wait for the rebalance to finish.${drives.outages === 0 ? ' Do not stop another node until then.' : ''}`,
+      nextStep:
+        'Wait for the rebalance to finish.' + (drives.outages === 0 ? ' Do not stop another node until then.' : ''),
     }),
   );
 }

@@ -60,7 +60,7 @@ export function changesCode(option: string | undefined, seed: number): boolean {
   return option === 'random' && seed % 3 === 0;
 }
 
-/** Whether the run of a seed also codes bodies that could be inline. The pinned seeds are lower, and keep their runs. */
+/** Whether the run of a seed also codes bodies that could be inline. Pinned seeds are lower, and keep their runs. */
 export function codesSmallBodies(seed: number): boolean {
   return seed >= 10_000_000 && seed % 5 !== 0;
 }

@@ -97,7 +97,8 @@ export class ImportReport {
     const allowed =
       capacity === null
         ? 'the destination did not report how many it allows'
-        : `the destination allows about ${format(capacity.freeObjects)} more, and ${format(capacity.totalObjects)} in all`;
+        : `the destination allows about ${format(capacity.freeObjects)} more, ` +
+          `and ${format(capacity.totalObjects)} in all`;
     return [`index memory: the import adds ${format(neededObjects)} objects, counting versions and parts; ${allowed}`];
   }
 

@@ -201,7 +201,9 @@ export class RestoreWorkload {
   }
 
   #createContent(): string {
-    return `w${++this.#labelCount}:${chance(this.#random, this.#isCoded ? 0.6 : 0.1) ? getCodedBodyBytes(this.#sim.seed, this.#labelCount) : 20}`;
+    const label = ++this.#labelCount;
+    const isLarge = chance(this.#random, this.#isCoded ? 0.6 : 0.1);
+    return `w${label}:${isLarge ? getCodedBodyBytes(this.#sim.seed, label) : 20}`;
   }
 
   #createAttributes() {

@@ -166,7 +166,7 @@ describe('the code', () => {
     expect(failures).toEqual([]);
   });
 
-  test("has the capacity of MinIO's erasure sets, unless only a narrower code survives one of three or more hosts", () => {
+  test("has MinIO's capacity, unless only a narrower code survives one of three or more hosts", () => {
     const failures: string[] = [];
     for (let hosts = 2; hosts <= 16; hosts++)
       for (let drives = 2; drives <= 16; drives++) {
