@@ -111,7 +111,7 @@ export function Cluster({
         <RemoveNode
           name={nodeToRemove.name}
           isCurrentNode={nodeToRemove.nodeId === node.nodeId}
-          isDown={nodeToRemove.liveness === 'down'}
+          isDown={nodeToRemove.liveness !== 'alive'}
           onClose={() => setNodeToRemove(null)}
         />
       )}
