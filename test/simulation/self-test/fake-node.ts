@@ -275,7 +275,13 @@ export class FakeCluster {
       contentType: 'text/plain',
       meta: [],
       createdMs: 0,
-      body: { bodyId: opId as string as BodyId, size: body.length, sha256, where: 'inline', chunkCrcs: [] },
+      body: {
+        bodyId: opId as string as BodyId,
+        size: body.length,
+        sha256,
+        where: body.length > MAX_INLINE_BYTES ? 'file' : 'inline',
+        chunkCrcs: [],
+      },
     };
     const isLost = this.#bug === 'lost write' && this.#writes % 10 === 0;
     if (previousResult === undefined && !isLost) {
