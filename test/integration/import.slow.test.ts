@@ -281,7 +281,7 @@ describe('dht import', () => {
   });
 
   test.each([
-    ['warns if the index has no room', 200, [expect.stringContaining('would fill the index of a:1')]],
+    ['warns if the index is too small', 200, [expect.stringContaining('would fill the index of a:1')]],
     ['succeeds if the destination cannot tell', 404, []],
   ])('a dry run %s', async (_title, status, warnings) => {
     await write(source, 'PUT', '/a', 'a');

@@ -42,7 +42,7 @@ test('each entry of a burst is either delivered or counted as dropped', () => {
   expect(pages.reduce((sum, { dropped, entries }) => sum + (dropped ?? 0) + entries.length, 0)).toBe(3000);
 });
 
-test('successes take no room in the page of a watcher of errors', () => {
+test('successes use no space in the page of a watcher of errors', () => {
   const feed = new TraceFeed(new ManualClock());
   const poll = watch(feed, true);
   for (let i = 0; i < 3000; i++) feed.record(createTraceEntry());
