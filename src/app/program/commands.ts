@@ -17,10 +17,11 @@ import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
 import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
 import { NodeLocalPorts } from '../../platform/runtime/node-local-ports.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
-import { readEndpoints } from '../../platform/runtime/process-manager.ts';
+import { detectProcessManager } from '../../platform/runtime/process-manager.ts';
 import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
 import { getProgramCommand } from '../../platform/runtime/program-command.ts';
 import { getBuildInfo, readProgramVersion } from '../../platform/runtime/program-version.ts';
+import { ServerRegistry } from '../../platform/runtime/server-registry.ts';
 import { MAX_ADMIN_CONNECTIONS, ADMIN_DRAIN_MS, HTTP_STALL_THRESHOLDS } from './limits.ts';
 import { describeLocalServer } from './local-server.ts';
 import { createServerFiles } from './server-files.ts';
@@ -39,13 +40,20 @@ export async function runCommand(): Promise<void> {
     terminal.printToStderr(`dht: ${toCommandFailure(error).message}\n`);
     process.exit(EXIT.INTERNAL);
   });
+  const localServer = describeLocalServer(
+    process.env,
+    createServerFiles(),
+    new ServerRegistry(),
+    detectProcessManager(),
+  );
+  const { checkConnection } = localServer;
   process.exitCode = await runCommandLine(
     process.argv.slice(2),
     {
       terminal,
       files: new NodeLocalFiles(),
       input: () => process.stdin,
-      http: new NodeHttpClient({ bytesMax: MAX_RESPONSE_BYTES, usesGetaddrinfo: true }),
+      http: new NodeHttpClient({ bytesMax: MAX_RESPONSE_BYTES, usesGetaddrinfo: true, checkConnection }),
       loadOfflineExport: async () => {
         const { createOfflineExport } = await import('./offline-export.ts');
         const log = createLogger((line) => terminal.printToStderr(line), { level: 'info', format: 'text', fields: {} });
@@ -63,7 +71,7 @@ export async function runCommand(): Promise<void> {
       program: getProgramCommand(),
       version: readProgramVersion(),
       nodeFlags: SETTINGS.flatMap(({ flag }) => (flag === null ? [] : [flag])),
-      localServer: describeLocalServer(process.env, createServerFiles(), readEndpoints()),
+      localServer,
     },
   );
 }

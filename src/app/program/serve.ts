@@ -132,7 +132,7 @@ export async function serve(
   );
   const { gateway } = servers;
   const ports = supervisor?.ports ?? servers.ports;
-  if (supervisor === null) announceServer(settings, ports);
+  if (supervisor === null) announceServer(options.command, settings, ports);
   renewTls = (identity) => {
     gateway.renewTls(identity);
     servers.console?.renewTls(identity);

@@ -41,6 +41,11 @@ export interface LocalServer {
   readonly adminUrl: string | undefined;
   /** Reads MinIO's variables as `dht server` does. @throws DhtError if they are invalid. */
   readonly readRootKey: () => Promise<{ readonly id: string; readonly secret: string } | null>;
+  /**
+   * From now on, connections to these URLs fail unless they reach a local server that runs one of these commands.
+   * Returns false instead if a URL names another machine, or another program has its port.
+   */
+  readonly restrictToServer: (urls: readonly string[], commands: readonly ('node' | 'server')[]) => boolean;
 }
 
 /** Flags that all commands accept. */

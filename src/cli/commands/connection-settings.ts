@@ -2,7 +2,6 @@
  * Resolves endpoints and credentials from flags, environment variables and files. Surrounding whitespace is ignored,
  * because values from Kubernetes Secrets often end with a newline.
  */
-import { isLoopback } from '../../common/domain/node-address.ts';
 import type { AccessKey } from '../../common/s3-client/signing.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
@@ -132,24 +131,17 @@ function findRootKey(context: CommandContext): Setting | null {
   return id === null || secret === null ? null : { value: `${id.value}:${secret.value}`, source: secret.source };
 }
 
-/** These variables configure a server, so their key is never sent to a URL that names another machine. */
+/** These variables configure a server, so their key is sent to nothing else: any local user can bind a free port. */
 async function findLocalRootKey(context: CommandContext, port: TargetPort): Promise<GatewayCredentials | null> {
-  const { flags, options } = context;
-  const { environment, localServer } = options;
-  const urls = [
-    ...(flags.url ?? environment['DHT_URL']?.split(',') ?? []),
-    flags.adminUrl ?? environment['DHT_ADMIN_URL'],
-  ];
-  const isLocal = (url = ''): boolean =>
-    url.trim() === '' || isLoopback(URL.parse(url)?.hostname.replace(/^\[(.*)\]$/, '$1') ?? '');
-  if (!urls.every((url) => isLocal(url))) return null;
+  const { localServer } = context.options;
+  if (localServer === undefined) return null;
   const file = await readSettingFile(context, fromEnvironment(context, 'DHT_ROOT_KEY_FILE'));
-  if (file !== null) return { token: file.value.trim() };
-  // `dht server` does not listen on the default gateway port, so any local user could.
-  const hasGatewayUrl = (flags.url ?? fromEnvironment(context, 'DHT_URL') ?? localServer?.gatewayUrl) !== undefined;
-  if (port === 'gateway' && !hasGatewayUrl) return null;
-  const key = await localServer?.readRootKey();
-  return key ? { token: `${key.id}:${key.secret}` } : null;
+  const minioKey = file === null ? await localServer.readRootKey() : null;
+  const token = minioKey === null ? file?.value.trim() : `${minioKey.id}:${minioKey.secret}`;
+  if (token === undefined) return null;
+  const urls = port === 'admin' ? [resolveAdminUrl(context)] : resolveGatewayUrls(context);
+  // `dht node` ignores MinIO's variables.
+  return localServer.restrictToServer(urls, file === null ? ['server'] : ['node', 'server']) ? { token } : null;
 }
 
 function fromFlag(source: string, value: string | undefined): Setting | null {

@@ -1,3 +1,4 @@
+import type { Socket } from 'node:net';
 import type { Readable } from 'node:stream';
 import type { Agent, buildConnector } from 'undici';
 import {
@@ -10,6 +11,9 @@ import {
 } from '../../common/ports/http-client.ts';
 import { lookupForSocket } from './name-resolver.ts';
 
+/** Returns an error to close a new connection before any request is sent on it. */
+export type ConnectionCheck = (origin: string, peer: Pick<Socket, 'remoteAddress' | 'remotePort'>) => Error | null;
+
 export interface NodeHttpClientOptions {
   /** Size limit for buffered response bodies. */
   readonly bytesMax: number;
@@ -17,6 +21,7 @@ export interface NodeHttpClientOptions {
   readonly connect?: buildConnector.BuildOptions;
   /** Leaves all lookups to getaddrinfo, which follows a workstation's VPN settings. A server must not set this. */
   readonly usesGetaddrinfo?: boolean;
+  readonly checkConnection?: ConnectionCheck;
 }
 
 const MAX_INFORMATIONAL_RESPONSES = 2;
@@ -101,16 +106,22 @@ export class NodeHttpClient implements HttpClient {
   /** Imports undici on first use, so that `dht node` loads it only for bucket replication. */
   async #createAgent(): Promise<Agent> {
     const undici = await import('undici');
-    const { connect, usesGetaddrinfo = false } = this.#options;
+    const { connect, usesGetaddrinfo = false, checkConnection } = this.#options;
     const connector = undici.buildConnector({ ...(!usesGetaddrinfo && { lookup: lookupForSocket }), ...connect });
     return new undici.Agent({
       connect: (target, callback) =>
-        connector(target, (...result) => {
-          const [error, socket] = result;
-          if (error !== null) this.#connectErrors.add(error);
+        connector(target, (connectError, socket) => {
+          const fail = (error: Error): void => {
+            this.#connectErrors.add(error);
+            callback(error, null);
+          };
+          if (connectError !== null) return fail(connectError);
           // Preserve TLS alerts, which undici would otherwise replace with "other side closed".
-          else socket.once('error', (socketError: Error) => socket.destroy(socketError));
-          callback(...result);
+          socket.once('error', (socketError: Error) => socket.destroy(socketError));
+          const rejection = checkConnection?.(`${target.protocol}//${target.host}`, socket) ?? null;
+          if (rejection === null) return callback(null, socket);
+          socket.destroy();
+          fail(rejection);
         }),
     });
   }

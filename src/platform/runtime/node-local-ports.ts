@@ -6,8 +6,7 @@ import * as fs from 'node:fs/promises';
 import type { BusyPort, LocalPorts } from '../../common/ports/local-ports.ts';
 import { checkPortIsFree } from './bind-server.ts';
 import { getErrnoCode } from './error-code.ts';
-
-const TCP_LISTEN_STATE = '0A';
+import { listListeningSockets, listOpenFiles } from './listening-sockets.ts';
 
 export class NodeLocalPorts implements LocalPorts {
   async findBusyPorts(ports: readonly number[]): Promise<readonly BusyPort[]> {
@@ -31,20 +30,13 @@ async function tryBind(port: number): Promise<string | null> {
 }
 
 async function findListeningProcesses(ports: ReadonlySet<number>): Promise<Map<number, BusyPort['listeningProcess']>> {
-  const portsBySocket = new Map<string, number>();
-  for (const table of ['/proc/net/tcp', '/proc/net/tcp6']) {
-    for (const line of (await fs.readFile(table, 'utf8').catch(() => '')).split('\n').slice(1)) {
-      const [, localAddress = '', , state, , , , , , inode = ''] = line.trim().split(/\s+/);
-      const port = Number.parseInt(localAddress.slice(localAddress.indexOf(':') + 1), 16);
-      if (state === TCP_LISTEN_STATE && ports.has(port)) portsBySocket.set(`socket:[${inode}]`, port);
-    }
-  }
+  const sockets = listListeningSockets()?.filter(({ port }) => ports.has(port));
+  const portsBySocket = new Map(sockets?.map(({ id, port }) => [id, port]));
   const processesByPort = new Map<number, BusyPort['listeningProcess']>();
   if (portsBySocket.size === 0) return processesByPort;
   for (const pid of (await fs.readdir('/proc')).filter((name) => /^\d+$/.test(name))) {
-    // The directory is unreadable for other users' processes and for those that have just exited.
-    for (const fd of await fs.readdir(`/proc/${pid}/fd`).catch(() => [])) {
-      const port = portsBySocket.get(await fs.readlink(`/proc/${pid}/fd/${fd}`).catch(() => ''));
+    for (const file of listOpenFiles(pid)) {
+      const port = portsBySocket.get(file);
       if (port === undefined || processesByPort.has(port)) continue;
       const program = (await fs.readFile(`/proc/${pid}/comm`, 'utf8').catch(() => 'unknown process')).trim();
       processesByPort.set(port, { pid: Number(pid), program });

@@ -1,9 +1,7 @@
-/** Detects what runs this host's main process, and lets the commands in its container find its ports. */
-import { existsSync, lstatSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+/** Detects what runs this host's main process. */
+import { readFileSync } from 'node:fs';
 import type { ProcessManager } from '../../common/domain/deployment-style.ts';
 
-/** Private to a container, emptied by its restart, and writable even on a read-only root file system. */
-const ENDPOINTS_FILE = '/dev/shm/dht-endpoints';
 const NAMESPACE_FILE = '/var/run/secrets/kubernetes.io/serviceaccount/namespace';
 const CONTAINER_FILES = ['/.dockerenv', '/run/.containerenv'];
 /** The arguments of a process, which may be a shell with a script such as "mkdir /data/a && minio server /data". */
@@ -35,42 +33,6 @@ export function detectProcessManager(
   if (KUBERNETES_SERVICE_HOST)
     return { kind: 'kubernetes', namespace: variables['POD_NAMESPACE'] ?? read(NAMESPACE_FILE)?.trim() ?? null };
   return container || CONTAINER_FILES.some((path) => read(path) !== null) ? { kind: 'container' } : null;
-}
-
-export interface LocalEndpoints {
-  readonly gatewayUrl: string;
-  readonly adminUrl: string;
-}
-
-/** Does nothing outside a container, or if the file cannot be written. */
-export function publishEndpoints({ gatewayUrl, adminUrl }: LocalEndpoints): void {
-  if (!isContainer(detectProcessManager())) return;
-  try {
-    rmSync(ENDPOINTS_FILE, { force: true });
-    writeFileSync(ENDPOINTS_FILE, `${gatewayUrl} ${adminUrl}`, { flag: 'wx', mode: 0o644 });
-  } catch {
-    // The commands then need --url and --admin-url.
-  }
-}
-
-/**
- * Credentials follow these URLs. So this ignores a file that the owner of the main process did not write, and any file
- * on a host, whose /dev/shm a container may share.
- */
-export function readEndpoints(
-  path = ENDPOINTS_FILE,
-  manager = detectProcessManager(),
-  mainProcess = '/proc/1',
-): LocalEndpoints | null {
-  if (!isContainer(manager)) return null;
-  if (!existsSync(mainProcess) || lstatSync(path, { throwIfNoEntry: false })?.uid !== statSync(mainProcess).uid)
-    return null;
-  const [gatewayUrl, adminUrl] = readOptional(path)?.split(' ') ?? [];
-  return gatewayUrl && adminUrl ? { gatewayUrl, adminUrl } : null;
-}
-
-function isContainer(manager: ProcessManager | null): boolean {
-  return manager?.kind === 'container' || manager?.kind === 'kubernetes';
 }
 
 function readOptional(path: string): string | null {

@@ -125,7 +125,7 @@ export async function supervise(settings: NodeSettings, log: Log, server?: Super
     });
   });
   const ports = { httpPort: gateway.port, adminPort, consolePort: consoleListener?.port ?? 0 };
-  announceServer(settings, ports);
+  announceServer(server === undefined ? 'node' : 'server', settings, ports);
   await supervisor.start(ports);
   if (supervisor.isStopping) return;
   log.info('Supervisor listening', { ...ports, drives: supervisor.listStatuses().length });

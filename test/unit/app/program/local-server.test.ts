@@ -1,13 +1,18 @@
 /** Tests the commands inside a server's container, and the detection of what runs a server. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { chownSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { createServer, type Server } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, test } from '@jest/globals';
+import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { describeLocalServer } from '../../../../src/app/program/local-server.ts';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import type { ProcessManager } from '../../../../src/common/domain/deployment-style.ts';
-import { detectProcessManager, readEndpoints } from '../../../../src/platform/runtime/process-manager.ts';
-import { FakeAdapters, jsonResponse, PROGRAM_OPTIONS } from '../../cli/commands/fake-adapters.ts';
+import { NodeHttpClient } from '../../../../src/platform/runtime/node-http-client.ts';
+import { detectProcessManager } from '../../../../src/platform/runtime/process-manager.ts';
+import { ServerRegistry, type ServerRegistryOptions } from '../../../../src/platform/runtime/server-registry.ts';
+import { FakeAdapters, PROGRAM_OPTIONS } from '../../cli/commands/fake-adapters.ts';
 
 const ROOT = { MINIO_ROOT_USER: 'admin', MINIO_ROOT_PASSWORD: 'password' };
 const FILES = {
@@ -16,17 +21,63 @@ const FILES = {
   read: (path: string) => Promise.resolve(Buffer.from(`from${path}\n`)),
 };
 
-function sendStatus(environment: Record<string, string>, ...flags: string[]) {
-  return send(environment, ['status', ...flags]);
+interface Listener {
+  readonly server: Server;
+  readonly port: number;
+  readonly url: string;
+  /** The Authorization header of each request. */
+  readonly received: (string | undefined)[];
 }
 
-async function send(environment: Record<string, string>, args: string[]) {
+let directory: string;
+let listeners: Listener[];
+
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), 'dht-'));
+  listeners = [];
+});
+
+afterEach(() => {
+  for (const { server } of listeners) server.close().closeAllConnections();
+  rmSync(directory, { recursive: true });
+});
+
+async function listen(host = '127.0.0.1', requestedPort = 0): Promise<Listener> {
+  const received: Listener['received'] = [];
+  const server = createServer((req, res) => {
+    received.push(req.headers.authorization);
+    res.writeHead(404).end();
+  });
+  await once(server.listen(requestedPort, host), 'listening');
+  const { port } = server.address() as AddressInfo;
+  const listener = { server, port, url: `http://127.0.0.1:${port}`, received };
+  listeners.push(listener);
+  return listener;
+}
+
+async function startServer({
+  command = 'server',
+  host,
+  ...options
+}: Partial<ServerRegistryOptions> & { command?: 'node' | 'server'; host?: string } = {}): Promise<Listener> {
+  const listener = await listen(host);
+  new ServerRegistry({ directory, ...options }).publish({ command, gatewayUrl: listener.url, adminUrl: listener.url });
+  return listener;
+}
+
+function describeServer(
+  environment: Record<string, string> = {},
+  options: Partial<ServerRegistryOptions> = {},
+  manager: ProcessManager | null = { kind: 'container' },
+) {
+  return describeLocalServer(environment, FILES, new ServerRegistry({ directory, ...options }), manager);
+}
+
+async function run(environment: Record<string, string>, args: string[], localServer = describeServer(environment)) {
   const adapters = new FakeAdapters();
-  adapters.responses = [jsonResponse(404, {})];
-  const localServer = describeLocalServer(environment, FILES, null);
-  await runCommandLine(args, adapters.createDeps(), { ...PROGRAM_OPTIONS, environment, localServer });
-  const [request] = adapters.requests;
-  return { url: request?.url, authorization: request?.headers['authorization'] };
+  adapters.inputFiles.set('root.key', Buffer.from('root:secret'));
+  const http = new NodeHttpClient({ bytesMax: 1024, checkConnection: localServer.checkConnection });
+  await runCommandLine(args, { ...adapters.createDeps(), http }, { ...PROGRAM_OPTIONS, environment, localServer });
 }
 
 test.each<[Record<string, string>, string]>([
@@ -34,48 +85,101 @@ test.each<[Record<string, string>, string]>([
   [{ ...ROOT, MINIO_ROOT_PASSWORD_FILE: 'key' }, 'Bearer admin:from/run/secrets/key'],
   [{ ...ROOT, MINIO_ROOT_PASSWORD: 'two words' }, `Basic ${btoa('admin:two words')}`],
   [{ ...ROOT, DHT_TOKEN: 'user:secret' }, 'Bearer user:secret'],
-  [{ ...ROOT, DHT_ADMIN_URL: 'http://[::1]:1' }, 'Bearer admin:password'],
-])('with %j, a command sends %s', async (environment, authorization) => {
-  expect(await sendStatus(environment)).toMatchObject({ authorization });
+  [{ DHT_ROOT_KEY_FILE: 'root.key' }, 'Bearer root:secret'],
+])("with %j, a command sends %s to the container's server", async (environment, authorization) => {
+  const { received } = await startServer();
+  await run(environment, ['status']);
+  expect(received).toEqual([authorization]);
 });
 
-test.each<[Record<string, string>, string[]]>([
-  [{}, ['--admin-url', 'http://other:9464']],
-  [{}, ['--url', 'http://localhost.example']],
-  [{ DHT_ADMIN_URL: 'http://other:9464' }, []],
-  [{ DHT_URL: 'http://localhost,http://other' }, []],
-])("the server's root key is withheld with %j %j", async (environment, flags) => {
-  expect(await sendStatus({ ...ROOT, ...environment }, ...flags)).toEqual({ url: expect.any(String) });
+test.each([
+  ['status', '--admin-url', '0.0.0.0'],
+  ['ls', '--url', '127.0.0.1'],
+])('on a host, "%s %s" sends the root key to a server on %s', async (command, flag, host) => {
+  const { port, received } = await startServer({ host });
+  await run(ROOT, [command, flag, `http://localhost:${port}`], describeServer(ROOT, {}, null));
+  expect(received).toEqual(['Bearer admin:password']);
 });
 
-test("the server's root key is withheld from the default gateway port, which any local user can bind", async () => {
-  expect(await send(ROOT, ['ls'])).toEqual({ url: 'http://localhost:8080/v1/objects' });
+test.each<[Record<string, string>, string]>([
+  [ROOT, 'status'],
+  [ROOT, 'ls'],
+  [{ DHT_ROOT_KEY_FILE: 'root.key' }, 'status'],
+])('with %j, "%s" is anonymous to a program that took the port of a stopped server', async (variables, command) => {
+  const { server, port } = await startServer();
+  await once(server.close(), 'close');
+  const { received } = await listen('127.0.0.1', port);
+  await run({ ...variables, DHT_ADMIN_PORT: `${port}`, DHT_HTTP_PORT: `${port}` }, [command]);
+  expect(received).toEqual([undefined]);
 });
 
-test.each([{ DHT_HTTP_PORT: '9000' }, { DHT_URL: 'http://localhost:9000' }])(
-  "the gateway of %j gets the server's root key",
-  async (environment) => {
-    expect(await send({ ...ROOT, ...environment }, ['ls'])).toMatchObject({ authorization: 'Bearer admin:password' });
-  },
+test('a program that takes the port while a command runs receives no request', async () => {
+  const { server, port, url } = await startServer();
+  const { restrictToServer, checkConnection } = describeServer();
+  restrictToServer([url], ['server']);
+  await once(server.close(), 'close');
+  await listen('127.0.0.1', port);
+  const request = { method: 'GET', url, headers: {}, body: null, idleTimeoutMs: 60_000 } as const;
+  await expect(new NodeHttpClient({ bytesMax: 1024, checkConnection }).send(request)).rejects.toMatchObject({
+    message: expect.stringContaining('the root key was not sent'),
+    mayHaveArrived: false,
+  });
+});
+
+test.each([
+  ['127.0.0.1', '127.0.0.2'],
+  ['0.0.0.0', '::1'],
+  ['0.0.0.0', '192.0.2.1'],
+])('a server on %s does not vouch for a connection to %s', async (host, address) => {
+  const { port } = await startServer({ host });
+  expect(new ServerRegistry({ directory }).isServerAt(address, port, ['server'])).toBe(false);
+});
+
+test.each([[['http://other:1']], [['http://localhost.example:1']], [['http://localhost:1', 'http://other:1']]])(
+  'the root key is withheld from %j',
+  (urls) => expect(describeServer().restrictToServer(urls, ['server'])).toBe(false),
 );
 
-test("a command uses the server's admin port", async () => {
-  expect((await sendStatus({ DHT_ADMIN_PORT: '1234' })).url).toBe('http://localhost:1234/v1/ring');
+test("MinIO's root credentials are withheld from dht node", async () => {
+  const { received } = await startServer({ command: 'node' });
+  await run(ROOT, ['status']);
+  expect(received).toEqual([undefined]);
 });
 
-test('a missing file announces no endpoints', () => {
-  expect(readEndpoints('/nonexistent', { kind: 'container' })).toBeNull();
+test("the root key is withheld from another user's server", async () => {
+  const { url, received } = await startServer();
+  await run(ROOT, ['status', '--admin-url', url], describeServer(ROOT, { trustedUids: [] }));
+  expect(received).toEqual([undefined]);
 });
 
-test.each<[ProcessManager | null, object | null]>([
-  [{ kind: 'container' }, { gatewayUrl: 'http://a', adminUrl: 'http://b' }],
-  [null, null],
-])('under the process manager %j, the announced endpoints are %j', (manager, endpoints) => {
-  const directory = mkdtempSync(join(tmpdir(), 'dht-'));
-  writeFileSync(join(directory, 'endpoints'), 'http://a http://b');
-  const found = readEndpoints(join(directory, 'endpoints'), manager, directory);
-  rmSync(directory, { recursive: true });
-  expect(found).toEqual(endpoints);
+// Only root can give a file away.
+if (process.geteuid?.() === 0)
+  test("a record does not vouch for another user's socket", async () => {
+    const { port } = await startServer();
+    for (const name of readdirSync(directory)) chownSync(join(directory, name), 7, 7);
+    expect(new ServerRegistry({ directory, trustedUids: [7] }).hasForeignListener(port, ['server'])).toBe(true);
+  });
+
+test('containers that share /dev/shm each find their own server', async () => {
+  const servers = [await startServer({ namespace: 1, pid: 1 }), await startServer({ namespace: 2, pid: 1 })];
+  expect([1, 2].map((namespace) => describeServer({}, { namespace }).adminUrl)).toEqual(servers.map(({ url }) => url));
+});
+
+test('DHT_ADMIN_PORT selects among the servers of one container', async () => {
+  const servers = [await startServer({ pid: 1 }), await startServer()];
+  const found = servers.map(({ port }) => describeServer({ DHT_ADMIN_PORT: `${port}` }).gatewayUrl);
+  expect(found).toEqual(servers.map(({ url }) => url));
+});
+
+test('a server deletes the records of processes that have exited', async () => {
+  await startServer({ pid: 2 ** 30, namespace: 1 });
+  await startServer({ pid: 1, namespace: 1 });
+  expect(readdirSync(directory)).toEqual(['dht-endpoints-1-1']);
+});
+
+test('on a host, the default URL follows the variables and not the records', async () => {
+  await startServer();
+  expect(describeServer({ DHT_ADMIN_PORT: '1234' }, {}, null).adminUrl).toBe('http://localhost:1234');
 });
 
 test.each<[Record<string, string>, Record<string, string>, object | null]>([
