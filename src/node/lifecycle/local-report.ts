@@ -1,6 +1,7 @@
 /** Builds this node's status report, from which every node derives the cluster's health. Source: protocol#health. */
 import { findReplicasOf, getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { getRangeShare } from '../../cluster/ring/shares.ts';
 import type { FsckResultsJson } from '../../common/domain/api-types.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -176,8 +177,12 @@ export class LocalReporter {
     ]);
     const countsSystem = counted.some(({ from, to }) => isInTokenRange(SYSTEM_POSITION, from, to));
     const lagging = this.#listOverdueHintTargets().filter(isUp);
+    // Until the cleanup is done, the store can also hold incoming and former ranges.
+    const objects = repair.cleanup.isDone
+      ? store.totals().objects
+      : store.countObjects(filterRanges(layout, ({ old }) => old.includes(self)));
     return {
-      objects: Math.max(0, store.totals().objects - systemRecords),
+      objects: Math.max(0, objects - systemRecords),
       degradedObjects:
         counted.length === 0 ? 0 : Math.max(0, store.countObjects(counted) - (countsSystem ? systemRecords : 0)),
       overdueHints: lagging.reduce((sum, nodeId) => sum + repair.hints.countForNode(nodeId), 0),

@@ -49,8 +49,9 @@ export function buildRepairReport({
   const missedWrites = hints
     .nodes()
     .filter(isUp)
-    .reduce((sum, nodeId) => sum + hints.countForNode(nodeId), 0);
-  const underReplicatedObjects = degradedObjects + missedWrites + keys.pendingCount;
+    .map((nodeId) => hints.countForNode(nodeId));
+  // A sum would count an object once for each replica that lacks it.
+  const underReplicatedObjects = Math.max(degradedObjects, ...missedWrites, keys.pendingCount);
   const hintAgeMs = hints.oldestAt === null ? null : Math.max(0, nowMs - hints.oldestAt);
   const ages = [hintAgeMs, keys.oldestAgeMs].filter((age) => age !== null);
   const oldestUnrepairedSeconds = ages.length === 0 ? null : Math.max(...ages) / 1000;

@@ -42,13 +42,11 @@ export function buildRingReport(input: RingReportInput): RingView {
   const isRunning = (nodeId: NodeId): boolean => liveness(nodeId) === 'alive';
   const { unavailableRanges, incomplete, unverifiedRecipients: _, ...figures } = tolerance;
   const { coding } = verdict;
-  const affected =
-    countAffectedObjects(layout, reports, isRunning) ??
-    Math.max(repair.underReplicatedObjects, coding?.degradedObjects ?? 0);
+  const localCount = Math.max(repair.underReplicatedObjects, coding?.degradedObjects ?? 0);
+  const affected = countAffectedObjects(layout, reports, isRunning, localCount);
   // Even a repair that is too recent to be reported delays a removal. So does any member that is down.
   const isAnyDown = layout.members.some(({ nodeId }) => !isRunning(nodeId));
-  const recent = isAnyDown ? 0 : Math.max(repair.underReplicatedObjects, coding?.rebuild.shardsLeft ?? 0);
-  const incompleteObjects = affected > 0 ? affected : recent;
+  const incompleteObjects = affected > 0 || isAnyDown ? affected : localCount;
   const { isRemovable, removal } = assessRemoval(layout, self, isRunning, incompleteObjects, figures.isAvailable);
   return {
     clusterId: layout.clusterId,

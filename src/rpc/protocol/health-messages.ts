@@ -135,7 +135,7 @@ export type DriveFault = field.ValueOf<typeof driveFault>;
 
 /** What only the status displays. No verdict depends on it. */
 const reportDetails = field.struct({
-  /** Live objects on this node. */
+  /** Live objects in the ranges whose `old` set has this node. */
   objects: field.u64,
   /** This node's part of the objects that have a replica on a down member. */
   degradedObjects: field.u64,

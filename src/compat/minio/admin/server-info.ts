@@ -3,13 +3,17 @@ import { z } from 'zod';
 import type { DriveJson, HostJson } from '../../../common/domain/api-types.ts';
 import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
 import { ALL_BUCKETS, findDeniedEffect } from '../../../iam/access/decision.ts';
-import type { Bucket } from '../../../model/buckets/bucket.ts';
+import type { Bucket, StorageAmount } from '../../../model/buckets/bucket.ts';
+import { NO_STORAGE } from '../../../model/buckets/usage.ts';
 import { getEndpoint, isHealing } from '../minio-drives.ts';
 import { ADMIN_KEY, defineCall, type CallRequest } from './admin-call.ts';
 import { BUCKET_LISTING_BYTES } from '../../../api/http/request-memory.ts';
 
 /** The parameters only select optional sections, which dht never returns. */
 const anyQuery = z.object({});
+
+/** Limits the work of one request for the buckets that no scan has measured yet. */
+const MAX_COUNTED_BUCKETS = 10;
 
 export const INFO_CALLS = {
   'GET info': defineCall({
@@ -25,35 +29,51 @@ export const INFO_CALLS = {
     access: { ...ADMIN_KEY, effects: ['s3:ListAllMyBuckets'] },
     query: anyQuery,
     memoryBytes: BUCKET_LISTING_BYTES,
-    run: describeUsage,
+    run: async (request) => (await measureUsage(request)).usage,
   }),
 };
 
-/** `mc stat` prints this for a bucket. dht does not count objects and versions separately. */
-async function describeUsage({ services: { store }, caller, conditionValues, isClientWaiting }: CallRequest) {
+/**
+ * `mc stat` prints this for a bucket. dht does not count objects and versions separately.
+ *
+ * @returns `isComplete` is false if a bucket shows as empty only because it has not been counted.
+ */
+async function measureUsage({ services: { store }, caller, conditionValues, isClientWaiting }: CallRequest) {
   const findUsage = await store.jobs.getAllUsage();
-  const summarize = (bucket: Bucket) => {
-    const isVisible = store.authorizer.mayReadUsage({ principal: caller, conditionValues }, bucket);
-    const { bytes = 0, objects = 0 } = (isVisible ? findUsage(bucket) : null) ?? {};
+  let countedBuckets = 0;
+  let isComplete = true;
+  const measure = async (bucket: Bucket): Promise<StorageAmount | null> => {
+    if (!store.authorizer.mayReadUsage({ principal: caller, conditionValues }, bucket)) return NO_STORAGE;
+    const published = findUsage(bucket);
+    if (published !== null || ++countedBuckets > MAX_COUNTED_BUCKETS) return published;
+    return (await store.jobs.getCurrentUsage(bucket, isClientWaiting)).usage;
+  };
+  const summarize = async (bucket: Bucket) => {
+    const amount = await measure(bucket);
+    isComplete &&= amount !== null;
+    const { bytes, objects } = amount ?? NO_STORAGE;
     return [bucket.name, { size: bytes, objectsCount: objects, versionsCount: objects }] as const;
   };
   const buckets = await store.buckets.listFor(caller, summarize, isClientWaiting);
-  return {
+  const usage = {
     bucketsCount: buckets.length,
     objectsCount: buckets.reduce((total, [, { objectsCount }]) => total + objectsCount, 0),
     objectsTotalSize: buckets.reduce((total, [, { size }]) => total + size, 0),
     bucketsUsageInfo: Object.fromEntries(buckets),
   };
+  return { usage, isComplete };
 }
 
 async function describeServer(request: CallRequest): Promise<object> {
   const { fetchCluster, region, version, getUptimeSeconds, getGatewayOrigin } = request.services;
   const caller = { principal: request.caller, conditionValues: request.conditionValues };
   const mayCountBuckets = findDeniedEffect(caller, ['s3:ListAllMyBuckets'], ALL_BUCKETS) === null;
-  const [{ clusterId, hosts, replicationFactor, coding, tolerance }, usage] = await Promise.all([
+  const [{ clusterId, hosts, replicationFactor, coding, tolerance }, measured] = await Promise.all([
     fetchCluster(),
-    mayCountBuckets ? describeUsage(request).catch(() => null) : null,
+    mayCountBuckets ? measureUsage(request).catch(() => null) : null,
   ]);
+  // `mc` prints all three totals if the bucket count is present.
+  const usage = measured?.isComplete ? measured.usage : null;
   const { isTls, port } = getGatewayOrigin();
   const network = Object.fromEntries(hosts.map((host) => [getEndpoint(host.name, port), toState(host)]));
   const drives = hosts.flatMap((host) => host.drives);

@@ -451,6 +451,17 @@ test('a quota sets and clears the limit on bytes, and keeps the limit on objects
   expect((await buckets.get('photos')).quota).toEqual({ bytes: null, objects: 5 });
 });
 
+test('info counts a bucket that no scan has measured', async () => {
+  await api.gateway.send('PUT', '/new');
+  await api.gateway.send('PUT', '/new/a', { body: 'a' });
+  expect((await api.call('GET datausageinfo')).result).toHaveProperty('bucketsUsageInfo.new.objectsCount', 1);
+});
+
+test('info gives no total while too many buckets are unmeasured', async () => {
+  for (let i = 0; i < 11; i++) await api.gateway.send('PUT', `/new-${i}`);
+  expect((await api.call('GET info')).result).toHaveProperty('objects', { error: 'Usage is unavailable.' });
+});
+
 test("quotas and usage obey a Deny in the administrator's policy", async () => {
   const Statement = [{ Effect: 'Deny', Action: 's3:*', Resource: 'arn:aws:s3:::photos' }];
   await api.identities.policies.save({ name: 'no-photos', document: JSON.stringify({ Statement }) }, 'create');
