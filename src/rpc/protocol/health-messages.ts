@@ -2,7 +2,7 @@
  * Messages that gather each member's status report for the health verdict. They use the control connection, so that
  * bulk transfers do not make a member look unresponsive. Source: protocol#health.
  */
-import { MAX_FRAME_BODY_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { MAX_FRAME_BODY_BYTES, MAX_LAYOUT_MEMBERS } from '../../common/domain/limits.ts';
 import { MAX_DRIVE_PATH_BYTES } from '../../common/domain/member-drive.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
@@ -228,7 +228,7 @@ const reports: field.BodyCodec<readonly MemberReport[]> = {
   },
   read: (_, body) => {
     const reader = new BinaryReader(body);
-    const heads = reader.list(MAX_MEMBERS, MIN_REPORT_BYTES, reportHead.read);
+    const heads = reader.list(MAX_LAYOUT_MEMBERS, MIN_REPORT_BYTES, reportHead.read);
     return heads.map((head) => readTail(reader, head)).map((value) => readDetails(reader, value));
   },
 };
@@ -252,7 +252,7 @@ const driveRecord = field.struct({
   }),
 });
 export type DriveRecord = field.ValueOf<typeof driveRecord>;
-const driveRecords = field.bodyList(driveRecord, MAX_MEMBERS, 38);
+const driveRecords = field.bodyList(driveRecord, MAX_LAYOUT_MEMBERS, 38);
 
 /** Nodes also store this encoding. */
 export function encodeDriveRecords(records: readonly DriveRecord[]): Uint8Array {
