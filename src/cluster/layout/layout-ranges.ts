@@ -11,7 +11,13 @@
  * Cost: one preference-list walk per token.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutRange, LayoutMember } from '../../common/domain/layout.ts';
+import {
+  findLayoutRange,
+  isEqualList,
+  type Layout,
+  type LayoutRange,
+  type LayoutMember,
+} from '../../common/domain/layout.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
@@ -124,7 +130,10 @@ export function* buildRanges(
         : current.epoch + 1;
       if (startEpoch > (persistedEpochs.get(nodeId) ?? 0)) replicaStartEpochs.set(nodeId, startEpoch);
     }
-    return withSlots({ end, ...sets, replicaStartEpochs }, current, inheritSlot);
+    const range = withSlots({ end, ...sets, replicaStartEpochs }, current, inheritSlot);
+    // Sharing an unchanged range saves memory, and time in the garbage collector and in the delta.
+    const previous = findLayoutRange(current, end);
+    return previous?.end === end && isEqualRange(previous, range) ? previous : range;
   });
 }
 
@@ -285,13 +294,13 @@ export function isEqualRange(a: LayoutRange, b: LayoutRange): boolean {
 }
 
 function isEqualMap(a?: ReadonlyMap<NodeId, number>, b?: ReadonlyMap<NodeId, number>): boolean {
-  return a?.size === b?.size && [...(a ?? [])].every(([nodeId, value]) => b?.get(nodeId) === value);
-}
-
-function isEqualList(a: readonly NodeId[], b: readonly NodeId[]): boolean {
-  return a.length === b.length && a.every((nodeId, i) => nodeId === b[i]);
+  if (a === b) return true;
+  if (a === undefined || a.size !== b?.size) return false;
+  for (const [nodeId, value] of a) if (b.get(nodeId) !== value) return false;
+  return true;
 }
 
 function sortUnique(positions: readonly Position[]): Position[] {
-  return [...new Set(positions)].sort((a, b) => a - b);
+  const sorted = Array.from(new Float64Array(positions).sort()) as Position[];
+  return sorted.filter((position, i) => position !== sorted[i - 1]);
 }

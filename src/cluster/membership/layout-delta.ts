@@ -7,7 +7,8 @@
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Layout, LayoutDelta } from '../../common/domain/layout.ts';
-import { serializeLayout, tryDecodeLayout } from '../../rpc/protocol/message-fields.ts';
+import { MAX_LAYOUT_LIST_LENGTH, serializeLayout } from '../../common/encoding/layout-encoding.ts';
+import { tryDecodeLayout } from '../../rpc/protocol/message-fields.ts';
 import { compareByNodeId } from '../layout/initial-layout.ts';
 import { isEqualRange } from '../layout/layout-ranges.ts';
 
@@ -18,29 +19,38 @@ const MAX_CHANGED_RANGES = 800;
 
 /** Returns null if the delta would be no smaller than `next`, or cannot express it (a new replication factor). */
 export function computeLayoutDelta(base: Layout, next: Layout): LayoutDelta | null {
+  if (!serializeSettings(base).equals(serializeSettings(next))) return null;
   const members = diffItems(base.members, next.members, ({ nodeId }) => nodeId, isDeepStrictEqual);
   const ranges = diffItems(base.ranges, next.ranges, ({ end }) => end, isEqualRange);
   if (ranges.changed.length * RANGE_SIZE_FACTOR >= next.ranges.length) return null;
   if (ranges.changed.length > MAX_CHANGED_RANGES) return null;
   const sha256 = hash('sha256', serializeLayout(next), 'hex');
-  const delta = { sha256, phase: next.phase, voters: next.voters, members, ranges };
-  return applyLayoutDelta(base, delta) === null ? null : delta;
+  return { sha256, phase: next.phase, voters: next.voters, members, ranges };
+}
+
+/** Encodes the fields that a delta cannot change. */
+function serializeSettings(layout: Layout): Buffer {
+  return serializeLayout({ ...layout, epoch: 0, phase: 'stable', voters: [], members: [], ranges: [] });
 }
 
 /** Returns the successor of `base`, or null if the delta is invalid or was computed from another layout. */
 export function applyLayoutDelta(base: Layout, { sha256, phase, voters, members, ranges }: LayoutDelta): Layout | null {
-  const next: Layout = {
+  const changes: Layout = {
     ...base,
     epoch: base.epoch + 1,
     phase,
     voters,
     members: patchItems(base.members, members, ({ nodeId }) => nodeId).sort(compareByNodeId),
-    ranges: patchItems(base.ranges, ranges, ({ end }) => end).sort((a, b) => a.end - b.end),
+    ranges: ranges.changed,
   };
   try {
-    const encoded = serializeLayout(next);
-    // Decoding validates the result. A node that persisted an undecodable layout could not restart.
-    return hash('sha256', encoded, 'hex') === sha256 ? tryDecodeLayout(encoded) : null;
+    // Decoding validates the changes. A node that persisted an undecodable layout could not restart.
+    const decoded = tryDecodeLayout(serializeLayout(changes));
+    if (decoded === null) return null;
+    const patched = patchItems(base.ranges, { ...ranges, changed: decoded.ranges }, ({ end }) => end);
+    if (patched.length > MAX_LAYOUT_LIST_LENGTH) return null;
+    const next = { ...decoded, ranges: patched.sort((a, b) => a.end - b.end) };
+    return hash('sha256', serializeLayout(next), 'hex') === sha256 ? next : null;
   } catch (error) {
     // Encoding throws RangeError if the result refers to a node that is not a member.
     if (error instanceof RangeError) return null;
@@ -64,7 +74,7 @@ function diffItems<Item, Key>(
   return {
     changed: after.filter((item) => {
       const earlier = previous.get(getKey(item));
-      return earlier === undefined || !isEqual(item, earlier);
+      return earlier === undefined || (item !== earlier && !isEqual(item, earlier));
     }),
     removed: [...previous.keys()].filter((key) => !keys.has(key)),
   };

@@ -9,7 +9,13 @@
 import { assertDefined } from '../../common/domain/assert.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutRange, LayoutMember } from '../../common/domain/layout.ts';
+import {
+  isEqualList,
+  listReplicas,
+  type Layout,
+  type LayoutRange,
+  type LayoutMember,
+} from '../../common/domain/layout.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import { getKeyPosition, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
@@ -125,6 +131,7 @@ export function isShardRecipient(sets: ReplicaSets, nodeId: NodeId): boolean {
 
 /** Whether the replica sets before and after the rebalance have different members. */
 function isMovingRange(range: Pick<LayoutRange, 'old' | 'new'>): boolean {
+  if (isEqualList(range.old, range.new)) return false;
   return range.old.length !== range.new.length || range.old.some((nodeId) => !range.new.includes(nodeId));
 }
 
@@ -139,7 +146,7 @@ function getIndex(layout: Layout): LayoutIndex {
     old: range.old,
     new: range.new,
     isMoving: isMovingRange(range) || (range === systemRange && layout.restoresSystemRecords === true),
-    all: [...range.old, ...range.new.filter((nodeId) => !range.old.includes(nodeId))],
+    all: listReplicas(range),
     slots: range.slots,
   }));
   const index: LayoutIndex = {

@@ -113,6 +113,16 @@ export interface LayoutDelta extends Pick<Layout, 'phase' | 'voters'> {
   readonly ranges: { readonly changed: readonly LayoutRange[]; readonly removed: readonly Position[] };
 }
 
+/** Whether two replica lists have the same members in the same order. */
+export function isEqualList(a: readonly NodeId[], b: readonly NodeId[]): boolean {
+  return a === b || (a.length === b.length && a.every((nodeId, i) => nodeId === b[i]));
+}
+
+/** Returns `old`, followed by the members of `new` that it lacks. */
+export function listReplicas({ old, new: next }: Pick<LayoutRange, 'old' | 'new'>): readonly NodeId[] {
+  return isEqualList(old, next) ? old : [...old, ...next.filter((nodeId) => !old.includes(nodeId))];
+}
+
 /** Returns the range that contains the position. Layers that may import `findReplicaSets` use that instead. */
 export function findLayoutRange({ ranges }: Layout, position: Position): LayoutRange | undefined {
   let [low, high] = [0, ranges.length];

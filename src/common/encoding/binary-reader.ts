@@ -5,7 +5,7 @@
 import { HLC_STEPS_PER_MS, type Ballot } from '../domain/ballot.ts';
 import type { Epoch } from '../domain/ids.ts';
 import { MAX_EPOCH } from '../domain/limits.ts';
-import { getU32, getU64 } from './bytes.ts';
+import { getU16, getU32, getU64 } from './bytes.ts';
 import { NODE_ID_BYTES, internNodeId } from './node-id-cache.ts';
 
 /** The input is malformed. */
@@ -49,7 +49,7 @@ export class BinaryReader {
   }
 
   u16(): number {
-    return this.#buffer.readUInt16BE(this.#advance(2));
+    return getU16(this.#buffer, this.#advance(2));
   }
 
   u32(): number {
@@ -75,6 +75,11 @@ export class BinaryReader {
   raw(byteCount: number): Buffer {
     const offset = this.#advance(byteCount);
     return this.#buffer.subarray(offset, offset + byteCount);
+  }
+
+  /** Returns a view of the remaining bytes without consuming them. */
+  peek(): Buffer {
+    return this.#buffer.subarray(this.#offset, this.#end);
   }
 
   bytes(maxBytes: number): Buffer {

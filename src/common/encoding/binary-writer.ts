@@ -42,8 +42,10 @@ export class BinaryWriter {
   }
 
   u16(value: number): void {
+    if (value < 0 || value > 0xffff) throw new RangeError(`${value} does not fit in 2 bytes`);
     const offset = this.#reserve(2);
-    this.#buffer.writeUInt16BE(value, offset);
+    this.#buffer[offset] = value >>> 8;
+    this.#buffer[offset + 1] = value;
   }
 
   u32(value: number): void {

@@ -8,11 +8,19 @@
  */
 import { getCodeWidth, MAX_CODE_WIDTH, type ErasureCode } from '../domain/erasure-code.ts';
 import type { ClusterId, NodeId } from '../domain/ids.ts';
-import type { Layout, LayoutRange, LayoutMember, MemberState, RecoveryRecord } from '../domain/layout.ts';
+import {
+  isEqualList,
+  listReplicas,
+  type Layout,
+  type LayoutRange,
+  type LayoutMember,
+  type MemberState,
+  type RecoveryRecord,
+} from '../domain/layout.ts';
 import { MAX_LAYOUT_MEMBERS, MAX_MEMBERS, MAX_RECOVERIES } from '../domain/limits.ts';
 import { MAX_KEY_BITS, MIN_KEY_BITS, type Position } from '../domain/ring-position.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';
-import type { BinaryWriter } from './binary-writer.ts';
+import { BinaryWriter } from './binary-writer.ts';
 import type { Codec } from './field-codecs.ts';
 
 const LAYOUT_ENCODING_VERSION = 1;
@@ -34,6 +42,10 @@ const LOST_SHARES_FLAG = 64;
 /** In the phase byte. Release 0.4.0 rejects it. */
 const SIZE_WEIGHTS_FLAG = 32;
 export const MAX_LAYOUT_LIST_LENGTH = 100_000;
+/** A layout is logged, hashed and sent to every member, and a large one takes tens of milliseconds to encode. */
+const MIN_CACHED_LAYOUT_BYTES = 32 * 1024;
+const serializedLayouts = new WeakMap<Layout, Buffer>();
+const NO_START_EPOCHS: LayoutRange['replicaStartEpochs'] = new Map();
 
 export const erasureCode: Codec<ErasureCode> = {
   write: (writer, { dataShards, parityShards }) => {
@@ -53,8 +65,15 @@ export const erasureCode: Codec<ErasureCode> = {
  * @throws RangeError if a replica has no slot.
  */
 export function writeSlots(writer: BinaryWriter, range: LayoutRange): void {
-  for (const nodeId of new Set([...range.old, ...range.new])) {
-    const slot = range.slots?.get(nodeId);
+  const { slots } = range;
+  const replicas = listReplicas(range);
+  // This is the usual order, and lookups would take half of the time to encode a layout.
+  if (slots !== undefined && isEqualList([...slots.keys()], replicas)) {
+    for (const slot of slots.values()) writer.u8(slot);
+    return;
+  }
+  for (const nodeId of new Set(replicas)) {
+    const slot = slots?.get(nodeId);
     if (slot === undefined) throw new RangeError(`replica ${nodeId} has no slot`);
     writer.u8(slot);
   }
@@ -63,15 +82,31 @@ export function writeSlots(writer: BinaryWriter, range: LayoutRange): void {
 /** Returns the range with the slots that `writeSlots` wrote. */
 export function readSlots(reader: BinaryReader, range: LayoutRange): LayoutRange {
   const slots = new Map<NodeId, number>();
-  for (const nodeId of new Set([...range.old, ...range.new])) {
+  for (const nodeId of listReplicas(range)) {
+    if (slots.has(nodeId)) continue;
     const slot = reader.u8();
     if (slot >= MAX_CODE_WIDTH) throw new DecodeError(`invalid slot ${slot}`);
     slots.set(nodeId, slot);
   }
-  return { ...range, slots };
+  return { end: range.end, old: range.old, new: range.new, replicaStartEpochs: range.replicaStartEpochs, slots };
+}
+
+/** Returns the encoding of a layout. The caller must not modify the result. */
+export function serializeLayout(layout: Layout): Buffer {
+  const cached = serializedLayouts.get(layout);
+  if (cached !== undefined) return cached;
+  const writer = new BinaryWriter(4096);
+  writeFields(writer, layout);
+  const bytes = writer.finish();
+  if (bytes.length >= MIN_CACHED_LAYOUT_BYTES) serializedLayouts.set(layout, bytes);
+  return bytes;
 }
 
 export function writeLayout(writer: BinaryWriter, layout: Layout): void {
+  writer.raw(serializeLayout(layout));
+}
+
+function writeFields(writer: BinaryWriter, layout: Layout): void {
   const memberIndexes = new Map<NodeId, number>(layout.members.map((m, i) => [m.nodeId, i]));
   const writeIndex = (w: BinaryWriter, id: NodeId): void => {
     const index = memberIndexes.get(id);
@@ -108,8 +143,10 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
   writer.list(layout.voters, writeIndex);
   writer.list(layout.ranges, (w, range) => {
     w.u64(range.end);
+    const start = w.length;
     w.list(range.old, writeIndex);
-    w.list(range.new, writeIndex);
+    if (isEqualList(range.old, range.new)) w.raw(w.view(start));
+    else w.list(range.new, writeIndex);
     w.list([...range.replicaStartEpochs], (v, [id, epoch]) => {
       writeIndex(v, id);
       v.u64(epoch);
@@ -139,6 +176,14 @@ function writeHeader(writer: BinaryWriter, { code, minVersion }: Layout): void {
 }
 
 export function readLayout(reader: BinaryReader): Layout {
+  const bytes = reader.peek();
+  const layout = readFields(reader);
+  const length = bytes.length - reader.remaining;
+  if (length >= MIN_CACHED_LAYOUT_BYTES) serializedLayouts.set(layout, Buffer.from(bytes.subarray(0, length)));
+  return layout;
+}
+
+function readFields(reader: BinaryReader): Layout {
   const header = readHeader(reader);
   const clusterId = reader.hex(16) as ClusterId;
   const epoch = reader.epoch();
@@ -176,12 +221,7 @@ export function readLayout(reader: BinaryReader): Layout {
   };
   const voters = reader.list(MAX_MEMBERS, 2, readMember);
   const ranges = reader.list(MAX_LAYOUT_LIST_LENGTH, 20, (r): LayoutRange => {
-    const range = {
-      end: readPosition(r),
-      old: r.list(MAX_MEMBERS, 2, readMember),
-      new: r.list(MAX_MEMBERS, 2, readMember),
-      replicaStartEpochs: new Map(r.list(MAX_MEMBERS, 10, (v) => [readMember(v), v.u64()] as const)),
-    };
+    const range = readRange(r, readPosition(r), readMember);
     return header.code === undefined ? range : readSlots(r, range);
   });
   return {
@@ -200,6 +240,15 @@ export function readLayout(reader: BinaryReader): Layout {
     recoveries: readRecoveries(reader, phase),
     ...((phase & SYSTEM_RESTORE_FLAG) !== 0 && { restoresSystemRecords: true }),
   };
+}
+
+/** Shares what is equal, because garbage collection takes most of the time for a layout with thousands of ranges. */
+function readRange(reader: BinaryReader, end: Position, readMember: (reader: BinaryReader) => NodeId): LayoutRange {
+  const old = reader.list(MAX_MEMBERS, 2, readMember);
+  const next = reader.list(MAX_MEMBERS, 2, readMember);
+  const startEpochs = reader.list(MAX_MEMBERS, 10, (r) => [readMember(r), r.u64()] as const);
+  const replicaStartEpochs = startEpochs.length === 0 ? NO_START_EPOCHS : new Map(startEpochs);
+  return { end, old, new: isEqualList(old, next) ? old : next, replicaStartEpochs };
 }
 
 function readHeader(reader: BinaryReader): Pick<Layout, 'code' | 'minVersion'> {

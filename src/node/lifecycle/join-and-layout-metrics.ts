@@ -1,7 +1,6 @@
 /** Metrics for joining the cluster and for the current layout (the assignment of token ranges to nodes). */
 import { crc32 } from 'node:zlib';
-import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import { writeLayout } from '../../common/encoding/layout-encoding.ts';
+import { serializeLayout } from '../../common/encoding/layout-encoding.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -60,7 +59,7 @@ export class JoinAndLayoutMetrics {
         return;
       }
       if (cached?.layout !== current.layout)
-        cached = { layout: current.layout, checksum: computeChecksum(current.layout) };
+        cached = { layout: current.layout, checksum: crc32(serializeLayout(current.layout)) };
       checksum.set(cached.checksum);
       tokens.set(findMember(current.layout, current.self)?.tokens.length ?? 0);
     });
@@ -85,10 +84,4 @@ export class JoinAndLayoutMetrics {
     this.#hasRecordedJoinDuration = true;
     this.#joinSeconds.observe(elapsedMs(this.#startedAt, this.#clock.monotonicNow()) / 1000);
   }
-}
-
-function computeChecksum(layout: Layout): number {
-  const writer = new BinaryWriter();
-  writeLayout(writer, layout);
-  return crc32(writer.finish());
 }

@@ -14,7 +14,7 @@ import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { checked, hex, list, struct, text, u64, type Codec, type ValueOf } from '../../common/encoding/field-codecs.ts';
-import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.ts';
+import { readLayout, serializeLayout } from '../../common/encoding/layout-encoding.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
 
 export * from '../../common/encoding/field-codecs.ts';
@@ -48,9 +48,7 @@ const COMPRESSION = {
   [constants.ZSTD_c_chainLog]: 20,
 };
 const compressedBodies = new WeakSet<Uint8Array>();
-/** A node may send one layout to every member at once, and a large one takes tens of milliseconds to encode. */
-const MIN_CACHED_LAYOUT_BYTES = 32 * 1024;
-const serializedLayouts = new WeakMap<Layout, Buffer>();
+/** A node may send one layout to every member at once. */
 const compressedLayouts = new WeakMap<Layout, { readonly first: Layout; readonly body: Buffer }>();
 const compressedPairs: typeof compressedLayouts = new WeakMap();
 
@@ -133,17 +131,6 @@ export function bodyList<T>(
     },
     read: (_, body) => new BinaryReader(body).list(maxCount, minItemBytes, item.read),
   };
-}
-
-/** Returns a layout in its stored format. The caller must not modify the result. */
-export function serializeLayout(value: Layout): Buffer {
-  const cached = serializedLayouts.get(value);
-  if (cached !== undefined) return cached;
-  const writer = new BinaryWriter(4096);
-  writeLayout(writer, value);
-  const bytes = writer.finish();
-  if (bytes.length >= MIN_CACHED_LAYOUT_BYTES) serializedLayouts.set(value, bytes);
-  return bytes;
 }
 
 /**

@@ -9,10 +9,13 @@ import { parseCode } from '../../../../src/common/domain/erasure-code.ts';
 import { hasher } from '../../../../src/common/domain/hasher.ts';
 import type { Layout, LayoutMember } from '../../../../src/common/domain/layout.ts';
 import { MAX_FRAME_BODY_BYTES, MAX_MEMBERS } from '../../../../src/common/domain/limits.ts';
+import { MAX_DRIVE_PATH_BYTES } from '../../../../src/common/domain/member-drive.ts';
 import { SLICE_MICROSECONDS } from '../../../../src/common/domain/steps.ts';
+import { serializeLayout } from '../../../../src/common/encoding/layout-encoding.ts';
 import { listBalanceWarnings } from '../../../../src/node/status/usable-capacity.ts';
 import { encodeMessage } from '../../../../src/rpc/protocol/codec.ts';
-import { encodeLayouts, serializeLayout, tryDecodeLayout } from '../../../../src/rpc/protocol/message-fields.ts';
+import { decodeDriveRecords, encodeDriveRecords } from '../../../../src/rpc/protocol/health-messages.ts';
+import { encodeLayouts, tryDecodeLayout } from '../../../../src/rpc/protocol/message-fields.ts';
 import { IS_LONG_RUN } from '../../../support/long-run.ts';
 import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../ring/ring-fixture.ts';
 import { planStep } from '../ring/weights-fixture.ts';
@@ -106,7 +109,18 @@ describe('replacing one of 1,000 drives with 12+4', () => {
   test('the transitional layout survives compression', () => {
     expect(serializeLayout(value).length).toBeGreaterThan(MAX_FRAME_BODY_BYTES);
     const decoded = assertDefined(tryDecodeLayout(encodeLayouts(value)), 'a layout');
-    expect(serializeLayout(decoded).equals(serializeLayout(value))).toBe(true);
+    expect(serializeLayout({ ...decoded }).equals(serializeLayout(value))).toBe(true);
+  });
+
+  test('the drive records, which include the replaced drive, fit a frame and can be decoded', () => {
+    const drive = { host: 'h'.repeat(253), path: 'p'.repeat(MAX_DRIVE_PATH_BYTES), totalBytes: 1, directoryCount: 1 };
+    const body = value.members.map(({ nodeId }) => ({ nodeId, revision: 1, drive }));
+    expect(encodeMessage({ kind: 'drives', digest: '0'.repeat(64), body }, envelope).kind).toBe('encoded');
+    expect(decodeDriveRecords(Buffer.from(encodeDriveRecords(body)))).toHaveLength(MAX_MEMBERS + 1);
+  });
+
+  test('the plan allocates only the ranges that change', () => {
+    expect(new Set(value.ranges).difference(new Set(layout.ranges)).size).toBeLessThan(layout.ranges.length / 20);
   });
 
   test('a truncated body is rejected', () => {

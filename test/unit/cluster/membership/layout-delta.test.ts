@@ -70,6 +70,20 @@ test.each<[string, Partial<LayoutMember>]>([
   expect(applyLayoutDelta(base, delta)).toBeNull();
 });
 
+test('a delta with a matching hash does not apply if a range ends outside the ring', () => {
+  const range = { ...assertDefined(joining.ranges[0], 'a range'), end: (2 ** base.keyBits) as Position };
+  const sha256 = hash('sha256', encodeLayouts({ ...joining, ranges: [...joining.ranges, range] }), 'hex');
+  const delta = computeDelta(base, joining);
+  const ranges = { ...delta.ranges, changed: [...delta.ranges.changed, range] };
+  expect(applyLayoutDelta(base, { ...delta, sha256, ranges })).toBeNull();
+});
+
+test('applying a delta allocates only the ranges that it changes', () => {
+  const delta = computeDelta(base, joining);
+  const allocated = new Set(applyLayoutDelta(base, delta)?.ranges).difference(new Set(base.ranges));
+  expect(allocated.size).toBe(delta.ranges.changed.length);
+});
+
 test('there is no delta for a new replication factor, or if most ranges change', () => {
   expect(computeLayoutDelta(base, { ...base, epoch: 2, replicas: 5 })).toBeNull();
   expect(computeLayoutDelta(base, { ...buildCluster(3), epoch: 2 })).toBeNull();
