@@ -233,8 +233,9 @@ function describeAction(action: Action, name: string): DialogText {
       return {
         title: `Replace ${name}`,
         text:
-          "First mount an empty drive at this path, and make the server's user its owner. It is then rebuilt from " +
-          'the other drives. Keep the old disk until the cluster is healthy.',
+          "First mount an empty drive at this path, and make the server's user its owner. If the server runs in a " +
+          'container, restart that. The drive is then rebuilt from the other drives. Keep the old disk until the ' +
+          'cluster is healthy.',
         label: 'Accept new drive',
         done: `${name} is accepted and will be rebuilt.`,
       };

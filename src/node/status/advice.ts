@@ -41,7 +41,7 @@ export function adviseOnReplacement(context: AdviceContext, stopped: readonly st
   if (supervised.length > 0) {
     const drive = supervised.length === 1 ? quote(names.locate(member).name) : 'HOST:/path';
     return (
-      `To replace a failed drive, run "dht drive offline ${drive}", mount the new one at the same path, and run ` +
+      `To replace a failed drive, run "dht drive offline ${drive}", ${adviseOnSwap(deployment)}, and run ` +
       `"dht drive replace ${drive}".`
     );
   }
@@ -93,6 +93,14 @@ function adviseOnRestart({ names, deployment }: AdviceContext, members: readonly
     case undefined:
       return `Restart or reconnect ${target}: there, run "dht ${command}" with the same arguments as before.`;
   }
+}
+
+/** A running container does not see what its host mounts later. */
+function adviseOnSwap(deployment: DeploymentStyle | undefined): string {
+  const kind = deployment?.manager?.kind;
+  if (kind === 'kubernetes') return 'delete its PersistentVolumeClaim and its pod';
+  const mount = 'mount the new one at the same path';
+  return kind === 'container' ? `${mount}, run "docker restart" for its container` : mount;
 }
 
 function quote(argument: string): string {

@@ -78,6 +78,15 @@ describe('the advice', () => {
     expect(getAdvice({ down: ['b:2'] })).not.toMatch(/restart/i);
   });
 
+  test.each<[DeploymentStyle['manager'], string]>([
+    [null, 'mount the new one at the same path'],
+    [{ kind: 'container' }, 'mount the new one at the same path, run "docker restart" for its container'],
+    [{ kind: 'kubernetes', namespace: null }, 'delete its PersistentVolumeClaim and its pod'],
+  ])('to replace a drive under %j is to %s', (manager, step) => {
+    const advice = getAdvice({ down: ['b:2'], faults: [UNMOUNTED], deployment: { ...SERVER, manager } });
+    expect(advice).toContain(`"dht drive offline b:/d2", ${step}, and run "dht drive replace b:/d2"`);
+  });
+
   test('does not take a drive offline twice', () => {
     const status = getStatus({ down: ['b:2'], faults: [{ ...UNMOUNTED, state: 'offline' }] });
     expect(status.hosts[1]?.drives[1]?.state).toBe('offline');
