@@ -272,10 +272,10 @@ const SUITES: Readonly<Record<string, Suite>> = {
     commands: [[...JEST, 'platforms/arm64.release']],
   },
   keycloak: {
-    description: 'console sign-in and web identity with a real Keycloak; needs root, Java 17, Chromium and mc',
+    description: 'console sign-in and web identity with a real Keycloak; needs root, Java 17, Chromium, curl and mc',
     checkPrerequisites: () => {
       requireRoot();
-      requireCommand('java', '--version');
+      for (const program of ['java', 'curl']) requireCommand(program, '--version');
       if (BROWSER_PATH === null) throw new Error('Chromium is not installed.');
       requireProgram('mc');
     },

@@ -7,7 +7,7 @@
 import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
 import path from 'node:path';
-import { afterAll, afterEach, beforeAll, expect, test } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, describe, expect, test } from '@jest/globals';
 import { requireProgram, run } from '../clients/installed.ts';
 import * as tools from './tools.ts';
 
@@ -15,13 +15,15 @@ const CONTROL_GROUP = 'dht-docker-check';
 const PASSWORD = 'change-this-password';
 const IMAGE = `dht:${tools.VERSION}`;
 const COMPAT_IMAGE = 'dht:minio-compat';
+const DOCKER_ADVICE = /run "docker logs" and "docker restart"/;
 
 const directory = tools.createDirectory('docker');
 const body = randomBytes(3_000_000);
 const environment: NodeJS.ProcessEnv = {
   HOME: directory,
   DOCKER_HOST: `unix://${directory}/docker.sock`,
-  ...{ DHT_ROOT_ACCESS_KEY: 'admin', DHT_ROOT_SECRET_KEY: PASSWORD, DHT_CLUSTER_SECRET: 'c0ffee'.repeat(11) },
+  DHT_CLUSTER_SECRET: randomBytes(32).toString('hex'),
+  ...{ DHT_ROOT_ACCESS_KEY: 'admin', DHT_ROOT_SECRET_KEY: PASSWORD },
   ...{ MINIO_ROOT_USER: 'admin', MINIO_ROOT_PASSWORD: PASSWORD },
 };
 let engine: tools.Daemon | null = null;
@@ -34,8 +36,15 @@ async function shell(command: string): Promise<string> {
 
 const mc = (port: number, args: string): Promise<string> =>
   shell(`MC_HOST_dht=http://admin:${PASSWORD}@127.0.0.1:${port} ${requireProgram('mc')} ${args}`);
-const waitForPort = (port: number): Promise<string> =>
-  tools.retry(() => shell(`curl -sf -m 5 http://127.0.0.1:${port}/minio/health/cluster`), 400_000);
+
+async function waitForPort(port: number): Promise<void> {
+  try {
+    await tools.retry(() => shell(`curl -sf -m 5 http://127.0.0.1:${port}/minio/health/cluster`));
+  } catch (error) {
+    const logs = await shell('docker ps -aq | xargs -rn 1 docker logs --tail 10 2>&1');
+    throw new Error(`Port ${port} is not ready.\n${logs}`, { cause: error });
+  }
+}
 
 async function putObject(port: number): Promise<void> {
   await waitForPort(port);
@@ -44,6 +53,23 @@ async function putObject(port: number): Promise<void> {
 }
 
 const checkObject = (port: number): Promise<string> => mc(port, 'cat dht/demo/file | cmp - file');
+const removeContainers = (): Promise<string> => shell('docker ps -aq | xargs -r docker rm --force');
+
+/** Returns the output of `dht status` on one line, once it contains `text`. */
+function waitForAdvice(container: string, text: string): Promise<string> {
+  return tools.retry(async () => {
+    const status = (await shell(`docker exec ${container} dht status || true`)).replaceAll(/\s+/g, ' ');
+    expect(status).toContain(text);
+    return status;
+  });
+}
+
+/** Without the variables, the command must fail, which shows that they are what authenticates it. */
+async function checkStatus(container: string, variables: readonly string[]): Promise<void> {
+  expect(await shell(`docker exec ${container} dht status`)).toContain('Healthy');
+  const anonymous = shell(`docker exec ${container} env -u ${variables.join(' -u ')} dht status`);
+  await expect(anonymous).rejects.toThrow(/DHT_TOKEN/);
+}
 
 /** Builds need the host's network, so the engine then leaves all network settings alone. */
 async function startEngine(network: 'host' | 'private'): Promise<void> {
@@ -57,6 +83,9 @@ async function startEngine(network: 'host' | 'private'): Promise<void> {
   fs.writeFileSync(`${directory}/daemon.json`, JSON.stringify(settings));
   const script = [
     'mount -t tmpfs tmpfs /run',
+    // containerd creates /opt/containerd.
+    `mkdir -p ${directory}/opt ${directory}/opt-work`,
+    `mount -t overlay -o lowerdir=/opt,upperdir=${directory}/opt,workdir=${directory}/opt-work overlay /opt`,
     ...(network === 'private' ? ['ip link set lo up'] : []),
     `exec dockerd --config-file ${directory}/daemon.json`,
   ];
@@ -91,57 +120,84 @@ beforeAll(async () => {
   await startEngine('private');
 }, tools.SETUP_TIMEOUT_MS);
 
-afterEach(() => shell('docker ps -aq | xargs -r docker rm --force'));
-
 afterAll(async () => {
   await engine?.stop();
   await tools.removeControlGroup(CONTROL_GROUP);
   fs.rmSync(directory, { recursive: true, force: true });
 }, tools.SETUP_TIMEOUT_MS);
 
-test('the image keeps its data in a volume, stops cleanly, and needs no privileges', async () => {
-  const flags = '-d --name dht -p 8080:8080 -p 9080:9080 -v dht:/var/lib/dht';
-  const start = `docker run ${flags} -e DHT_ROOT_ACCESS_KEY -e DHT_ROOT_SECRET_KEY`;
-  await shell(`${start} ${IMAGE}`);
-  await putObject(8080);
-  expect(await shell('curl -sf http://127.0.0.1:9080/')).toContain('<script');
-  expect(await shell('docker exec dht dht status')).toContain('Healthy');
-  await tools.retry(() => shell('docker inspect --format {{.State.Health.Status}} dht | grep -x healthy'));
-  expect(await shell('docker stop dht >/dev/null; docker wait dht; docker rm dht >/dev/null')).toBe('0');
+describe('the documented commands', () => {
+  afterEach(removeContainers);
 
-  await shell(`${start} --read-only --cap-drop ALL --memory 512m ${IMAGE}`);
-  await waitForPort(8080);
-  await checkObject(8080);
+  test('the image keeps its data in a volume, stops cleanly, and needs no privileges', async () => {
+    const flags = '-d --name dht -p 8080:8080 -p 9080:9080 -v dht:/var/lib/dht';
+    const start = `docker run ${flags} -e DHT_ROOT_ACCESS_KEY -e DHT_ROOT_SECRET_KEY`;
+    await shell(`${start} ${IMAGE}`);
+    await putObject(8080);
+    expect(await shell('curl -sf http://127.0.0.1:9080/')).toContain('<script');
+    await checkStatus('dht', ['DHT_ROOT_ACCESS_KEY', 'DHT_ROOT_SECRET_KEY']);
+    await tools.retry(() => shell('docker inspect --format {{.State.Health.Status}} dht | grep -x healthy'));
+    expect(await shell('docker stop dht >/dev/null; docker wait dht; docker rm dht >/dev/null')).toBe('0');
+
+    await shell(`${start} --read-only --cap-drop ALL --memory 512m ${IMAGE}`);
+    await waitForPort(8080);
+    await checkObject(8080);
+    await checkStatus('dht', ['DHT_ROOT_ACCESS_KEY', 'DHT_ROOT_SECRET_KEY']);
+  });
+
+  test("the minio-compat image runs MinIO's command, health check and init script", async () => {
+    const flags = '-d --name minio -p 9000:9000 -p 9001:9001 -v dht-minio:/data';
+    await shell(`docker run ${flags} -e MINIO_ROOT_USER -e MINIO_ROOT_PASSWORD ${COMPAT_IMAGE} server /data`);
+    await putObject(9000);
+    await shell('docker exec minio timeout 60 mc ready local');
+    const script =
+      'mc alias set s http://localhost:9000 admin $MINIO_ROOT_PASSWORD && mc anonymous set download s/demo';
+    await shell(`docker exec minio sh -c '${script}'`);
+    await tools.retry(() => shell('curl -sf http://127.0.0.1:9000/demo/file | cmp - file'));
+    await checkStatus('minio', ['MINIO_ROOT_USER', 'MINIO_ROOT_PASSWORD']);
+    expect(await shell('docker stop minio >/dev/null; docker wait minio')).toBe('0');
+  });
+
+  test('compose.yaml forms a cluster that serves without one node, and advises restarting its container', async () => {
+    const compose = `${requireProgram('docker-compose')} -p three -f ${tools.ROOT}/compose.yaml`;
+    await shell(`${compose} up -d --no-build`);
+    await putObject(8080);
+    await shell(`${compose} exec -T node1 dht status --wait 120; ${compose} stop node1`);
+    await checkObject(8082);
+    expect(await waitForAdvice('three-node2-1', 'Restart or reconnect node1')).toMatch(DOCKER_ADVICE);
+    await shell('docker restart three-node1-1; docker exec three-node2-1 dht status --wait 120');
+  });
 });
 
-test("the minio-compat image runs MinIO's command, health check and init script", async () => {
-  const flags = '-d --name minio -p 9000:9000 -p 9001:9001 -v dht-minio:/data';
-  await shell(`docker run ${flags} -e MINIO_ROOT_USER -e MINIO_ROOT_PASSWORD ${COMPAT_IMAGE} server /data`);
-  await putObject(9000);
-  await shell('docker exec minio timeout 60 mc ready local');
-  const script = 'mc alias set s http://localhost:9000 admin $MINIO_ROOT_PASSWORD && mc anonymous set download s/demo';
-  await shell(`docker exec minio sh -c '${script}'`);
-  await tools.retry(() => shell('curl -sf http://127.0.0.1:9000/demo/file | cmp - file'));
-  expect(await shell('docker exec minio dht status')).toContain('Healthy');
-  expect(await shell('docker stop minio >/dev/null; docker wait minio')).toBe('0');
-});
+describe("the migration guide's four hosts", () => {
+  const dht = (args: string): Promise<string> => shell(`docker exec hosts-dht1-1 dht ${args}`);
+  afterAll(removeContainers);
 
-test('compose.yaml forms a cluster that serves without one node', async () => {
-  const compose = `${requireProgram('docker-compose')} -p three -f ${tools.ROOT}/compose.yaml`;
-  await shell(`${compose} up -d --no-build`);
-  await putObject(8080);
-  await shell(`${compose} exec -T node1 dht status --wait 120; ${compose} stop node1`);
-  await checkObject(8082);
-});
+  test('form a cluster', async () => {
+    const guide = fs.readFileSync(`${tools.ROOT}/docs/guides/migrate.md`, 'utf8');
+    fs.writeFileSync(`${directory}/hosts.yaml`, /^```yaml\n(.*?)^```/ms.exec(guide)?.[1] ?? '');
+    fs.writeFileSync(`${directory}/ports.yaml`, 'services: { dht1: { ports: ["9000:9000"] } }');
+    await shell(`${requireProgram('docker-compose')} -p hosts -f hosts.yaml -f ports.yaml up -d`);
+    await putObject(9000);
+    expect(await dht('status --wait 120')).toContain('/data2');
+  });
 
-test("the migration guide's four hosts form a cluster that serves without one host", async () => {
-  const guide = fs.readFileSync(`${tools.ROOT}/docs/guides/migrate.md`, 'utf8');
-  fs.writeFileSync(`${directory}/hosts.yaml`, /^```yaml\n(.*?)^```/ms.exec(guide)?.[1] ?? '');
-  fs.writeFileSync(`${directory}/ports.yaml`, 'services: { dht1: { ports: ["9000:9000"] } }');
-  const compose = `${requireProgram('docker-compose')} -p hosts -f hosts.yaml -f ports.yaml`;
-  await shell(`${compose} up -d`);
-  await putObject(9000);
-  expect(await shell(`${compose} exec -T dht1 dht status --wait 120`)).toContain('/data2');
-  await shell(`${compose} kill dht4`);
-  await checkObject(9000);
+  test('replace a failed drive by following the advice', async () => {
+    const volume = await shell('docker volume inspect --format {{.Mountpoint}} hosts_dht3-2');
+    await shell(`mkdir lost; find ${volume} -mindepth 1 -maxdepth 1 -exec mv -t lost {} +`);
+    const advice = await waitForAdvice('hosts-dht1-1', 'To replace a failed drive');
+    expect(advice).toMatch(/"dht drive offline dht3:\/data2".*"docker restart".*"dht drive replace dht3:\/data2"/s);
+    await dht('drive offline dht3:/data2');
+    // As after a mount on the host, the container keeps the old directory until it is restarted.
+    await shell(`mv ${volume} ${volume}.old; mkdir ${volume}; docker restart hosts-dht3-1`);
+    await tools.retry(() => dht('drive replace dht3:/data2'));
+    await dht('status --wait 180');
+    expect(await shell(`find ${volume} -type f -size +500k`)).not.toBe('');
+  });
+
+  test('serve without one host, and advise restarting its container', async () => {
+    await shell('docker kill hosts-dht4-1');
+    await checkObject(9000);
+    expect(await waitForAdvice('hosts-dht1-1', 'Restart or reconnect dht4')).toMatch(DOCKER_ADVICE);
+  });
 });

@@ -117,15 +117,17 @@ describe('dht server on four drives', () => {
 
   test('serves requests as soon as it has started', async () => {
     for (const number of [1, 2, 3, 4]) await mount(`/mnt/d${number}`);
-    const settings = ['COMMAND=server /mnt/d{1...4}', 'MINIO_ROOT_USER=root', `MINIO_ROOT_PASSWORD=${SECRET_KEY}`];
-    await shell(`echo '${settings.join('\n')}' >/etc/dht/dht.env; systemctl start dht`);
+    const settings = { MINIO_VOLUMES: '/mnt/d{1...4}', MINIO_ROOT_USER: 'root', MINIO_ROOT_PASSWORD: SECRET_KEY };
+    const edits = Object.entries(settings).map(([name, value]) => `s,^${name}=.*,${name}=${value},`);
+    await shell(`sed '${edits.join(';')}' /opt/next/packaging/systemd/dht.env >/etc/dht/dht.env; systemctl start dht`);
     await putObject(url);
     await checkObject(url);
   });
 
   test('a drive is taken out of service, unmounted and replaced without a restart', async () => {
     const pid = await showUnit('MainPID');
-    const drive = /\S+:\/mnt\/d2/.exec(await dht('status --wait 120'))?.[0] ?? '/mnt/d2';
+    const [drive] = /\S+:\/mnt\/d2/.exec(await dht('status --wait 120')) ?? [];
+    expect(drive).toBeDefined();
     await dht(`drive offline ${drive}`);
     await shell('umount /mnt/d2');
     await checkObject(url);
