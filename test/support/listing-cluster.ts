@@ -154,6 +154,7 @@ export class ListingCluster {
       clock,
       random: new SimRandom(coordinator.id),
       rules: ALL_RULES,
+      getLocalSummary: () => null,
       onRetry: () => undefined,
       onWrite: () => undefined,
       retries: new RetryBudget(this.clock.monotonicNow(), OPTIONS.retries),

@@ -303,6 +303,7 @@ export class ReplicaCluster {
           log: silentLog,
           random: new SimRandom(id),
           rules,
+          getLocalSummary: (key) => store.getSummary(key),
           repair,
           onRetry: (op) => {
             this.retriedOperations.push(op);
@@ -381,6 +382,8 @@ async function dispatch(node: ReplicaNode, request: PeerRequest): Promise<PeerRe
       return node.replica.readBallots(request, 2_000);
     case 'chunk-fetch':
       return node.replica.readChunks(request, 2_000);
+    case 'shard-read':
+      return node.replica.readShard(request, 2_000);
     case 'body-states':
       return node.lostBodies.handle(request);
     case 'inspect':

@@ -42,6 +42,8 @@ export interface Disk {
   list(path: string): Promise<string[]>;
   /** With `create`, the file must not exist. With `read` or `update`, it must exist. */
   open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile>;
+  /** Opens, reads and closes a file in one step. May reject if the file exceeds 512 KiB. */
+  readFile(path: string): Promise<Buffer>;
   /** Atomically replaces `to`. */
   rename(from: string, to: string): Promise<void>;
   /**

@@ -22,7 +22,13 @@ import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts
 import { findMember, findReplicasOf, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { fetchChunks, type ChunkFetchReply } from '../../rpc/peer/chunk-fetches.ts';
 import { fetchNodeCells, findUsableIndex } from '../../rpc/peer/node-cells.ts';
-import { getReply, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
+import {
+  getReply,
+  isUnsupported,
+  type CallOutcome,
+  type PeerCaller,
+  type PeerTarget,
+} from '../../rpc/peer/peer-caller.ts';
 import type { BodyIdentity } from '../../storage/register-store.ts';
 import { isOverloaded } from './rejection.ts';
 
@@ -55,6 +61,8 @@ export interface CellRequest {
   /** Fills up with bytes whose checksum is lost, once every node has been asked. A probe accepts a damaged file. */
   readonly acceptsUnverified?: boolean;
   readonly isCanceled?: () => boolean;
+  /** Calls for this range that have already been sent. Each replaces the call to its node. */
+  readonly sent?: ReadonlyMap<NodeId, Promise<CallOutcome<'chunk-fetch'>>> | undefined;
 }
 
 export interface CellResult {
@@ -245,9 +253,17 @@ export class CellFetcher {
     return { nodeId, advertise: (layout && findMember(layout, nodeId)?.advertise) ?? '' };
   }
 
-  async #call({ nodeId, index, isDisplaced }: Candidate, request: CellRequest): Promise<ChunkFetchReply | null> {
+  async #call(candidate: Candidate, request: CellRequest): Promise<ChunkFetchReply | null> {
+    const sent = candidate.isDisplaced === true ? undefined : request.sent?.get(candidate.nodeId);
+    let outcome = await (sent ?? this.#send(candidate, request));
+    if (sent !== undefined && isUnsupported(outcome)) outcome = await this.#send(candidate, request);
+    this.hasSeenOverload ||= isOverloaded(outcome);
+    return getReply(outcome, 'chunk-fetch-reply');
+  }
+
+  #send({ nodeId, index, isDisplaced }: Candidate, request: CellRequest): Promise<CallOutcome<'chunk-fetch'>> {
     const { offset, length, timeoutMs, acceptsUnverified = false } = request;
-    const outcome = await fetchChunks(
+    return fetchChunks(
       this.#deps.caller,
       this.#resolve(nodeId),
       {
@@ -261,8 +277,6 @@ export class CellFetcher {
       },
       timeoutMs,
     );
-    this.hasSeenOverload ||= isOverloaded(outcome);
-    return getReply(outcome, 'chunk-fetch-reply');
   }
 
   #end(round: Round, isComplete: boolean): void {

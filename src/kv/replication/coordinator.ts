@@ -65,6 +65,7 @@ export interface CoordinatorDeps {
   /** Dedicated random stream for operation IDs, body IDs and backoff. */
   readonly random: Random;
   readonly rules: Rules;
+  readonly getLocalSummary: OperationContext['getLocalSummary'];
   readonly repair: RepairListener;
   readonly onRetry: (op: RetriedOp) => void;
   readonly onDegradedRead?: () => void;

@@ -24,9 +24,10 @@ import { getReply } from '../../rpc/peer/peer-caller.ts';
 import { RemoteBodyReader, type ChunkSource } from '../bodies/body-reader.ts';
 import { CopySource, type CopyTask } from '../bodies/copy-source.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
-import { CellFetcher } from '../bodies/cell-fetcher.ts';
-import { deriveCell, StripeSource, type StripeSourceOptions } from '../bodies/stripe-source.ts';
+import { CellFetcher, freeCells, type CellRequest } from '../bodies/cell-fetcher.ts';
+import { StripeSource, type StripeSourceOptions } from '../bodies/stripe-source.ts';
 import type { OperationContext } from './operation-context.ts';
+import { joinShards, selectShards } from './small-coded-read.ts';
 
 export type BodyOpener = (range: ByteRange) => BodyReader;
 
@@ -152,9 +153,11 @@ export interface LocatedBody {
 
 export interface LocateOptions {
   /** Called for each replica that reports the body missing, or if there are too few shards, for each that replies. */
-  readonly onMissing?: (nodeId: NodeId) => void;
+  readonly onMissing?: ((nodeId: NodeId) => void) | undefined;
   /** Set if the caller reads the whole body (see `GetRequest`). Applies to a fetch that replaces a probe. */
   readonly wholeFetchTimeoutMs?: number | undefined;
+  /** The calls for whole shards of a small coded body that have already been sent. */
+  readonly sent?: CellRequest['sent'];
 }
 
 /**
@@ -170,9 +173,9 @@ export async function locateBody(
   { body }: LiveRecord,
   holders: readonly NodeId[],
   callTimeoutMs: number,
-  { onMissing, wholeFetchTimeoutMs }: LocateOptions = {},
+  { onMissing, wholeFetchTimeoutMs, sent }: LocateOptions = {},
 ): Promise<LocatedBody | null> {
-  if (body.dataShards !== undefined) return await locateShards(context, name, body, callTimeoutMs, onMissing);
+  if (body.dataShards !== undefined) return await locateShards(context, name, body, callTimeoutMs, { onMissing, sent });
   const { caller, timers, options, views } = context;
   const { bodyId, size } = body;
   const damaged: NodeId[] = [];
@@ -253,12 +256,12 @@ async function locateShards(
   name: string,
   body: RecordBody,
   timeoutMs: number,
-  onMissing?: (nodeId: NodeId) => void,
+  { onMissing, sent }: LocateOptions,
 ): Promise<LocatedBody | null> {
   // The reader shares the fetcher, and so avoids the nodes that have failed the probe.
   const fetcher = createFetcher(context, name, body, []);
   if (body.size <= context.options.bodies.inlineBytesMax) {
-    const bytes = await readSmallBody(context, name, fetcher, timeoutMs);
+    const bytes = await readSmallBody(context, name, fetcher, { timeoutMs, sent });
     if (bytes !== null) return { open: createMemoryBodyOpener(bytes), isDamaged: false, body: bytes };
   }
   const open = openStripes(context, name, body, fetcher);
@@ -276,21 +279,16 @@ async function readSmallBody(
   context: OperationContext,
   name: string,
   fetcher: CellFetcher,
-  timeoutMs: number,
+  calls: Pick<CellRequest, 'timeoutMs' | 'sent'>,
 ): Promise<Buffer | null> {
   const { body, dataShards } = fetcher;
   const view = context.views.current();
-  const dataIndexes = [...Array(dataShards).keys()];
-  // Decoding a small cell costs less than fetching one, so the local shard is used even if it is parity.
-  const ownIndex = (view && findReplicasOfName(view.layout, name).slots?.get(view.self)) ?? 0;
-  const wanted = ownIndex < dataShards ? dataIndexes : dataIndexes.with(-1, ownIndex);
-  const { cells } = await fetcher.fetch({ wanted, offset: 0, length: getShardSize(body.size, dataShards), timeoutMs });
+  const wanted = selectShards(dataShards, view ? findReplicasOfName(view.layout, name).slots?.get(view.self) : 0);
+  const { cells } = await fetcher.fetch({ wanted, offset: 0, length: getShardSize(body.size, dataShards), ...calls });
   if (cells === null) return null;
   if (cells.some(({ index }) => !wanted.includes(index))) context.onDegradedRead?.();
-  const sources = cells.slice(0, dataShards);
-  const data = dataIndexes.map((i) => cells.find(({ index }) => index === i)?.bytes ?? deriveCell(sources, i));
-  const bytes = Buffer.concat(data, body.size);
-  for (const cell of new Set([...data, ...cells.map((each) => each.bytes)])) freeBody(cell);
+  const bytes = joinShards(cells.slice(0, dataShards), body.size);
+  freeCells(cells);
   return bytes;
 }
 

@@ -23,6 +23,7 @@ import type { ReadAheadBudget, RemoteBodyReaderOptions } from '../bodies/body-re
 import { buildOutOfSpaceRejection } from '../bodies/rejection.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { BodySourceDeps } from '../bodies/small-body-source.ts';
+import type { RegisterStore } from '../../storage/register-store.ts';
 import type { AcceptedBallots } from './accepted-ballots.ts';
 import type { OperationTimers } from './operation-timers.ts';
 import type { RetryBudget, RetryBudgetOptions } from './retry-budget.ts';
@@ -91,6 +92,8 @@ export interface OperationContext {
   readonly rules: Rules;
   readonly ballots: HybridClock;
   readonly acceptedBallots: AcceptedBallots;
+  /** Predicts the body that a read will find. It is no vote, because it may be neither durable nor of this epoch. */
+  readonly getLocalSummary: RegisterStore['getSummary'];
   /** Replicas that a write has waited for in vain, until they reply to a PREPARE. They may still reply to pings. */
   readonly stalledReplicas: Set<NodeId>;
   readonly timers: OperationTimers;

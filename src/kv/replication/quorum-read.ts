@@ -7,6 +7,8 @@
  * queried. If they still disagree after another `readHedgeDelayMs`, a write-back re-proposes the highest value in a
  * full Paxos round. Without a quorum, the read backs off and restarts.
  *
+ * The shards of a small coded body arrive with the ballots (small-coded-read.ts).
+ *
  * A body that did not arrive with the record is fetched from a replica that reported the record. If no replica has the
  * body, the read restarts, and fails once the same body has repeatedly been missing on every replica.
  * Source: protocol#reads, R8.
@@ -41,6 +43,7 @@ import {
   type OperationContext,
 } from './operation-context.ts';
 import type { QuorumWriteResult } from './quorum-write.ts';
+import { ShardPrefetch } from './small-coded-read.ts';
 
 export interface ReadOptions {
   readonly wantBody: boolean;
@@ -61,6 +64,9 @@ interface Round {
   /** The replica from which the body was requested. */
   readonly bodyReplicaId: NodeId | null;
   bodyReply: ReadReply | null;
+  readonly prefetch: ShardPrefetch | null;
+  /** The replicas whose ballot is expected with their shard. */
+  readonly shardVoters: NodeId[];
   unqueriedReplicas: readonly NodeId[];
   readsInFlight: number;
   /** Ballot-only replies not yet matched to a record. */
@@ -81,6 +87,7 @@ interface Round {
 
 /** One such round may have raced with an overwrite. More allow for a transient disk error. */
 const MAX_ROUNDS_WITHOUT_BODY = 3;
+const NO_HOLDERS: readonly NodeId[] = [];
 
 export class QuorumRead {
   readonly #context: OperationContext;
@@ -133,8 +140,11 @@ export class QuorumRead {
     }
     const { layout } = view;
     const sets = findReplicasOfName(layout, this.#name);
-    const order = this.#rankReplicas(view, sets);
-    const quorum = sets.isMoving || this.#attempt > 0 ? order.length : majoritySize(order.length);
+    const queriesAll = sets.isMoving || this.#attempt > 0;
+    const prefetch = this.#wantBody && !queriesAll ? ShardPrefetch.plan(this.#context, view, this.#name, sets) : null;
+    const holders = prefetch?.holders ?? NO_HOLDERS;
+    const order = this.#rankReplicas(view, sets, holders);
+    const quorum = queriesAll ? order.length : Math.max(majoritySize(order.length), holders.length);
     const bodyReplicaId = this.#wantBody ? (order[0] ?? null) : null;
     const round: Round = {
       view,
@@ -143,6 +153,8 @@ export class QuorumRead {
       corruptCopies: new CorruptCopies(sets, this.#context.rules, (id) => isRemoved(layout, id)),
       bodyReplicaId,
       bodyReply: null,
+      prefetch,
+      shardVoters: holders.slice(1),
       unqueriedReplicas: order.slice(quorum),
       readsInFlight: 0,
       ballotReplies: [],
@@ -157,22 +169,39 @@ export class QuorumRead {
     };
     this.#round = round;
     this.#attempt++;
-    const isFastPath = quorum < order.length;
-    order.slice(0, quorum).forEach((id, i) => {
+    this.#query(round, order.slice(0, quorum));
+  }
+
+  #query(round: Round, replicas: readonly NodeId[]): void {
+    const isFastPath = round.unqueriedReplicas.length > 0;
+    replicas.forEach((id, i) => {
+      if (round.shardVoters.includes(id)) return;
       if (i === 0 || !isFastPath || !this.#context.acceptedBallots.canQuery(id))
         this.#requestRecord(round, id, this.#wantBody && i === 0);
       else this.#requestBallot(round, id);
     });
-    if (round.unqueriedReplicas.length > 0) this.#startHedgeTimer(round);
+    round.prefetch?.start(this.#getCallTimeoutMs(), (id, accepted) => {
+      const index = round.shardVoters.indexOf(id);
+      if (round !== this.#round || index < 0) return;
+      round.shardVoters.splice(index, 1);
+      if (accepted === null) this.#requestBallot(round, id);
+      else this.#addBallot(round, id, accepted);
+    });
+    if (isFastPath) this.#startHedgeTimer(round);
   }
 
-  /** Orders the replicas: this node, other healthy replicas from a random offset, slow ones, then unreachable ones. */
-  #rankReplicas(view: ClusterView, sets: ReplicaSets): readonly NodeId[] {
+  #getCallTimeoutMs(): number {
+    return Math.max(1, Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)));
+  }
+
+  /** Orders the replicas: `holders`, this node, other healthy ones from a random offset, slow, then unreachable ones. */
+  #rankReplicas(view: ClusterView, sets: ReplicaSets, holders: readonly NodeId[]): readonly NodeId[] {
     const order = rankReplicas(view, sets);
-    const ranked: NodeId[] = [];
+    const ranked = holders.slice();
     const healthy: NodeId[] = [];
     const degraded: NodeId[] = [];
     for (const id of order) {
+      if (holders.includes(id)) continue;
       if (view.unreachable.has(id) || view.overload.slow.has(id)) degraded.push(id);
       else if (id === view.self) ranked.push(id);
       else healthy.push(id);
@@ -183,11 +212,14 @@ export class QuorumRead {
     return ranked;
   }
 
-  #queryRemaining(round: Round): void {
+  #queryRemaining(round: Round, wantsRecords = true): void {
     const { unqueriedReplicas: unqueried } = round;
     round.unqueriedReplicas = [];
     round.pendingReplyCount += unqueried.length;
-    for (const id of unqueried) this.#requestRecord(round, id, false);
+    for (const id of unqueried) {
+      if (wantsRecords) this.#requestRecord(round, id, false);
+      else this.#requestBallot(round, id);
+    }
   }
 
   /** Requests only the accepted ballot. The record comes from the first replica. */
@@ -196,10 +228,14 @@ export class QuorumRead {
     const key = objectKey(this.#name, layout.keyBits);
     this.#context.acceptedBallots.query(toTarget(layout, id), layout.epoch, key, (accepted) => {
       if (round !== this.#round) return;
-      if (accepted === null) return this.#requestRecord(round, id, false);
-      round.ballotReplies.push({ id, accepted });
-      this.#matchBallots(round);
+      if (accepted === null) this.#requestRecord(round, id, false);
+      else this.#addBallot(round, id, accepted);
     });
+  }
+
+  #addBallot(round: Round, id: NodeId, accepted: Ballot): void {
+    round.ballotReplies.push({ id, accepted });
+    this.#matchBallots(round);
   }
 
   /**
@@ -222,11 +258,7 @@ export class QuorumRead {
     round.readsInFlight++;
     const request: ReadRequest = { kind: 'read', epoch: round.view.layout.epoch, name: this.#name, wantBody };
     const target = toTarget(round.view.layout, id);
-    const timeoutMs = Math.max(
-      1,
-      Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)),
-    );
-    void this.#context.caller.call<'read'>(target, request, timeoutMs).then((outcome) => {
+    void this.#context.caller.call<'read'>(target, request, this.#getCallTimeoutMs()).then((outcome) => {
       const reply = getReply(outcome);
       if (round !== this.#round) return;
       round.readsInFlight--;
@@ -344,10 +376,13 @@ export class QuorumRead {
       round.hedgeTimer = null;
       if (round !== this.#round) return;
       if (round.unqueriedReplicas.length > 0) {
-        this.#queryRemaining(round);
+        // A reply with a shard is often this late, so its substitute should be cheap.
+        this.#queryRemaining(round, round.shardVoters.length === 0 || round.tally.highest === null);
         this.#startHedgeTimer(round);
         return;
       }
+      // A ballot is in memory, so a slow disk must not withhold it.
+      for (const id of round.shardVoters.splice(0)) this.#requestBallot(round, id);
       round.isHedgeDelayExpired = true;
       this.#evaluate(round);
     });
@@ -423,16 +458,14 @@ export class QuorumRead {
       this.#completeInline(record, bytes);
       return;
     }
-    const { options } = this.#context;
     const others = round.sets.all.filter((id) => !holders.includes(id));
-    const timeoutMs = Math.max(1, Math.min(options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)));
     void fetchBody(
       { ...getBodySourceDeps(this.#context), onMissing: (id) => round.bodyMisses.push(id) },
       round.view.layout,
       this.#name,
       record.body,
       [...holders, ...others],
-      timeoutMs,
+      this.#getCallTimeoutMs(),
     ).then((fetchedBytes) => {
       if (fetchedBytes !== null) this.#completeInline(record, fetchedBytes);
       else this.#retryUnlessBodyLost(round, record);
@@ -441,12 +474,15 @@ export class QuorumRead {
 
   /** Completes only if a replica still has the body. Otherwise the object was replaced, and the read restarts. */
   #deliverLargeBody(round: Round, record: LiveRecord, holders: readonly NodeId[]): void {
+    const prefetch = round.prefetch?.isFor(record.body) === true ? round.prefetch : null;
+    const bytes = prefetch?.take() ?? null;
+    if (bytes !== null) return this.#completeInline(record, bytes);
     const { callTimeoutMs, streams } = this.#context.options;
     const remainingMs = Math.max(1, getRemainingMs(this.#context, this.#deadline));
     const timeoutMs = Math.min(callTimeoutMs, remainingMs);
     const wholeFetchTimeoutMs = this.#readsWhole ? Math.min(streams.callTimeoutMs, remainingMs) : undefined;
     const onMissing = (id: NodeId): number => round.bodyMisses.push(id);
-    const options = { onMissing, wholeFetchTimeoutMs };
+    const options = { onMissing, wholeFetchTimeoutMs, sent: prefetch?.calls };
     void locateBody(this.#context, this.#name, record, holders, timeoutMs, options).then((located) => {
       if (located === null) this.#retryUnlessBodyLost(round, record);
       else if (located.body === undefined) this.#completeStreamed(record, located.open, located.isDamaged);

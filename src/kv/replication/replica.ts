@@ -22,7 +22,7 @@ import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
-import type { ChunkFetchReply, ChunkFetchRequest } from '../../rpc/peer/chunk-fetches.ts';
+import { buildChunkFetch, type ChunkFetchReply, type ChunkFetchRequest } from '../../rpc/peer/chunk-fetches.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type {
   AcceptReply,
@@ -323,16 +323,30 @@ export class Replica {
     { epoch, keys }: BallotsRequest,
     remainingMs: number,
   ): Promise<BallotsReply | StaleEpochReply | FaultReply> {
-    const { store, views, rules } = this.#deps;
+    const { views } = this.#deps;
     while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
     const accepted: (Ballot | null)[] = [];
     for (const key of keys) {
       const admission = this.#checkEpochAndOwnership(epoch, key);
       if (admission.kind === 'stale-epoch') return admission;
-      const isReportable = admission.kind === 'admitted' && (!rules.replyAfterFsync || store.isKeyDurable(key));
-      accepted.push(isReportable ? (store.getSummary(key)?.accepted ?? ZERO_BALLOT) : null);
+      accepted.push(admission.kind === 'admitted' ? this.#getDurableBallot(key) : null);
     }
     return { kind: 'ballots-reply', epoch, accepted };
+  }
+
+  #getDurableBallot(key: ObjectKey): Ballot | null {
+    const { store, rules } = this.#deps;
+    return !rules.replyAfterFsync || store.isKeyDurable(key) ? (store.getSummary(key)?.accepted ?? ZERO_BALLOT) : null;
+  }
+
+  /** Returns the shard of a small body, along with the accepted ballot if `readBallots` would report it at once. */
+  async readShard(request: RequestOf<'shard-read'>, remainingMs: number): Promise<ReplyOf<'shard-read'>> {
+    const { epoch, key, bodyId, shardBytes } = request;
+    const mayVote = this.#deps.views.layoutBarrier() === null && this.#checkEpochAndOwnership(epoch, key) === ADMITTED;
+    const accepted = mayVote ? this.#getDurableBallot(key) : null;
+    const fetch = buildChunkFetch({ key, bodyId, shardBytes, offset: 0, length: shardBytes });
+    const reply = await this.readChunks(fetch, remainingMs);
+    return reply.kind === 'fault' || accepted === null ? reply : { ...reply, accepted };
   }
 
   /** Lists the bodies for which an ACCEPT is waiting. */

@@ -61,6 +61,7 @@ export type ReplicationRequest = RequestOf<
   | 'ballots'
   | 'history'
   | 'chunk-fetch'
+  | 'shard-read'
   | 'body-fetch'
   | 'shard-fetch'
   | 'body-chunk'
@@ -148,6 +149,7 @@ export class Replication {
         log: deps.log,
         random,
         rules,
+        getLocalSummary: (key) => store.getSummary(key),
         repair: {
           onMissedWrite: (...args) => {
             getRepairListener().onMissedWrite(...args);
@@ -191,6 +193,8 @@ export class Replication {
         return this.#replica.readHistory(request);
       case 'chunk-fetch':
         return this.#replica.readChunks(request, remainingMs);
+      case 'shard-read':
+        return this.#replica.readShard(request, remainingMs);
       case 'body-fetch':
       case 'shard-fetch':
       case 'body-chunk':

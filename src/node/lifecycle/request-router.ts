@@ -148,6 +148,7 @@ export class RequestRouter implements RequestHandler {
       case 'ballots':
       case 'history':
       case 'chunk-fetch':
+      case 'shard-read':
       case 'body-fetch':
       case 'shard-fetch':
       case 'body-chunk':

@@ -1,3 +1,5 @@
+import { hasPendingReads } from './read-limit.ts';
+
 /**
  * Exits immediately, even if I/O is stuck.
  *
@@ -6,7 +8,8 @@
  * with `code`.
  */
 export function exitProcess(code: number): never {
-  if (process.getActiveResourcesInfo().some((resource) => /Req/.test(resource))) {
+  // Node does not list a pending `readFile`.
+  if (hasPendingReads() || process.getActiveResourcesInfo().some((resource) => /Req/.test(resource))) {
     try {
       process.execve?.(process.execPath, [process.execPath, '--eval', `process.exit(${code})`], {});
     } catch {

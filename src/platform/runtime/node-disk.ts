@@ -11,7 +11,7 @@
  * Volumes without Unix sockets (exFAT, SMB) or without directory fsync are rejected. Data would be lost if two nodes
  * shared a directory or if a log file disappeared in a power failure.
  */
-import { constants } from 'node:fs';
+import { constants, readFile } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import * as net from 'node:net';
 import * as path from 'node:path';
@@ -167,6 +167,15 @@ function skipBytes(chunks: readonly Uint8Array[], byteCount: number): Uint8Array
   return remaining;
 }
 
+/** Bounds the memory of `readFile`, which has no size limit, but checks its signal before each read of 512 KiB. */
+class ReadBudget {
+  #checksLeft = 6;
+
+  get aborted(): boolean {
+    return this.#checksLeft-- <= 0;
+  }
+}
+
 export class NodeDisk implements Disk {
   async makeDirectory(directory: string): Promise<void> {
     const firstCreated = await retryOnResourceShortage(() => makeDirectory(directory));
@@ -192,6 +201,16 @@ export class NodeDisk implements Disk {
     const open = (): Promise<FileDescriptor> =>
       retryOnResourceShortage(() => FileDescriptor.open(file, OPEN_FLAGS[mode], 0o640));
     return new NodeDiskFile(file, await (mode === 'read' ? limitRead(open) : open()));
+  }
+
+  /** Node 26 does this in one round trip to the thread pool. */
+  readFile(file: string): Promise<Buffer> {
+    const read = (): Promise<Buffer> =>
+      new Promise((resolve, reject) => {
+        const signal = new ReadBudget() as unknown as AbortSignal;
+        readFile(file, { signal }, (error, content) => (error === null ? resolve(content) : reject(error)));
+      });
+    return limitRead(() => retryOnResourceShortage(read));
   }
 
   rename(from: string, to: string): Promise<void> {

@@ -10,6 +10,10 @@ const MAX_CONCURRENT_READS = Math.max(1, Math.floor((POOL_THREADS * 3) / 4));
 const waiters: (() => void)[] = [];
 let readCount = 0;
 
+export function hasPendingReads(): boolean {
+  return readCount > 0;
+}
+
 /** Runs reads in order of arrival. Callers bound their number. */
 export async function limitRead<T>(read: () => Promise<T>): Promise<T> {
   if (readCount < MAX_CONCURRENT_READS) readCount++;

@@ -91,6 +91,14 @@ export const TRANSFER_MESSAGES = defineMessages({
       reopensFile: field.bool,
     },
   },
+  /** Combines `ballots` for one key with a `chunk-fetch` of the whole shard of a small body. */
+  'shard-read': {
+    type: 0x7a,
+    minVersion: 11,
+    channel: 'data',
+    replies: ['chunk-fetch-reply'],
+    fields: { epoch: field.u64, key: field.key, bodyId: field.bodyId, shardBytes: field.u32 },
+  },
   'chunk-fetch-reply': {
     type: 0x77,
     minVersion: 11,
@@ -102,6 +110,8 @@ export const TRANSFER_MESSAGES = defineMessages({
       isMisplaced: field.bool,
       ...fetchedFields,
     },
+    /** Only in reply to `shard-read`, and only if `ballots` would report it. */
+    appended: { accepted: field.ballot },
   },
   /** Only in version 10, like `shard-fetch` and `body-chunk`. rpc/peer/chunk-fetches.ts translates all three. */
   'body-fetch': {

@@ -218,6 +218,18 @@ export async function readBodyMetadata(
   return isFooterIntact(footer, table) ? { ...fields, table } : null;
 }
 
+/** Like `readBodyMetadata`, for the whole content of a file with one chunk. The table is a view of `content`. */
+export function parseSmallFile(content: Buffer, bodyId: BodyId): BodyFileMetadata | null {
+  const tableOffset = content.length - BODY_FOOTER_BYTES - CHUNK_CHECKSUM_BYTES;
+  if (tableOffset < 0) return null;
+  const footer = content.subarray(-BODY_FOOTER_BYTES);
+  const fields = parseFooter(footer, bodyId);
+  if (fields === null || fields.size > fields.chunkBytes) return null;
+  const table = content.subarray(tableOffset, -BODY_FOOTER_BYTES);
+  const isValid = content.length === getFileBytes(fields.size, fields.chunkBytes) && isFooterIntact(footer, table);
+  return isValid ? { ...fields, table } : null;
+}
+
 /**
  * Finds the chunk checksums of a file whose trailer is invalid. Their position follows from the body's size, and
  * version 2 has them twice, because the last block checksum of a chunk is the chunk's. They need no verification of

@@ -21,7 +21,9 @@ import type { BodyBytes } from '../register-store.ts';
 import {
   getBodyPath,
   getFileBytes,
+  parseSmallFile,
   readBodyMetadata,
+  verifyChunks,
   type BodyFileMetadata,
   type ReadableFile,
 } from './body-format.ts';
@@ -38,6 +40,7 @@ export interface BodyHandlesOptions {
   /** The node's data directory. */
   readonly directory: string;
   readonly chunkBytes: number;
+  readonly inlineBytesMax: number;
   /** How long an unlinked file stays readable after its last read. */
   readonly lingerMs: number;
   /** Cache size. */
@@ -105,7 +108,14 @@ export class BodyHandles {
    * @param expectedSize - The body's size, if known. It locates the checksums of a file whose trailer is damaged.
    */
   async read(bodyId: BodyId, offset: number, length: number, expectedSize?: number): Promise<BodyRead> {
-    const handle = this.#acquire(bodyId, expectedSize, offset === 0 && length >= (expectedSize ?? Infinity));
+    const size = expectedSize ?? Infinity;
+    const isWholeRead = offset === 0 && length >= size;
+    const isSmallRead = isWholeRead && size <= this.#options.inlineBytesMax;
+    if (isSmallRead && this.#suspectId !== bodyId && this.#find(bodyId) === undefined) {
+      const found = await this.#readSmallFile(bodyId, size);
+      if (found !== null) return found;
+    }
+    const handle = this.#acquire(bodyId, expectedSize, isWholeRead);
     try {
       const result = await handle.opening;
       if (result === 'missing' || result === 'corrupt') {
@@ -128,6 +138,16 @@ export class BodyHandles {
       this.#closeIfEvictedAndIdle(bodyId, handle);
       this.#evictExcess(this.#handles, this.#options.handlesMax);
     }
+  }
+
+  /** Needs no handle, because no other read follows. Returns null unless the file is intact. */
+  async #readSmallFile(bodyId: BodyId, size: number): Promise<BodyRead | null> {
+    const content = await this.#deps.disk.readFile(getBodyPath(this.#options.directory, bodyId)).catch(() => null);
+    const metadata = content && parseSmallFile(content, bodyId);
+    if (content === null || metadata?.size !== size) return null;
+    const bytes = content.subarray(0, size);
+    const { shard } = metadata;
+    return verifyChunks(bytes, 0, metadata) ? { kind: 'read', isTrailerIntact: true, bytes, size, shard } : null;
   }
 
   /** Returns the footer and checksum table, or null if the file is missing or corrupt. Disk errors propagate. */

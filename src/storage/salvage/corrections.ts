@@ -66,6 +66,7 @@ export function toReadOnlyDisk(disk: Disk, corrections: Corrections): Disk {
     list: (path) => disk.list(path),
     // Recovery opens log segments for update, because a node later appends to them.
     open: async (path, mode) => (mode === 'create' ? reject() : wrap(path, await disk.open(path, 'read'))),
+    readFile: reject,
     getFileId: (path) => disk.getFileId(path),
     getSpace: (path) => disk.getSpace(path),
     makeDirectory: reject,

@@ -308,6 +308,9 @@ class TimedDisk implements Disk {
       throw error;
     }
   }
+  readFile(path: string): Promise<Buffer> {
+    return this.#hooks.track(path, () => this.#disk.readFile(path), 'read');
+  }
   rename(from: string, to: string): Promise<void> {
     return this.#hooks.track(to, () => this.#disk.rename(from, to));
   }

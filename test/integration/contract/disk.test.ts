@@ -46,6 +46,15 @@ describe.each(disks)('%s', (_name, open) => {
     await expect(file.writeDurably(0, [Buffer.from('x')])).rejects.toThrow();
   });
 
+  test('readFile returns a whole small file, and rejects a missing one', async () => {
+    const file = await disk.open(`${directory}/a`, 'create');
+    const content = Buffer.alloc(512 * 1024, 'content');
+    await file.write(0, [content]);
+    await file.close();
+    expect((await disk.readFile(`${directory}/a`)).equals(content)).toBe(true);
+    await expect(disk.readFile(`${directory}/b`)).rejects.toMatchObject({ code: 'ENOENT' });
+  });
+
   test('a hard link shares the file, never replaces another, and outlives its source', async () => {
     const [source, link, other] = [`${directory}/a`, `${directory}/b`, `${directory}/c`];
     for (const file of [source, other]) {
@@ -149,4 +158,16 @@ describe.each(disks)('%s', (_name, open) => {
     const secondLock = await disk.lock(directory);
     await secondLock.release();
   });
+});
+
+test('NodeDisk does not load a large file through readFile', async () => {
+  const disk = new NodeDisk();
+  const file = await disk.open(path.join(tempRoot, 'large'), 'create');
+  await file.truncate(16 * 2 ** 20);
+  await file.close();
+  const isLoaded = await disk.readFile(path.join(tempRoot, 'large')).then(
+    () => true,
+    () => false,
+  );
+  expect(isLoaded).toBe(false);
 });

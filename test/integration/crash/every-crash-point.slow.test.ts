@@ -30,6 +30,7 @@ function skipFsync(skippedFsync: 'checkpoint fsync' | 'directory fsync'): (disk:
         close: () => file.close(),
       };
     },
+    readFile: (path) => disk.readFile(path),
     rename: (from, to) => disk.rename(from, to),
     link: (from, to) => disk.link(from, to),
     getFileId: (path) => disk.getFileId(path),

@@ -60,19 +60,6 @@ test('a system record stays inline', () =>
     expect((await readRegister(registers, name)).record.body.where).toBe('inline');
   }));
 
-test('every node reads a small body with one fetch per shard that it lacks', () =>
-  run('2+2', async ({ scenario, nodes, registers }) => {
-    await write(registers, 'x', TEXT);
-    await scenario.waitUntilComplete('x');
-    let fetchCount = 0;
-    scenario.hold(({ kind }) => {
-      if (kind === 'chunk-fetch') fetchCount++;
-      return false;
-    });
-    for (const node of nodes) expect((await readText(scenario.getInstance(node).service.objects, 'x')).text).toBe(TEXT);
-    expect(fetchCount).toBe(nodes.length);
-  }));
-
 test('a replica gets a small shard in one message, and one of release 0.4.0 in two', async () => {
   const scenario = new CodedScenario('2+1', { tuning: { bodies: BODY_LIMITS } });
   scenario.protocolMax.set('node:3', 10);

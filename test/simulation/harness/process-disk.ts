@@ -24,6 +24,10 @@ export class ProcessDisk implements Disk {
     return new ProcessFile(file, this.#gate);
   }
 
+  readFile(path: string): Promise<Buffer> {
+    return this.#guard(() => this.#disk.readFile(path));
+  }
+
   rename(from: string, to: string): Promise<void> {
     return this.#guard(() => this.#disk.rename(from, to));
   }

@@ -516,6 +516,10 @@ class DiskHandle implements Disk {
       () => new FileHandle(this.#disk, this.#process, path, this.#disk.open(path, mode)),
     );
   }
+  async readFile(path: string): Promise<Buffer> {
+    const file = this.#disk.run(this.#process, 'open', path, () => this.#disk.open(path, 'read'));
+    return await new FileHandle(this.#disk, this.#process, path, await file).read(0, (await file).size);
+  }
   rename(from: string, to: string): Promise<void> {
     return this.#disk.run(this.#process, 'rename', from, () => {
       this.#disk.rename(from, to);

@@ -1,0 +1,118 @@
+/**
+ * Reads a coded body of one stripe whole, like an inline one. A coordinator that is a replica knows the body from its
+ * index, so it requests the shards during the quorum read, and each reply also carries the sender's ballot.
+ *
+ * Source: docs/internals/erasure-coding.md#small-bodies.
+ */
+import type { Ballot } from '../../common/domain/ballot.ts';
+import { freeBody } from '../../common/domain/body-memory.ts';
+import { getShardSize } from '../../common/domain/erasure-code.ts';
+import { objectKey } from '../../common/domain/hasher.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
+import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findUsableIndex } from '../../rpc/peer/node-cells.ts';
+import { getReply, type CallOutcome } from '../../rpc/peer/peer-caller.ts';
+import type { OperationContext } from './operation-context.ts';
+
+/** Decoding a small cell costs less than fetching one, so the local shard is used even if it is parity. */
+export function selectShards(dataShards: number, ownIndex = 0): readonly number[] {
+  const indexes: number[] = [];
+  for (let index = 0; index < dataShards - 1; index++) indexes.push(index);
+  indexes.push(Math.max(ownIndex, dataShards - 1));
+  return indexes;
+}
+
+/** Decodes a body of `size` bytes from exactly k whole shards. */
+export function joinShards(cells: readonly Cell[], size: number): Buffer {
+  const shardBytes = getShardSize(size, cells.length);
+  const bytes = Buffer.allocUnsafe(shardBytes * cells.length);
+  for (let index = 0; index < cells.length; index++) {
+    const cell = cells.find((each) => each.index === index);
+    if (cell !== undefined) bytes.set(cell.bytes, index * shardBytes);
+    else computeCell(cells, index, bytes.subarray(index * shardBytes, (index + 1) * shardBytes));
+  }
+  return bytes.length === size ? bytes : bytes.subarray(0, size);
+}
+
+interface PrefetchPlan {
+  readonly view: ClusterView;
+  readonly key: ObjectKey;
+  readonly body: { readonly bodyId: BodyId; readonly size: number; readonly dataShards: number };
+  /** This node first. */
+  readonly holders: readonly NodeId[];
+}
+
+export class ShardPrefetch {
+  /** For a `CellFetcher` to continue with, if some shard is late or unusable. */
+  readonly calls = new Map<NodeId, Promise<CallOutcome<'chunk-fetch'>>>();
+  readonly #context: OperationContext;
+  readonly #plan: PrefetchPlan;
+  readonly #cells: Cell[] = [];
+
+  /** Returns null unless the local record has a small coded body, and the replicas of its best shards are healthy. */
+  static plan(context: OperationContext, view: ClusterView, name: string, sets: ReplicaSets): ShardPrefetch | null {
+    const { self, unreachable, overload } = view;
+    const ownIndex = sets.slots?.get(self);
+    if (ownIndex === undefined) return null;
+    const key = objectKey(name, view.layout.keyBits);
+    const summary = context.getLocalSummary(key);
+    if (summary?.kind !== 'object' || summary.bodyId === null) return null;
+    const { bodyId, size, dataShards } = summary;
+    if (dataShards === 1 || size > context.options.bodies.inlineBytesMax) return null;
+    const wanted = selectShards(dataShards, ownIndex);
+    const holders: NodeId[] = [];
+    for (const [id, index] of sets.slots ?? []) {
+      if (!wanted.includes(index) || unreachable.has(id) || overload.slow.has(id)) continue;
+      if (id === self) holders.unshift(id);
+      else if (context.acceptedBallots.canQuery(id)) holders.push(id);
+    }
+    // Without a spare replica, the read has no hedge timer to request the ballots that a slow disk delays.
+    if (holders.length !== dataShards || holders[0] !== self || sets.all.length <= dataShards) return null;
+    return new ShardPrefetch(context, { view, key, body: { bodyId, size, dataShards }, holders });
+  }
+
+  private constructor(context: OperationContext, plan: PrefetchPlan) {
+    this.#context = context;
+    this.#plan = plan;
+  }
+
+  get holders(): readonly NodeId[] {
+    return this.#plan.holders;
+  }
+
+  /** Requests the shards. Calls `onBallot` once for each holder, with null if it did not report its ballot. */
+  start(timeoutMs: number, onBallot: (nodeId: NodeId, accepted: Ballot | null) => void): void {
+    const { view, key, body, holders } = this.#plan;
+    const { bodyId, size, dataShards } = body;
+    const shardBytes = getShardSize(size, dataShards);
+    const request = { kind: 'shard-read', epoch: view.layout.epoch, key, bodyId, shardBytes } as const;
+    for (const nodeId of holders) {
+      const call = this.#context.caller.call<'shard-read'>(toTarget(view.layout, nodeId), request, timeoutMs);
+      this.calls.set(nodeId, call);
+      void call.then((outcome) => {
+        const reply = getReply(outcome, 'chunk-fetch-reply');
+        const index = reply && findUsableIndex(reply, dataShards, shardBytes, false);
+        if (reply !== null && index !== null && !this.#cells.some((cell) => cell.index === index))
+          this.#cells.push({ index, bytes: reply.body });
+        onBallot(nodeId, reply?.accepted ?? null);
+      });
+    }
+  }
+
+  /** Whether the shards were requested for this body. The local record may not have been the chosen one. */
+  isFor({ bodyId }: RecordBody): boolean {
+    return bodyId === this.#plan.body.bodyId;
+  }
+
+  /** Returns the body if all shards have arrived, and frees them. */
+  take(): Buffer | null {
+    if (this.#cells.length < this.#plan.body.dataShards) return null;
+    const bytes = joinShards(this.#cells, this.#plan.body.size);
+    for (const cell of this.#cells.splice(0)) freeBody(cell.bytes);
+    return bytes;
+  }
+}

@@ -1,0 +1,81 @@
+/** Shards that arrive with the ballots of a quorum read. Source: docs/internals/erasure-coding.md#small-bodies. */
+import { expect, test } from '@jest/globals';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
+import { commitBody, readText, stageText } from '../../support/staged-writes.ts';
+import { flipEverywhere } from '../harness/body-damage.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+
+const TEXT = generateText('thumbnail', 32 * 1024 + 1);
+
+interface Cast {
+  readonly scenario: CodedScenario;
+  /** By shard number. */
+  readonly replicas: readonly [SimNode, SimNode, SimNode, SimNode];
+  readonly read: (node: SimNode) => Promise<string>;
+  readonly write: (node: SimNode, text: string) => Promise<void>;
+}
+
+async function run(script: (cast: Cast) => Promise<void>, oldNodes: readonly string[] = []): Promise<void> {
+  const scenario = new CodedScenario('2+2', { tuning: { bodies: BODY_LIMITS } });
+  for (const name of oldNodes) scenario.protocolMax.set(name, 10);
+  const read: Cast['read'] = async (node) => (await readText(scenario.getInstance(node).service.objects, 'x')).text;
+  const write: Cast['write'] = async (node, text) => {
+    const registers = scenario.getInstance(node).service.objects;
+    expect((await commitBody(registers, await stageText(registers, 'x', text))).kind).toBe('written');
+  };
+  const violations = await scenario.runOnCluster(async ([first]) => {
+    await write(first as SimNode, TEXT);
+    await scenario.waitUntilComplete('x');
+    await scenario.sleep(1_000);
+    await script({ scenario, replicas: scenario.listReplicas('x') as unknown as Cast['replicas'], read, write });
+  });
+  expect(violations).toEqual([]);
+}
+
+test('every replica reads a small body without a second round', () =>
+  run(async ({ scenario, replicas, read }) => {
+    const kinds: string[] = [];
+    scenario.hold(({ kind }) => {
+      if (kind === 'shard-read' || kind === 'chunk-fetch') kinds.push(kind);
+      return false;
+    });
+    for (const node of replicas) expect(await read(node)).toBe(TEXT);
+    expect(kinds).toEqual(replicas.map(() => 'shard-read'));
+  }));
+
+test('a replica that missed an overwrite does not return the shards of its own record', () =>
+  run(async ({ scenario, replicas: [stale, writer], read, write }) => {
+    const accepts = scenario.hold(({ kind }, _, to) => kind === 'accept' && to === stale.name);
+    const text = generateText('newer', TEXT.length);
+    await write(writer, text);
+    expect(await read(stale)).toBe(text);
+    accepts.drop();
+  }));
+
+test('a damaged shard is skipped, and the read has it rebuilt', () =>
+  run(async ({ scenario, replicas: [reader, victim], read }) => {
+    flipEverywhere([victim], assertDefined(scenario.getSummary(victim, 'x')?.bodyId, 'the body'), 100);
+    expect(await read(reader)).toBe(TEXT);
+    await scenario.sleep(10_000);
+    expect(scenario.findShard(victim, 'x')?.index).toBe(1);
+  }));
+
+test('a replica whose shard is late still completes the quorum while another is down', () =>
+  run(async ({ scenario, replicas: [reader, slow, , down], read }) => {
+    down.crash();
+    scenario.hold(({ kind }, _, to) => kind === 'shard-read' && to === slow.name);
+    let text = '';
+    void read(reader).then((result) => (text = result));
+    await scenario.sleep(500);
+    expect(text).toBe(TEXT);
+  }));
+
+test('replicas of release 0.4.0 supply their shards', () =>
+  run(
+    async ({ replicas, read }) => {
+      for (const node of replicas) expect(await read(node)).toBe(TEXT);
+    },
+    ['node:2', 'node:3', 'node:4'],
+  ));
