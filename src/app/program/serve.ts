@@ -2,7 +2,7 @@
 import { EXIT } from '../../cli/commands/exit-code.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../config/settings.ts';
-import { getBindInterfaces, getOwnHost } from '../config/parse-settings.ts';
+import { getAdvertisedAddress, getBindInterfaces, getOwnHost } from '../config/parse-settings.ts';
 import { formatAddress, isLoopback } from '../../common/domain/node-address.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
@@ -156,6 +156,8 @@ export async function serve(
   const network = new NodeNetwork({
     secret: settings.insecureTransport ? null : secret,
     ownHost: getOwnHost(settings),
+    // Behind port forwarding, a sibling's own port may be the advertised one of another host.
+    socketDirectory: getAdvertisedAddress(settings).port === settings.port ? supervisor?.socketDirectory : null,
     onLookup: countLookups(meter),
     handshakesMax: connections.handshakes,
   });

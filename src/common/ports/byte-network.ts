@@ -15,7 +15,7 @@ export interface ByteStreamHandlers {
 }
 
 export interface ByteStream {
-  /** The remote `host:port`, which does not identify the peer. */
+  /** The remote `host:port`, or `local` if there is none. It does not identify the peer. */
   readonly remote: string;
   /** Registers the handlers. Call this once, synchronously after receiving the stream. */
   start(handlers: ByteStreamHandlers): void;

@@ -18,6 +18,7 @@ import { ConnectionSlots, getConnectionKey, type ConnectionSlot } from './connec
 import { deriveTransportKey, type ClusterSecret, type TransportKey, type TransportKeys } from './cluster-secret.ts';
 import { classifyLookupError, resolvePeer, type LookupResult, type OwnHost } from './name-resolver.ts';
 import { NodeStream } from './node-stream.ts';
+import { SiblingSockets } from './sibling-sockets.ts';
 
 const TLS_OPTIONS = {
   ciphers: 'TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256',
@@ -32,6 +33,8 @@ export interface NodeNetworkOptions {
   /** Used in place of `secret`. */
   readonly keys?: TransportKeys;
   readonly ownHost?: OwnHost;
+  /** Shared by the nodes of one supervisor, which all advertise `ownHost` (see sibling-sockets.ts). */
+  readonly socketDirectory?: string | null | undefined;
   /** Called after each DNS lookup. */
   readonly onLookup?: (result: LookupResult) => void;
   /** Maximum concurrent incoming TLS handshakes (see connection-slots.ts). Unlimited by default. */
@@ -46,13 +49,18 @@ export class NodeNetwork implements ByteNetwork {
   readonly #acceptedKeys: Map<string, Buffer>;
   readonly #findKey: TransportKeys['findIncoming'];
   readonly #handshakesMax: number;
+  readonly #siblings: SiblingSockets | null;
+  /** The latest address of `ownHost`. */
+  #ownIp: string | undefined;
 
   constructor(options: NodeNetworkOptions) {
-    const { secret, keys, onLookup, handshakesMax = Infinity } = options;
+    const { secret, keys, onLookup, socketDirectory = null, handshakesMax = Infinity } = options;
     this.#handshakesMax = handshakesMax;
     this.#onLookup = onLookup;
     this.#ownHost = options.ownHost;
     this.#activeKey = keys?.outgoing ?? (secret === null ? null : deriveTransportKey(secret.active));
+    this.#siblings =
+      socketDirectory === null ? null : new SiblingSockets(socketDirectory, this.#activeKey?.identity ?? 'plain');
     this.#findKey = keys?.findIncoming ?? ((identity) => this.#acceptedKeys.get(identity) ?? null);
     this.#acceptedKeys = new Map(
       secret?.accepted.map((accepted) => {
@@ -72,6 +80,7 @@ export class NodeNetwork implements ByteNetwork {
     const onLookup = host === 'localhost' ? undefined : this.#onLookup;
     try {
       const address = await resolvePeer(host, this.#ownHost);
+      if (host === this.#ownHost?.name) this.#ownIp = address;
       onLookup?.('ok');
       return address;
     } catch (error) {
@@ -80,7 +89,13 @@ export class NodeNetwork implements ByteNetwork {
     }
   }
 
-  dial({ host, port }: NodeAddress, timeoutMs: number): Promise<ByteStream> {
+  async dial(address: NodeAddress, timeoutMs: number): Promise<ByteStream> {
+    const isOwnHost = address.host === this.#ownIp || address.host === this.#ownHost?.name;
+    const stream = isOwnHost && this.#siblings !== null ? await this.#siblings.dial(address.port) : null;
+    return stream ?? (await this.#dialTcp(address, timeoutMs));
+  }
+
+  #dialTcp({ host, port }: NodeAddress, timeoutMs: number): Promise<ByteStream> {
     const key = this.#activeKey;
     return new Promise((resolve, reject) => {
       let stream: NodeStream | null = null;
@@ -139,12 +154,14 @@ export class NodeNetwork implements ByteNetwork {
     const boundPort = await bindServer(server, host, port);
     // A failed accept, such as EMFILE, must not crash the node.
     server.on('error', () => {});
+    const closeSiblingSocket = this.#siblings?.listen(boundPort, onStream);
     return {
       port: boundPort,
       close: () =>
         new Promise((resolve) => {
           // Do not wait for the 'close' event, which fires only after all connections end. The port is free
           // immediately.
+          closeSiblingSocket?.();
           server.close();
           setImmediate(resolve);
         }),

@@ -1,6 +1,9 @@
 /** Contract tests for ByteNetwork, run against the Node (plain and TLS) and simulated implementations. */
-import { describe, expect, test } from '@jest/globals';
+import { afterAll, describe, expect, test } from '@jest/globals';
 import { createHash } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
 import { CHUNK_BYTES } from '../../../src/common/domain/limits.ts';
 import type { ByteNetwork, ByteStream } from '../../../src/common/ports/byte-network.ts';
 import { parseClusterSecret } from '../../../src/platform/runtime/cluster-secret.ts';
@@ -20,6 +23,11 @@ interface Harness {
 type HarnessRunner = (main: (harness: Harness) => Promise<void>) => Promise<void>;
 
 const secret = parseClusterSecret('a secret for tests, long enough for the limit');
+const siblings = {
+  ownHost: { name: HOST, listenHost: HOST },
+  socketDirectory: mkdtempSync(path.join(tmpdir(), 'dht-')),
+};
+afterAll(() => rmSync(siblings.socketDirectory, { recursive: true, force: true }));
 
 function createNodeNetworkRunner(options: ConstructorParameters<typeof NodeNetwork>[0]): HarnessRunner {
   return (main) =>
@@ -96,6 +104,7 @@ describe.each<readonly [string, HarnessRunner]>([
   ['SimNetwork', runOnSimNetwork],
   ['NodeNetwork, plain', createNodeNetworkRunner({ secret: null })],
   ['NodeNetwork, TLS', createNodeNetworkRunner({ secret })],
+  ['NodeNetwork, Unix socket', createNodeNetworkRunner({ secret, ...siblings })],
 ])('%s', (_name, run) => {
   test('transfers bytes in both directions, in order', () =>
     run(async (harness) => {

@@ -35,6 +35,8 @@ export type NodeCommand =
       readonly directoryId: string;
       readonly ports: PublicPorts;
       readonly proxyToken: string;
+      /** Holds the Unix sockets of the nodes. Null if they must use TCP. */
+      readonly socketDirectory: string | null;
     }
   | { readonly kind: 'connection'; readonly server: 'gateway' | 'console' }
   | { readonly kind: 'faults'; readonly faults: readonly DriveFault[]; readonly warnings: readonly string[] }

@@ -47,6 +47,7 @@ export interface DriveDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly proxyToken: string;
+  readonly socketDirectory?: string | null | undefined;
   /** Set if the command is `dht server`. */
   readonly minio?: ServerOptions | undefined;
   readonly onReport: (report: NodeReport) => void;
@@ -222,7 +223,7 @@ export class Drive {
   }
 
   #spawn(settings: NodeSettings, directoryId: string, ports: PublicPorts): void {
-    const { clock, log, proxyToken, minio = null, onReport } = this.#deps;
+    const { clock, log, proxyToken, socketDirectory = null, minio = null, onReport } = this.#deps;
     const startedAtMs = clock.monotonicNow();
     const child = new SupervisedProcess<NodeCommand, NodeReport>([DRIVE_NODE_COMMAND, this.directory], (report) => {
       if (this.#process !== child) return;
@@ -244,7 +245,7 @@ export class Drive {
     this.#isStopping = false;
     this.#sentWarnings = '';
     this.#starts++;
-    child.send({ kind: 'start', settings, minio, directoryId, ports, proxyToken });
+    child.send({ kind: 'start', settings, minio, directoryId, ports, proxyToken, socketDirectory });
     log.info('Started the node of a drive', { drive: this.directory, node: this.#name, pid: child.pid });
     void child.exited.then((exit) => this.#handleExit(exit, clock.monotonicNow() - startedAtMs));
   }

@@ -29,6 +29,7 @@ import { NodeRandom } from '../../../platform/runtime/node-random.ts';
 import { onStopSignal } from '../../../platform/runtime/process-signals.ts';
 import { getBuildInfo } from '../../../platform/runtime/program-version.ts';
 import { withFileTimeout } from '../../../platform/runtime/read-timeout.ts';
+import { createSocketDirectory } from '../../../platform/runtime/sibling-sockets.ts';
 import { acceptConnections, type Connection } from '../../../platform/runtime/supervised-process.ts';
 import { notifySystemd } from '../../../platform/runtime/systemd.ts';
 import { listDataDirectories } from '../../config/data-directories.ts';
@@ -95,7 +96,8 @@ export async function supervise(settings: NodeSettings, log: Log, server?: Super
   const clock = new NodeClock();
   await rejectAmbiguousList(settings.dataDir, clock);
   const random = new NodeRandom();
-  const supervisor = new Supervisor(settings, { ...server, clock, random, log, exit: exitProcess });
+  const socketDirectory = createSocketDirectory();
+  const supervisor = new Supervisor(settings, { ...server, clock, random, log, socketDirectory, exit: exitProcess });
   const { httpListen } = getBindInterfaces(settings);
   const toSetting = (flag: string): string => (server === undefined ? flag : translatePortFlags(flag));
   const routeGateway = (connection: Connection): void =>

@@ -40,6 +40,7 @@ export class SupervisorLink implements Supervision {
   readonly minio: ServerOptions | null;
   readonly directoryId: string;
   readonly ports: PublicPorts;
+  readonly socketDirectory: string | null;
   warnings: readonly string[] = [];
   faults: readonly DriveFault[] = [];
   readonly #proxyToken: string;
@@ -51,13 +52,14 @@ export class SupervisorLink implements Supervision {
   #finalState: Pick<NodeReport, 'state' | 'reason'> | null = null;
 
   private constructor(
-    { settings, minio, directoryId, ports, proxyToken }: Extract<NodeCommand, { kind: 'start' }>,
+    { settings, minio, directoryId, ports, proxyToken, socketDirectory }: Extract<NodeCommand, { kind: 'start' }>,
     send: (report: NodeReport) => void,
   ) {
     this.settings = settings;
     this.minio = minio;
     this.directoryId = directoryId;
     this.ports = ports;
+    this.socketDirectory = socketDirectory;
     this.#proxyToken = proxyToken;
     this.#send = send;
   }

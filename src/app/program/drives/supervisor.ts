@@ -71,6 +71,8 @@ export interface SupervisorDeps {
   readonly random: Random;
   readonly log: Log;
   readonly exit: (code: number) => void;
+  /** For the Unix sockets between the nodes. */
+  readonly socketDirectory?: string | null;
   /** Set if the command is `dht server`. */
   readonly minio?: ServerOptions | undefined;
   /** Set if the cluster secret is shared with other hosts. */
