@@ -73,13 +73,42 @@ stop_precompiling() {
   precompiler=
 }
 
+# start_preparations STEP... Runs each prepare_STEP with the CPU time that the steps leave unused. A preparation may
+# fail: its step does whatever is left, and reports the error.
+start_preparations() {
+  has chrt || return 0
+  local name
+  for name; do
+    [[ $(type -t "prepare_$name") = function && " ${disabled[*]} " != *" $name "* ]] || continue
+    (
+      set -e
+      chrt --idle --pid 0 "$BASHPID"
+      "prepare_$name"
+    ) </dev/null >"$reports/prepare-$name.log" 2>&1 &
+    preparations[$name]=$!
+  done
+}
+
+# wait_for_preparations STEP...
+wait_for_preparations() {
+  local name
+  for name; do
+    [ -z "${preparations[$name]:-}" ] || wait "${preparations[$name]}" || true
+    preparations[$name]=
+  done
+}
+
+# The tooling builds its own base image, which has a different digest.
+build_image() {
+  timeout 3000 "$kube/image" "$PWD" dht:ci --build-arg NODE_DIGEST=
+}
+
 # Starts the cluster unless it is running, and loads the image once per run.
 start_cluster() {
   [ -x "$kube/up" ] || die "no cluster tooling in $kube; set KUBE_DIR, or add this step to CI_SKIP"
   if [ ! -e "$reports/image-loaded" ]; then
     "$kube/up"
-    # The tooling builds its own base image, which has a different digest.
-    "$kube/image" "$PWD" dht:ci --build-arg NODE_DIGEST=
+    build_image
     touch "$reports/image-loaded"
   fi
   PATH="$kube_state/bin:$PATH"
@@ -134,11 +163,15 @@ run_steps() {
 
   passed=0
   failed=0
-  summary=()
+  summary=("$(printf '%-14s %5d s' setup "$SECONDS")")
   blocker=
+  local -A preparations=()
   for step in "${steps[@]}"; do
     started=$SECONDS
-    case $step in k6 | chaos | cluster*) stop_precompiling ;; esac
+    case $step in
+    k6 | chaos | cluster*) stop_precompiling && wait_for_preparations "${steps[@]}" ;;
+    *) wait_for_preparations "$step" ;;
+    esac
     if [[ " ${disabled[*]} " == *" $step "* ]]; then
       result="disabled by CI_SKIP"
     elif [ -n "$blocker" ]; then
@@ -155,12 +188,16 @@ run_steps() {
       passed=$((passed + step_passed))
       failed=$((failed + step_failed))
       result="$step_passed ok, $step_failed failing"
-      # The slower suites would only repeat the failure.
-      [ "$step" != test ] || [ "$step_failed" = 0 ] || blocker=$step
+      if [ "$step" = test ]; then
+        # The slower suites would only repeat the failure.
+        if [ "$step_failed" = 0 ]; then start_preparations "${steps[@]}"; else blocker=$step; fi
+      fi
     fi
     summary+=("$(printf '%-14s %5d s  %s' "$step" $((SECONDS - started)) "$result")")
     echo "=== ${summary[-1]}"
   done
+
+  wait_for_preparations "${steps[@]}"
 
   # Last, because CI services truncate long logs.
   [ ! -e "$reports/failures.txt" ] || cat "$reports/failures.txt"

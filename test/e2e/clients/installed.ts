@@ -71,7 +71,7 @@ export function installNodePackages(): void {
   if (isInstalled('package.json', NODE_DIRECTORY)) return;
   mkdirSync(NODE_DIRECTORY, { recursive: true });
   copyFileSync(path.join(CLIENTS_DIRECTORY, 'package.json'), path.join(NODE_DIRECTORY, 'package.json'));
-  execFileSync('npm', ['install', '--silent', '--no-audit', '--no-fund'], { cwd: NODE_DIRECTORY });
+  execFileSync('npm', ['install', '--silent', '--ignore-scripts', '--no-audit', '--no-fund'], { cwd: NODE_DIRECTORY });
   writeStamp('package.json', NODE_DIRECTORY);
 }
 
