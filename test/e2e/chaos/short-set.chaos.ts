@@ -23,9 +23,14 @@ interface ScenarioRun {
 }
 
 const directory = mkdtempSync(path.join(tmpdir(), 'dht-chaos-short-'));
-/** Each name may be followed by options. The other coded runs are in `npm run test:release -- chaos`. */
+/**
+ * Each name may be followed by options. The other coded runs are in `npm run test:release -- chaos`. The catalog ends
+ * with the longest scenarios, which start first so that none runs alone at the end.
+ */
 const shortScenarios = [
-  ...SCENARIOS.filter(({ isShort }) => isShort).map(({ name, description }) => [name, description] as const),
+  ...SCENARIOS.filter(({ isShort }) => isShort)
+    .toReversed()
+    .map(({ name, description }) => [name, description] as const),
   ['lose-volume --coded', 'a node with a wiped volume rebuilds its shards'] as const,
 ];
 

@@ -18,6 +18,8 @@ export interface HistoryRunOptions {
   readonly nodes: number;
   readonly code?: ErasureCode | undefined;
   readonly clients: number;
+  /** Defaults to true. */
+  readonly hasFaults?: boolean;
   /** Path of the history file. */
   readonly file: string;
   /** Additional environment variables for the nodes. */
@@ -45,6 +47,7 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
     replicas: options.nodes,
     requiredCapabilities: [],
     steps: async (_, context) => {
+      if (options.hasFaults === false) return await sleep(options.seconds * 1000);
       const nemesis = new LocalNemesis(cluster, context.random, (event) => {
         context.logAction(event);
       });

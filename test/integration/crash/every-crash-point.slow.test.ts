@@ -64,13 +64,14 @@ describe('crash recovery', () => {
     'survives a crash at any operation when the newest checkpoint is %s',
     async (newestCheckpoint) => {
       const { operations } = await new CrashRun('older').run();
+      const stride = IS_LONG_RUN ? 1 : 3;
       let fallbackCount = 0;
-      for (let crashAt = 1; crashAt <= operations; crashAt++) {
+      for (let crashAt = 1; crashAt <= operations; crashAt += stride) {
         const { failure, usedOlderCheckpoint } = await new CrashRun('older', { crashAt, newestCheckpoint }).run();
         expect({ crashAt, failure }).toEqual({ crashAt, failure: null });
         if (usedOlderCheckpoint) fallbackCount++;
       }
-      expect(fallbackCount).toBeGreaterThan(operations / 2);
+      expect(fallbackCount).toBeGreaterThan(operations / stride / 2);
     },
     120_000,
   );
@@ -93,7 +94,7 @@ describe('disk errors', () => {
         const { counts } = await new CrashRun(`errors ${operation}`).run();
         const count = counts.get(operation) ?? 0;
         expect(count).toBeGreaterThan(0);
-        for (let skip = 0; skip < count; skip += Math.ceil(count / 40)) {
+        for (let skip = 0; skip < count; skip += Math.ceil(count / (IS_LONG_RUN ? 40 : 15))) {
           const { failure } = await new CrashRun(`errors ${operation}`, { fault: { operation, code, skip } }).run();
           expect({ operation, skip, failure }).toEqual({ operation, skip, failure: null });
         }
@@ -110,7 +111,7 @@ describe('the crash harness', () => {
       const options = { wrapDisk: skipFsync(skippedFsync) };
       const { operations } = await new CrashRun('forgetful', options).run();
       let violations = 0;
-      for (let crashAt = 20; crashAt <= operations; crashAt++) {
+      for (let crashAt = 20; crashAt <= operations && violations === 0; crashAt++) {
         if ((await new CrashRun('forgetful', { ...options, crashAt }).run()).failure !== null) violations++;
       }
       expect(violations).toBeGreaterThan(0);

@@ -28,6 +28,7 @@ import {
 } from './store-fixture.ts';
 import { createTestClock, createTestRandom, createTestDisk, waitTicks, tick } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
 
 const LOG_DIRECTORY = `${DIRECTORY}/log`;
 const NO_CHECKPOINTS = createSmallLogOptions(Infinity);
@@ -119,7 +120,7 @@ async function createTwoCheckpoints(
 
 describe('checkpoints', () => {
   test('checkpoint plus log replay reproduces the state across many restarts', async () => {
-    for (let seed = 0; seed < 15; seed++) {
+    for (let seed = 0; seed < (IS_LONG_RUN ? 15 : 5); seed++) {
       const disk = createTestDisk(`same ${seed}`);
       const random = createTestRandom(`same ${seed}`);
       const staged: StagedBody[] = [];

@@ -24,12 +24,15 @@ import {
   tombstone,
 } from './store-fixture.ts';
 import { createTestClock, createTestDisk, createTestRandom, tick } from './test-disk.ts';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
 
 type Files = ReadonlyMap<string, Buffer>;
 
 const LOG = `${DIRECTORY}/log/000001.seg`;
 const IDENTITY = `${DIRECTORY}/node.json`;
 const POSITION = `${DIRECTORY}/durable-position`;
+/** The short form samples the damaged positions and the interrupted steps. */
+const STRIDE = IS_LONG_RUN ? 1 : 3;
 const LARGE = Buffer.alloc(3000, 'large');
 const EXPECTED = { kept: 'first', replaced: 'new value', deleted: null, last: 'last value' };
 
@@ -197,7 +200,7 @@ describe('damage that cannot be corrected', () => {
       await store.close();
     });
     const length = (files.get(LOG) as Buffer).findLastIndex((byte) => byte !== 0) + 1;
-    for (let at = 0; at < length; at += 17) {
+    for (let at = 0; at < length; at += 17 * STRIDE) {
       const disk = mount(files, (copies) =>
         copies.get(LOG)?.fill(at % 2 === 0 ? 0 : 0xa5, at, Math.min(length, at + 9)),
       );
@@ -332,7 +335,7 @@ describe('damage that cannot be corrected', () => {
       await put(store, 7, 'unexplained', LARGE);
       await put(store, 8, 'large', LARGE);
     });
-    for (let steps = 1, isInterrupted = true; isInterrupted; steps++) {
+    for (let steps = 1, isInterrupted = true; isInterrupted; steps += STRIDE) {
       let remaining = steps;
       const crash = Promise.withResolvers<boolean>();
       const disk: SimDisk = mount(files, overwrite('record 7'), () => {

@@ -11,6 +11,7 @@ import { PromMeter } from '../../../../src/platform/metrics/prom-meter.ts';
 import type { HttpClient } from '../../../../src/common/ports/http-client.ts';
 import { Simulation } from '../../../simulation/harness/simulation.ts';
 import { FakeCanaryCluster, type FakeStoredObject } from './fake-cluster.ts';
+import { IS_LONG_RUN } from '../../../support/long-run.ts';
 
 const OPTIONS: CanaryOptions = {
   bucket: 'dht-canary',
@@ -94,21 +95,24 @@ function pickObject(cluster: FakeCanaryCluster): readonly [string, FakeStoredObj
 }
 
 describe('a canary', () => {
-  test.each([1, 2, 3, 4])('reports nothing for rejections, timeouts and delayed writes (seed %d)', async (seed) => {
-    await runSimulation(seed, async ({ cluster, start, waitMinutes }) => {
-      cluster.faultRate = [0, 0.05, 0.2, 0.5][seed % 4] ?? 0;
-      const { canary, meter } = start();
-      for (let i = 0; i < 3; i++) {
-        cluster.faultRate = i % 2 === 0 ? cluster.faultRate : 0.1;
-        await waitMinutes(15);
-      }
-      expect(canary.findings).toEqual(NO_FINDINGS);
-      const text = await meter.text();
-      expect(/dht_canary_acknowledged_writes_total (\d+)/.exec(text)?.[1]).toMatch(/^\d{3,}$/);
-      expect(cluster.objects.size).toBeLessThan(3 * OPTIONS.objects);
-      canary.stop();
-    });
-  });
+  test.each(IS_LONG_RUN ? [1, 2, 3, 4] : [1, 3])(
+    'reports nothing for rejections, timeouts and delayed writes (seed %d)',
+    async (seed) => {
+      await runSimulation(seed, async ({ cluster, start, waitMinutes }) => {
+        cluster.faultRate = [0, 0.05, 0.2, 0.5][seed % 4] ?? 0;
+        const { canary, meter } = start();
+        for (let i = 0; i < 3; i++) {
+          cluster.faultRate = i % 2 === 0 ? cluster.faultRate : 0.1;
+          await waitMinutes(15);
+        }
+        expect(canary.findings).toEqual(NO_FINDINGS);
+        const text = await meter.text();
+        expect(/dht_canary_acknowledged_writes_total (\d+)/.exec(text)?.[1]).toMatch(/^\d{3,}$/);
+        expect(cluster.objects.size).toBeLessThan(3 * OPTIONS.objects);
+        canary.stop();
+      });
+    },
+  );
 
   test('reports nothing across restarts at random times', async () => {
     await runSimulation(7, async ({ simulation, cluster, start, waitMinutes, logLines }) => {
