@@ -1,22 +1,16 @@
 /** `npm run build`: bundles `src` and the console into `dist`, unless their sources are unchanged. */
-import { createHash } from 'node:crypto';
-import { existsSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { computeSourceDigest, DIGEST_FILE, isBuildCurrent } from './build-state.ts';
 import { BUNDLE_OPTIONS } from './bundle.ts';
 import { formatBundledLicenses } from './licenses.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '..');
-const INPUTS = ['src/**/*.ts', 'console/**/*.*', 'scripts/*.ts', 'tsconfig.json', 'package*.json'];
-const OUTPUTS = ['dist/app/main.js', 'dist/app-licenses.txt', 'dist/console.html', 'dist/console-licenses.txt'];
-const DIGEST_FILE = 'dist/.source-digest';
 
 process.chdir(ROOT);
 
-const hash = createHash('sha256');
-for (const file of globSync(INPUTS).sort()) hash.update(`${file}\0`).update(readFileSync(file));
-const digest = hash.digest('hex');
-
-if (![DIGEST_FILE, ...OUTPUTS].every(existsSync) || readFileSync(DIGEST_FILE, 'utf8') !== digest) {
+const digest = computeSourceDigest();
+if (!isBuildCurrent(digest)) {
   console.error('Building...');
   // The names of the chunks change with their contents.
   rmSync('dist', { recursive: true, force: true });

@@ -1,7 +1,6 @@
 /** The S3 features that handle object data, on real processes with an erasure code and the real chunk size. */
 import { execFile } from 'node:child_process';
 import { hash, randomBytes } from 'node:crypto';
-import path from 'node:path';
 import { promisify } from 'node:util';
 import { S3, type GetObjectCommandInput, type PutObjectCommandInput } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
@@ -9,6 +8,7 @@ import type { QuotaJson } from '../../src/common/domain/api-types.ts';
 import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
 import { RealCluster, waitUntil, type RealNode } from '../support/real-cluster.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
+import { MAIN } from '../support/main-module.ts';
 
 const [DATA_SHARDS, PARITY_SHARDS] = [2, 1];
 const WIDTH = DATA_SHARDS + PARITY_SHARDS;
@@ -156,9 +156,8 @@ test(
     const body = randomBytes(STRIPE_BYTES + 11);
     for (const name of ['imported', 'offsite']) await remote.send('PUT', `/${name}`);
     await remote.send('PUT', '/imported/a', { body });
-    const main = path.resolve(import.meta.dirname, '../../src/app/main.ts');
     const env = { DHT_URL: node.url, DHT_TOKEN: TOKEN, DHT_IMPORT_KEY: `${ROOT_KEY.id}:${ROOT_KEY.secret}` };
-    const args = [main, 'import', '--from', `http://${remote.host}`, '--bucket', 'imported'];
+    const args = [MAIN, 'import', '--from', `http://${remote.host}`, '--bucket', 'imported'];
     await promisify(execFile)(process.execPath, args, { env });
     await addVersion({ Bucket: 'imported', Key: 'a' }, body);
 

@@ -5,9 +5,9 @@ import * as http from 'node:http';
 import * as os from 'node:os';
 import * as path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { MAIN } from '../support/main-module.ts';
 
 /** Runs common HTTP clients, unmodified, against a single-node cluster in a child process. */
-const MAIN = path.resolve(import.meta.dirname, '../../src/app/main.ts');
 const SMALL_BODY = Buffer.from('small body\n');
 const LARGE_BODY = randomBytes(6 * 1024 * 1024 + 11);
 

@@ -4,6 +4,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { MockApi } from '../support/mock-kubernetes-api.ts';
 import { RealCluster, waitUntil, type RealNode } from '../support/real-cluster.ts';
+import { MAIN } from '../support/main-module.ts';
 
 const POD_ENTRY_POINT = path.resolve(import.meta.dirname, '../e2e/chaos/local-node.ts');
 const READY_TIMEOUT_MS = 60_000;
@@ -42,7 +43,10 @@ function launch(...flags: readonly string[]): void {
     writeFileSync(path.join(mountPath(), entry), readSecretEntry(entry));
   const mounts = ['--kubernetes-secret-dir', mountPath(), '--cluster-secret-file', path.join(mountPath(), 'secret')];
   // As in a StatefulSet, the seed list includes the pod itself.
-  cluster.start(node, ['--join', node.name, ...mounts, ...flags], POD_ENTRY_POINT, { CHAOS_API: api.url });
+  cluster.start(node, ['--join', node.name, ...mounts, ...flags], POD_ENTRY_POINT, {
+    CHAOS_API: api.url,
+    CHAOS_ENTRY_POINT: MAIN,
+  });
 }
 
 async function restart(...flags: readonly string[]): Promise<void> {

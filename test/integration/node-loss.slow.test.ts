@@ -5,8 +5,8 @@ import path from 'node:path';
 import { afterEach, describe, expect, test } from '@jest/globals';
 import { IS_LONG_RUN } from '../support/long-run.ts';
 import { RealCluster, waitUntil, type RealNode } from '../support/real-cluster.ts';
+import { MAIN } from '../support/main-module.ts';
 
-const ENTRY_POINT = path.resolve(import.meta.dirname, '../../src/app/main.ts');
 const TEST_TIMEOUT_MS = 120_000;
 const KEYS = Array.from({ length: 30 }, (_, i) => `file ${i}`);
 
@@ -41,7 +41,7 @@ function runCli(
   ...args: readonly string[]
 ): Promise<{ readonly exitCode: number; readonly text: string }> {
   return new Promise((resolve) => {
-    execFile(process.execPath, [ENTRY_POINT, ...args, '--admin-url', node.adminUrl], (error, stdout, stderr) => {
+    execFile(process.execPath, [MAIN, ...args, '--admin-url', node.adminUrl], (error, stdout, stderr) => {
       resolve({ exitCode: typeof error?.code === 'number' ? error.code : 0, text: `${stdout}${stderr}` });
     });
   });

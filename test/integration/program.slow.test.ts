@@ -11,7 +11,8 @@ import {
   RENEWED_CERTIFICATE,
   RENEWED_CERTIFICATE_KEY,
 } from '../support/gateway-certificate.ts';
-import { ANY_PORTS, directory, MAIN, Program, waitUntil } from '../support/program.ts';
+import { ANY_PORTS, directory, Program, waitUntil } from '../support/program.ts';
+import { MAIN } from '../support/main-module.ts';
 
 describe('dht node', () => {
   test.each([

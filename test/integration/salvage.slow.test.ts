@@ -6,6 +6,7 @@ import path from 'node:path';
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import { expect, test } from '@jest/globals';
 import { SingleNode } from '../e2e/bit-flips/single-node.ts';
+import { MAIN } from '../support/main-module.ts';
 
 const Bucket = 'photos';
 const Body = randomBytes(200_000);
@@ -18,7 +19,7 @@ async function damage(file: string, change: (bytes: Buffer) => unknown): Promise
 
 test('a killed node with a zeroed end of its log and a flipped bit in its secret serves the rest', async () => {
   const root = await fs.mkdtemp(path.join(os.tmpdir(), 'dht-salvage-'));
-  const node = await SingleNode.create(path.join(root, 'data'), 'src/app/main.ts');
+  const node = await SingleNode.create(path.join(root, 'data'), MAIN);
   const salvage = () => node.run('salvage', '--data-dir', node.dataDirectory);
   const put = (Key: string) =>
     node.s3.send(new PutObjectCommand({ Bucket, Key, Body, ServerSideEncryption: 'AES256' }));

@@ -4,8 +4,8 @@ import * as fs from 'node:fs';
 import * as os from 'node:os';
 import * as path from 'node:path';
 import { afterEach, beforeEach } from '@jest/globals';
+import { MAIN } from './main-module.ts';
 
-export const MAIN = path.resolve(import.meta.dirname, '../../src/app/main.ts');
 const WAIT_TIMEOUT_MS = 50_000;
 
 /** The working directory of the current test. */
@@ -36,7 +36,9 @@ export class Program {
     const inheritedEnvironment = Object.fromEntries(
       Object.entries(process.env).filter(([name]) => !name.startsWith('DHT_') && name !== 'NODE_OPTIONS'),
     );
-    const command = [process.execPath, '--disable-warning=ExperimentalWarning', MAIN, ...args];
+    // bin/dht.js explains DEP0169.
+    const flags = ['--disable-warning=ExperimentalWarning', '--disable-warning=DEP0169'];
+    const command = [process.execPath, ...flags, MAIN, ...args];
     const commandWithLimit =
       maxOpenFiles === null ? command : ['/bin/sh', '-c', `ulimit -n ${maxOpenFiles}; exec "$@"`, 'sh', ...command];
     this.process = spawn(commandWithLimit[0] as string, commandWithLimit.slice(1), {

@@ -13,6 +13,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FilesPage, NodeView, RingView, ExplainView } from '../../src/node/status/node-service.ts';
 import { deriveAdminToken, parseClusterSecret } from '../../src/platform/runtime/cluster-secret.ts';
+import { MAIN } from './main-module.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const MIN_PORT = 10_240;
@@ -25,7 +26,7 @@ export interface RealClusterOptions {
   readonly isInsecure?: boolean;
   /** If false, the nodes get no --cluster-secret-file flag. */
   readonly hasSecretFile?: boolean;
-  /** Run the compiled build instead of the TypeScript sources, which start slower and use more memory. */
+  /** Start through `bin/dht.js`, as an installation does. Needs a build. */
   readonly usesCompiledBuild?: boolean;
   /** Directory for data and logs. Defaults to a temporary directory that `stop` removes. */
   readonly directory?: string;
@@ -148,7 +149,7 @@ export class RealCluster {
   private constructor(directory: string, options: RealClusterOptions) {
     this.directory = directory;
     this.#flags = options.flags ?? [];
-    this.#program = path.join(ROOT, options.usesCompiledBuild === true ? 'bin/dht.js' : 'src/app/main.ts');
+    this.#program = options.usesCompiledBuild === true ? path.join(ROOT, 'bin/dht.js') : MAIN;
     this.#isTemporary = options.directory === undefined;
     this.#secretFlags =
       options.isInsecure === true
@@ -203,11 +204,12 @@ export class RealCluster {
     const child = spawn(
       process.execPath,
       [
-        // The same V8 flags as bin/dht.js.
+        // The same flags as bin/dht.js.
         '--max-semi-space-size=8',
         '--min-semi-space-size=8',
         '--concurrent-turbofan-max-threads=1',
         '--no-memory-reducer',
+        '--disable-warning=DEP0169',
         entryPoint ?? this.#program,
         'node',
         '--host',

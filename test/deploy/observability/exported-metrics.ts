@@ -10,6 +10,7 @@ import { PromMeter } from '../../../src/platform/metrics/prom-meter.ts';
 import { MockApi } from '../../support/mock-kubernetes-api.ts';
 import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
 import { parseExposition, type Family } from './exposition.ts';
+import { MAIN } from '../../support/main-module.ts';
 
 const POD_SCRIPT = path.resolve(import.meta.dirname, '../../e2e/chaos/local-node.ts');
 export const TOKEN = 'tests:a-secret-of-the-tests';
@@ -81,7 +82,7 @@ export class MetricsCluster {
         getRootKeyFile(this.#cluster),
       ],
       POD_SCRIPT,
-      { CHAOS_API: this.#api.url },
+      { CHAOS_API: this.#api.url, CHAOS_ENTRY_POINT: MAIN },
     );
     await this.#cluster.waitUntilReady(node);
   }

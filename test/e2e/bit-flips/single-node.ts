@@ -22,7 +22,7 @@ export class SingleNode {
   #process: { readonly child: ChildProcess; readonly closed: Promise<unknown> } | null = null;
 
   static async create(dataDirectory: string, program = 'bin/dht.js'): Promise<SingleNode> {
-    return new SingleNode(dataDirectory, path.join(ROOT, program), await reservePorts(4));
+    return new SingleNode(dataDirectory, path.resolve(ROOT, program), await reservePorts(4));
   }
 
   private constructor(dataDirectory: string, program: string, ports: readonly number[]) {

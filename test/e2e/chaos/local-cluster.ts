@@ -38,6 +38,7 @@ import {
   checkVolumeSupport,
 } from './local-volumes.ts';
 import { PeerLinks } from './peer-links.ts';
+import { MAIN } from '../../support/main-module.ts';
 
 export interface LocalClusterOptions {
   readonly replicas: number;
@@ -529,6 +530,7 @@ export class LocalCluster implements ChaosCluster {
       ],
       ENTRY_POINT,
       {
+        CHAOS_ENTRY_POINT: MAIN,
         ...this.#options.environment,
         CHAOS_API: this.#api.url,
         ...(process.platform === 'linux' && { CHAOS_SOURCE: `${SOURCE_PREFIX}${node.index + 1}` }),

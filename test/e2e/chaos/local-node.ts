@@ -4,14 +4,12 @@
  *
  * CHAOS_API is the URL of the mock Kubernetes API. CHAOS_CONTROL names a file with the clock offset and the event-loop
  * load. CHAOS_SOURCE is the source address for peer connections. HISTORIES_BUG names a bug to inject, to verify that
- * the consistency checker detects it. CHAOS_RETENTION_MS sets how long replaced shards are kept, and needs
- * CHAOS_ENTRY_POINT, the path of the server's main module.
+ * the consistency checker detects it. CHAOS_RETENTION_MS sets how long replaced shards are kept. Both patch the
+ * sources, so they override CHAOS_ENTRY_POINT, the path of the server's main module.
  */
 import { readFileSync } from 'node:fs';
 import { Socket, type TcpSocketConnectOpts } from 'node:net';
-import path from 'node:path';
 import { KubeConfig } from '@kubernetes/client-node';
-import type { NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 
 export interface Control {
   readonly clockShiftMs: number;
@@ -44,8 +42,7 @@ if (sourceAddress !== '') {
 }
 
 if (retentionMs !== '') {
-  const file = path.resolve(entryPoint, `../../node/lifecycle/node-tuning${path.extname(entryPoint)}`);
-  const { NODE_TUNING } = (await import(file)) as { NODE_TUNING: NodeTuning };
+  const { NODE_TUNING } = await import('../../../src/node/lifecycle/node-tuning.ts');
   Object.assign(NODE_TUNING.shardSweeper, { retentionMs: Number(retentionMs) });
 }
 
@@ -69,6 +66,5 @@ setInterval(() => {
   while (performance.now() < deadline);
 }, POLL_INTERVAL_MS).unref();
 
-await import(
-  entryPoint !== '' ? entryPoint : bug === '' ? '../../../src/app/main.ts' : '../histories/injected-bug-node.ts'
-);
+if (bug !== '') await import('../histories/injected-bug-node.ts');
+else await import(entryPoint === '' || retentionMs !== '' ? '../../../src/app/main.ts' : entryPoint);

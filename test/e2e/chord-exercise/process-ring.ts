@@ -4,8 +4,8 @@ import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
 import { KEY_BITS, type ExerciseRing, type ChordNodeState } from './exercise-ring.ts';
+import { MAIN } from '../../support/main-module.ts';
 
-const MAIN = path.resolve(import.meta.dirname, '../../../src/app/main.ts');
 const NODE_COUNT = 12;
 const START_TIMEOUT_MS = 15_000;
 

@@ -6,6 +6,7 @@ import path from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { reservePorts } from '../../support/real-cluster.ts';
 import type { SigningKey } from '../../support/sign-request.ts';
+import { MAIN } from '../../support/main-module.ts';
 
 export interface DhtServer {
   /** Of the S3 endpoint, with the port. */
@@ -14,7 +15,6 @@ export interface DhtServer {
   readonly stop: () => Promise<void>;
 }
 
-const MAIN = path.resolve(import.meta.dirname, '../../../src/app/main.ts');
 const START_TIMEOUT_MS = 60_000;
 
 /**

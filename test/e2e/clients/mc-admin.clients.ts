@@ -8,8 +8,8 @@ import { S3 } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { reservePorts, RealCluster } from '../../support/real-cluster.ts';
 import { requireProgram, run } from './installed.ts';
+import { MAIN } from '../../support/main-module.ts';
 
-const MAIN = path.resolve(import.meta.dirname, '../../../src/app/main.ts');
 const [KEY, SECRET] = ['root-key', 'root-secret'];
 /** Longer than one fragment of an encrypted body. */
 const READ_POLICY = {

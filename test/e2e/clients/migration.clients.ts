@@ -19,9 +19,9 @@ import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.
 import { RealCluster, reservePorts, type RealNode } from '../../support/real-cluster.ts';
 import { startServer } from './background-server.ts';
 import { requireProgram, run } from './installed.ts';
+import { MAIN } from '../../support/main-module.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../../..');
-const MAIN = `${ROOT}/src/app/main.ts`;
 const [KEY, SECRET] = ['root-key', 'root-secret'];
 const SIZE = IS_LONG_RUN
   ? { keys: 400, history: 1100, parts: 10, kills: 3, timeoutMs: 1_800_000 }

@@ -7,8 +7,8 @@ import type { Credential } from '../../../src/iam/identity/identities.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 import { RealCluster, type RealNode } from '../../support/real-cluster.ts';
 import { run } from './installed.ts';
+import { MAIN } from '../../support/main-module.ts';
 
-const MAIN = path.resolve(import.meta.dirname, '../../../src/app/main.ts');
 const ROOT_KEY = 'root-key:root-secret';
 
 export class S3Cluster {

@@ -25,8 +25,6 @@ body file remains. Needs about 300 MB of disk per minute. Run "npm run build" fi
   --retention 480   seconds for which the nodes keep a replaced shard`;
 
 const NODE_COUNT = 6;
-/** Restarts much faster than the sources. */
-const COMPILED_SERVER = path.resolve(import.meta.dirname, '../../../dist/app/main.js');
 const HEALTHY_TIMEOUT_MS = 600_000;
 /** Independent of the retention, because the parts of a deleted multipart object always stay for 8 minutes. */
 const SWEEP_TIMEOUT_MS = 900_000;
@@ -116,7 +114,7 @@ console.log(`Seed ${values.seed}; the history is in ${historyDirectory}`);
 const soakCluster = await LocalCluster.create({
   replicas: NODE_COUNT,
   code: parseCode(SOAK_CODE) ?? undefined,
-  environment: { CHAOS_ENTRY_POINT: COMPILED_SERVER, CHAOS_RETENTION_MS: String(retentionMs) },
+  environment: { CHAOS_RETENTION_MS: String(retentionMs) },
 });
 const failures = await runSoak(soakCluster, historyDirectory).catch((error: unknown) => [formatChaosError(error)]);
 const dataDirectory = await soakCluster.stop(failures.length > 0);

@@ -6,10 +6,10 @@ import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { deriveAdminToken, parseClusterSecret } from '../../../src/platform/runtime/cluster-secret.ts';
 import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
 import { IS_LONG_RUN } from '../../support/long-run.ts';
+import { MAIN } from '../../support/main-module.ts';
 
 const ROOT_ENV = { DHT_ROOT_ACCESS_KEY: 'root', DHT_ROOT_SECRET_KEY: 'secret-of-the-root' };
 const ROOT_AUTH = { headers: { authorization: 'Bearer root:secret-of-the-root' } };
-const MAIN = path.resolve(import.meta.dirname, '../../../src/app/main.ts');
 let cluster: RealCluster;
 
 beforeEach(async () => {
