@@ -155,7 +155,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   'wide-codes': {
     description: 'the coded simulations, host faults, conversions and a rebuild with 12+4',
     commands: [
-      [...JEST, 'cluster/wide-codes.slow'],
+      [...JEST, 'cluster/wide-codes.slow', 'budgets/replacement.slow'],
       [...SWARM, '--code', '12+4', '--seeds', '20'],
       ...CODED_COMPONENTS.map((part) => [...SWARM, '--part', part, '--code', '12+4', '--seeds', '20']),
     ],

@@ -94,11 +94,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['C6 a write-back needs no pin', 'return pinWrite !== null;', 'return true;'],
     ['C6 a pin needs no promise', 'isPromised ? null :', 'true ? null :'],
     ['C6 a silent source has no pins', 'if (replies.length < sources.length) return null;', ''],
-    ['C6 a set shrinks to k replicas', 'summary.dataShards > 1 && this.#isTooWide(summary.dataShards)', 'false'],
-    ['C6 a write-back lets a set shrink to k replicas', 'this.#isTooWide(body.dataShards ?? 1)', 'false'],
+    ['C6 a set shrinks to k replicas', 'summary.dataShards > 1 && this.#isTooWide(sets, summary.dataShards)', 'false'],
+    ['C6 a write-back lets a set shrink to k replicas', 'this.#isTooWide(sets, body.dataShards ?? 1)', 'false'],
   ]),
   ...createMutants('src/kv/repair/shard-catch-up.ts', REBALANCES, [
-    ['C6 a member that a body needs is removed', ' || this.#needsRemovedMember(dataShards)', ''],
+    ['C6 a member that a body needs is removed', ' || this.#needsRemovedMember(sets, dataShards)', ''],
   ]),
   ...createMutants('src/kv/repair/recoder.ts', RECODING, [
     [

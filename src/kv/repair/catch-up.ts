@@ -13,16 +13,16 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import { isInTokenRange, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
 import { majoritySize } from '../../common/domain/quorum.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { NodeStateStore } from '../../storage/register-store.ts';
+import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, getAllReplicaSets, toTarget } from '../../cluster/ring/placement.ts';
+import { holdsSystemRecords, takeBatch, type RangeBatch, type RangeTask } from './range-batch.ts';
 import { RangeSync, type RangeSyncOptions } from './range-sync.ts';
-import { needsShards, ShardCatchUp, type ShardCatchUpDeps, type ShardCatchUpTask } from './shard-catch-up.ts';
+import { needsShards, ShardCatchUp, type ShardCatchUpDeps } from './shard-catch-up.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 
 export interface CatchUpDeps extends ShardCatchUpDeps {
@@ -38,10 +38,14 @@ export interface CatchUpDeps extends ShardCatchUpDeps {
 }
 
 export interface CatchUpOptions extends RangeSyncOptions {
-  /** Number of ranges streamed concurrently. Higher values finish sooner but compete with client requests. */
+  /** Number of batches of ranges streamed concurrently. Higher values finish sooner but compete with client requests. */
   readonly rangeConcurrency: number;
   /** Delay before failed ranges are retried. */
   readonly retryMs: number;
+  /** Maximum number of adjacent ranges that are compared together (range-batch.ts). */
+  readonly batchRangesMax: number;
+  /** How long a finished range may wait for others to be reported with it. Each report goes to every voter. */
+  readonly reportDelayMs: number;
 }
 
 /** A catch-up that transfers less than this is too short to measure throughput. */
@@ -53,17 +57,6 @@ export interface CatchUpProgress {
   readonly bytesLeft: number;
   /** Remaining time, extrapolated from the completed ranges. Null until the first completes. */
   readonly estimatedSeconds: number | null;
-}
-
-interface RangeTask {
-  readonly end: Position;
-  readonly subranges: readonly TokenRange[];
-  readonly sources: readonly PeerTarget[];
-  readonly requiredReplies: number;
-  readonly isRangeMoving: boolean;
-  readonly isLayoutMoving: boolean;
-  /** Null unless the rebalance relies on this node's shards (C6). */
-  readonly shards: ShardCatchUpTask | null;
 }
 
 export class CatchUp {
@@ -80,6 +73,8 @@ export class CatchUp {
   /** Incremented to invalidate the run in progress. */
   #currentRunId = 0;
   #retryTimer: Timer | null = null;
+  #reportTimer: Timer | null = null;
+  #batchRangesMax = 1;
   #startedAt: MonotonicMs | null = null;
   #rangesDone = 0;
   #bytesCopied = 0;
@@ -141,6 +136,7 @@ export class CatchUp {
     if (wasUnfinished) this.#isBehind = true;
     else this.#baseline = this.#layout === null ? { layout, set: 'old' } : { layout: this.#layout, set: 'new' };
     this.#layout = layout;
+    this.#batchRangesMax = this.#options.batchRangesMax;
     this.#planRanges();
   }
 
@@ -149,6 +145,7 @@ export class CatchUp {
     this.#currentRunId += 1;
     this.#retryTimer?.cancel();
     this.#retryTimer = null;
+    this.#reportTimer?.cancel();
     this.#pendingRanges.clear();
   }
 
@@ -158,11 +155,6 @@ export class CatchUp {
     const { layout, self } = view;
     const completedRanges =
       layout.epoch === this.#deps.state.layout()?.epoch ? this.#deps.state.caughtUpRanges() : new Set<Position>();
-    const toTargets = (ids: readonly NodeId[]): PeerTarget[] =>
-      ids
-        .filter((id) => id !== self)
-        .sort((a, b) => Number(view.unreachable.has(a)) - Number(view.unreachable.has(b)))
-        .map((nodeId) => toTarget(layout, nodeId));
     this.#pendingRanges = new Map();
     if (!this.#deps.rules.retainedCatchUp) this.#markRetainedCaughtUp(layout, self);
     for (const range of getAllReplicaSets(layout)) {
@@ -171,20 +163,13 @@ export class CatchUp {
       const isUnfinished = this.#isBehind && range.old.includes(self);
       if (!(isRangeMoving && !completedRanges.has(range.end)) && !isUnfinished) continue;
       this.#pendingRanges.set(range.end, {
-        end: range.end,
-        subranges: splitWrappingRange({ from: range.from, to: range.end }, layout.keyBits),
-        sources: toTargets(range.old),
-        requiredReplies: majoritySize(range.old.length) - (range.old.includes(self) ? 1 : 0),
+        sets: range,
         isRangeMoving,
-        isLayoutMoving: layout.phase === 'moving',
-        shards:
-          isRangeMoving && needsShards(layout, range, self)
-            ? { layout, sets: range, callTimeoutMs: this.#options.callTimeoutMs }
-            : null,
+        needsShards: isRangeMoving && needsShards(layout, range, self),
       });
     }
     if (this.#pendingRanges.size === 0) this.#isBehind = false;
-    this.#startRun();
+    this.#startRun(view);
   }
 
   /**
@@ -203,7 +188,7 @@ export class CatchUp {
       );
   }
 
-  #startRun(): void {
+  #startRun(view: ClusterView): void {
     this.#retryTimer?.cancel();
     this.#retryTimer = null;
     this.#currentRunId += 1;
@@ -212,7 +197,7 @@ export class CatchUp {
     if (this.#pendingRanges.size === 0) return;
     this.#startedAt ??= this.#deps.clock.monotonicNow();
     const runId = this.#currentRunId;
-    this.#syncPendingRanges(runId).catch((error: unknown) => {
+    this.#syncPendingRanges(view, runId).catch((error: unknown) => {
       // Retry, because a store error such as a full disk may be transient. Fatal store errors terminate the process.
       if (!(error instanceof DhtError)) throw error;
       if (runId !== this.#currentRunId) return;
@@ -222,20 +207,23 @@ export class CatchUp {
   }
 
   #scheduleRetry(): void {
+    // One key or source can fail a whole batch, and must not hold up the other ranges for long.
+    this.#batchRangesMax = Math.ceil(this.#batchRangesMax / 4);
     this.#retryTimer = this.#deps.clock.after(this.#options.retryMs, () => {
       this.#planRanges();
     });
   }
 
-  async #syncPendingRanges(runId: number): Promise<void> {
+  async #syncPendingRanges(view: ClusterView, runId: number): Promise<void> {
     // Wait until the new layout is durable and in effect.
     for (let barrier = this.#deps.views.layoutBarrier(); barrier !== null; barrier = this.#deps.views.layoutBarrier())
       await barrier;
     if (runId !== this.#currentRunId) return;
     const queue = [...this.#pendingRanges.values()];
+    const limits = { rangesMax: this.#batchRangesMax, keysMax: this.#options.pageEntriesMax };
     const worker = async (): Promise<void> => {
-      for (let task = queue.shift(); task !== undefined && runId === this.#currentRunId; task = queue.shift())
-        await this.#syncRange(task, runId);
+      while (queue.length > 0 && runId === this.#currentRunId)
+        await this.#syncBatch(view, takeBatch(queue, view, this.#deps.store, limits), runId);
     };
     await Promise.all(Array.from({ length: Math.min(this.#options.rangeConcurrency, queue.length) }, worker));
     if (runId !== this.#currentRunId) return;
@@ -261,20 +249,25 @@ export class CatchUp {
     if (bytes >= MIN_THROUGHPUT_SAMPLE_BYTES && runningMs > 0) this.#throughput = (bytes / runningMs) * 1000;
   }
 
-  async #syncRange(task: RangeTask, runId: number): Promise<void> {
-    const { sources, requiredReplies } = task;
-    const hasSystemRecords = task.subranges.some(({ from, to }) => isInTokenRange(SYSTEM_POSITION, from, to));
-    if (hasSystemRecords && this.#deps.isRestorePending()) return;
+  async #syncBatch(view: ClusterView, batch: RangeBatch, runId: number): Promise<void> {
+    const { layout, self, unreachable } = view;
+    const [{ sets, isRangeMoving, needsShards }] = batch.tasks;
+    if (holdsSystemRecords(sets) && this.#deps.isRestorePending()) return;
+    const sources = batch.replicas
+      .filter((id) => id !== self)
+      .sort((a, b) => Number(unreachable.has(a)) - Number(unreachable.has(b)))
+      .map((nodeId) => toTarget(layout, nodeId));
+    const { callTimeoutMs } = this.#options;
     let isComplete = true;
-    for (const range of task.subranges) {
-      const shards = task.shards && new ShardCatchUp(this.#deps, task.shards);
+    for (const range of splitWrappingRange(batch.range, layout.keyBits)) {
+      const shards = needsShards ? new ShardCatchUp(this.#deps, { layout, callTimeoutMs }) : null;
       const deps = shards === null ? this.#deps : { ...this.#deps, writeBack: shards.writeBack };
       const outcome = await new RangeSync(deps, this.#options, {
         epoch: this.#epoch,
-        isRebalancing: task.isLayoutMoving,
+        isRebalancing: layout.phase === 'moving',
         range,
         sources,
-        requiredReplies,
+        requiredReplies: majoritySize(sets.old.length) - (sets.old.includes(self) ? 1 : 0),
         confirm: shards?.confirm.bind(shards),
       }).run();
       if (runId !== this.#currentRunId) return;
@@ -286,18 +279,27 @@ export class CatchUp {
       this.#deps.onTransfer('failed');
       return;
     }
-    this.#pendingRanges.delete(task.end);
-    this.#rangesDone += 1;
+    const ends = batch.tasks.map((task) => task.sets.end);
+    for (const end of ends) this.#pendingRanges.delete(end);
+    this.#rangesDone += ends.length;
     this.#recordProgress(0);
-    if (task.isRangeMoving) {
-      const completedRanges = new Set(this.#deps.state.caughtUpRanges()).add(task.end);
+    if (isRangeMoving) {
+      const completedRanges = new Set([...this.#deps.state.caughtUpRanges(), ...ends]);
       await this.#deps.state.saveCaughtUpRanges(this.#epoch, completedRanges);
-      if (runId === this.#currentRunId) this.#reportCompletedRanges();
+      if (runId === this.#currentRunId) this.#scheduleReport();
     }
     this.#deps.onTransfer('ok');
   }
 
+  #scheduleReport(): void {
+    const { reportDelayMs } = this.#options;
+    if (this.#pendingRanges.size === 0 || reportDelayMs === 0) this.#reportCompletedRanges();
+    else this.#reportTimer ??= this.#deps.clock.after(reportDelayMs, () => this.#reportCompletedRanges());
+  }
+
   #reportCompletedRanges(): void {
+    this.#reportTimer?.cancel();
+    this.#reportTimer = null;
     const layout = this.#deps.views.current()?.layout;
     if (layout?.epoch !== this.#epoch || layout.phase !== 'moving') return;
     this.#deps.onCaughtUp(this.#epoch, [...this.#deps.state.caughtUpRanges()]);

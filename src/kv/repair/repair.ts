@@ -35,7 +35,7 @@ import type { AcceptedValue } from '../register/read-decision.ts';
 import { BodyHandover } from '../bodies/body-handover.ts';
 import { RecordHandover } from './record-handover.ts';
 import { restoreFromPreviousReplica } from './restore-record.ts';
-import { CatchUp } from './catch-up.ts';
+import { CatchUp, type CatchUpOptions } from './catch-up.ts';
 import { CorruptionRepair, type CorruptionRepairOptions } from './corruption-repair.ts';
 import { HintStore, type HintStoreOptions, type HintCause } from './hint-store.ts';
 import { HintSender, type HintSenderOptions } from './hint-sender.ts';
@@ -98,6 +98,7 @@ export interface RepairOptions {
   readonly repairRetryMs: number;
   /** Maximum write-backs per cleanup pass, for records that no majority of the current replicas holds. */
   readonly maxWriteBacksPerPass: number;
+  readonly catchUp: Pick<CatchUpOptions, 'batchRangesMax' | 'reportDelayMs'>;
   readonly keyRepair: Omit<KeyRepairOptions, keyof RangeSyncOptions>;
   readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
   readonly hints: HintStoreOptions & Pick<HintSenderOptions, 'intervalMs'>;
@@ -186,7 +187,7 @@ export class Repair {
     new LostBodyRecheck({ ...syncDeps, scope, store, log, lostItems, onRecoverable }).start();
     this.catchUp = new CatchUp(
       { ...syncDeps, log, state: store, onTransfer: metrics.recordTransfer, onCaughtUp, isRestorePending },
-      { ...pageOptions, retryMs, rangeConcurrency },
+      { ...pageOptions, ...options.catchUp, retryMs, rangeConcurrency },
     );
     const onPass = (): void => {
       metrics.recordPass(clock.wallNow());

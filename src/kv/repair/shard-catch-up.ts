@@ -16,7 +16,7 @@ import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import { isRecoveryLayout } from '../../cluster/layout/lineage.ts';
-import { isRemoved, isShardRecipient, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicasOf, isRemoved, isShardRecipient, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { MAX_KEY_NAMES } from '../../rpc/protocol/transfer-messages.ts';
 import { isFinalBallot } from '../register/copy-decision.ts';
 import type { AcceptedValue } from '../register/read-decision.ts';
@@ -29,7 +29,6 @@ export interface ShardCatchUpDeps extends RangeSyncDeps {
 
 export interface ShardCatchUpTask {
   readonly layout: Layout;
-  readonly sets: ReplicaSets;
   readonly callTimeoutMs: number;
 }
 
@@ -41,7 +40,7 @@ export function needsShards(layout: Layout, sets: ReplicaSets, self: NodeId): bo
   return isShardRecipient(sets, self) || (layout.code !== undefined && sets.old.some((id) => isRemoved(layout, id)));
 }
 
-/** Serves one pass over one token range. */
+/** Serves one pass over one token range, or over adjacent ones with different replica sets. */
 export class ShardCatchUp {
   readonly #deps: ShardCatchUpDeps;
   readonly #task: ShardCatchUpTask;
@@ -99,14 +98,16 @@ export class ShardCatchUp {
   #classify(entry: MergedEntry, sources: readonly PeerTarget[]): 'caught-up' | 'unsettled' | 'too-wide' {
     const { store, rules, lostBodies } = this.#deps;
     const { key, accepted } = entry;
+    const { layout } = this.#task;
+    const sets = findReplicasOf(layout, key);
     if (isZeroBallot(accepted)) return rules.newcomerTombstone ? 'unsettled' : 'caught-up';
     if (!rules.newcomerChosen) return 'caught-up';
     const summary = store.getSummary(key);
     if (summary === null || !equalBallots(summary.accepted, accepted)) return 'unsettled';
-    if (!isFinalBallot(entry, this.#task.sets.old.length, this.#task.layout.epoch)) return 'unsettled';
+    if (!isFinalBallot(entry, sets.old.length, layout.epoch)) return 'unsettled';
     // A write-back would not help, and would preempt the recode that this range is waiting for.
-    if (summary.dataShards > 1 && this.#isTooWide(summary.dataShards)) return 'too-wide';
-    if (rules.newcomerQuorum && this.#mayBeOutvoted(entry, sources)) return 'unsettled';
+    if (summary.dataShards > 1 && this.#isTooWide(sets, summary.dataShards)) return 'too-wide';
+    if (rules.newcomerQuorum && this.#mayBeOutvoted(sets, entry, sources)) return 'unsettled';
     if (summary.bodyId === null || summary.dataShards < 2) return 'caught-up';
     const hasShard = store.hasBody(key, summary.bodyId) || lostBodies.canAcceptWithout(key, summary.bodyId);
     return hasShard ? 'caught-up' : 'unsettled';
@@ -116,8 +117,8 @@ export class ShardCatchUp {
    * Whether a majority of `new` may lack a record that this node has accepted. Other members can have caught up before
    * a round of this epoch, and if several replicas depart, they can be most of its majority of `old`.
    */
-  #mayBeOutvoted({ accepted, holderCount }: MergedEntry, sources: readonly PeerTarget[]): boolean {
-    const { layout, sets } = this.#task;
+  #mayBeOutvoted(sets: ReplicaSets, { accepted, holderCount }: MergedEntry, sources: readonly PeerTarget[]): boolean {
+    const { layout } = this.#task;
     if (accepted.epoch < layout.epoch) return false;
     const self = this.#deps.views.current()?.self;
     const departing = sources.filter((source) => !sets.new.some((nodeId) => nodeId === source.nodeId));
@@ -130,18 +131,19 @@ export class ShardCatchUp {
    * Whether dropping replicas would leave the body without a spare shard, so that it must be recoded first, or with
    * fewer than k shards that are up. A forced recovery has no choice.
    */
-  #isTooWide(dataShards: number): boolean {
-    const { layout, sets } = this.#task;
-    if (isRecoveryLayout(layout)) return false;
-    return (sets.new.length < sets.old.length && dataShards >= sets.new.length) || this.#needsRemovedMember(dataShards);
+  #isTooWide(sets: ReplicaSets, dataShards: number): boolean {
+    if (isRecoveryLayout(this.#task.layout)) return false;
+    return (
+      (sets.new.length < sets.old.length && dataShards >= sets.new.length) || this.#needsRemovedMember(sets, dataShards)
+    );
   }
 
   /**
    * The layout lets m replicas be down during a removal, but a body of an earlier code can have fewer parity shards.
    * If only removed members are down, there is nothing to wait for.
    */
-  #needsRemovedMember(dataShards: number): boolean {
-    const { layout, sets } = this.#task;
+  #needsRemovedMember(sets: ReplicaSets, dataShards: number): boolean {
+    const { layout } = this.#task;
     const unreachable = this.#deps.views.current()?.unreachable;
     const down = sets.old.filter((nodeId) => unreachable?.has(nodeId) === true);
     if (sets.old.length - down.length >= dataShards) return false;
@@ -154,9 +156,10 @@ export class ShardCatchUp {
    */
   async #secureShard(key: ObjectKey, name: string, chosen: Ballot, body: RecordBody): Promise<boolean> {
     const { store, lostBodies } = this.#deps;
-    if (this.#isTooWide(body.dataShards ?? 1)) return false;
+    const sets = findReplicasOf(this.#task.layout, key);
+    if (this.#isTooWide(sets, body.dataShards ?? 1)) return false;
     if (!store.hasBody(key, body.bodyId)) {
-      const result = await lostBodies.download({ key, name, body, holders: this.#task.sets.all, isBackground: true });
+      const result = await lostBodies.download({ key, name, body, holders: sets.all, isBackground: true });
       if (result !== 'stored') return result === 'lost';
     }
     if (!this.#isEpochCurrent()) return false;

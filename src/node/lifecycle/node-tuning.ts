@@ -8,6 +8,7 @@ import { BODY_LIMITS, type BodyLimits } from '../../common/domain/body-limits.ts
 import { MEMBERSHIP_TIMES, type MembershipTimes } from '../../cluster/membership/membership-options.ts';
 import type { PeerOptions } from '../../rpc/peer/peer-options.ts';
 import type { AntiEntropyOptions } from '../../kv/repair/anti-entropy.ts';
+import type { CatchUpOptions } from '../../kv/repair/catch-up.ts';
 import type { CorruptionRepairOptions } from '../../kv/repair/corruption-repair.ts';
 import type { RangeSyncOptions } from '../../kv/repair/range-sync.ts';
 import type { HintStoreOptions } from '../../kv/repair/hint-store.ts';
@@ -73,6 +74,7 @@ export interface NodeTuning extends BackgroundRateOptions {
   readonly tombstoneGc: Omit<TombstoneGcOptions, 'callTimeoutMs'>;
   /** Token ranges streamed concurrently. Higher values rebalance faster at the expense of client latency. */
   readonly rangeConcurrency: number;
+  readonly catchUp: Pick<CatchUpOptions, 'batchRangesMax' | 'reportDelayMs'>;
   /** Timeout of one streaming request. */
   readonly transferTimeoutMs: number;
   /** Delay before retrying failed token ranges or missing acknowledgments. */
@@ -207,6 +209,7 @@ export const NODE_TUNING: NodeTuning = {
     maxWriteBacksPerPass: 256,
   },
   rangeConcurrency: 8,
+  catchUp: { batchRangesMax: 256, reportDelayMs: 1_000 },
   transferTimeoutMs: 3_000,
   repairRetryMs: 500,
   confirmRetryMs: 500,

@@ -119,7 +119,7 @@ class LayoutRun {
       outAfterMs: 1_000,
       metricsPerPeer: false,
       tuning: {
-        ...(code === null ? drawTuning(random) : drawCodedTuning(random, drawTuning(random), code)),
+        ...(code === null ? drawTuning(random, seed) : drawCodedTuning(random, drawTuning(random, seed), code)),
         tickMs: 20,
         // With a takeover delay of 0, all voters propose at once and conflict.
         membership: { ...TIMES, takeoverDelayMs: pick(random, [0, TIMES.takeoverDelayMs]) },

@@ -57,9 +57,11 @@ interface FaultRates {
 }
 
 /** Draws node tuning with timeouts scaled down for short simulations. */
-export function drawTuning(random: SimRandom): NodeTuning {
+export function drawTuning(random: SimRandom, seed: number): NodeTuning {
   return {
     ...NODE_TUNING,
+    // Pinned seeds are lower, and keep their runs.
+    catchUp: seed < 10_000 ? { batchRangesMax: 1, reportDelayMs: 0 } : { batchRangesMax: 16, reportDelayMs: 100 },
     bodies: {
       ...BODY_LIMITS,
       stagingTtlMs: chance(random, 0.4) ? 20 + random.intBelow(400) : BODY_LIMITS.stagingTtlMs,
@@ -139,7 +141,7 @@ class RegisterRun {
       ring: { keyBits: KEY_BITS, replicas: REPLICAS, tokensPerNode: 1, candidatesPerToken: 1 },
       outAfterMs: null,
       metricsPerPeer: false,
-      tuning: code === null ? drawTuning(random) : drawCodedTuning(random, drawTuning(random), code),
+      tuning: code === null ? drawTuning(random, seed) : drawCodedTuning(random, drawTuning(random, seed), code),
       syncMsMax: 1 + random.intBelow(30),
     };
     const onLayout: LayoutOracle['onAdopted'] = (nodeId, layout) => {

@@ -81,7 +81,15 @@ function createFixture() {
         transfers.push(result);
       },
     },
-    { pageEntriesMax: 10, recordKeysMax: 4, callTimeoutMs: 500, rangeConcurrency: 2, retryMs: 1_000 },
+    {
+      pageEntriesMax: 10,
+      recordKeysMax: 4,
+      callTimeoutMs: 500,
+      rangeConcurrency: 2,
+      retryMs: 1_000,
+      batchRangesMax: 4,
+      reportDelayMs: 0,
+    },
   );
   return { catchUp, joiningNode, transfers, cluster, disk, call, debug };
 }

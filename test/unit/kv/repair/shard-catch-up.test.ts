@@ -5,7 +5,7 @@ import type { ReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout, LayoutRange } from '../../../../src/common/domain/layout.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { MergedEntry } from '../../../../src/kv/repair/range-sync.ts';
@@ -50,7 +50,10 @@ async function createCatchUp({ hasShard = true, next = [1, 2, 4] } = {}) {
   await assignSlot(store);
   if (hasShard) await stageShard(store, KEY, ID);
   await store.accept(KEY, NAME, ballot(1), RECORD);
-  const layout = buildMovingLayout();
+  const layout = {
+    ...buildMovingLayout(),
+    ranges: [{ ...buildSets(next), replicaStartEpochs: new Map() } as LayoutRange],
+  };
   const view = { self: node(next.at(-1) ?? 0), layout, unreachable: new Set(), overload: NO_OVERLOAD };
   const settle = jest.fn<ShardCatchUpDeps['settle']>().mockResolvedValue(null);
   const download = jest.fn<() => Promise<string>>().mockResolvedValue('failed');
@@ -62,7 +65,7 @@ async function createCatchUp({ hasShard = true, next = [1, 2, 4] } = {}) {
     caller: { call: () => Promise.resolve({ kind: 'no-reply' }) },
     lostBodies: { download, canAcceptWithout: () => false },
   } as unknown as ShardCatchUpDeps;
-  const catchUp = new ShardCatchUp(deps, { layout, sets: buildSets(next), callTimeoutMs: 1 });
+  const catchUp = new ShardCatchUp(deps, { layout, callTimeoutMs: 1 });
   return { catchUp, store, settle, download };
 }
 
