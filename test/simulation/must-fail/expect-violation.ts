@@ -10,6 +10,7 @@ const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = {
   repairRespectsPromise: 10,
   purgeRequiresAllReplicas: 34,
   purgeRechecksTombstone: 35,
+  purgeReconcilesReplicas: 33,
   emptyDiskGetsNewId: 10,
 };
 
