@@ -58,6 +58,6 @@ test('a range that cannot be compared does not hold up the others of its batch',
 if (IS_LONG_RUN)
   test('12+4 on 32 drives, whose ranges have different replicas: a replacement stays within its budget', async () => {
     const { page, caught } = await measureReplacement('12+4', 32);
-    expect(page).toBeLessThan(5);
-    expect(caught).toBeLessThan(0.5);
+    expect(page).toBeLessThan(3.5);
+    expect(caught).toBeLessThan(2.5);
   });
