@@ -194,7 +194,7 @@ export class QuorumRead {
     return Math.max(1, Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)));
   }
 
-  /** Orders the replicas: `holders`, this node, other healthy ones from a random offset, slow, then unreachable ones. */
+  /** Orders the replicas: `holders`, this node, healthy ones from a random offset, slow, then unreachable ones. */
   #rankReplicas(view: ClusterView, sets: ReplicaSets, holders: readonly NodeId[]): readonly NodeId[] {
     const order = rankReplicas(view, sets);
     const ranked = holders.slice();
@@ -376,8 +376,8 @@ export class QuorumRead {
       round.hedgeTimer = null;
       if (round !== this.#round) return;
       if (round.unqueriedReplicas.length > 0) {
-        // A reply with a shard is often this late, so its substitute should be cheap.
-        this.#queryRemaining(round, round.shardVoters.length === 0 || round.tally.highest === null);
+        // Replies that carry shards, or queue behind them, are often this late, so their substitute should be cheap.
+        this.#queryRemaining(round, round.prefetch === null || round.tally.highest === null);
         this.#startHedgeTimer(round);
         return;
       }

@@ -256,3 +256,30 @@ test('inspect reports the stored record and the digest of the stored bytes', asy
     sha256: hash('sha256', 'jello', 'hex'),
   });
 });
+
+describe('the ballot in the reply to shard-read', () => {
+  const readBallot = async (epoch: number): Promise<unknown> => {
+    const request = { kind: 'shard-read', epoch, key: KEY, bodyId: BODY_ID, shardBytes: 3 } as const;
+    const reply = await cluster.node(0).replica.readShard(request, 1_000);
+    return reply.kind === 'fault' ? reply : reply.accepted;
+  };
+
+  beforeEach(async () => {
+    await cluster.node(0).replica.prepare(buildPrepare(5), 1_000);
+  });
+
+  test('is withheld until it is durable', async () => {
+    const { replica, store } = cluster.node(0);
+    store.pauseSyncs();
+    const accepting = replica.accept(buildAccept(cluster, 5), 100);
+    expect(await readBallot(2)).toBeUndefined();
+    store.resumeSyncs();
+    await accepting;
+    expect(await readBallot(2)).toEqual(ballot(5, 2));
+  });
+
+  test('is withheld in another epoch', async () => {
+    await cluster.node(0).replica.accept(buildAccept(cluster, 5), 100);
+    expect(await readBallot(1)).toBeUndefined();
+  });
+});
