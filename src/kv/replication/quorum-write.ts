@@ -285,18 +285,20 @@ export class QuorumWrite {
     round.acceptsInFlight++;
     void this.#context.caller.call<'accept'>(target, request, this.#getCallTimeoutMs()).then((outcome) => {
       const reply = getReply(outcome);
-      round.acceptsInFlight--;
       if (
         (outcome.kind === 'no-reply' || outcome.kind === 'not-sent') &&
         this.#shouldResendAccept(round, id, attempt)
       ) {
+        // The ACCEPT stays in flight during the wait, so that the write is not counted both before and after it.
         const resend = (): void => {
+          round.acceptsInFlight--;
           this.#accept(round, id, request, attempt + 1);
         };
         if (outcome.kind === 'no-reply') resend();
         else this.#context.timers.after(REDIAL_WAIT_MS, resend);
         return;
       }
+      round.acceptsInFlight--;
       if (reply?.kind === 'accept-reply' && reply.state === 'accepted') round.ackCount++;
       if (round.isChosen) this.#recordWriteMetric(round);
       if (reply?.kind === 'accept-reply' && reply.state === 'body-missing') this.#onBodyMissing(round, id);

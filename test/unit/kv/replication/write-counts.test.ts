@@ -57,6 +57,21 @@ describe('with one of three replicas down', () => {
   });
 });
 
+test('counts a write once if an ACCEPT is resent after the value has been chosen', async () => {
+  // The majority on one host needs a fourth replica. One cannot be connected to, and the other replies late.
+  const cluster = new ReplicaCluster(5, (ids) => {
+    const layout = createSingleRangeLayout(1, ids, ids);
+    return { ...layout, members: layout.members.map((member, i) => ({ ...member, machine: 'xxxyz'.charAt(i) })) };
+  });
+  const faults = { [cluster.node(3).id]: 'lose-request', [cluster.node(4).id]: 'late' } as const;
+  cluster.injectFault = (_from, to, { kind }) => (kind === 'accept' ? faults[to] : undefined);
+  cluster.replyDelayTicks = 1_000;
+  await put(cluster);
+  while (cluster.countSent('accept') < 6) cluster.clock.step();
+  await flushMicrotasks();
+  expect(cluster.writeOutcomes).toEqual(['quorum']);
+});
+
 describe('without a quorum', () => {
   test('counts a write that was never proposed as not applied', async () => {
     const cluster = createCluster();
