@@ -1,11 +1,12 @@
 /** Disk usage, usage history, and a forecast of when the first disk will be full. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
+import { formatDuration } from '../../src/common/domain/duration-text.ts';
 import { GetCapacity } from '../../src/common/operations/cluster.ts';
 import type { CapacityView, RingView } from '../../src/node/status/node-service.ts';
 import { api } from './api.ts';
 import { getDriveName } from './drives.tsx';
-import { formatBytes, formatCount, formatDate, formatDuration } from './formats.ts';
+import { formatBytes, formatCount, formatDate } from './formats.ts';
 import { ErrorMessage, useRequest } from './widgets.tsx';
 
 /** Nodes sample their usage only every five minutes, so faster polling would gain nothing. */

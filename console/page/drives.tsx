@@ -2,10 +2,11 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { DriveJson, HostJson } from '../../src/common/domain/api-types.ts';
+import { formatDuration } from '../../src/common/domain/duration-text.ts';
 import { BringDriveOnline, ReplaceDrive, TakeDriveOffline } from '../../src/common/operations/drives.ts';
 import type { MemberView, RingView } from '../../src/node/status/node-service.ts';
 import { api, ApiError } from './api.ts';
-import { formatBytes, formatCount, formatDuration, formatPercent } from './formats.ts';
+import { formatBytes, formatCount, formatPercent } from './formats.ts';
 import { showToast } from './toast.tsx';
 import { ActionForm, Dialog } from './widgets.tsx';
 

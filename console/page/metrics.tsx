@@ -2,6 +2,7 @@
 import type { ComponentChildren, JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import type { FsckSummaryJson, LagJson } from '../../src/common/domain/api-types.ts';
+import { formatDuration } from '../../src/common/domain/duration-text.ts';
 import {
   GetActivity,
   GetCapacity,
@@ -12,7 +13,7 @@ import {
 import { api } from './api.ts';
 import { useCurrentUsage } from './bucket-usage.ts';
 import { Bars, type Bar } from './charts.tsx';
-import { formatBytes, formatCount, formatDate, formatDuration, formatPercent } from './formats.ts';
+import { formatBytes, formatCount, formatDate, formatPercent } from './formats.ts';
 import { listBuckets } from './objects.ts';
 import { RequestMetrics } from './request-metrics.tsx';
 import { ErrorMessage, useRequest } from './widgets.tsx';

@@ -7,6 +7,7 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { ConversionJson, PreviewJson as Preview, TopologyChangeJson } from '../../src/common/domain/api-types.ts';
+import { formatDuration } from '../../src/common/domain/duration-text.ts';
 import { formatRecoveryNote } from '../../src/common/domain/erasure-code.ts';
 import {
   ChangeTopology,
@@ -17,7 +18,7 @@ import {
 import type { CapacityView, MemberView, RingView } from '../../src/node/status/node-service.ts';
 import { api } from './api.ts';
 import { getDriveName, RebuildProgress } from './drives.tsx';
-import { formatBytes, formatCount, formatDuration } from './formats.ts';
+import { formatBytes, formatCount } from './formats.ts';
 import { showToast } from './toast.tsx';
 import { ActionForm, CopyField, Dialog, Field, getFormValue, ErrorMessage, useRequest } from './widgets.tsx';
 

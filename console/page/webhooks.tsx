@@ -2,11 +2,12 @@
 import type { JSX } from 'preact';
 import { useContext } from 'preact/hooks';
 import type { WebhookLagJson } from '../../src/common/domain/api-types.ts';
+import { formatDuration } from '../../src/common/domain/duration-text.ts';
 import { GetWebhookLag } from '../../src/common/operations/cluster.ts';
 import { formatLostRecords } from '../../src/common/domain/lost-item-text.ts';
 import { ListWebhooks, TestWebhook } from '../../src/common/operations/configuration.ts';
 import { api } from './api.ts';
-import { formatCount, formatDuration } from './formats.ts';
+import { formatCount } from './formats.ts';
 import { usePolling } from './metrics.tsx';
 import { ActionForm, ErrorMessage, IsTemporary, useRequest } from './widgets.tsx';
 

@@ -47,6 +47,6 @@ function formatDetail({ reason, rebuild }: Drive): string | null {
   return [
     `${Math.floor(progress * 100)}% rebuilt`,
     ...(bytesLeft > 0 ? [`${formatBytes(bytesLeft)} remaining`] : []),
-    ...(estimatedSeconds === null ? [] : [`about ${formatDuration(estimatedSeconds * 1000)}`]),
+    ...(estimatedSeconds === null ? [] : [`about ${formatDuration(estimatedSeconds)}`]),
   ].join(', ');
 }

@@ -15,7 +15,7 @@ export function describeDownMember({
   downForMs,
   decision,
 }: DownMember & { readonly decision: RemovalDecision }): string {
-  return `down for ${formatDuration(downForMs)}; ${describeAutomaticRemoval(decision)}`;
+  return `down for ${formatDuration(Math.ceil(downForMs / 1000))}; ${describeAutomaticRemoval(decision)}`;
 }
 
 function describeAutomaticRemoval(decision: RemovalDecision): string {
@@ -23,7 +23,7 @@ function describeAutomaticRemoval(decision: RemovalDecision): string {
     case 'due':
       return 'is being removed from the cluster';
     case 'scheduled':
-      return `will be removed in ${formatDuration(decision.remainingMs)} unless it returns`;
+      return `will be removed in ${formatDuration(Math.ceil(decision.remainingMs / 1000))} unless it returns`;
     case 'blocked':
       return `will not be removed: ${describeRemovalGuard(decision.reason)}`;
   }
