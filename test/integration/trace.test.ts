@@ -187,6 +187,10 @@ test('a watcher that does not read is told how many entries it has lost', async 
   expect(messages).toContainEqual(expect.objectContaining({ code: 'dropped' }));
 });
 
+test('an entry names the host and the drive that served it', async () => {
+  expect(await traceOne(() => call('GET /vault/a'))).toMatchObject({ host: 'self', drive: 'self:/d1' });
+});
+
 test('a stopping node ends its traces', async () => {
   const stream = await open();
   fixture.tracer.stop();

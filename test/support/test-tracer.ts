@@ -6,7 +6,7 @@ import type { Clock } from '../../src/common/ports/clock.ts';
 export function createTestTracer(clock: Clock): Tracer {
   const tracer: Tracer = new Tracer({
     clock,
-    listMembers: () => [{ nodeId: 'self', name: 'self:7400' }],
+    listMembers: () => [{ nodeId: 'self', name: 'self:7400', host: 'self', drive: 'self:/d1' }],
     fetchChanges: (feed, cursors) => {
       const page = tracer.feed.read(feed, cursors.get('self') ?? 0);
       return Promise.resolve(new Map(page === null ? [] : [['self', page]]));

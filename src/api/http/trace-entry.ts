@@ -3,12 +3,12 @@
  * and all text is bounded and safe to print.
  */
 import type { IncomingMessage } from 'node:http';
-import type { TracedRequest } from '../../common/domain/trace.ts';
+import type { TracedRequest, TraceOrigin } from '../../common/domain/trace.ts';
 import type { AuditSummary } from './audit-log.ts';
 import { parseRequestTarget } from './request-target.ts';
 
 /** The watcher's node adds the rest. */
-export type TraceEntry = Omit<TracedRequest, 'kind' | 'node'>;
+export type TraceEntry = Omit<TracedRequest, 'kind' | keyof TraceOrigin>;
 type Measurements = Pick<
   TraceEntry,
   'time' | 'requestId' | 'api' | 'remote' | 'durationMs' | 'firstByteMs' | 'receivedBytes' | 'sentBytes'

@@ -1,6 +1,6 @@
 /** Collects one watcher's entries from every member, and reports whatever the trace is missing. */
 import type { ChangeFetcher, ChangePage, FeedMember } from '../../common/domain/change-feed.ts';
-import type { TracedRequest, TraceNotice } from '../../common/domain/trace.ts';
+import type { TracedRequest, TraceNotice, TraceOrigin } from '../../common/domain/trace.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { TraceEntry } from '../http/trace-entry.ts';
 import { formatFeedName, type FeedQuery, type PageHeader } from './trace-feed.ts';
@@ -29,8 +29,12 @@ const MESSAGES: Readonly<Record<Exclude<TraceNotice['code'], 'dropped'>, string>
   resumed: 'The node is being traced again.',
 };
 
-export function createNotice(clock: Clock, node: string, cause: keyof typeof MESSAGES | number): TraceNotice {
-  const notice = { kind: 'notice', time: new Date(clock.wallNow()).toISOString(), node } as const;
+export function createNotice(
+  clock: Clock,
+  { node, host, drive }: TraceOrigin,
+  cause: keyof typeof MESSAGES | number,
+): TraceNotice {
+  const notice = { kind: 'notice', time: new Date(clock.wallNow()).toISOString(), node, host, drive } as const;
   if (typeof cause === 'string') return { ...notice, code: cause, message: MESSAGES[cause] };
   return { ...notice, code: 'dropped', count: cause, message: `Dropped ${cause} entries: the trace cannot keep up.` };
 }
@@ -60,20 +64,18 @@ export class TracePoller {
     const requests: TracedRequest[] = [];
     const notices: TraceNotice[] = [];
     let hasMore = false;
-    for (const { nodeId, name, drive } of members) {
+    for (const { nodeId, name, ...location } of members) {
+      const origin = { node: name, ...location };
       const page = pages.get(nodeId);
       const change = this.#updatePresence(nodeId, page);
-      if (change !== null) {
-        const notice = createNotice(clock, name, change);
-        notices.push(drive ? { ...notice, message: `${notice.message} Drive: ${drive.host}:${drive.path}` } : notice);
-      }
+      if (change !== null) notices.push(createNotice(clock, origin, change));
       const [headerJson, ...entries] = page?.changes ?? [];
       if (page === undefined || headerJson === undefined) continue;
       this.#cursors.set(nodeId, page.cursor);
       const header = JSON.parse(headerJson) as PageHeader;
       hasMore ||= header.hasMore;
-      if (header.dropped !== 0) notices.push(createNotice(clock, name, header.dropped ?? 'interrupted'));
-      for (const json of entries) requests.push({ kind: 'request', node: name, ...(JSON.parse(json) as TraceEntry) });
+      if (header.dropped !== 0) notices.push(createNotice(clock, origin, header.dropped ?? 'interrupted'));
+      for (const json of entries) requests.push({ kind: 'request', ...origin, ...(JSON.parse(json) as TraceEntry) });
     }
     requests.sort((a, b) => (a.time < b.time ? -1 : Number(a.time > b.time)));
     return { requests, notices, hasMore };

@@ -1,7 +1,7 @@
 /** Streams the cluster's requests to the watchers of `dht trace` and `mc admin trace`. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import type { TracedRequest, TraceMessage } from '../../common/domain/trace.ts';
+import type { TracedRequest, TraceMessage, TraceOrigin } from '../../common/domain/trace.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { RequestContext } from '../http/request-context.ts';
 import { TraceFeed } from './trace-feed.ts';
@@ -82,22 +82,23 @@ export class Tracer {
 function createSender({ res, clock }: RequestContext, watch: Watch): (poll: TracePoll) => void {
   let sentAt = clock.monotonicNow();
   /** By node. A watcher that is behind gets only the sum of the drops, and the latest notice of each other kind. */
-  const dropped = new Map<string, number>();
+  const dropped = new Map<string, readonly [origin: TraceOrigin, count: number]>();
   const pending = new Map<string, TraceMessage>();
-  const addDrops = (node: string, count: number) => dropped.set(node, (dropped.get(node) ?? 0) + count);
+  const addDrops = (origin: TraceOrigin, count: number) =>
+    dropped.set(origin.node, [origin, (dropped.get(origin.node)?.[1] ?? 0) + count]);
   return ({ requests, notices }) => {
     for (const notice of notices) {
       const key = `${notice.code} ${notice.node}`;
       pending.delete(key);
       if (notice.count === undefined) pending.set(key, notice);
-      else addDrops(notice.node, notice.count);
+      else addDrops(notice, notice.count);
     }
     const matches = requests.filter(watch.matches);
     if (res.writableLength > MAX_BUFFERED_BYTES) {
-      for (const { node } of matches) addDrops(node, 1);
+      for (const request of matches) addDrops(request, 1);
       return;
     }
-    const drops = Array.from(dropped, ([node, count]) => createNotice(clock, node, count));
+    const drops = Array.from(dropped.values(), ([origin, count]) => createNotice(clock, origin, count));
     const text = [...pending.values(), ...drops, ...matches].map(watch.encode).join('');
     pending.clear();
     dropped.clear();

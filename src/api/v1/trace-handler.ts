@@ -36,7 +36,9 @@ function createFilter(input: ValidInput<typeof TraceRequests>): (request: Traced
     matchesAny(input.method, (method) => method.toUpperCase() === request.method) &&
     matchesAny(input.operation, (name) => name.toLowerCase() === request.operation.toLowerCase()) &&
     matchesAny(input.user, (user) => user === request.user || user === request.accessKeyId) &&
-    matchesAny(input.node, (node) => `${request.node}:`.startsWith(`${node}:`)) &&
+    matchesAny(input.node, (node) =>
+      [request.node, request.drive].some((it) => `${it ?? ''}:`.startsWith(`${node}:`)),
+    ) &&
     path !== null &&
     matchesWildcard(path, request.path);
 }

@@ -28,7 +28,7 @@ export function registerTraceCommand(program: Command, context: CommandContext):
     .option('--method <method>', 'only this HTTP method; repeatable', appendToList)
     .option('--operation <name>', 'only this operation, such as PutObject; repeatable', appendToList)
     .option('--user <name>', 'only this user or access key; repeatable', appendToList)
-    .option('--node <host[:port]>', 'only what this host or node serves; repeatable', appendToList)
+    .option('--node <host[:/path]>', 'only what this host or drive serves; repeatable', appendToList)
     .option('--bucket <name>', 'only this bucket', parseNonEmpty)
     .option('--path <bucket/key>', 'only paths that begin like this; * matches anything')
     .option('--min-duration <time>', 'only requests that take this long, such as 200ms or 2s', parseDurationMs)
@@ -84,7 +84,8 @@ async function printStream({ deps, flags }: CommandContext, body: BodyReader, is
     for (const line of lines.filter((text) => text.startsWith(DATA_PREFIX))) {
       const message = parseMessage(line.slice(DATA_PREFIX.length));
       if (flags.json) output += `${JSON.stringify(message)}\n`;
-      else if (message.kind === 'notice') printNotice(deps.terminal, `${message.node}: ${message.message}`);
+      else if (message.kind === 'notice')
+        printNotice(deps.terminal, `${message.drive ?? message.node}: ${message.message}`);
       else for (const text of formatRequest(message, isVerbose)) output += `${escapeControlCharacters(text)}\n`;
     }
     // If the output is slow, the node drops entries and counts them.
@@ -107,7 +108,7 @@ function createUnexpectedResponseError(): CommandFailure {
 function formatRequest(request: TracedRequest, isVerbose: boolean): string[] {
   const { time, node, status, operation, method, path, query, user, accessKeyId, remote, error, reason } = request;
   const line = [
-    `${time} ${node} ${status} ${operation} ${method} ${path}${query && `?${query}`}`,
+    `${time} ${request.drive ?? node} ${status} ${operation} ${method} ${path}${query && `?${query}`}`,
     `${user ?? (accessKeyId === undefined ? 'anonymous' : `key ${accessKeyId}`)} from ${remote}`,
     `${request.durationMs.toFixed(1)} ms`,
     `in ${formatBytes(request.receivedBytes)}, out ${formatBytes(request.sentBytes)}`,

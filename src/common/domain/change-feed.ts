@@ -1,5 +1,4 @@
 /** The recent commits that a node has coordinated, as fetched for ListenBucketNotification. Traces use it too. */
-import type { MemberDrive } from './member-drive.ts';
 
 export const MAX_CHANGES_PER_PAGE = 2_000;
 export const MAX_CHANGE_BYTES = 16 * 1024;
@@ -15,7 +14,9 @@ export interface FeedMember {
   readonly nodeId: string;
   /** HOST:PORT */
   readonly name: string;
-  readonly drive?: MemberDrive | undefined;
+  readonly host?: string;
+  /** HOST:/path */
+  readonly drive?: string;
 }
 
 /** Starts or continues recording a feed. Cursor 0 returns no changes, only the current position. */

@@ -3,10 +3,16 @@ import { z } from 'zod';
 
 const headersSchema = z.record(z.string(), z.string());
 
+const origin = {
+  node: z.string().describe('The member, as HOST:PORT.'),
+  host: z.string().optional(),
+  drive: z.string().optional().describe('HOST:/path, as in the status.'),
+};
+
 const requestSchema = z.object({
   kind: z.literal('request'),
   time: z.string().describe('When the request arrived, in ISO 8601.'),
-  node: z.string(),
+  ...origin,
   requestId: z.string(),
   api: z.enum(['s3', 'admin']).describe('"s3" includes STS and /v1/objects.'),
   operation: z.string(),
@@ -31,7 +37,7 @@ const requestSchema = z.object({
 const noticeSchema = z.object({
   kind: z.literal('notice'),
   time: z.string(),
-  node: z.string(),
+  ...origin,
   code: z.enum(['dropped', 'interrupted', 'unreachable', 'unsupported', 'resumed']),
   count: z.number().optional().describe('Of the dropped entries.'),
   message: z.string(),
@@ -41,4 +47,5 @@ export const traceMessageSchema = z.discriminatedUnion('kind', [requestSchema, n
 
 export type TracedRequest = z.infer<typeof requestSchema>;
 export type TraceNotice = z.infer<typeof noticeSchema>;
+export type TraceOrigin = Pick<TracedRequest, keyof typeof origin>;
 export type TraceMessage = TracedRequest | TraceNotice;

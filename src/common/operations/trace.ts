@@ -22,7 +22,7 @@ export const TraceRequests = defineOperation({
     method: list('HTTP methods'),
     operation: list('operations such as PutObject'),
     user: list('user names or access key IDs'),
-    node: list('hosts, or nodes as HOST:PORT'),
+    node: list('hosts, drives as HOST:/path, or nodes as HOST:PORT'),
     bucket: z.string().min(1).max(63).optional(),
     path: z.string().max(1024).optional().describe('The beginning of BUCKET/KEY, in which * matches anything.'),
   }),

@@ -52,6 +52,7 @@ import { registerClusterHealthMetrics } from '../status/cluster-health-metrics.t
 import { createClientOperations } from './client-operations.ts';
 import type { FsckSource } from './local-report.ts';
 import { isSoleMember, MembershipCommands } from './membership-commands.ts';
+import { DriveNames } from '../status/drive-names.ts';
 import { fetchChanges } from '../status/changes.ts';
 import type { ChangeFetcher, FeedMember } from '../../common/domain/change-feed.ts';
 import type { LostItems } from '../../common/domain/lost-items.ts';
@@ -422,13 +423,13 @@ export class DhtNode implements NodeService {
 
   /** Returns the members that `fetchChanges` polls, each named by its current address. */
   listMembers(): readonly FeedMember[] {
-    const members = this.#components.member.driver.current()?.layout.members ?? [];
-    const drives = this.#components.drives?.list();
-    return members.map(({ nodeId, name, advertise }) => ({
-      nodeId,
-      name: advertise || name,
-      drive: drives?.get(nodeId),
-    }));
+    const layout = this.#components.member.driver.current()?.layout;
+    if (layout === undefined) return [];
+    const names = new DriveNames({ layout, reports: new Map(), drives: this.#components.drives?.list() });
+    return layout.members.map(({ nodeId, name, advertise }) => {
+      const { host, name: drive } = names.locate(name);
+      return { nodeId, name: advertise || name, host, ...(drive !== name && { drive }) };
+    });
   }
 
   readonly fetchChanges: ChangeFetcher = async (feed, cursors) => {

@@ -3,6 +3,7 @@ import { z } from 'zod';
 import type { TracedRequest, TraceMessage } from '../../../common/domain/trace.ts';
 import { flag } from '../../../common/operations/inputs.ts';
 import { TraceRequests } from '../../../common/operations/trace.ts';
+import { getEndpoint } from '../minio-drives.ts';
 import { ADMIN_KEY, defineCall } from './admin-call.ts';
 import { createNotImplementedError } from './admin-error.ts';
 
@@ -33,17 +34,21 @@ export const TRACE_CALLS = {
         isErrorsOnly: err,
         minDurationMs: threshold,
         matches: ({ api, durationMs }) => (all || (api === 's3' ? s3 : internal)) && durationMs >= threshold,
-        encode: (message) => `${JSON.stringify(toTraceInfo(message))}\n`,
+        encode: (message) => `${JSON.stringify(toTraceInfo(message, services.getGatewayOrigin().port))}\n`,
         heartbeat: ' ',
       });
     },
   }),
 };
 
-function toTraceInfo(message: TraceMessage): object {
-  const common = { nodename: message.node, time: message.time };
-  if (message.kind === 'notice')
-    return { ...common, type: TYPES.notice, funcname: `trace.${message.code}`, path: '', dur: 0, msg: message.message };
+export function toTraceInfo(message: TraceMessage, gatewayPort: number): object {
+  const { node, host = node, drive, time } = message;
+  // The server's name in `mc admin info`.
+  const common = { nodename: getEndpoint(host, gatewayPort), time };
+  if (message.kind === 'notice') {
+    const msg = `${drive ?? node}: ${message.message}`;
+    return { ...common, type: TYPES.notice, funcname: `trace.${message.code}`, path: '', dur: 0, msg };
+  }
   const { api, operation, path, user, accessKeyId, error, reason } = message;
   const explanation = [error, reason].filter((text) => text !== undefined).join(': ');
   return {
@@ -54,17 +59,19 @@ function toTraceInfo(message: TraceMessage): object {
     dur: toNanoseconds(message.durationMs),
     bytes: message.receivedBytes + message.sentBytes,
     error: explanation,
-    custom: { user, accessKeyId },
+    custom: { user, accessKeyId, drive },
     http: toHttpStats(message, explanation),
   };
 }
 
 /** @param explanation - Takes the place of the response body, where `mc admin trace -v` shows MinIO's error. */
 function toHttpStats(request: TracedRequest, explanation: string): object {
-  const { time, method, path, query, remote, durationMs } = request;
+  const { time, method, path, query, remote, durationMs, reason } = request;
+  // Without -v, `mc` prints no error of a request. It prints the query, and no client sends a fragment.
+  const rawquery = reason === undefined ? query : `${query}# ${reason}`;
   return {
     request: {
-      ...{ time, proto: 'HTTP/1.1', method, path, rawquery: query, client: remote },
+      ...{ time, proto: 'HTTP/1.1', method, path, rawquery, client: remote },
       headers: toGoHeaders(request.requestHeaders),
     },
     response: {
