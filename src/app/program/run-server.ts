@@ -2,6 +2,7 @@
 import { EXIT } from '../../cli/commands/exit-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
+import { translateNodeFlags } from '../../common/domain/setting-names.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { parseServerArguments, SERVER_HELP, translatePortFlags } from '../../compat/minio/server/server-arguments.ts';
 import { rejectSetting } from '../../compat/minio/server/server-error.ts';
@@ -27,10 +28,11 @@ export async function runServer(args: readonly string[]): Promise<void> {
     const plan = await planServer(parsed, process.env, withListTimeout(createServerFiles()), locateHost);
     const settings = toSettings(plan);
     const fields = plan.drives === null ? { node: formatAddress(settings) } : { supervisor: settings.host };
-    await runProcess(settings, fields, (log) => {
+    const run = (log: Log): Promise<void> => {
       for (const detail of plan.warnings) log.warn('MinIO compatibility', { detail });
       return plan.drives === null ? serve(settings, log, null, plan.options) : superviseDrives(settings, plan, log);
-    });
+    };
+    await runProcess(settings, fields, run, 'server');
   } catch (error) {
     if (!(error instanceof Error && 'code' in error)) throw error;
     process.stderr.write(`dht server: ${error.message}\n`);
@@ -57,7 +59,7 @@ function withListTimeout(files: ServerFiles): ServerFiles {
 function toSettings({ environment, rootKey, drives }: ServerPlan): NodeSettings {
   const outcome = parseSettings([], environment, Boolean(drives?.hostList));
   if (outcome.kind !== 'settings') {
-    const message = outcome.kind === 'invalid' ? translatePortFlags(outcome.message) : '';
+    const message = outcome.kind === 'invalid' ? translateNodeFlags(translatePortFlags(outcome.message)) : '';
     return rejectSetting(`${message} (after translating MinIO's settings)`);
   }
   const { port, adminPort, consolePort, probePort, dataDir } = outcome.settings;

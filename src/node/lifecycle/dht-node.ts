@@ -369,8 +369,7 @@ export class DhtNode implements NodeService {
   }
 
   ring(): RingView {
-    const ring = this.#status.getRingView();
-    return { ...ring, warnings: [...this.#components.configuration.listWarnings(), ...ring.warnings] };
+    return this.#status.getRingView();
   }
 
   refreshReports(purpose?: 'scrape'): Promise<void> {
@@ -444,7 +443,7 @@ export class DhtNode implements NodeService {
   }
 
   previewChange(request: ChangeRequest): Promise<ChangePreview> {
-    return this.#status.preview(request);
+    return this.#status.preview(request).then((preview) => this.#status.adaptPreview(preview));
   }
 
   getIndexCapacity(): Promise<IndexCapacityJson> {
@@ -477,7 +476,7 @@ export class DhtNode implements NodeService {
   }
 
   changeTopology(request: TopologyRequest): Promise<TopologyChange> {
-    return this.#commands.changeTopology(request, this.versionGate);
+    return this.#commands.changeTopology(request, this.versionGate).then((change) => this.#status.adaptPreview(change));
   }
 
   remove(name?: string, acceptDataLoss?: boolean): Promise<LeaveOutcome> {

@@ -12,6 +12,8 @@ import { MAX_FILES_PAGE_SIZE, OPERATION_DEADLINE_MS } from '../../common/domain/
 import { getRingSize } from '../../common/domain/ring-position.ts';
 import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-checker.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
+import { adaptMessage } from '../status/advice.ts';
+import { DriveNames } from '../status/drive-names.ts';
 import { toAddressView } from '../status/address-view.ts';
 import { fetchCapacity, buildCapacityView } from '../status/capacity.ts';
 import { planChange, previewChange, type ChangePreviewInput } from '../status/change-preview.ts';
@@ -124,6 +126,7 @@ export class StatusReporter {
       drives: this.#components.drives?.list() ?? new Map(),
       fork: this.#components.member.membership.fork,
       overload: this.#components.member.driver.current()?.overload ?? NO_OVERLOAD,
+      localWarnings: configuration.listWarnings(),
       storageProblem: detail === 'ok' ? null : detail,
       moves: {
         ranges: catchUp?.rangesLeft ?? 0,
@@ -213,6 +216,16 @@ export class StatusReporter {
   async preview(request: ChangeRequest): Promise<ChangePreview> {
     const change = planChange(request, this.requireClusterView().layout);
     return await runInSlices(this.#node.deps.clock, previewChange(change, await this.fetchPreviewInput()));
+  }
+
+  /** @see adaptMessage */
+  adaptPreview<T extends Pick<ChangePreview, 'risks' | 'refusal'>>(preview: T): T {
+    const { member, drives } = this.#components;
+    const layout = member.driver.current()?.layout;
+    if (layout === undefined) return preview;
+    const names = new DriveNames({ layout, reports: new Map(), drives: drives?.list() });
+    const adapt = (text: string): string => adaptMessage({ names, deployment: this.#node.options.deployment }, text);
+    return { ...preview, risks: preview.risks.map(adapt), refusal: preview.refusal && adapt(preview.refusal) };
   }
 
   async fetchPreviewInput(): Promise<ChangePreviewInput> {

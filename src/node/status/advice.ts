@@ -3,6 +3,7 @@
  * to be run like the responding one.
  */
 import type { DeploymentStyle } from '../../common/domain/deployment-style.ts';
+import { rewriteProse, toVariableName, translateNodeFlags } from '../../common/domain/setting-names.ts';
 import { formatNames, getHostName, type DriveNames } from './drive-names.ts';
 
 export interface AdviceContext {
@@ -12,6 +13,7 @@ export interface AdviceContext {
 }
 
 const MAX_LISTED_FAULTS = 3;
+const MEMBER_NAME = /(?:\[[\da-f:.]+\]|[\w.-]+):\d+\b/gi;
 
 /** @param stopped - The names of the members that do not run. */
 export function adviseOnStoppedDrives(context: AdviceContext, stopped: readonly string[]): string {
@@ -47,6 +49,8 @@ export function adviseOnReplacement(context: AdviceContext, stopped: readonly st
   }
   // Kubernetes would recreate the pod of a member that has left.
   if (deployment?.manager?.kind === 'kubernetes') return 'To replace a lost volume, see docs/operations/kubernetes.md.';
+  if (deployment?.command === 'server')
+    return 'To replace a permanently lost host, start "dht server" under its name with empty drives.';
   const target = deployment !== undefined && failed.length === 1 ? failed.join() : 'HOST:PORT';
   return `Replace a permanently lost node${canLeave ? `, or run "dht leave ${target}"` : ''}.`;
 }
@@ -54,7 +58,19 @@ export function adviseOnReplacement(context: AdviceContext, stopped: readonly st
 /** Names a setting of `dht node` for the running command. `dht server` and the chart take variables only. */
 export function formatSetting({ deployment }: Pick<AdviceContext, 'deployment'>, flag: string): string {
   const isVariable = deployment?.command === 'server' || deployment?.manager?.kind === 'kubernetes';
-  return isVariable ? `DHT_${flag.slice(2).replaceAll('-', '_').toUpperCase()}` : flag;
+  return isVariable ? toVariableName(flag) : flag;
+}
+
+/**
+ * Rewords a message from a member or a layer that knows neither the drives nor the deployment. Under a supervisor or
+ * `dht server`, it then names drives instead of members, and only settings that the running command accepts.
+ */
+export function adaptMessage({ names, deployment }: AdviceContext, message: string): string {
+  const isServer = deployment?.command === 'server';
+  if (!isServer && deployment?.isSupervised !== true) return message;
+  return rewriteProse(isServer ? translateNodeFlags(message) : message, (prose) =>
+    prose.replace(MEMBER_NAME, (member) => names.locate(member).name),
+  );
 }
 
 export function adviseOnJoin({ deployment }: Pick<AdviceContext, 'deployment'>): string {

@@ -5,12 +5,14 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { MemberDrive } from '../../common/domain/member-drive.ts';
+import { translateNodeFlags } from '../../common/domain/setting-names.ts';
 import { isSettled } from '../../cluster/layout/next-layout.ts';
 import type { Overload } from '../../cluster/ring/cluster-view.ts';
 import { getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
 import { computeRingShares } from '../../cluster/ring/shares.ts';
 import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
+import { adaptMessage } from './advice.ts';
 import { countAffectedObjects } from './affected-objects.ts';
 import { listClockWarnings } from './clock-report.ts';
 import { DriveNames } from './drive-names.ts';
@@ -31,6 +33,8 @@ export interface RingReportInput extends HealthInput {
   readonly overload: Overload;
   /** Description of a problem with the local disk, or null. */
   readonly storageProblem: string | null;
+  /** About this node's own configuration. */
+  readonly localWarnings?: readonly string[];
   readonly moves: RingView['moves'];
   readonly repair: RepairView;
 }
@@ -38,7 +42,13 @@ export interface RingReportInput extends HealthInput {
 export function buildRingReport(input: RingReportInput): RingView {
   const { layout, keyBits, self, liveness, down, drives = new Map(), overload, moves, repair, reports } = input;
   const { tolerance, ...verdict } = assessHealth(input);
-  if (layout === null || tolerance === null) return buildEmptyReport(keyBits, moves, repair, verdict);
+  const { localWarnings = [], deployment } = input;
+  if (layout === null || tolerance === null) {
+    const warnings = localWarnings.map((text) => (deployment?.command === 'server' ? translateNodeFlags(text) : text));
+    return { ...buildEmptyReport(keyBits, moves, repair, verdict), warnings };
+  }
+  const names = new DriveNames({ ...input, layout });
+  const adapt = (message: string): string => adaptMessage({ names, deployment }, message);
   const isRunning = (nodeId: NodeId): boolean => liveness(nodeId) === 'alive';
   const { unavailableRanges, incomplete, unverifiedRecipients: _, ...figures } = tolerance;
   const { coding } = verdict;
@@ -55,7 +65,7 @@ export function buildRingReport(input: RingReportInput): RingView {
     M: layout.keyBits,
     replicas: layout.replicas,
     replicationFactor: getEffectiveReplicas(layout),
-    members: buildMemberViews({ layout, liveness, down, drives, overload, reports, incomplete }),
+    members: buildMemberViews({ layout, liveness, down, drives, overload, reports, incomplete, adapt }),
     hosts: buildInventory({ layout, reports, drives, liveness, overload, incomplete }),
     voters: layout.members.filter((m) => layout.voters.includes(m.nodeId)).map((m) => m.name),
     isSettled: isSettled(layout),
@@ -69,15 +79,14 @@ export function buildRingReport(input: RingReportInput): RingView {
     ...verdict,
     ...(coding && { coding: { ...coding, degradedObjects: affected } }),
     isRemovable,
-    removal,
+    removal: adapt(removal),
     recoveries: layout.recoveries,
-    warnings: listWarnings(input, layout, coding !== undefined),
+    warnings: [...localWarnings, ...listWarnings(input, layout, names, coding !== undefined)].map(adapt),
   };
 }
 
-function listWarnings(input: RingReportInput, layout: Layout, isCoded: boolean): string[] {
+function listWarnings(input: RingReportInput, layout: Layout, names: DriveNames, isCoded: boolean): string[] {
   const { self, reports, fork, overload, storageProblem, expectsPeers } = input;
-  const names = new DriveNames({ ...input, layout });
   const member = layout.members.find(({ nodeId }) => nodeId === self);
   return [
     ...[...reports.values()].flatMap(({ nodeId, settingWarnings }) => (nodeId === self ? [] : settingWarnings)),
@@ -135,10 +144,12 @@ function buildMemberViews({
   overload,
   reports,
   incomplete,
+  adapt,
 }: Pick<RingReportInput, 'liveness' | 'down' | 'overload' | 'reports'> & {
   readonly layout: Layout;
   readonly drives: ReadonlyMap<NodeId, MemberDrive>;
   readonly incomplete: Tolerance['incomplete'];
+  readonly adapt: (message: string) => string;
 }): RingView['members'] {
   const share = computeRingShares(layout);
   return layout.members.map((m) => {
@@ -155,7 +166,7 @@ function buildMemberViews({
       state: m.state,
       liveness: liveness(m.nodeId),
       downForMs: downMember?.downForMs ?? 0,
-      trouble: downMember === undefined ? null : describeDownMember(downMember),
+      trouble: downMember === undefined ? null : adapt(describeDownMember(downMember)),
       disk: reports.has(m.nodeId) ? describeDisk(overload, m.nodeId) : 'unknown',
       drive: toDriveView(drives.get(m.nodeId)),
       storage: toStorageView(reports.get(m.nodeId)),

@@ -1,7 +1,9 @@
 /** Tests how the status, its advice and MinIO's gauges describe three hosts with two drives each. */
 import { describe, expect, test } from '@jest/globals';
+import { SETTINGS } from '../../../../src/app/config/settings.ts';
 import type { DeploymentStyle } from '../../../../src/common/domain/deployment-style.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { toVariableName, VARIABLE_FLAGS } from '../../../../src/common/domain/setting-names.ts';
 import { findGaugeGroups, formatGauges } from '../../../../src/compat/minio/minio-gauges.ts';
 import type { RingView } from '../../../../src/node/status/node-service.ts';
 import { indexReports } from '../../../../src/node/status/report-collector.ts';
@@ -24,9 +26,11 @@ interface Situation {
   readonly deployment?: DeploymentStyle;
   readonly getPath?: (member: string) => string;
   readonly layout?: Layout;
+  readonly localWarnings?: readonly string[];
 }
 
-function getStatus({ down = [], faults = [], deployment = SERVER, getPath, layout = LAYOUT }: Situation): RingView {
+function getStatus(situation: Situation): RingView {
+  const { down = [], faults = [], deployment = SERVER, getPath, layout = LAYOUT, localWarnings = [] } = situation;
   const details = { objects: 0, degradedObjects: 0, overdueHints: 0, rebuildShare: 0, rebuild: null };
   const running = layout.members.filter(({ name, state }) => !down.includes(name) || state === 'joining');
   const reports = indexReports(
@@ -40,7 +44,7 @@ function getStatus({ down = [], faults = [], deployment = SERVER, getPath, layou
   });
   return buildRingReport({
     ...{ layout, reports, deployment, drives: new Map(drives), self: toHashedNodeId('a:1'), keyBits: 16 },
-    ...{ maintenanceReason: null, hasSecretMismatch: false, expectsPeers: true, storageProblem: null },
+    ...{ maintenanceReason: null, hasSecretMismatch: false, expectsPeers: true, storageProblem: null, localWarnings },
     ...{ down: new Map(), fork: null, overload: { full: new Set(), slow: new Set() } },
     liveness: (nodeId) => (reports.has(nodeId) ? 'alive' : 'down'),
     moves: { ranges: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
@@ -72,7 +76,37 @@ describe('the inventory', () => {
   });
 });
 
+describe('a warning', () => {
+  test.each([
+    ['Clock skew: the clock of b:2 is 9 seconds ahead.', 'Clock skew: the clock of b:/d2 is 9 seconds ahead.'],
+    [
+      'a:1 was started with --code 4+2. Raise --index-memory.',
+      'a:/d1 was started with DHT_CODE=4+2. Raise DHT_INDEX_MEMORY.',
+    ],
+    ['Start it with --join b:1.', 'Start it with the list of hosts.'],
+    ['Run "dht topology code none --replicas 3" or "dht leave b:2", with --force.', null],
+    ['The webhook at other:80 fails.', null],
+  ])('%j reads %j under dht server', (warning, expected) => {
+    expect(getStatus({ localWarnings: [warning] }).warnings[0]).toBe(expected ?? warning);
+  });
+
+  test('keeps the member and the flag under dht node', () => {
+    const deployment = { command: 'node', isSupervised: false, manager: null } as const;
+    const localWarnings = ['a:1 was started with --tokens 4.'];
+    expect(getStatus({ deployment, localWarnings }).warnings[0]).toBe(localWarnings[0]);
+  });
+
+  test('names only variables that exist', () => {
+    const variables = SETTINGS.map(({ environment }) => environment);
+    expect(VARIABLE_FLAGS.map(toVariableName).filter((name) => !variables.includes(name))).toEqual([]);
+  });
+});
+
 describe('the advice', () => {
+  test('replaces a lost host of dht server without dht leave', () => {
+    expect(getAdvice({ down: ['c:1', 'c:2'] })).toMatch(/start "dht server" under its name with empty drives\.$/);
+  });
+
   test('does not restart a node that its supervisor restarts', () => {
     expect(getAdvice({ down: ['b:2'], faults: [UNMOUNTED] })).toMatch(/^b:\/d2: not mounted\. .*drive offline b:\/d2"/);
     expect(getAdvice({ down: ['b:2'] })).not.toMatch(/restart/i);
