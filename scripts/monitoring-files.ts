@@ -9,6 +9,7 @@ const CANARY_GROUP = 'dht-canary';
 
 const EXAMPLE_CONFIGURATION = `# An example for Prometheus; see docs/operations/observability.md.
 # Start every host with DHT_ADMIN_LISTEN=::, and list each as a target. Import dashboards/ into Grafana.
+# A single host without URLs then also needs DHT_CLUSTER_SECRET_FILE, naming a copy of its .dht/cluster-secret.
 global:
   scrape_interval: 15s
   evaluation_interval: 30s
