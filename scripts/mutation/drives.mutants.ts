@@ -2,10 +2,11 @@
  * Mutants of the checks that keep the drive supervisor from using the wrong directory or creating a second cluster.
  * Each entry is [description of the bug, original code, replacement].
  */
-import { createMutants, type Mutant } from './mutant.ts';
+import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/unit/app/program/drives.test.ts'];
 const DIRECTORY_TESTS = ['test/unit/app/program/drive-directory.test.ts'];
+const SERVICE_TESTS = ['test/simulation/cluster/drive-service.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/app/program/drives/drive-plan.ts', TESTS, [
@@ -24,6 +25,17 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/platform/runtime/drive-files.ts', DIRECTORY_TESTS, [
     ['a node writes to a bare mount point', 'await rejectIfUnmounted(this.#dataDirectory, this.#directoryId);', ''],
     ['the manifest is written to a bare mount point', 'await rejectIfUnmounted(directory, directoryId);', ''],
+  ]),
+  ...createMutants('src/node/lifecycle/drive-service.ts', SERVICE_TESTS, [
+    ['service: a needed drive goes offline', "needsCheck = action === 'offline' ||", 'needsCheck ='],
+    ['service: a needed drive is replaced', "(action === 'replace' && state !== 'running')", 'false'],
+    ["service: another command's claim is ignored", 'canSpare([member, ...claimed])', 'canSpare([member])'],
+    ['service: a cached report counts', '|| !responders.has(nodeId)', ''],
+    ['service: a stopping drive is released', "if (result.state !== 'stopping') await", 'await'],
+  ]),
+  ...createPermissionMutants('drives', [
+    ['service: an operator takes a drive offline', 'TakeDriveOffline', 'operator'],
+    ['service: an operator replaces a drive', 'ReplaceDrive', 'operator'],
   ]),
   ...createMutants(
     'src/app/program/foreign-volume.ts',
