@@ -7,8 +7,7 @@
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Layout, LayoutDelta } from '../../common/domain/layout.ts';
-import { MAX_LAYOUT_LIST_LENGTH, serializeLayout } from '../../common/encoding/layout-encoding.ts';
-import { tryDecodeLayout } from '../../rpc/protocol/message-fields.ts';
+import { MAX_LAYOUT_LIST_LENGTH, serializeLayout, tryDecodeLayout } from '../../rpc/protocol/message-fields.ts';
 import { compareByNodeId } from '../layout/initial-layout.ts';
 import { isEqualRange } from '../layout/layout-ranges.ts';
 

@@ -18,6 +18,7 @@ import { readLayout, serializeLayout } from '../../common/encoding/layout-encodi
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
 
 export * from '../../common/encoding/field-codecs.ts';
+export { MAX_LAYOUT_LIST_LENGTH, serializeLayout } from '../../common/encoding/layout-encoding.ts';
 
 /** Codec for the field that is stored in the frame body. `write` returns the body and may also write metadata. */
 export interface BodyCodec<In, Out = In> {
