@@ -374,6 +374,8 @@ async function dispatch(node: ReplicaNode, request: PeerRequest): Promise<PeerRe
   switch (request.kind) {
     case 'prepare':
       return node.replica.prepare(request, 2_000);
+    case 'prepare-shard':
+      return node.replica.prepareShard(request, 2_000);
     case 'accept':
       return node.replica.accept(request, 2_000);
     case 'read':
@@ -394,8 +396,6 @@ async function dispatch(node: ReplicaNode, request: PeerRequest): Promise<PeerRe
     case 'stage-end':
     case 'shard-end':
       return node.staging.stageEnd(request);
-    case 'small-shard':
-      return node.staging.stageSmallShard(request);
     case 'stage-abort':
       return node.staging.stageAbort(request);
     case 'list':

@@ -23,6 +23,12 @@ export interface DiskFile {
   close(): Promise<void>;
 }
 
+/** Affects only speed. */
+export interface OpenHints {
+  /** Every write will use `writeDurably`. */
+  readonly writesDurably: boolean;
+}
+
 export interface DiskSpace {
   readonly totalBytes: number;
   readonly freeBytes: number;
@@ -41,7 +47,7 @@ export interface Disk {
   /** Returns the sorted entry names, or an empty list if the directory does not exist. */
   list(path: string): Promise<string[]>;
   /** With `create`, the file must not exist. With `read` or `update`, it must exist. */
-  open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile>;
+  open(path: string, mode: 'create' | 'read' | 'update', hints?: OpenHints): Promise<DiskFile>;
   /** Opens, reads and closes a file in one step. May reject if the file exceeds 512 KiB. */
   readFile(path: string): Promise<Buffer>;
   /** Atomically replaces `to`. */

@@ -69,8 +69,6 @@ export interface UploadTask {
   readonly freesSpace: boolean;
   /** The body replaces the only other form of its data, so `sets.new` must all store it. Its parity is checked. */
   readonly isRecode: boolean;
-  /** The body is known to be at most one chunk. */
-  readonly isSmall?: boolean;
 }
 
 export type FanOutResult =
@@ -132,7 +130,7 @@ export class UploadFanOut {
   #waitedMs = 0;
 
   constructor(deps: UploadFanOutDeps, options: UploadFanOutOptions, task: UploadTask) {
-    const { layout, sets, name, bodyId, dataShards, freesSpace, isSmall } = task;
+    const { layout, sets, name, bodyId, dataShards, freesSpace } = task;
     this.#deps = deps;
     this.#startedAt = deps.sleeper.clock.monotonicNow();
     this.#options = options;
@@ -145,14 +143,7 @@ export class UploadFanOut {
     this.#replicas = sets.all.map((nodeId) => {
       const target = toTarget(layout, nodeId);
       const shard = dataShards === 1 ? null : { dataShards, index: getIndex(nodeId) };
-      const sender = new UploadSender({ ...deps, onChange }, options, {
-        target,
-        name,
-        bodyId,
-        shard,
-        freesSpace,
-        isSmall,
-      });
+      const sender = new UploadSender({ ...deps, onChange }, options, { target, name, bodyId, shard, freesSpace });
       return { nodeId, name: findMember(layout, nodeId)?.name ?? nodeId, sender };
     });
     this.#shards = [...new Set(sets.all.map(getIndex))].map((index) => ({

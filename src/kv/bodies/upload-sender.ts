@@ -12,7 +12,7 @@ import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts'
 import type { BodyId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import { getReply, isUnsupported, type CallOutcome, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type CallOutcome, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { RequestOf, StageReply } from '../../rpc/protocol/message.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { parseOutOfSpace, type WriteRejection } from './rejection.ts';
@@ -39,12 +39,10 @@ export interface UploadSenderTask {
   /** Null for a full copy. Otherwise, all offsets refer to this shard. */
   readonly shard: ShardId | null;
   readonly freesSpace: boolean;
-  /** The body has a single chunk. A shard is then first sent together with the trailer. */
-  readonly isSmall?: boolean | undefined;
 }
 
 type ChunkKind = 'stage' | 'stage-freeing';
-type EndKind = 'stage-end' | 'shard-end' | 'small-shard';
+type EndKind = 'stage-end' | 'shard-end';
 
 interface Chunk {
   readonly offset: number;
@@ -61,7 +59,7 @@ export class UploadSender {
   readonly #options: UploadSenderOptions;
   readonly #task: UploadSenderTask;
   #state: 'sending' | 'stored' | 'dropped' = 'sending';
-  #flowState: 'holding' | 'open' | 'draining' | 'probing';
+  #flowState: 'open' | 'draining' | 'probing' = 'open';
   /** In offset order, including chunks not yet sent. */
   #unackedChunks: Chunk[] = [];
   #ackedBytes = 0;
@@ -77,7 +75,6 @@ export class UploadSender {
     this.#deps = deps;
     this.#options = options;
     this.#task = task;
-    this.#flowState = task.isSmall === true && task.shard !== null ? 'holding' : 'open';
   }
 
   get state(): 'sending' | 'stored' | 'dropped' {
@@ -117,9 +114,7 @@ export class UploadSender {
   /** Marks the body complete, so that the replica verifies it and makes it durable. */
   end(size: number, sha256: string): void {
     this.#trailer = { size, sha256 };
-    if (this.#state !== 'sending') return;
-    if (this.#flowState === 'open') this.#sendEnd(this.#trailer);
-    else if (this.#flowState === 'holding') this.#sendEnd(this.#trailer, this.#unackedChunks[0]?.bytes);
+    if (this.#state === 'sending' && this.#flowState === 'open') this.#sendEnd(this.#trailer);
   }
 
   /**
@@ -203,20 +198,14 @@ export class UploadSender {
     return true;
   }
 
-  /** @param body - The whole shard, if it has not been sent yet. */
-  #sendEnd({ size, sha256 }: Trailer, body?: Buffer): void {
+  #sendEnd({ size, sha256 }: Trailer): void {
     this.#inFlight++;
     const { target, name, bodyId, shard } = this.#task;
     const fields = { name, bodyId, size, sha256 };
     const request: RequestOf<EndKind> =
-      shard === null
-        ? { kind: 'stage-end', ...fields }
-        : body === undefined
-          ? { kind: 'shard-end', ...fields, shard }
-          : { kind: 'small-shard', ...fields, shard, body };
+      shard === null ? { kind: 'stage-end', ...fields } : { kind: 'shard-end', ...fields, shard };
     void this.#deps.caller.call<EndKind>(target, request, this.#options.callTimeoutMs).then((outcome) => {
       this.#inFlight--;
-      if (this.#state === 'sending' && body !== undefined && isUnsupported(outcome)) return this.#sendUnacked();
       if (!this.#recordOutcome(outcome)) return;
       const reply = getReply(outcome, 'stage-end-reply');
       if (reply?.state === 'stored') {

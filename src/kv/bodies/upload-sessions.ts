@@ -29,6 +29,7 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import type { BodyWriter, RegisterStore, WriteOrigin } from '../../storage/register-store.ts';
+import { BatchQueue } from '../../common/pacing/batch-queue.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { LostBodies } from './lost-bodies.ts';
 import { toFaultReply } from './rejection.ts';
@@ -55,6 +56,8 @@ export interface UploadSessionsOptions {
 }
 
 const IDLE_CHECK_INTERVAL_MS = 500;
+/** Limits how many file operations the log's next write may have to wait for. */
+const MAX_BATCH_SHARDS = 32;
 
 interface Session {
   readonly key: ObjectKey;
@@ -75,8 +78,10 @@ export class UploadSessions {
   readonly #deps: UploadSessionsDeps;
   readonly #options: UploadSessionsOptions;
   readonly #sessions = new Map<BodyId, Session>();
-  /** Links in progress. The promises never reject. */
-  readonly #links = new Map<BodyId, Promise<void>>();
+  /** Links and small shards in progress, which need no session. The promises never reject. */
+  readonly #singleSteps = new Map<BodyId, Promise<void>>();
+  /** The shards of a batch share the fsyncs of their directory and pins, and the packets of their replies. */
+  readonly #shardWrites = new BatchQueue(MAX_BATCH_SHARDS);
   #idleTimer: Timer | null = null;
 
   constructor(deps: UploadSessionsDeps, options: UploadSessionsOptions) {
@@ -132,21 +137,47 @@ export class UploadSessions {
     });
   }
 
-  /** Writes and commits a shard of one chunk. If the chunk is refused, so is the commit. */
-  async stageSmallShard({ body, ...fields }: RequestOf<'small-shard'>): Promise<StageEndReply | FaultReply> {
-    const { name, bodyId } = fields;
-    const [, reply] = await Promise.all([
-      this.stage({ kind: 'stage', name, bodyId, offset: 0, body }),
-      this.stageEnd({ ...fields, kind: 'shard-end' }),
-    ]);
-    return reply;
+  /**
+   * Stores the whole shard of a small body, unless it is stored, has another writer, or too many are waiting. Its log
+   * record becomes durable with its pin.
+   *
+   * @throws DhtError if the disk is full or fails.
+   */
+  async storeShard(request: RequestOf<'prepare-shard'>): Promise<void> {
+    const { bodyId, body } = request;
+    // The PREPARE of an earlier round may still be writing it.
+    while (this.#singleSteps.has(bodyId)) await this.#singleSteps.get(bodyId);
+    if (this.#singleSteps.size >= this.#options.sessionsMax || body.length > this.#options.chunkBytes) return;
+    const writing = this.#shardWrites.run(() => this.#writeShard(request));
+    await this.#trackSingleStep(bodyId, writing);
+  }
+
+  async #writeShard({ name, bodyId, size, sha256, shard, body }: RequestOf<'prepare-shard'>): Promise<void> {
+    const { store, views, sleeper } = this.#deps;
+    const keyBits = views.current()?.layout.keyBits;
+    if (keyBits === undefined || sleeper.isStopped) return;
+    const key = objectKey(name, keyBits);
+    if (store.hasBody(key, bodyId)) return;
+    const rejection = store.checkCapacity(key, 'client');
+    if (rejection !== null) throw rejection;
+    const writer = await store.openBody(key, bodyId, 'single-chunk', 'replica');
+    if (writer === 'busy') return;
+    // `finish` reports a failed write, once the writer is closed.
+    writer.append(body).catch(() => undefined);
+    await writer.finish({ size, sha256, shard });
+  }
+
+  #trackSingleStep<T>(bodyId: BodyId, step: Promise<T>): Promise<T> {
+    const forget = (): void => void this.#singleSteps.delete(bodyId);
+    this.#singleSteps.set(bodyId, step.then(forget, forget));
+    return step;
   }
 
   /** Drops a body that no record references, in whichever state it is. */
   async stageAbort({ name, bodyId }: StageAbortRequest): Promise<StageAbortReply> {
     const session = this.#sessions.get(bodyId);
     if (session !== undefined) this.#close(bodyId, session, 'drop');
-    await (session?.tail ?? this.#links.get(bodyId));
+    await (session?.tail ?? this.#singleSteps.get(bodyId));
     const layout = this.#deps.views.current()?.layout;
     if (layout !== undefined && !this.#deps.sleeper.isStopped)
       await this.#deps.store.discardBody(objectKey(name, layout.keyBits), bodyId);
@@ -160,7 +191,7 @@ export class UploadSessions {
   async link({ name, bodyId, sourceName, sourceBodyId, freesSpace }: LinkRequest): Promise<LinkReply | FaultReply> {
     const { store, views, sleeper, lostBodies } = this.#deps;
     const keyBits = views.current()?.layout.keyBits;
-    const isValid = getLinkPrefix(bodyId) === getLinkPrefix(sourceBodyId) && !this.#links.has(bodyId);
+    const isValid = getLinkPrefix(bodyId) === getLinkPrefix(sourceBodyId) && !this.#singleSteps.has(bodyId);
     if (keyBits === undefined || sleeper.isStopped || !isValid) return { kind: 'link-reply', isStored: false };
     const key = objectKey(name, keyBits);
     const origin = freesSpace ? 'frees-space' : 'client';
@@ -172,9 +203,8 @@ export class UploadSessions {
         lostBodies.addLink(bodyId, { source, hasFile: result === 'stored' });
       return result;
     });
-    const forget = (): void => void this.#links.delete(bodyId);
-    this.#links.set(bodyId, outcome.then(forget, forget));
-    return { kind: 'link-reply', isStored: (await outcome) === 'stored' || lostBodies.isDamaged(source) };
+    const isStored = (await this.#trackSingleStep(bodyId, outcome)) === 'stored';
+    return { kind: 'link-reply', isStored: isStored || lostBodies.isDamaged(source) };
   }
 
   /** Returns the bytes received so far, or null if the body has no session. */
@@ -183,12 +213,12 @@ export class UploadSessions {
   }
 
   /**
-   * Returns a promise that resolves when the body's session closes or its link is made, or null if it has neither. Also
-   * switches the session to the shorter idle timeout.
+   * Returns a promise that resolves when the body's session closes or its single step ends, or null if it has neither.
+   * Also switches the session to the shorter idle timeout.
    */
   waitForClose(bodyId: BodyId): Promise<void> | null {
     const session = this.#sessions.get(bodyId);
-    if (session === undefined) return this.#links.get(bodyId) ?? null;
+    if (session === undefined) return this.#singleSteps.get(bodyId) ?? null;
     session.hasWaitingDownload = true;
     return session.whenClosed;
   }
@@ -199,7 +229,7 @@ export class UploadSessions {
     this.#idleTimer = null;
     const sessions = [...this.#sessions];
     for (const [bodyId, session] of sessions) this.#close(bodyId, session, 'keep');
-    await Promise.all([...sessions.map(([, session]) => session.tail), ...this.#links.values()]);
+    await Promise.all([...sessions.map(([, session]) => session.tail), ...this.#singleSteps.values()]);
   }
 
   /**

@@ -1,6 +1,7 @@
 /**
- * Prepares bodies for the updates that commit them. An inline body stays in memory and travels with PREPARE. Any
- * other is streamed to its replicas (a fan-out), or hard-linked there from another register's body.
+ * Prepares bodies for the updates that commit them. An inline body stays in memory and travels with PREPARE, and so
+ * do the shards of a small one. Any other is streamed to its replicas (a fan-out), or hard-linked there from another
+ * register's body.
  *
  * All uploads share one memory budget for lagging replicas. With more concurrent uploads, a lagging replica is dropped
  * sooner. Source: protocol#large-bodies, R6.
@@ -23,6 +24,7 @@ import { LinkFanOut } from '../bodies/link-fan-out.ts';
 import type { WriteRejection } from '../bodies/rejection.ts';
 import { listDispensableSlowReplicas } from '../bodies/slow-replicas.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
+import { SmallShards } from '../bodies/small-shards.ts';
 import { UploadFanOut, type UploadFanOutOptions, type UploadTask } from '../bodies/upload-fan-out.ts';
 import { chooseDataShards, createShardQuorum } from '../register/shard-count.ts';
 import {
@@ -80,17 +82,24 @@ export class BodyStager {
   readonly #context: OperationContext;
   readonly #options: BodyStagerOptions;
   readonly #holds: BodyHolds;
+  readonly #isKeyBusy: (name: string) => boolean;
   readonly #fileDeps: StagedFileDeps;
   readonly #smallUploads: FairSemaphore;
   /** An upload with a wide code counts as several. */
   #uploadCount = 0;
 
-  constructor(context: OperationContext, options: BodyStagerOptions, holds: BodyHolds) {
+  constructor(
+    context: OperationContext,
+    options: BodyStagerOptions,
+    holds: BodyHolds,
+    isKeyBusy: (name: string) => boolean,
+  ) {
+    this.#isKeyBusy = isKeyBusy;
     this.#holds = holds;
     this.#context = context;
     this.#options = options;
     this.#smallUploads = new FairSemaphore(context.clock, MAX_SMALL_SHARD_WRITES);
-    this.#fileDeps = { context, holds, upload: (plan, source) => this.#upload(plan, source) };
+    this.#fileDeps = { context, holds, upload: (plan, data) => this.#upload(plan, data) };
   }
 
   /** See `Registers.stage`. */
@@ -99,7 +108,7 @@ export class BodyStager {
     if (Buffer.isBuffer(data) && data.length <= inlineBytesMax) return await this.#stageSmall(name, data);
     const rejection = checkCapacity(this.#context, name);
     if (rejection !== null) return rejection;
-    if (Buffer.isBuffer(data)) return await this.#stageFile(name, toSource(data));
+    if (Buffer.isBuffer(data)) return await this.#stageFile(name, data);
     const collected = await readInline(data, inlineBytesMax);
     if (collected.kind === 'aborted')
       return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'the client aborted the upload' };
@@ -129,18 +138,19 @@ export class BodyStager {
 
   /** See `Registers.discardBody`. A replica that misses the message sweeps the body later. */
   discard(body: StagedBody): void {
-    const { views, caller, options } = this.#context;
     const location = getBodyLocation(body);
-    const view = views.current();
     this.#holds.release(body.descriptor.bodyId);
     if (location.kind === 'replicas') location.discard();
-    else if (location.isSent && location.bytes.length > 0 && view !== null) {
-      const request = { kind: 'stage-abort', name: body.name, bodyId: body.descriptor.bodyId } as const;
-      for (const nodeId of findReplicasOfName(view.layout, body.name).all) {
-        const target = toTarget(view.layout, nodeId);
-        void caller.call<'stage-abort'>(target, request, options.callTimeoutMs);
-      }
-    }
+    else if (location.isSent && location.bytes.length > 0) this.#abortOnReplicas(body.name, body.descriptor.bodyId);
+  }
+
+  #abortOnReplicas(name: string, bodyId: BodyId): void {
+    const { views, caller, options } = this.#context;
+    const layout = views.current()?.layout;
+    if (layout === undefined) return;
+    const request = { kind: 'stage-abort', name, bodyId } as const;
+    for (const nodeId of findReplicasOfName(layout, name).all)
+      void caller.call<'stage-abort'>(toTarget(layout, nodeId), request, options.callTimeoutMs);
   }
 
   /** Stages a body of at most `inlineBytesMax`, which is already in memory. */
@@ -154,23 +164,66 @@ export class BodyStager {
       getNamePosition(name, layout.keyBits) !== SYSTEM_POSITION;
     // The update checks the capacity for an inline body, because only it knows whether the write frees space.
     if (!isCoded) return this.#stageInline(name, bytes, sha256);
-    return checkCapacity(this.#context, name) ?? this.#stageSmallShards(name, toSource(bytes, sha256), layout.replicas);
+    return checkCapacity(this.#context, name) ?? this.#stageSmallShards(name, bytes, sha256, layout.replicas);
   }
 
   /** Small uploads hold no upload slot, so a burst of them is queued instead of rejected. */
-  #stageSmallShards(name: string, source: BodySource, shardCount: number): Promise<StageOutcome> {
+  #stageSmallShards(
+    name: string,
+    bytes: Buffer,
+    sha256: string | undefined,
+    shardCount: number,
+  ): Promise<StageOutcome> {
     const { largeBodies, options } = this.#context;
     const deadline = createDeadline(this.#context);
     return new Promise((resolve, reject) => {
       const run = async (): Promise<void> => {
         if (getRemainingMs(this.#context, deadline) === 0)
           return resolve({ kind: 'not-applied', code: 'DHT_ERR_OVERLOADED', detail: 'too many queued uploads' });
-        const staging = this.#stageFile(name, source, true).then(resolve, reject);
+        const dataShards = this.#planPreparedShards(name);
+        const staging =
+          dataShards === null
+            ? this.#stageFile(name, bytes).then(resolve, reject)
+            : new Promise<void>((onSettled) =>
+                resolve(this.#stageInMemory(name, bytes, dataShards, onSettled, sha256)),
+              );
         // An upload that waits for unresponsive replicas must not block those to other replica sets.
         await largeBodies.sleeper.withTimeout(staging, options.callTimeoutMs);
       };
       this.#smallUploads.run('', shardCount, run).catch(reject);
     });
+  }
+
+  /**
+   * Returns the k of a small body whose shards travel with PREPARE, or null if it must be uploaded. An upload handles
+   * unhealthy replicas sooner, and keeps the file's fsync out of the queue of a hot key.
+   */
+  #planPreparedShards(name: string): number | null {
+    const { views, rules, stalledReplicas } = this.#context;
+    const view = views.current();
+    if (view === null || this.#isKeyBusy(name)) return null;
+    const sets = findReplicasOfName(view.layout, name);
+    const { dataShards, isUsable } = planShards(view, sets, planUpload(name), rules);
+    return dataShards > 1 && sets.all.every((id) => isUsable(id) && !stalledReplicas.has(id)) ? dataShards : null;
+  }
+
+  #stageInMemory(
+    name: string,
+    bytes: Buffer,
+    dataShards: number,
+    onSettled: () => void,
+    sha256 = hash('sha256', bytes, 'hex'),
+  ): StageOutcome {
+    const { clock, random } = this.#context;
+    const bodyId = createFileBodyId(clock.wallNow(), random.hex(16));
+    const body = { bodyId, size: bytes.length, sha256, where: 'file', chunkCrcs: [], dataShards } as const;
+    const shards = new SmallShards(body, bytes, onSettled);
+    const discard = (): void => {
+      onSettled();
+      this.#abortOnReplicas(name, bodyId);
+    };
+    const upload = { name, body, holders: [], hasSpareShard: true, discard, shards };
+    return toStaged(name, new StagedFile(this.#fileDeps, upload));
   }
 
   #stageInline(name: string, bytes: Buffer, sha256 = hash('sha256', bytes, 'hex')): StageOutcome {
@@ -180,15 +233,8 @@ export class BodyStager {
     return { kind: 'staged', body: { name, descriptor, location } };
   }
 
-  async #stageFile(name: string, source: BodySource, isSmall = false): Promise<StageOutcome> {
-    const plan = {
-      name,
-      purpose: 'upload',
-      maxDataShards: Infinity,
-      isExcluded: () => false,
-      freesSpace: false,
-    } as const;
-    const upload = await this.#upload(plan, source, isSmall);
+  async #stageFile(name: string, data: Buffer | BodySource): Promise<StageOutcome> {
+    const upload = await this.#upload(planUpload(name), data);
     if ('code' in upload) return { kind: 'not-applied', ...upload };
     const file = new StagedFile(this.#fileDeps, upload);
     if (upload.hasSpareShard) return toStaged(name, file);
@@ -213,9 +259,10 @@ export class BodyStager {
     return toStaged(name, new StagedFile(this.#fileDeps, upload, { isRecode: true }));
   }
 
-  /** @param isSmall - The body needs no buffers beyond its own size, so it does not count toward `fanOutsMax`. */
-  async #upload(plan: UploadPlan, source: BodySource, isSmall = false): Promise<Upload | WriteRejection> {
-    const { views, caller, largeBodies, random, rules } = this.#context;
+  async #upload(plan: UploadPlan, data: Buffer | BodySource): Promise<Upload | WriteRejection> {
+    const { views, caller, largeBodies, random, rules, options } = this.#context;
+    // A small body needs no buffers beyond its own size, so it does not count toward `fanOutsMax`.
+    const isSmall = Buffer.isBuffer(data) && data.length <= options.bodies.inlineBytesMax;
     const { name, purpose, freesSpace } = plan;
     const view = views.current();
     if (view === null) return NOT_READY;
@@ -235,12 +282,12 @@ export class BodyStager {
     const fanOut = new UploadFanOut(
       { caller, sleeper: largeBodies.sleeper, rules },
       this.#getUploadOptions(dataShards, weight),
-      { layout, sets, name, bodyId, ...shards, freesSpace, isRecode, isSmall },
+      { layout, sets, name, bodyId, ...shards, freesSpace, isRecode },
     );
     const result = await this.#holds.holdDuring(
       name,
       { bodyId },
-      () => fanOut.run(source),
+      () => fanOut.run(Buffer.isBuffer(data) ? toSource(data) : data),
       ({ kind }) => kind === 'rejected',
     );
     this.#uploadCount -= weight;
@@ -312,6 +359,10 @@ function isRejection(result: WriteRejection | null): boolean {
   return result !== null;
 }
 
+function planUpload(name: string): UploadPlan {
+  return { name, purpose: 'upload', maxDataShards: Infinity, isExcluded: () => false, freesSpace: false };
+}
+
 /** Chooses the k of an upload, and the replicas that it relies on. */
 function planShards(
   view: ClusterView,
@@ -348,8 +399,7 @@ function isAvailable({ layout, unreachable, overload }: ClusterView, nodeId: Nod
   return freesSpace || !overload.full.has(nodeId);
 }
 
-function toSource(bytes: Buffer, sha256?: string): BodySource {
+function toSource(bytes: Buffer): BodySource {
   const chunks = [bytes];
-  const next = (): Promise<Buffer | null> => Promise.resolve(chunks.shift() ?? null);
-  return sha256 === undefined ? { next } : { next, getSha256: () => sha256 };
+  return { next: () => Promise.resolve(chunks.shift() ?? null) };
 }

@@ -132,7 +132,7 @@ export class Coordinator implements Registers {
       });
     this.#lister = new Lister(this.#context, readRecord, options.listingsMax);
     this.holds = new BodyHolds(deps.clock);
-    this.#stager = new BodyStager(this.#context, options, this.holds);
+    this.#stager = new BodyStager(this.#context, options, this.holds, (name) => this.#writer.isBusy(name));
     this.#writer = new RegisterWriter(this.#context, scope, options);
   }
 

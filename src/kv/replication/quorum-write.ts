@@ -156,6 +156,10 @@ export class QuorumWrite {
     this.#onComplete = done;
   }
 
+  get #file(): StagedFile | null {
+    return Buffer.isBuffer(this.#body) ? null : this.#body;
+  }
+
   /** Starts a round with a ballot above `conflictingBallot`. */
   begin(conflictingBallot: Ballot): void {
     if (this.#isDone) return;
@@ -212,7 +216,7 @@ export class QuorumWrite {
   #protect(view: ClusterView, sets: ReplicaSets, position: Position): readonly FailureDomain[] {
     if (this.#operation.intent.kind !== 'update') return [];
     const { rules, stalledReplicas } = this.#context;
-    const file = Buffer.isBuffer(this.#body) ? null : this.#body;
+    const file = this.#file;
     // Like its upload, a recode does not depend on departing replicas.
     const needed = file?.isRecode === true ? { ...sets, old: sets.new } : sets;
     const domains = listWriteDomains(view, needed, position, rules);
@@ -233,7 +237,7 @@ export class QuorumWrite {
   #reportIfUnprotected({ domains, ballot }: Round): void {
     const { chosenBy } = this.#operation;
     const hasAccepted = (id: NodeId): boolean => chosenBy.includes(id);
-    const file = Buffer.isBuffer(this.#body) ? null : this.#body;
+    const file = this.#file;
     // Otherwise, the promises have already shown enough shards.
     const required = file?.skipsDomains === true ? (file.descriptor.dataShards ?? 1) : 1;
     for (const domain of domains) {
@@ -248,7 +252,14 @@ export class QuorumWrite {
     const onFailure = (): void => {
       this.#executeStep(round, this.#operation.onPrepareFailure(id));
     };
-    void this.#context.caller.call<'prepare'>(target, request, this.#getCallTimeoutMs()).then((outcome) => {
+    const { caller } = this.#context;
+    const shards = this.#file?.shards;
+    const slot = round.sets.slots?.get(id);
+    const call =
+      shards === undefined || slot === undefined
+        ? caller.call<'prepare'>(target, request, this.#getCallTimeoutMs())
+        : shards.prepare(caller, target, slot, request, this.#getCallTimeoutMs());
+    void call.then((outcome) => {
       const reply = getReply(outcome);
       if (reply?.kind === 'prepare-reply') this.#context.stalledReplicas.delete(id);
       // The owner may reply after the round has ended.
@@ -353,6 +364,7 @@ export class QuorumWrite {
         return;
       case 'accept': {
         if (this.#abortIfClientDisconnected(round.isFirstProposal)) return;
+        this.#file?.shards?.onSettled();
         const { epoch } = round.view.layout;
         const request: AcceptRequest = {
           kind: 'accept',
@@ -543,6 +555,7 @@ export class QuorumWrite {
   }
 
   #finish(outcome: QuorumWriteResult): void {
+    this.#file?.shards?.onSettled();
     this.#isDone = true;
     this.#round = null;
     this.#onComplete(outcome);

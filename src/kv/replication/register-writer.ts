@@ -75,6 +75,11 @@ export class RegisterWriter {
     }
   }
 
+  /** See `WriteScheduler.isBusy`. */
+  isBusy(name: string): boolean {
+    return this.#scheduler.isBusy(name);
+  }
+
   /** See `Registers.serialize`. */
   serialize<T>(name: string, work: (onConflict: () => Promise<void>) => Promise<T>): Promise<T> {
     return this.#scheduler.run(name, 'multi-step', createDeadline(this.#context), work);

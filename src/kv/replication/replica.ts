@@ -197,6 +197,16 @@ export class Replica {
     };
   }
 
+  /** Stores the shard of a small body, and then handles the PREPARE that it came with. */
+  async prepareShard(request: RequestOf<'prepare-shard'>, remainingMs: number): ReturnType<Replica['prepare']> {
+    const { epoch, name, ballot, origin, bodyId } = request;
+    await this.#deps.uploadSessions.storeShard(request);
+    return await this.prepare(
+      { kind: 'prepare', epoch, name, ballot, origin, staged: null, body: null, codedBodyId: bodyId },
+      remainingMs,
+    );
+  }
+
   /** Paxos phase 2. Fetches the body first if it is missing, unless it is known to be lost (R6). */
   async accept(request: AcceptRequest, remainingMs: number): Promise<AcceptReply | StaleEpochReply | FaultReply> {
     const { store, views, rules, lostBodies } = this.#deps;

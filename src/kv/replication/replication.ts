@@ -56,6 +56,7 @@ export interface ReplicationOptions {
 
 export type ReplicationRequest = RequestOf<
   | 'prepare'
+  | 'prepare-shard'
   | 'accept'
   | 'read'
   | 'ballots'
@@ -70,7 +71,6 @@ export type ReplicationRequest = RequestOf<
   | 'stage-freeing'
   | 'stage-end'
   | 'shard-end'
-  | 'small-shard'
   | 'stage-abort'
   | 'link'
   | 'turn'
@@ -183,6 +183,8 @@ export class Replication {
     switch (request.kind) {
       case 'prepare':
         return this.#replica.prepare(request, remainingMs);
+      case 'prepare-shard':
+        return this.#replica.prepareShard(request, remainingMs);
       case 'accept':
         return this.#replica.accept(request, remainingMs);
       case 'read':
@@ -213,8 +215,6 @@ export class Replication {
       case 'stage-end':
       case 'shard-end':
         return this.#uploadSessions.stageEnd(request);
-      case 'small-shard':
-        return this.#uploadSessions.stageSmallShard(request);
       case 'stage-abort':
         return this.#uploadSessions.stageAbort(request);
       case 'link':

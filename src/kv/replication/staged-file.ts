@@ -13,6 +13,7 @@ import type { BodyReport } from '../../rpc/protocol/lost-body-messages.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';
 import type { BodyHolds } from '../bodies/body-holds.ts';
 import { isOutOfSpace, type WriteRejection } from '../bodies/rejection.ts';
+import type { SmallShards } from '../bodies/small-shards.ts';
 import { createReplicaBodyOpener } from './large-body.ts';
 import type { OperationContext } from './operation-context.ts';
 
@@ -28,6 +29,8 @@ export interface Upload extends StoredBody {
   /** See `FanOutResult`. */
   readonly hasSpareShard: boolean;
   readonly discard: () => void;
+  /** Set if the body was not uploaded, because PREPARE carries its shards. */
+  readonly shards?: SmallShards;
 }
 
 export interface UploadPlan {
@@ -44,7 +47,7 @@ export interface StagedFileDeps {
   readonly context: OperationContext;
   readonly holds: BodyHolds;
   /** Never rejects. On success, the new body is held. */
-  readonly upload: (plan: UploadPlan, source: BodySource) => Promise<Upload | WriteRejection>;
+  readonly upload: (plan: UploadPlan, data: Buffer | BodySource) => Promise<Upload | WriteRejection>;
 }
 
 export interface StagedFileOrigin {
@@ -81,6 +84,10 @@ export class StagedFile {
 
   get holders(): readonly NodeId[] {
     return this.#upload.holders;
+  }
+
+  get shards(): SmallShards | undefined {
+    return this.#upload.shards;
   }
 
   /** Whether k + 1 links suffice, because a delete must succeed on full disks. They are as safe as their source. */
@@ -165,7 +172,8 @@ export class StagedFile {
   ): Promise<Upload | WriteRejection> {
     const { freesSpace = false } = this.#origin;
     const plan = { name: this.#upload.name, purpose: 'restage', maxDataShards, isExcluded, freesSpace } as const;
-    return stageAgain(this.#deps, from, plan);
+    const { shards } = this.#upload;
+    return shards === undefined ? stageAgain(this.#deps, from, plan) : this.#deps.upload(plan, shards.bytes);
   }
 
   #replace(upload: Upload, wasProposed: boolean): void {

@@ -94,6 +94,11 @@ export class WriteScheduler {
     if (this.#contendedUntil.size > MAX_CONTENDED_KEYS) this.#contendedUntil.delete(oldest);
   }
 
+  /** Whether a new change to the key would probably wait for another. */
+  isBusy(name: string): boolean {
+    return this.#keys.has(name) || this.#isContended(name);
+  }
+
   /** Whether the changes that are queued for the key, or for the key that owns this row, may miss their deadlines. */
   isBacklogged(name: string): boolean {
     const minRemainingMs = (1 - BACKLOG_FRACTION) * this.#context.options.operationTimeoutMs;

@@ -143,6 +143,7 @@ export class RequestRouter implements RequestHandler {
       case 'position-check':
         return member.handle(from, request, epoch);
       case 'prepare':
+      case 'prepare-shard':
       case 'accept':
       case 'read':
       case 'ballots':
@@ -157,7 +158,6 @@ export class RequestRouter implements RequestHandler {
       case 'stage-freeing':
       case 'stage-end':
       case 'shard-end':
-      case 'small-shard':
       case 'stage-abort':
       case 'link':
       case 'turn':

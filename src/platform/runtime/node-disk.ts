@@ -17,7 +17,7 @@ import * as net from 'node:net';
 import * as path from 'node:path';
 import { allocateBuffer, isPageAligned, PAGE_BYTES } from '../../common/domain/body-memory.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../common/ports/disk.ts';
+import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints } from '../../common/ports/disk.ts';
 import { getErrnoCode } from './error-code.ts';
 import { FileDescriptor } from './file-descriptor.ts';
 import { makeDirectory } from './make-directory.ts';
@@ -36,6 +36,9 @@ const UNSUPPORTED_CODES: readonly unknown[] = ['EPERM', 'EIO', 'EINVAL', 'ENOSYS
 /** Copying this much to the page cache costs less than a second descriptor and a second write. */
 const MAX_COPIED_BYTES = 256 * 1024;
 
+/** How long the fsyncs of a directory share one descriptor. Short, because it keeps the volume from being unmounted. */
+const DIRECTORY_REUSE_MS = 100;
+
 const OPEN_FLAGS = {
   create: constants.O_RDWR | constants.O_CREAT | constants.O_EXCL,
   read: constants.O_RDONLY,
@@ -45,14 +48,15 @@ const OPEN_FLAGS = {
 class NodeDiskFile implements DiskFile {
   readonly #path: string;
   readonly #handle: FileDescriptor;
-  /** O_DSYNC descriptor, opened on first use. */
-  #syncHandle: FileDescriptor | null = null;
+  /** O_DSYNC descriptor. Opened on first use, unless it is `#handle`. */
+  #syncHandle: FileDescriptor | null;
   /** O_DIRECT descriptor, opened on first use. Resolves to null if the volume or platform does not support it. */
   #directHandle: Promise<FileDescriptor | null> | undefined;
 
-  constructor(file: string, handle: FileDescriptor) {
+  constructor(file: string, handle: FileDescriptor, isDsync: boolean) {
     this.#path = file;
     this.#handle = handle;
+    this.#syncHandle = isDsync ? handle : null;
   }
 
   read(position: number, length: number): Promise<Buffer> {
@@ -176,9 +180,48 @@ class ReadBudget {
   }
 }
 
+/** A directory that is open for a burst of fsyncs. One runs at a time, and the callers meanwhile share the next. */
+class OpenDirectory {
+  readonly path: string;
+  /** Tells a failed fsync from a failure to open the directory. */
+  isOpen = false;
+  readonly #opening: Promise<FileDescriptor>;
+  /** Resolves when the last fsync has ended. Never rejects. */
+  #tail: Promise<unknown>;
+  #nextSync: Promise<void> | null = null;
+
+  constructor(directory: string) {
+    this.path = directory;
+    this.#opening = retryOnResourceShortage(() => FileDescriptor.open(directory, constants.O_RDONLY));
+    this.#tail = this.#opening.catch(() => undefined);
+  }
+
+  sync(): Promise<void> {
+    if (this.#nextSync !== null) return this.#nextSync;
+    const sync = this.#tail.then(async () => {
+      this.#nextSync = null;
+      const handle = await this.#opening;
+      this.isOpen = true;
+      await syncWithoutRetry(() => handle.sync());
+    });
+    this.#tail = sync.catch(() => undefined);
+    return (this.#nextSync = sync);
+  }
+
+  /** Closes the directory after the fsyncs requested so far. */
+  close(): void {
+    this.#tail.then(async () => (await this.#opening).close()).catch(() => undefined);
+  }
+}
+
 export class NodeDisk implements Disk {
+  /** The directory that was synced last. Opening and closing it would triple the trips through the thread pool. */
+  #openDirectory: OpenDirectory | null = null;
+
   async makeDirectory(directory: string): Promise<void> {
     const firstCreated = await retryOnResourceShortage(() => makeDirectory(directory));
+    // The open directory may have been deleted from this path.
+    this.#closeDirectory();
     if (firstCreated === null) return;
     let current = path.resolve(directory);
     const top = path.dirname(firstCreated);
@@ -197,10 +240,11 @@ export class NodeDisk implements Disk {
     }
   }
 
-  async open(file: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> {
-    const open = (): Promise<FileDescriptor> =>
-      retryOnResourceShortage(() => FileDescriptor.open(file, OPEN_FLAGS[mode], 0o640));
-    return new NodeDiskFile(file, await (mode === 'read' ? limitRead(open) : open()));
+  async open(file: string, mode: 'create' | 'read' | 'update', hints?: OpenHints): Promise<DiskFile> {
+    const isDsync = hints?.writesDurably === true;
+    const flags = OPEN_FLAGS[mode] | (isDsync ? constants.O_DSYNC : 0);
+    const open = (): Promise<FileDescriptor> => retryOnResourceShortage(() => FileDescriptor.open(file, flags, 0o640));
+    return new NodeDiskFile(file, await (mode === 'read' ? limitRead(open) : open()), isDsync);
   }
 
   /** Node 26 does this in one round trip to the thread pool. */
@@ -213,8 +257,9 @@ export class NodeDisk implements Disk {
     return limitRead(() => retryOnResourceShortage(read));
   }
 
-  rename(from: string, to: string): Promise<void> {
-    return retryOnResourceShortage(() => fs.rename(from, to));
+  async rename(from: string, to: string): Promise<void> {
+    await retryOnResourceShortage(() => fs.rename(from, to));
+    this.#closeDirectory();
   }
 
   link(from: string, to: string): Promise<void> {
@@ -231,21 +276,33 @@ export class NodeDisk implements Disk {
   }
 
   async syncDirectory(directory: string): Promise<void> {
-    const handle = await retryOnResourceShortage(() => FileDescriptor.open(directory, constants.O_RDONLY));
+    const opened = this.#openDirectory?.path === directory ? this.#openDirectory : this.#open(directory);
     try {
-      await syncWithoutRetry(() => handle.sync());
+      await opened.sync();
     } catch (error) {
+      this.#closeDirectory(opened);
       // Here EIO indicates a disk failure rather than an unsupported operation.
-      if (getErrnoCode(error) === 'EIO' || !UNSUPPORTED_CODES.includes(getErrnoCode(error))) throw error;
+      if (!opened.isOpen || getErrnoCode(error) === 'EIO' || !UNSUPPORTED_CODES.includes(getErrnoCode(error)))
+        throw error;
       throw createUnsupportedVolumeError(
         directory,
         'does not support fsync, so a power failure could lose new files',
         error,
       );
-    } finally {
-      // Waiting would delay every commit by a turn of the event loop, and the result says nothing about the fsync.
-      handle.close().catch(() => undefined);
     }
+  }
+
+  #open(directory: string): OpenDirectory {
+    this.#closeDirectory();
+    const opened = new OpenDirectory(directory);
+    setTimeout(() => this.#closeDirectory(opened), DIRECTORY_REUSE_MS).unref();
+    return (this.#openDirectory = opened);
+  }
+
+  #closeDirectory(opened = this.#openDirectory): void {
+    if (opened !== this.#openDirectory) return;
+    opened?.close();
+    this.#openDirectory = null;
   }
 
   async getSpace(directory: string): Promise<DiskSpace> {

@@ -91,7 +91,7 @@ export interface ReadReply {
 /** Maximum keys per `ballots` request, chosen so that the reply fits in `MAX_FRAME_METADATA_BYTES`. */
 export const MAX_BALLOT_KEYS = 1024;
 
-const writeOrigin = field.oneOf(['client', 'replica', 'frees-space']);
+export const writeOrigin = field.oneOf(['client', 'replica', 'frees-space']);
 /** `coded` occurs only in a coded cluster. */
 const prepareBody = field.oneOf(['none', 'inline', 'coded']);
 const prepareState = field.oneOf(['promised', 'rejected']);

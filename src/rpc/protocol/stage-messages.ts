@@ -1,7 +1,9 @@
 /** Messages that upload a large body to a replica's staging file. The codecs do not copy the body chunks. */
 import { MAX_CODE_WIDTH } from '../../common/domain/erasure-code.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
+import { writeOrigin } from './register-messages.ts';
 
 /** All messages of one body share a connection, so they arrive in order. */
 const ORDERED_BY_BODY = { channel: 'body', orderingKey: ({ bodyId }: { bodyId: string }) => bodyId } as const;
@@ -65,14 +67,15 @@ export const STAGE_MESSAGES = defineMessages({
     replies: ['stage-end-reply'],
     fields: { ...END_FIELDS, shard },
   },
-  /** `stage` and `shard-end` in one message, for a shard of a single chunk. */
-  'small-shard': {
+  /** `stage`, `shard-end` and `prepare` in one message, for the shard of a small body. */
+  'prepare-shard': {
     type: 0x7e,
     minVersion: 11,
-    ...ORDERED_BY_BODY,
-    replies: ['stage-end-reply'],
+    channel: 'data',
+    replies: ['prepare-reply', 'stale-epoch'],
+    bodyBytesMax: MAX_INLINE_BODY_BYTES,
     freesBody: true,
-    fields: { ...END_FIELDS, shard, body: field.rawBody },
+    fields: { epoch: field.u64, ballot: field.ballot, origin: writeOrigin, ...END_FIELDS, shard, body: field.rawBody },
   },
   'stage-end-reply': { type: 0x63, fields: { state: field.oneOf(['stored', 'mismatch', 'rejected']) } },
   /** Discards a body that will not be committed, whether it is partial, complete, inline or a link. */

@@ -106,6 +106,8 @@ export class BodyFileWriter implements BodyWriter {
   #isClosed = false;
   /** Makes the directory entry of a file that is written in place durable. Null if the file is staged. */
   #syncInPlaceEntry: DirectorySync | null = null;
+  /** Whether each write includes its fsync, and runs concurrently with that of the directory. */
+  #writesDurably = false;
   /** True once a rename has been attempted, after which the file may be at either path. */
   #mayBeRenamed = false;
   /** True once the log record may have been appended, after which the writer must not remove the file. */
@@ -126,10 +128,12 @@ export class BodyFileWriter implements BodyWriter {
     const { disk, directories } = deps;
     const bodyDirectory = getBodyDirectory(options.directory, options.bodyId);
     const path = getBodyPath(options.directory, options.bodyId);
+    const writesDurably = options.check === 'single-chunk';
     try {
-      const file = await directories.createIn(bodyDirectory, () => disk.open(path, 'create'));
+      const file = await directories.createIn(bodyDirectory, () => disk.open(path, 'create', { writesDurably }));
       const writer = new BodyFileWriter(deps, options, file);
       writer.#syncInPlaceEntry = directories.getNextSync(bodyDirectory);
+      writer.#writesDurably = writesDurably;
       return writer;
     } catch (error) {
       if (getDiskErrorCode(error) === 'EEXIST') return null;
@@ -189,7 +193,10 @@ export class BodyFileWriter implements BodyWriter {
     const chunks: Buffer[] = [];
     const done = this.#lastWrite.then(() => {
       this.#nextBatch = null;
-      return this.#file.write(position, chunks);
+      if (!this.#writesDurably) return this.#file.write(position, chunks);
+      // `finish` awaits the same fsync, and reports its failure.
+      this.#syncInPlaceEntry?.().catch(() => undefined);
+      return this.#awaitSync(this.#file.writeDurably(position, chunks));
     });
     this.#lastWrite = done.catch((error: unknown) => void this.#recordFailure(error));
     return { chunks, done };
@@ -216,7 +223,8 @@ export class BodyFileWriter implements BodyWriter {
       await this.#commitFile(content);
       this.#mayBeLogged = true;
       // The file is durable, so a failure to close it changes nothing.
-      await Promise.all([this.#close().catch(() => undefined), this.#deps.onCommit(content)]);
+      const closing = this.#close().catch(() => undefined);
+      await Promise.all([this.#writesDurably ? null : closing, this.#deps.onCommit(content)]);
       this.#markReleased(false);
       return 'stored';
     } catch (error) {
@@ -369,7 +377,7 @@ export class BodyFileWriter implements BodyWriter {
   /** Makes the file durable at its final path. */
   async #commitFile({ shard }: BodyContent): Promise<void> {
     const syncEntry = this.#syncInPlaceEntry;
-    const syncs = [this.#file.sync(), ...(syncEntry === null ? [] : [syncEntry()])];
+    const syncs = [...(this.#writesDurably ? [] : [this.#file.sync()]), ...(syncEntry === null ? [] : [syncEntry()])];
     await Promise.all(syncs.map((sync) => this.#awaitSync(sync)));
     if (syncEntry !== null) return;
     await this.#close();

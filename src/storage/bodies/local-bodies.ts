@@ -377,7 +377,8 @@ export class LocalBodies {
         // After a crash, a partial copy without its mark would count as a replica.
         if (check === 'partial') await this.#marks.flush();
         // An uploaded shard counts only once its pin is durable (C1), and that commit covers this record.
-        const isSmallUpload = check === 'size' && shard !== undefined && content.size <= this.#inlineBytesMax;
+        const isUpload = check === 'size' || check === 'single-chunk';
+        const isSmallUpload = isUpload && shard !== undefined && content.size <= this.#inlineBytesMax;
         await this.#logFile(key, bodyId, content, isSmallUpload && !isReplacement);
         if (corruptFileId !== null && mayReplaceLinks) await this.links.replaceLinks(corruptFileId, bodyId, content);
       },

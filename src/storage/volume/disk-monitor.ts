@@ -22,7 +22,7 @@
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { SlotMap } from '../../common/domain/slot-map.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
-import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../common/ports/disk.ts';
+import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints } from '../../common/ports/disk.ts';
 import { getDiskErrorCode, isTransientDiskError, openIfExists } from '../bodies/disk-errors.ts';
 import { assertDirectoryPresent } from './identity-file.ts';
 
@@ -299,8 +299,9 @@ class TimedDisk implements Disk {
   list(path: string): Promise<string[]> {
     return this.#hooks.track(path, () => this.#disk.list(path));
   }
-  async open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> {
-    const opening = this.#hooks.track(path, () => this.#disk.open(path, mode), mode === 'read' ? mode : undefined);
+  async open(path: string, mode: 'create' | 'read' | 'update', hints?: OpenHints): Promise<DiskFile> {
+    const open = (): Promise<DiskFile> => this.#disk.open(path, mode, hints);
+    const opening = this.#hooks.track(path, open, mode === 'read' ? mode : undefined);
     try {
       return new TimedFile(path, await opening, this.#hooks);
     } catch (error) {

@@ -55,6 +55,13 @@ describe.each(disks)('%s', (_name, open) => {
     await expect(disk.readFile(`${directory}/b`)).rejects.toMatchObject({ code: 'ENOENT' });
   });
 
+  test('a file that is opened for durable writes is readable through the same handle', async () => {
+    const file = await disk.open(`${directory}/a`, 'create', { writesDurably: true });
+    await file.writeDurably(0, [Buffer.from('durable')]);
+    expect((await file.read(0, 100)).toString()).toBe('durable');
+    await file.close();
+  });
+
   test('a hard link shares the file, never replaces another, and outlives its source', async () => {
     const [source, link, other] = [`${directory}/a`, `${directory}/b`, `${directory}/c`];
     for (const file of [source, other]) {

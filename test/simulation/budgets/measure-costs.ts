@@ -17,7 +17,7 @@ type Send = (gateway: SimGateway, key: string) => Promise<unknown>;
 /** Object sizes by label. */
 type Sizes = Readonly<Record<string, number>>;
 
-const SIZES: Sizes = { '4K': 4 * 1024, '256K': 256 * 1024, '2M': 2 * 2 ** 20 };
+const SIZES: Sizes = { '4K': 4 * 1024, '64K': 64 * 1024, '256K': 256 * 1024, '2M': 2 * 2 ** 20 };
 const PAGE_KEYS = 100;
 const SYNC_METHODS = /sync|durabl/i;
 /** Fixed, so that the order of replies does not depend on random numbers. */

@@ -60,17 +60,17 @@ test('a system record stays inline', () =>
     expect((await readRegister(registers, name)).record.body.where).toBe('inline');
   }));
 
-test('a replica gets a small shard in one message, and one of release 0.4.0 in two', async () => {
+test('a replica gets a small shard with PREPARE, and one of release 0.4.0 before it', async () => {
   const scenario = new CodedScenario('2+1', { tuning: { bodies: BODY_LIMITS } });
   scenario.protocolMax.set('node:3', 10);
   const violations = await scenario.runOnCluster(async ([coordinator]) => {
     const received: string[] = [];
     scenario.hold(({ kind }, _, to) => {
-      if (['small-shard', 'stage', 'shard-end'].includes(kind)) received.push(`${to} ${kind}`);
+      if (['prepare-shard', 'stage', 'shard-end', 'prepare'].includes(kind)) received.push(`${to} ${kind}`);
       return false;
     });
     await write(scenario.getInstance(coordinator as SimNode).service.objects, 'x', TEXT);
-    expect(received.sort()).toEqual(['node:2 small-shard', 'node:3 shard-end', 'node:3 stage']);
+    expect(received.sort()).toEqual(['node:2 prepare-shard', 'node:3 prepare', 'node:3 shard-end', 'node:3 stage']);
   });
   expect(violations).toEqual([]);
 });
@@ -87,13 +87,28 @@ test('an acknowledged small write survives a power failure of every node', () =>
 
 test('a small write gets all its shards although a replica crashes between the upload and the pin', () =>
   run('2+1', async ({ scenario, nodes, registers }) => {
-    const body = await stageText(registers, 'x', TEXT);
+    // A body for a busy key is uploaded ahead of its PREPARE.
+    const body = await registers.serialize('x', () => stageText(registers, 'x', TEXT));
     nodes[1]?.crash();
     nodes[1]?.start();
     await scenario.sleep(3_000);
     expect((await commitBody(registers, body)).kind).toBe('written');
     await scenario.waitUntilComplete('x');
     expect((await readText(registers, 'x')).text).toBe(TEXT);
+  }));
+
+test('a small body is uploaded from memory if a replica fails before its PREPARE', () =>
+  run('2+1', async ({ nodes, registers }) => {
+    const body = await stageText(registers, 'x', TEXT);
+    nodes[1]?.crash();
+    expect((await commitBody(registers, body)).kind).toBe('written');
+    expect(await readText(registers, 'x')).toEqual({ text: TEXT, dataShards: 1 });
+  }));
+
+test('a small body for a busy key is on its replicas before its turn', () =>
+  run('2+1', async ({ scenario, nodes, registers }) => {
+    await registers.serialize('x', () => stageText(registers, 'x', TEXT));
+    expect(nodes.map((node) => scenario.listShards(node).length)).toEqual([1, 1, 1]);
   }));
 
 test('a small body is decoded while a data shard is down', () =>
@@ -105,11 +120,10 @@ test('a small body is decoded while a data shard is down', () =>
       expect((await readText(scenario.getInstance(node).service.objects, 'x')).text).toBe(TEXT);
   }));
 
-test('a burst of small uploads beyond the limits on large ones is queued', () =>
+test('a burst of small writes beyond the limits on large ones is queued', () =>
   run('2+1', async ({ registers }) => {
-    const data = Buffer.from(TEXT);
-    const outcomes = await Promise.all(Array.from({ length: 600 }, (_, i) => registers.stage(`${i}`, data)));
-    expect(new Set(outcomes.map(({ kind }) => kind))).toEqual(new Set(['staged']));
+    await Promise.all(Array.from({ length: 200 }, (_, i) => write(registers, `${i}`, TEXT)));
+    expect((await readText(registers, '199')).dataShards).toBe(2);
   }));
 
 test('a small body that was written during an outage is recoded', () =>

@@ -42,6 +42,13 @@ async function upload(store: LocalStore, n: number, size = 250): Promise<void> {
   expect(await writer.finish({ size, sha256: '0'.repeat(64) })).toBe('stored');
 }
 
+async function uploadSingleChunk(store: LocalStore, n: number, size = CHUNK_BYTES): Promise<void> {
+  const writer = await store.openBody(key, bodyId(n), 'single-chunk');
+  if (writer === 'busy') throw new Error(writer);
+  writer.append(makeBody(n, size)).catch(() => undefined);
+  expect(await writer.finish({ size, sha256: '0'.repeat(64) })).toBe('stored');
+}
+
 function accept(store: LocalStore, n: number): Promise<void> {
   const record = buildLiveRecord(ballot(n), bodyId(n), 250);
   return store.accept(key, 'name', ballot(n), { ...record, body: { ...record.body, where: 'file' } });
@@ -60,7 +67,7 @@ async function uploadWithRetries(store: LocalStore, n: number, size: number): Pr
 describe('a crash during concurrent uploads', () => {
   /** The last one is large enough to move to `staging/`. */
   const SIZES = [100, 250, 250, 6500];
-  const RETRIED = 2;
+  const UPLOADS = [uploadSingleChunk, upload, uploadWithRetries, upload];
 
   /** Crashes at one disk operation, or after the last. Returns the violations, or null past the end. */
   async function crashAt(step: number, breakDisk: (disk: Disk) => void): Promise<string[] | null> {
@@ -73,8 +80,7 @@ describe('a crash during concurrent uploads', () => {
     const store = await openStoreOrThrow(mounted, OPTIONS);
     remaining = step;
     const acknowledged = new Set<number>();
-    for (const [n, size] of SIZES.entries())
-      void (n === RETRIED ? uploadWithRetries : upload)(store, n, size).then(() => acknowledged.add(n));
+    for (const [n, size] of SIZES.entries()) void UPLOADS[n]?.(store, n, size).then(() => acknowledged.add(n));
     while (remaining > 0 && acknowledged.size < SIZES.length) await tick();
     if (remaining > 1) return null;
     remaining = Infinity;
@@ -231,6 +237,18 @@ describe('an upload', () => {
     await expect(upload(store, 1)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
     expect([failures.length, store.hasBody(key, bodyId(1))]).toEqual([1, false]);
   });
+
+  test.each(['sync', 'sync-directory'] as const)(
+    'of a single chunk stops the store if its %s fails',
+    async (operation) => {
+      const disk = createTestDisk('1');
+      const failures: unknown[] = [];
+      const store = await openStoreOrThrow(disk.boot(), OPTIONS, { onFailure: (error) => failures.push(error) });
+      disk.failNext(operation, 'EIO', 0, '/bodies/');
+      await expect(uploadSingleChunk(store, 1)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
+      expect([failures.length, store.hasBody(key, bodyId(1))]).toEqual([1, false]);
+    },
+  );
 
   test('is rejected once another process has filled the volume', async () => {
     const [disk, clock] = [createTestDisk('1'), createTestClock()];

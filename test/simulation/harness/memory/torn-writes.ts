@@ -76,7 +76,7 @@ export class TornWrites {
     let isProposed = false;
     this.#loseFor(between(this.#random, 1, 3) * PAUSE_MS, (request, from, to) => {
       if (!('name' in request) || request.name !== name) return false;
-      if (request.kind === 'prepare') return isProposed;
+      if (request.kind === 'prepare' || request.kind === 'prepare-shard') return isProposed;
       if (request.kind !== 'accept' || from !== coordinator) return false;
       isProposed = true;
       return !reached.includes(to);

@@ -481,8 +481,11 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     length: u64,
   }),
   'stage-freeing': fc.record({ kind: literal('stage-freeing'), name, bodyId, offset: u64, body }),
-  'small-shard': fc.record({
-    kind: literal('small-shard'),
+  'prepare-shard': fc.record({
+    kind: literal('prepare-shard'),
+    epoch,
+    ballot,
+    origin,
     name,
     bodyId,
     size: u64,

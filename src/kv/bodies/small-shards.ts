@@ -1,0 +1,60 @@
+/**
+ * The shards of a small coded body that is still in memory. Like an inline body, they travel with every PREPARE.
+ * Source: docs/internals/erasure-coding.md#small-bodies.
+ */
+import { getShardSize } from '../../common/domain/erasure-code.ts';
+import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
+import { isUnsupported, type CallOutcome, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
+import type { PrepareRequest } from '../../rpc/protocol/message.ts';
+
+export class SmallShards {
+  readonly bytes: Buffer;
+  /** Called once the shards have been counted or discarded, possibly more than once. */
+  readonly onSettled: () => void;
+  readonly #body: RecordBody;
+  readonly #data: readonly Cell[];
+
+  /** @param bytes - The whole body, which must not be modified or freed afterward. */
+  constructor(body: RecordBody, bytes: Buffer, onSettled: () => void) {
+    const { size, dataShards = 1 } = body;
+    const cellBytes = getShardSize(size, dataShards);
+    this.bytes = bytes;
+    this.onSettled = onSettled;
+    this.#body = body;
+    this.#data = Array.from({ length: dataShards }, (_, index) => {
+      const cell = bytes.subarray(index * cellBytes, (index + 1) * cellBytes);
+      // Concatenation pads with zeros.
+      return { index, bytes: cell.length === cellBytes ? cell : Buffer.concat([cell], cellBytes) };
+    });
+  }
+
+  /** Sends a PREPARE together with the shard of the replica's slot. Never rejects. */
+  async prepare(
+    caller: PeerCaller,
+    target: PeerTarget,
+    slot: number,
+    request: PrepareRequest,
+    timeoutMs: number,
+  ): Promise<CallOutcome<'prepare'>> {
+    const { epoch, name, ballot, origin } = request;
+    const { bodyId, size, sha256 } = this.#body;
+    const data = this.#data;
+    const shard = { dataShards: data.length, index: slot };
+    const body = data[slot]?.bytes ?? computeCell(data, slot, Buffer.allocUnsafe(getShardSize(size, data.length)));
+    const outcome = await caller.call<'prepare-shard'>(
+      target,
+      { kind: 'prepare-shard', epoch, ballot, origin, name, bodyId, size, sha256, shard, body },
+      timeoutMs,
+    );
+    if (!isUnsupported(outcome)) return outcome;
+    // Release 0.4.0 needs an upload first. The promise reports whether that has succeeded.
+    void caller.call<'stage'>(target, { kind: 'stage', name, bodyId, offset: 0, body }, timeoutMs);
+    const end = { kind: 'shard-end', name, bodyId, size, sha256, shard } as const;
+    const upload = await caller.call<'shard-end'>(target, end, timeoutMs);
+    if (upload.kind !== 'reply') return upload;
+    return upload.reply.kind === 'fault'
+      ? { ...upload, reply: upload.reply }
+      : await caller.call<'prepare'>(target, request, timeoutMs);
+  }
+}
