@@ -9,6 +9,8 @@ import type { MemoryNode } from './memory-node.ts';
 
 const CHECK_INTERVAL_MS = 20;
 const REPAIR_TIMEOUT_MS = 30_000;
+/** Raises that limit for codes wider than 9. With 12+4, sweeping the last pin has taken almost 40 s. */
+const REPAIR_MS_PER_REPLICA = 3_300;
 /** With less, hardly any coded write would commit, because its first shard must survive until the last is stored. */
 const MIN_STAGING_TTL_MS = 100;
 
@@ -72,8 +74,9 @@ export class MemoryCoding {
 
   /** Fails the run unless every body reaches the layout's code on all its replicas, and every pin is swept. */
   async waitForRepair(): Promise<void> {
-    if (!(await this.#sim.waitUntil(() => this.#describePending() === undefined, REPAIR_TIMEOUT_MS, 100)))
-      this.#sim.fail(`not repaired within ${REPAIR_TIMEOUT_MS} ms: ${this.#describePending() ?? ''}`);
+    const timeoutMs = Math.max(REPAIR_TIMEOUT_MS, REPAIR_MS_PER_REPLICA * this.#getCluster().layout.replicas);
+    if (!(await this.#sim.waitUntil(() => this.#describePending() === undefined, timeoutMs, 100)))
+      this.#sim.fail(`not repaired within ${timeoutMs} ms: ${this.#describePending() ?? ''}`);
   }
 
   #describePending(): string | undefined {
