@@ -23,6 +23,7 @@ export const ABSENT_REPLY: ChunkFetchReply = {
   checksum: null,
   recoveredChecksums: [],
   displaced: [],
+  accepted: null,
   body: Buffer.alloc(0),
 };
 

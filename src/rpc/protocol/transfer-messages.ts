@@ -109,9 +109,9 @@ export const TRANSFER_MESSAGES = defineMessages({
       /** See `BodyBytes`. */
       isMisplaced: field.bool,
       ...fetchedFields,
+      /** Only in reply to `shard-read`, and only if `ballots` would report it. */
+      accepted: field.optional(field.ballot),
     },
-    /** Only in reply to `shard-read`, and only if `ballots` would report it. */
-    appended: { accepted: field.ballot },
   },
   /** Only in version 10, like `shard-fetch` and `body-chunk`. rpc/peer/chunk-fetches.ts translates all three. */
   'body-fetch': {

@@ -272,7 +272,7 @@ describe('the ballot in the reply to shard-read', () => {
     const { replica, store } = cluster.node(0);
     store.pauseSyncs();
     const accepting = replica.accept(buildAccept(cluster, 5), 100);
-    expect(await readBallot(2)).toBeUndefined();
+    expect(await readBallot(2)).toBeNull();
     store.resumeSyncs();
     await accepting;
     expect(await readBallot(2)).toEqual(ballot(5, 2));
@@ -280,6 +280,6 @@ describe('the ballot in the reply to shard-read', () => {
 
   test('is withheld in another epoch', async () => {
     await cluster.node(0).replica.accept(buildAccept(cluster, 5), 100);
-    expect(await readBallot(1)).toBeUndefined();
+    expect(await readBallot(1)).toBeNull();
   });
 });

@@ -624,6 +624,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     checksum: orNull(count),
     recoveredChecksums: fc.array(count, { maxLength: 3 }),
     displaced: fc.array(fc.nat(8), { maxLength: 3 }),
+    accepted: orNull(ballot),
     body,
   }),
   'shard-fetch': fc.record({
