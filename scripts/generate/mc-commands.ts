@@ -13,6 +13,8 @@ export function renderMcCommands(): string {
 
 <!-- Generated from src/compat/minio/admin/equivalents.ts by "npm run generate -- mc". -->
 
+For \`dht\`, [set \`DHT_URL\` and \`DHT_TOKEN\`](../operations/deployment.md#several-machines) instead of an alias.
+
 These [work unchanged](../guides/mc-admin.md):
 
 | MinIO | Also available as |
@@ -25,6 +27,9 @@ These [work unchanged](../guides/mc-admin.md):
 | \`mc quota\` | \`dht bucket\` |
 
 \`mc admin service restart\` succeeds without restarting; run \`systemctl restart dht\`.
+\`mc replicate status\` and \`resync\` fail; use the [metrics](../operations/replication.md#monitor) and \`dht replication verify BUCKET\`.
+\`mc replicate rm --all\` reports the successful status 204 as an error.
+
 The following commands fail with status 501, and print this advice:
 
 | MinIO | Instead |

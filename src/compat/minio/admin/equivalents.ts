@@ -24,7 +24,7 @@ export const EQUIVALENTS: readonly Equivalent[] = [
   {
     commands: ['admin decommission'],
     calls: /^pools\//,
-    advice: 'Run `dht leave MEMBER` for each drive, and follow it with `dht status`',
+    advice: 'Run `dht leave HOST:PORT` for each drive, with the address in the NODE column of `dht status`',
   },
   {
     commands: ['admin rebalance'],

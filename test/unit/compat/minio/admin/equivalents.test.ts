@@ -7,7 +7,7 @@ import { findAdvice } from '../../../../../src/compat/minio/admin/equivalents.ts
 test.each([
   ['background-heal/status?', 'dht fsck'],
   ['heal/photos?', 'dht fsck'],
-  ['pools/decommission?pool=%2Fa', 'dht leave'],
+  ['pools/decommission?pool=%2Fa', 'dht leave HOST:PORT'],
   ['rebalance/start?', 'dht topology rebalance'],
   ['service?action=freeze', 'systemctl stop'],
   ['update?dry-run=false', 'Install the new release'],
