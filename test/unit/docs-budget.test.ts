@@ -30,3 +30,12 @@ test.each(['journalctl', 'docker logs', 'kubectl'])('the shell with %s has every
   const used = new Set(listFiles(RUNBOOKS).flatMap((file) => read(file).match(/\bshow_\w+/g) ?? []));
   expect(new Set(shell.match(/^show_\w+(?=\(\))/gm))).toEqual(used);
 });
+
+// Runbooks run `dht webhook` and others through the gateway, which by default they expect at localhost:8080.
+test.each([
+  ['journalctl', /DHT_URL=http:\/\/localhost:9000/],
+  ['kubectl', /port-forward .*\b8080\b/],
+])('the shell with %s reaches the gateway', (tool, pattern) => {
+  const blocks = read('docs/operations/alerts.md').match(/^```sh\n.*?^```/gms) ?? [];
+  expect(blocks.find((block) => block.includes(tool))).toMatch(pattern);
+});
