@@ -38,7 +38,7 @@ export interface CatchUpDeps extends ShardCatchUpDeps {
 }
 
 export interface CatchUpOptions extends RangeSyncOptions {
-  /** Number of batches of ranges streamed concurrently. Higher values finish sooner but compete with client requests. */
+  /** Number of batches streamed concurrently. Higher values finish sooner but compete with client requests. */
   readonly rangeConcurrency: number;
   /** Delay before failed ranges are retried. */
   readonly retryMs: number;

@@ -1,6 +1,6 @@
 /**
  * Combines adjacent token ranges for catch-up. Every retained replica compares each moving range with the other old
- * replicas (R11), which would cost ranges × width² requests even for empty ranges. A batch needs one request per source.
+ * replicas (R11), which would cost ranges × width² requests even for empty ranges. A batch needs one per source.
  *
  * Its sources are the old replicas that all its ranges share. The old sets have the same size, so a majority of one
  * that consists of such replicas is a majority of each. Source: protocol#catch-up.

@@ -184,9 +184,9 @@ export class BodyStager {
         const staging =
           dataShards === null
             ? this.#stageFile(name, bytes).then(resolve, reject)
-            : new Promise<void>((onSettled) =>
-                resolve(this.#stageInMemory(name, bytes, dataShards, onSettled, sha256)),
-              );
+            : new Promise<void>((onSettled) => {
+                resolve(this.#stageInMemory(name, bytes, dataShards, onSettled, sha256));
+              });
         // An upload that waits for unresponsive replicas must not block those to other replica sets.
         await largeBodies.sleeper.withTimeout(staging, options.callTimeoutMs);
       };
