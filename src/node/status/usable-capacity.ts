@@ -13,6 +13,8 @@ import { getVolumeWeight } from '../../common/domain/topology.ts';
 const MAX_SIZE_TO_WEIGHT_SPREAD = 1.5;
 /** Above the 1.08 that a rebalance achieves, so that following the advice ends it. */
 const MAX_SHARE_OF_MEAN = 1.1;
+/** A member stores a key at most once, so above this share of the keys it can hardly relieve the others. */
+const SATURATED_SHARE = 0.95;
 
 type UsableCapacity = NonNullable<RingJson['usableCapacity']>;
 
@@ -73,7 +75,7 @@ export function listWeightWarnings(
 
 /**
  * Suggests a rebalance if a member stores well above the mean for its weight. Zones and hosts of different sizes force
- * different shares, so the member must also stand out among those on hosts like its own.
+ * different shares, so the member must also stand out among those on hosts like its own that can store more.
  */
 export function listBalanceWarnings(layout: Layout): string[] {
   if (!isPlacedAsWanted(layout) || !aimsForBalance(layout)) return [];
@@ -86,7 +88,9 @@ export function listBalanceWarnings(layout: Layout): string[] {
   const [fullest] = [...Map.groupBy(hosts, (host) => `${host.length} ${sumWeights(host)} ${host[0]?.zone}`).values()]
     .flatMap((similarHosts) => {
       const members = similarHosts.flat();
-      const limit = MAX_SHARE_OF_MEAN * Math.max(mean, getUtilization(members));
+      const unsaturated = members.filter(({ nodeId }) => (shares.get(nodeId) ?? 0) < SATURATED_SHARE);
+      if (unsaturated.length === 0) return [];
+      const limit = MAX_SHARE_OF_MEAN * Math.max(mean, getUtilization(members), getUtilization(unsaturated));
       return members.filter((member) => getUtilization([member]) > limit);
     })
     .sort((a, b) => getUtilization([b]) - getUtilization([a]));

@@ -1,7 +1,11 @@
 import { expect, test } from '@jest/globals';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { getVolumeWeight } from '../../../../src/common/domain/topology.ts';
-import { computeUsableCapacity, listWeightWarnings } from '../../../../src/node/status/usable-capacity.ts';
+import {
+  computeUsableCapacity,
+  listBalanceWarnings,
+  listWeightWarnings,
+} from '../../../../src/node/status/usable-capacity.ts';
 import { bootstrap, buildNodes } from '../../cluster/ring/weights-fixture.ts';
 
 const MIB = 2 ** 20;
@@ -44,4 +48,18 @@ test('weights make unequal volumes usable, and their absence is a warning', () =
 test('the capacity is unknown if no volume is reported', () => {
   const layout = bootstrap(buildNodes(0, [1, 1, 1, 1]));
   expect([computeUsableCapacity(layout, new Map()), listWeightWarnings(layout, new Map())]).toEqual([null, []]);
+});
+
+test.each([[[1, 1, 2]], [[1, 1, 1, 8]]])(
+  'status suggests no rebalance if the large drive of %j already stores everything',
+  (weights) => {
+    const drives = buildNodes(0, weights).map((node) => ({ ...node, machine: 'host' }));
+    expect(listBalanceWarnings(bootstrap(drives))).toEqual([]);
+  },
+);
+
+test('status suggests a rebalance among the small drives, although the large one stores everything', () => {
+  const layout = bootstrap(buildNodes(0, [1, 1, 1, 8]).map((node) => ({ ...node, machine: 'host' })));
+  const members = layout.members.map((it) => (it.name.startsWith('node-0.') ? { ...it, weight: 0.5 } : it));
+  expect(listBalanceWarnings({ ...layout, members })).toEqual([expect.stringMatching(/^node-0\..* will fill first/)]);
 });
