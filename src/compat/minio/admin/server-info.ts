@@ -18,8 +18,8 @@ const MAX_COUNTED_BUCKETS = 10;
 export const INFO_CALLS = {
   'GET info': defineCall({
     operation: 'GetServerInfo',
-    // A Deny only removes the usage from the response.
-    access: { ...ADMIN_KEY, effects: [] },
+    // A Deny only removes the usage from the response. Like `dht status`, it needs no quorum with the root key.
+    access: { ...ADMIN_KEY, effects: [], requires: 'node' },
     query: anyQuery,
     memoryBytes: BUCKET_LISTING_BYTES,
     run: describeServer,
@@ -68,10 +68,9 @@ async function describeServer(request: CallRequest): Promise<object> {
   const { fetchCluster, region, version, getUptimeSeconds, getGatewayOrigin } = request.services;
   const caller = { principal: request.caller, conditionValues: request.conditionValues };
   const mayCountBuckets = findDeniedEffect(caller, ['s3:ListAllMyBuckets'], ALL_BUCKETS) === null;
-  const [{ clusterId, hosts, replicationFactor, coding, tolerance }, measured] = await Promise.all([
-    fetchCluster(),
-    mayCountBuckets ? measureUsage(request).catch(() => null) : null,
-  ]);
+  const { clusterId, hosts, replicationFactor, coding, tolerance } = await fetchCluster();
+  // Without a quorum, counting would only delay the response until it times out.
+  const measured = mayCountBuckets && tolerance.isAvailable ? await measureUsage(request).catch(() => null) : null;
   // `mc` prints all three totals if the bucket count is present.
   const usage = measured?.isComplete ? measured.usage : null;
   const { isTls, port } = getGatewayOrigin();

@@ -58,6 +58,19 @@ test('without a quorum, mc admin info gets a status that it does not retry', asy
   expect((await api.call('GET info')).status).toBe(424);
 });
 
+test.each([
+  ['info', 200],
+  ['datausageinfo', 503],
+])('without a quorum, the root key gets from %s the status %d', async (name, status) => {
+  const findKey = api.identities.findKey.bind(api.identities);
+  jest
+    .spyOn(api.identities, 'findKey')
+    .mockImplementation((id, freshness) =>
+      freshness === 'last-known' ? findKey(id) : Promise.reject(new DhtError('DHT_ERR_NO_QUORUM', 'No quorum.')),
+    );
+  expect((await api.call(`GET ${name}`)).status).toBe(status);
+});
+
 describe('authorization', () => {
   test.each([
     ['POST update-service-account', { body: { newSecretKey: 'stolen-secret' } }],

@@ -52,7 +52,8 @@ export async function startAdminApi() {
     hosts: { configured: [], allowed: [] },
     authMode: { mode: 'required', resolve: () => 'required' },
     operatorToken: () => null,
-    findKey: async (id) => (id === TEMPORARY_KEY.id ? temporaryKey : await identities.findKey(id)),
+    findKey: async (id, freshness) =>
+      id === TEMPORARY_KEY.id ? temporaryKey : await identities.findKey(id, freshness),
     wallNow: () => clock.wallNow(),
   });
   const tolerance = { ...NO_TOLERANCE, isAvailable: true };
