@@ -30,6 +30,7 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import type { BodyWriter, RegisterStore, WriteOrigin } from '../../storage/register-store.ts';
 import { BatchQueue } from '../../common/pacing/batch-queue.ts';
+import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { LostBodies } from './lost-bodies.ts';
 import { toFaultReply } from './rejection.ts';
@@ -57,7 +58,7 @@ export interface UploadSessionsOptions {
 
 const IDLE_CHECK_INTERVAL_MS = 500;
 /** Limits how many file operations the log's next write may have to wait for. */
-const MAX_BATCH_SHARDS = 32;
+const MAX_SMALL_COMMITS = 32;
 
 interface Session {
   readonly key: ObjectKey;
@@ -81,12 +82,15 @@ export class UploadSessions {
   /** Links and small shards in progress, which need no session. The promises never reject. */
   readonly #singleSteps = new Map<BodyId, Promise<void>>();
   /** The shards of a batch share the fsyncs of their directory and pins, and the packets of their replies. */
-  readonly #shardWrites = new BatchQueue(MAX_BATCH_SHARDS);
+  readonly #shardWrites = new BatchQueue(MAX_SMALL_COMMITS);
+  /** Small uploads hold no upload slot. A burst would queue enough fsyncs for the disk monitor to end the node. */
+  readonly #smallCommits: FairSemaphore;
   #idleTimer: Timer | null = null;
 
   constructor(deps: UploadSessionsDeps, options: UploadSessionsOptions) {
     this.#deps = deps;
     this.#options = options;
+    this.#smallCommits = new FairSemaphore(deps.sleeper.clock, MAX_SMALL_COMMITS);
   }
 
   /** Appends a chunk. Resolves once it is written. */
@@ -131,7 +135,8 @@ export class UploadSessions {
       if (writer instanceof DhtError) return toFaultReply(writer);
       if (writer === 'busy' || session.length !== getShardSize(size, shard?.dataShards)) return rejection;
       session.writer = 'busy';
-      const state = await writer.finish({ size, sha256, ...(shard && { shard }) });
+      const finish = (): ReturnType<BodyWriter['finish']> => writer.finish({ size, sha256, ...(shard && { shard }) });
+      const state = await (size <= this.#options.chunkBytes ? this.#smallCommits.run('', 1, finish) : finish());
       this.#removeSession(bodyId, session);
       return { kind: 'stage-end-reply', state };
     });

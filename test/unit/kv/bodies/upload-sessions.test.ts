@@ -1,0 +1,32 @@
+import { hash } from 'node:crypto';
+import { expect, test } from '@jest/globals';
+import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
+import type { BodyId } from '../../../../src/common/domain/ids.ts';
+import { UploadSessions } from '../../../../src/kv/bodies/upload-sessions.ts';
+import { createSingleRangeLayout, flushMicrotasks, ReplicaCluster } from '../../../support/replica-cluster.ts';
+
+const BODY = Buffer.from('thumbnail');
+const TRAILER = { size: BODY.length, sha256: hash('sha256', BODY, 'hex') };
+const UPLOAD_COUNT = 100;
+
+test('a burst of small uploads waits for a slow disk instead of queuing an fsync each', async () => {
+  const cluster = new ReplicaCluster(1, (ids) => createSingleRangeLayout(1, ids, ids));
+  const { store, views, sleeper, lostBodies } = cluster.node(0);
+  const sessions = new UploadSessions(
+    { store, views, sleeper, lostBodies },
+    { ...BODY_LIMITS, sessionsMax: UPLOAD_COUNT, contendedIdleTimeoutMs: 2_000 },
+  );
+  store.pauseSyncs();
+  const replies = Array.from({ length: UPLOAD_COUNT }, (_, i) => {
+    const upload = { name: `${i}`, bodyId: `${i}`.padStart(32, '0') as BodyId };
+    void sessions.stage({ kind: 'stage', ...upload, offset: 0, body: BODY });
+    return sessions.stageEnd({ kind: 'stage-end', ...upload, ...TRAILER });
+  });
+  await flushMicrotasks();
+  const commitsInFlight = UPLOAD_COUNT - store.writerCount;
+  expect(commitsInFlight).toBe(32);
+
+  store.resumeSyncs();
+  for (const reply of await cluster.clock.runUntilSettled(Promise.all(replies)))
+    expect(reply).toEqual({ kind: 'stage-end-reply', state: 'stored' });
+});
