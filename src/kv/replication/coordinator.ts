@@ -141,6 +141,12 @@ export class Coordinator implements Registers {
     return { inFlight: this.#inFlight, unresolved: this.#writer.unresolvedCount };
   }
 
+  /** A suspected replica is not awaited anyway. Once it returns, its earlier stall must not exempt it from C1. */
+  onView(): void {
+    const { views, stalledReplicas } = this.#context;
+    for (const id of stalledReplicas) if (views.current()?.unreachable.has(id) === true) stalledReplicas.delete(id);
+  }
+
   /** Wakes all waiting operations, which then finish as if their deadline had passed. */
   stop(): void {
     this.#context.timers.stop();

@@ -94,7 +94,7 @@ export interface OperationContext {
   readonly acceptedBallots: AcceptedBallots;
   /** Predicts the body that a read will find. It is no vote, because it may be neither durable nor of this epoch. */
   readonly getLocalSummary: RegisterStore['getSummary'];
-  /** Replicas that a write has waited for in vain, until they reply to a PREPARE. They may still reply to pings. */
+  /** Replicas that a write has waited for in vain, until they reply to a PREPARE or are suspected. */
   readonly stalledReplicas: Set<NodeId>;
   readonly timers: OperationTimers;
   readonly largeBodies: LargeBodies;

@@ -352,9 +352,9 @@ export class QuorumWrite {
   #shouldResendAccept(round: Round, id: NodeId, attempt: number): boolean {
     const { views, stalledReplicas } = this.#context;
     if (round !== this.#round || !this.#operation.needsAcceptFrom(id)) return false;
+    if (views.current()?.unreachable.has(id) === true) return false;
     if (attempt === MAX_ACCEPT_ATTEMPTS) stalledReplicas.add(id);
-    if (stalledReplicas.has(id) || views.current()?.unreachable.has(id) === true) return false;
-    return getRemainingMs(this.#context, this.#deadline) > 0;
+    return !stalledReplicas.has(id) && getRemainingMs(this.#context, this.#deadline) > 0;
   }
 
   #executeStep(round: Round, step: WriteStep): void {

@@ -196,6 +196,7 @@ export class DhtNode implements NodeService {
       onView: () => {
         this.#monitor.publishChanges();
         this.#components.collector.onView();
+        this.#components.coordinator.onView();
       },
       onJoinAttempted: (result) => {
         this.#layoutMetrics.recordJoinAttempt(result);

@@ -32,6 +32,14 @@ test(
   TIMEOUT_MS,
 );
 
+test(
+  'a write waits for a restarted drive that had stalled before it was suspected, seed 10001060',
+  async () => {
+    expect((await runHostSimulation(10_001_060)).violation).toBeNull();
+  },
+  TIMEOUT_MS,
+);
+
 test.each<[keyof Rules, number, RegExp]>([
   ['countDomains', 15, /^I35: .* would not survive/],
   ['relieveSlowDisk', 19, /^I36: the slow drive gets more than its share/],
