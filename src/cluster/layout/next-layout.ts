@@ -146,7 +146,8 @@ export function getRebalanceProgress(
 
 /**
  * Whether a replica would give up its data while those that have caught up do not survive the loss of a host or zone
- * (C1). Replicas that are down or full are not waited for.
+ * (C1). Replicas that are down or full are not waited for. Unlike for a write, a domain that is down still counts: it
+ * may be lost with all that it has reported, and a recovery does not read the previous replicas.
  */
 function awaitsDomain(
   layout: Layout,
@@ -157,7 +158,7 @@ function awaitsDomain(
   const hasCaughtUp = (id: NodeId): boolean => caughtUp.get(id)?.has(sets.end) === true;
   const isPending = (id: NodeId): boolean => live.has(id) && full?.has(id) !== true && !hasCaughtUp(id);
   const awaits = (dataShards: number): boolean =>
-    listRequiredDomains(layout, sets.new, (id) => live.has(id), dataShards).some(
+    listRequiredDomains(layout, sets.new, () => true, dataShards).some(
       (domain) => !survivesLoss(domain, hasCaughtUp, dataShards) && domain.outside.some(isPending),
     );
   return (

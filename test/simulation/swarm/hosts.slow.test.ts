@@ -40,6 +40,14 @@ test(
   TIMEOUT_MS,
 );
 
+test(
+  'a rebalance does not complete on the reports of a lost host, seed 10001100',
+  async () => {
+    expect((await runHostSimulation(10_001_100)).violation).toBeNull();
+  },
+  TIMEOUT_MS,
+);
+
 test.each<[keyof Rules, number, RegExp]>([
   ['countDomains', 15, /^I35: .* would not survive/],
   ['relieveSlowDisk', 19, /^I36: the slow drive gets more than its share/],

@@ -33,14 +33,18 @@ function buildLayout(range: typeof COPIES): Layout {
 
 test.each([
   ['waits for the only copy on another host', COPIES, 'waiting'],
+  ['waits for that copy if the host with the others is down', { ...COPIES, down: 'a1 a2' }, 'waiting'],
   ['does not wait for a second copy on one host', { ...COPIES, behind: 'a2' }, 'quorum'],
   ['waits for k shards outside each host', SHARDS, 'waiting'],
+  ['waits for them if a host that has caught up is down', { ...SHARDS, down: 'b1 b2' }, 'waiting'],
+  ['does not wait for a host that is down', { ...COPIES, down: 'b1 b2' }, 'complete'],
   ['does not wait for a replica that is down', { ...SHARDS, down: 'c2' }, 'complete'],
   ['does not wait for a replica that is full', { ...SHARDS, full: 'c2' }, 'quorum'],
   ['does not wait if no data is given up', { ...SHARDS, lost: 'a3' }, 'quorum'],
 ])('a rebalance %s', (_, range, progress) => {
+  const down = toIds(`${range.down} ${range.lost}`);
   const input = {
-    live: new Set(toIds(`${range.old} ${range.new}`).filter((id) => id !== range.down && id !== range.lost)),
+    live: new Set(toIds(`${range.old} ${range.new}`).filter((id) => !down.includes(id))),
     caughtUp: new Map(toIds(range.new).map((id) => [id, new Set(id === range.behind ? [] : [position(0)])])),
     full: new Set(toIds(range.full)),
   };
