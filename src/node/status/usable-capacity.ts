@@ -85,7 +85,9 @@ export function listBalanceWarnings(layout: Layout): string[] {
     members.reduce((sum, { nodeId }) => sum + (shares.get(nodeId) ?? 0), 0) / sumWeights(members);
   const mean = getUtilization(layout.members);
   const hosts = Map.groupBy(layout.members, getMachineKey).values();
-  const [fullest] = [...Map.groupBy(hosts, (host) => `${host.length} ${sumWeights(host)} ${host[0]?.zone}`).values()]
+  const describeHost = (host: readonly LayoutMember[]): string =>
+    JSON.stringify([host[0]?.zone, host.map(({ weight }) => weight).sort((a, b) => a - b)]);
+  const [fullest] = [...Map.groupBy(hosts, describeHost).values()]
     .flatMap((similarHosts) => {
       const members = similarHosts.flat();
       const unsaturated = members.filter(({ nodeId }) => (shares.get(nodeId) ?? 0) < SATURATED_SHARE);

@@ -58,6 +58,11 @@ test.each([[[1, 1, 2]], [[1, 1, 1, 8]]])(
   },
 );
 
+test('status suggests no rebalance if hosts of one size have different drives', () => {
+  const drives = buildNodes(0, [1, 1, 10, 4, 4, 4]).map((node, i) => ({ ...node, machine: i < 3 ? 'a' : 'b' }));
+  expect(listBalanceWarnings(bootstrap(drives, 4))).toEqual([]);
+});
+
 test('status suggests a rebalance among the small drives, although the large one stores everything', () => {
   const layout = bootstrap(buildNodes(0, [1, 1, 1, 8]).map((node) => ({ ...node, machine: 'host' })));
   const members = layout.members.map((it) => (it.name.startsWith('node-0.') ? { ...it, weight: 0.5 } : it));
