@@ -10,6 +10,9 @@
  * of the threads, which hung files can use up while writes go on, so a stall of all reads is fatal too. One hung read
  * is not, because the ownership check keeps reading.
  *
+ * An fsync's duration includes its wait for a thread. A burst of uploads can make that queue long on a healthy disk, so
+ * an overdue fsync is fatal only once it has been the oldest for `stallMs`.
+ *
  * The node reports a slow disk in its pings, so that peers prefer other replicas. An idle disk is probed with a 4 KiB
  * write and fsync, to detect failures before a client does. If the periodic check itself runs late, the process was
  * paused, so the timers of pending operations restart.
@@ -48,7 +51,7 @@ export interface DiskMonitorOptions {
   readonly slowMs: number;
   /** Time without a slow fsync after which the slow flag clears. */
   readonly recoveryMs: number;
-  /** An fsync that takes longer than this is fatal. */
+  /** An fsync that takes longer than this is fatal, unless it is waiting in a queue that moves. */
   readonly syncTimeoutMs: number;
   /** Interval between checks of pending operations. */
   readonly checkIntervalMs: number;
@@ -62,6 +65,8 @@ export interface DiskMonitorOptions {
 
 interface PendingSync {
   startedAt: MonotonicMs;
+  /** When a check first found no older fsync pending. */
+  oldestSince?: MonotonicMs;
 }
 
 interface PendingOperation {
@@ -212,16 +217,20 @@ export class DiskMonitor {
   }
 
   #check(): void {
-    const { slowMs, syncTimeoutMs, checkIntervalMs } = this.#options;
+    const { slowMs, syncTimeoutMs, checkIntervalMs, stallMs } = this.#options;
     const now = this.#deps.clock.monotonicNow();
     const wasPaused = elapsedMs(this.#nextCheckAt, now) > PAUSE_DETECTION_INTERVALS * checkIntervalMs;
-    for (const sync of this.#pendingSyncs.values()) {
-      if (wasPaused) sync.startedAt = now;
-      const ageMs = elapsedMs(sync.startedAt, now);
+    const syncs = this.#pendingSyncs.values();
+    if (wasPaused) for (const sync of syncs) sync.startedAt = now;
+    const [oldest] = syncs;
+    if (oldest !== undefined) {
+      oldest.oldestSince ??= now;
+      const ageMs = elapsedMs(oldest.startedAt, now);
       if (ageMs > slowMs) this.#lastSlowAt = now;
-      if (ageMs <= syncTimeoutMs) continue;
-      this.#fail(new Error(`fsync timed out after ${Math.round(ageMs / 1000)} s`));
-      return;
+      if (ageMs > syncTimeoutMs && elapsedMs(oldest.oldestSince, now) >= stallMs) {
+        this.#fail(new Error(`fsync timed out after ${Math.round(ageMs / 1000)} s`));
+        return;
+      }
     }
     if (wasPaused) this.#lastProgressAt = this.#lastReadProgressAt = now;
     this.#checkStall(now);

@@ -99,6 +99,33 @@ describe('DiskMonitor', () => {
     expect(failures.length).toBe(1);
   });
 
+  test.each([
+    ['tolerates a long queue of fsyncs that keeps moving', [100, 200], []],
+    ['fails if a queue of fsyncs hardly moves', [4_500, 4], ['Error: fsync timed out after 12 s']],
+  ] as const)('%s', async (_name, [intervalMs, count], expected) => {
+    const { monitor, latency, advance, failures } = await createFixture();
+    const file = await monitor.disk.open('/data/file', 'create');
+    for (let i = 1; i <= count; i++) {
+      Object.assign(latency, { minMs: i * intervalMs, maxMs: i * intervalMs });
+      void file.sync();
+    }
+    await advance(25_000);
+    expect(failures.map(String)).toEqual(expected);
+  });
+
+  test('fails if one fsync hangs while later ones complete', async () => {
+    const { monitor, latency, advance, failures } = await createFixture();
+    const file = await monitor.disk.open('/data/file', 'create');
+    Object.assign(latency, { minMs: 60_000, maxMs: 60_000 });
+    void file.sync();
+    Object.assign(latency, { minMs: 100, maxMs: 100 });
+    for (let i = 0; i < 22; i++) {
+      void file.sync();
+      await advance(500);
+    }
+    expect(failures.map(String)).toEqual(['Error: fsync timed out after 10 s']);
+  });
+
   test('does not mistake a process pause for a disk timeout', async () => {
     const { monitor, latency: syncLatency, advance, clock, failures } = await createFixture();
     const file = await monitor.disk.open('/data/file', 'create');
