@@ -27,7 +27,8 @@ These [work unchanged](../guides/mc-admin.md):
 | \`mc quota\` | \`dht bucket\` |
 
 \`mc admin service restart\` succeeds without restarting; run \`systemctl restart dht\`.
-\`mc replicate status\` and \`resync\` fail; use the [metrics](../operations/replication.md#monitor) and \`dht replication verify BUCKET\`.
+\`mc replicate status\` and \`resync\` fail; use the [metrics](../operations/replication.md#monitor)
+and \`dht replication verify BUCKET\`.
 \`mc replicate rm --all\` reports the successful status 204 as an error.
 
 The following commands fail with status 501, and print this advice:
