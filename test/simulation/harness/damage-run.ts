@@ -29,7 +29,12 @@ import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { ByteRange } from '../../../src/common/domain/object-operation.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { PARTITION_KEY_END, ROW_PREFIX } from '../../../src/common/domain/partition.ts';
-import type { RegisterChange, Registers, StageOutcome } from '../../../src/common/domain/register-update.ts';
+import type {
+  RegisterChange,
+  Registers,
+  StagedBody,
+  StageOutcome,
+} from '../../../src/common/domain/register-update.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
@@ -128,6 +133,8 @@ class DamageRun {
   readonly #nodeIds = new Map<SimNode, string>();
   /** The nodes that were salvaged with a loss, since the last repair. */
   readonly #lossyNodes = new Set<string>();
+  /** The bodies of the racing writes that were not applied. */
+  readonly #rejectedBodies: { readonly registers: Registers; readonly body: StagedBody }[] = [];
   #layout: Layout | null = null;
   #isPredictable = true;
   /** Whether the last wait for quiescence included the rejoin of a node under a new ID. */
@@ -175,6 +182,7 @@ class DamageRun {
     if (this.#cluster.nodes().length >= 3 && !this.#sim.hasFailed())
       await this.#changeMembers(() => this.#replaceDisk());
     if (this.#cluster.nodes().length > n && !this.#sim.hasFailed()) await this.#changeMembers(() => this.#leave());
+    this.#discardRejectedBodies();
     const listGarbage = (): readonly string[] => findGarbage(this.#cluster.nodes());
     if (!(await this.#sim.waitUntil(() => this.#sim.hasFailed() || listGarbage().length === 0, TIMEOUT_MS, 500)))
       this.#sim.fail(`garbage remains: ${listGarbage().join(', ')}`);
@@ -390,9 +398,17 @@ class DamageRun {
     for (const { service } of this.#cluster.programs()) {
       const registers = (service as DhtNode).objects;
       void registers.stage(name, Buffer.alloc(2 * this.#chunkBytes, this.#random.hex(8))).then(async (staged) => {
-        if (staged.kind === 'staged') await registers.update({ name, opId: null, body: staged.body, change: put });
+        if (staged.kind !== 'staged') return;
+        const outcome = await registers.update({ name, opId: null, body: staged.body, change: put });
+        if (outcome.kind === 'not-applied') this.#rejectedBodies.push({ registers, body: staged.body });
       });
     }
+  }
+
+  /** A coordinator holds such a body for a retry, until it is discarded, is idle for 10 minutes, or the node stops. */
+  #discardRejectedBodies(): void {
+    const running = new Set<Registers>(this.#cluster.programs().map(({ service }) => (service as DhtNode).objects));
+    for (const { registers, body } of this.#rejectedBodies) if (running.has(registers)) registers.discardBody(body);
   }
 
   #replaceDisk(): void {

@@ -3,6 +3,7 @@
  * this file must make one of these seeds fail.
  */
 import { expect, test } from '@jest/globals';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
 import { runDamageSimulation } from '../harness/damage-run.ts';
 import { selectCode } from '../harness/sim-tuning.ts';
 
@@ -31,3 +32,9 @@ test.each([
   },
   120_000,
 );
+
+if (IS_LONG_RUN)
+  test('no garbage remains of racing writes that full disks reject after their upload', async () => {
+    const seed = 10_001_027;
+    expect((await runDamageSimulation(seed, selectCode('random', seed))).violation).toBeNull();
+  }, 600_000);

@@ -36,6 +36,7 @@ interface Conditions {
 function createSweeper(getReply: (member: number) => Reply, conditions: Conditions = {}) {
   const clock = createTestClock();
   const layout = buildLayout(MEMBERS, [node(1)], [RANGE], conditions.layout);
+  const holds = new BodyHolds(clock);
   const dropped: unknown[] = [];
   const call = ({ nodeId }: PeerTarget, { kind }: { readonly kind: string }): Promise<unknown> => {
     if (kind === 'chunk-fetch') return Promise.resolve({ kind: 'reply', reply: conditions.probe?.(Number(nodeId)) });
@@ -64,7 +65,7 @@ function createSweeper(getReply: (member: number) => Reply, conditions: Conditio
         ...conditions.store,
       },
       rules: ALL_RULES,
-      holds: new BodyHolds(clock),
+      holds,
       caller: { call } as PeerCaller,
       views: {
         current: () => ({
@@ -90,7 +91,7 @@ function createSweeper(getReply: (member: number) => Reply, conditions: Conditio
     }
     return dropped.length > 0;
   };
-  return { sweeper, runPasses };
+  return { sweeper, runPasses, holds, clock };
 }
 
 describe('BodySweeper', () => {
@@ -128,6 +129,25 @@ describe('BodySweeper', () => {
     expect(await runPasses(4)).toBe(false);
     await expect(sweeper.handle({ kind: 'claims', epoch: 1, body: [BODY] })).rejects.toThrow('not settled');
   });
+
+  test.each([
+    [9, 1],
+    [10, 0],
+  ])(
+    'after %i idle minutes, reports %i claims on a body that was neither committed nor discarded',
+    async (minutes, count) => {
+      const { sweeper, runPasses, holds, clock } = createSweeper(() => 'none');
+      await holds.holdDuring(
+        'name',
+        BODY,
+        () => Promise.resolve(),
+        () => false,
+      );
+      clock.advance(minutes * 60_000);
+      await runPasses(1);
+      expect(await sweeper.handle({ kind: 'claims', epoch: 1, body: [BODY] })).toHaveProperty('body.length', count);
+    },
+  );
 
   test('reports no claims for another epoch', async () => {
     const { sweeper } = createSweeper(() => 'none');
