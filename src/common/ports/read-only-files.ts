@@ -1,0 +1,38 @@
+/**
+ * Reads directory trees that another program wrote, and that may be damaged or hostile. Nothing below a root is reached
+ * through a symbolic link, and only regular files are opened.
+ *
+ * A `root` is an ordinary path. A `path` is relative to it, and like an entry's name is a byte string (one character
+ * per byte, "latin1"), because file names need not be UTF-8. The empty path is the root.
+ *
+ * Each method returns null if the path does not exist, and throws `UnreadableFileError` if the fault lies with the file
+ * or its drive. Other errors, such as a lack of file descriptors, say nothing about the file.
+ */
+export interface ReadOnlyFiles {
+  list(root: string, path: string): Promise<ReadonlyMap<string, FileKind> | null>;
+  stat(root: string, path: string): Promise<FileStatus | null>;
+  open(root: string, path: string): Promise<ReadOnlyFile | null>;
+}
+
+/** "other" is a symbolic link, FIFO, socket or device. */
+export type FileKind = 'file' | 'directory' | 'other';
+
+export interface FileStatus {
+  readonly kind: FileKind;
+  readonly size: number;
+  readonly allocatedBytes: number;
+  /** Changes if the file is modified or replaced, but not with its owner or mode, or when it is mounted elsewhere. */
+  readonly stamp: string;
+}
+
+export interface ReadOnlyFile {
+  readonly status: FileStatus;
+  /** Returns fewer bytes only at the end of the file. */
+  read(offset: number, length: number): Promise<Buffer>;
+  close(): Promise<void>;
+}
+
+/** The message is a short reason, such as "EIO", without the path. */
+export class UnreadableFileError extends Error {
+  override readonly name = 'UnreadableFileError';
+}
