@@ -59,11 +59,13 @@ export const MUTANTS: readonly Mutant[] = [
     ['a policy exposes an incomplete history', 'isIncomplete || !hasPublicAccessBlock', '!hasPublicAccessBlock'],
     ['a policy precedes Block Public Access', 'isIncomplete || !hasPublicAccessBlock', 'isIncomplete'],
   ]),
+  ...createMutants('src/cli/commands/import/s3-source.ts', TESTS, [
+    ['any 404 counts as a deletion', " && error.code === 'NoSuchVersion'", ''],
+    ['a listed version is deleted', 'await isListed(server, listed)', 'false'],
+  ]),
   ...createMutants('src/cli/commands/import/key-import.ts', TESTS, [
     ['an interrupted copy is never read back', '!isCheckedOnWrite(object)', 'false'],
     ['deletions need no flag', 'run.options.delete !== true', 'false'],
-    ['any 404 counts as a deletion', " && error.code === 'NoSuchVersion'", ''],
-    ['a listed version is deleted', 'await isListed(run, listed)', 'false'],
     ['a failed verification deletes an earlier copy', '!this.#hasWritten || !(await', '!(await'],
     ['a gap does not stop the key', 'if (isBlocked) throw', 'if (false) throw'],
   ]),

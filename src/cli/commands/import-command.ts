@@ -1,25 +1,34 @@
 /** `dht import`: copies buckets with their history from another S3 server. See docs/internals/import.md. */
 import type { Command } from 'commander';
 import type { IndexCapacityJson } from '../../common/domain/api-types.ts';
+import { MAX_IAM_EXPORT_BYTES } from '../../common/domain/limits.ts';
 import { GetIndexCapacity } from '../../common/operations/configuration.ts';
+import { ImportIam } from '../../common/operations/identities.ts';
 import { encodeRequest } from '../../common/operations/operation.ts';
 import type { CommandContext } from './command-context.ts';
 import {
   parseBaseUrl,
   resolveCustomerKeys,
+  resolveGatewayCredentials,
   resolveGatewayToken,
   resolveGatewayUrls,
   resolveSourceKey,
 } from './connection-settings.ts';
-import { createUsageError } from './exit-code.ts';
+import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
 import { importBuckets } from './import/bucket-import.ts';
-import { Endpoint } from './import/endpoint.ts';
-import { importIam, reportBucketDenials } from './import/iam-import.ts';
-import { ImportReport } from './import/report.ts';
-import type { ImportOptions, ImportRun } from './import/run.ts';
+import { describeCredential, Endpoint } from './import/endpoint.ts';
+import { importIam, reportBucketDenials, type IamExport } from './import/iam-import.ts';
+import { ReportPrinter } from './import/report-printer.ts';
+import type { ImportReport } from './import/report.ts';
+import { createRun, type ImportOptions, type ImportRun } from './import/run.ts';
+import { S3Source } from './import/s3-source.ts';
+import { NodeClient } from './node-client.ts';
+import { HttpStatusError } from './node-response.ts';
 import { collectValues, createIntegerParser, parseNonEmpty } from './option-parsers.ts';
+import { readWithRetries } from './retries.ts';
 
 interface ImportFlags extends ImportOptions {
+  readonly inspect: boolean;
   readonly from?: string;
   readonly fromKeyFile?: string;
   readonly fromRegion: string;
@@ -55,18 +64,35 @@ export function registerImportCommand(program: Command, context: CommandContext)
 async function runImport(context: CommandContext, flags: ImportFlags): Promise<void> {
   const { iam, iamRootUser, dryRun = false } = flags;
   if (iam === undefined && iamRootUser !== undefined) throw createUsageError('--iam-root-user requires --iam');
-  const report = new ImportReport(context, dryRun);
+  const printer = new ReportPrinter(context, dryRun);
+  const { report } = printer;
   const isIamOnly = iam !== undefined && flags.from === undefined && flags.bucket === undefined;
   const run = isIamOnly ? null : await prepareRun(context, flags, report);
   const sourceRootUser = iamRootUser ?? run?.sourceKeyId;
-  await report.track(async () => {
+  await printer.track(async () => {
+    const users = iam === undefined ? null : await readIamExport(context, iam);
     // Users come first, because bucket policies can name them.
-    if (iam !== undefined) await importIam(context, iam, { dryRun, sourceRootUser }, report);
+    if (users !== null) await importIam(users, { dryRun, sourceRootUser }, report);
     if (run === null) return;
     await importBuckets(run);
-    if (dryRun) report.compareIndexCapacity(await readIndexCapacity(run));
-    if (iam !== undefined) await reportBucketDenials(context, iam, { sourceRootUser, policies: run.denials }, report);
+    if (dryRun) printer.compareIndexCapacity(await readIndexCapacity(run));
+    if (users !== null) await reportBucketDenials(users, { sourceRootUser, policies: run.denials }, report);
   });
+}
+
+async function readIamExport(context: CommandContext, path: string): Promise<IamExport> {
+  const { files, clock } = context.deps;
+  const zip = await files.read(path, MAX_IAM_EXPORT_BYTES).catch((error: unknown) => {
+    throw new CommandFailure(EXIT.USAGE, `cannot read ${path}: ${getErrorMessage(error)}`);
+  });
+  const client = new NodeClient(context);
+  const nameKey = async (error: unknown): Promise<never> => {
+    if (!(error instanceof HttpStatusError) || ![401, 403].includes(error.response.status)) throw error;
+    const credentials = await resolveGatewayCredentials(context);
+    const key = describeCredential(credentials && { bearer: credentials.token });
+    throw new CommandFailure(error.exitCode, `destination: ${key}: ${error.message}`, error.code);
+  };
+  return { zip, send: (body) => readWithRetries(clock, () => client.call(ImportIam, { body })).catch(nameKey) };
 }
 
 /** Returns null if the destination cannot tell, as with release 0.4.0. That does not fail a dry run. */
@@ -91,17 +117,10 @@ async function prepareRun(
   const key = await resolveSourceKey(context, flags.fromKeyFile);
   // A signature could not cover streamed bodies, or metadata that is not UTF-8.
   const bearer = await resolveGatewayToken(context);
-  return {
-    clock: context.deps.clock,
-    source: new Endpoint(context.deps, 'source', [from], { key, region: flags.fromRegion }),
-    target: new Endpoint(context.deps, 'destination', gateways, bearer === null ? null : { bearer }),
-    customerKeys: await resolveCustomerKeys(context, flags.sseCKeyFile),
-    sourceKeyId: key.id,
-    kmsKeys: new Set(),
-    newBuckets: new Set(),
-    unverifiedBuckets: new Set(),
-    denials: new Map(),
-    options: flags,
-    report,
-  };
+  const { clock } = context.deps;
+  const endpoint = new Endpoint(context.deps, 'source', [from], { key, region: flags.fromRegion });
+  const customerKeys = await resolveCustomerKeys(context, flags.sseCKeyFile);
+  const source = new S3Source({ clock, endpoint, report, customerKeys, inspect: flags.inspect });
+  const target = new Endpoint(context.deps, 'destination', gateways, bearer === null ? null : { bearer });
+  return { ...createRun({ clock, source, target, options: flags, report }), sourceKeyId: key.id };
 }

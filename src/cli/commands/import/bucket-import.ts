@@ -1,6 +1,6 @@
 /** Creates the buckets, imports the keys of one bucket after another, and then applies the remaining settings. */
 import { listBuckets, listUploads } from '../../../common/s3-client/listing.ts';
-import { ignoreStatus, isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
+import { ignoreStatus, isResponse } from '../../../common/s3-client/s3-error.ts';
 import { findElements, parseXml } from '../../../common/s3-client/xml-response.ts';
 import { CommandFailure, EXIT } from '../exit-code.ts';
 import {
@@ -11,11 +11,10 @@ import {
   readSetting,
   reportUnportableSettings,
 } from './bucket-settings.ts';
-import { HiddenKeyFinder } from './hidden-keys.ts';
 import { importKey, reconcileDeletion, toSubject } from './key-import.ts';
-import { listHistories, listVersions } from './listing.ts';
+import { listVersions } from './listing.ts';
 import { attempt, ImportError, isReportable, isTransient, retry, type ImportRun } from './run.ts';
-import type { SourceBucket } from './source-object.ts';
+import type { SourceBucket } from './source.ts';
 import { abortUpload } from './transfer.ts';
 
 /** Applied after the objects. Default encryption would encrypt versions that are not encrypted in the source. */
@@ -23,25 +22,45 @@ const LATE_SETTINGS = ['tagging', 'cors', 'encryption', 'ownershipControls'];
 /** Bounds the memory for the keys that an interrupted run may have left unverified. */
 const MAX_UNVERIFIED_KEYS = 10_000;
 
-/** Settings are copied for many buckets at once, because a cluster takes seconds to confirm each. */
 export async function importBuckets(run: ImportRun): Promise<void> {
-  const { report } = run;
+  const buckets = await prepareBuckets(run);
+  await finishBuckets(run, buckets, await importAllObjects(run, buckets));
+}
+
+/**
+ * The first phase: creates the buckets. Returns those that are ready for their objects, sorted by name. Settings are
+ * copied for many buckets at once, because a cluster takes seconds to confirm each.
+ */
+export async function prepareBuckets(run: ImportRun): Promise<readonly SourceBucket[]> {
   const prepared: SourceBucket[] = [];
-  report.position = 'bucket settings';
+  run.report.position = 'bucket settings';
   const names = await findBuckets(run);
   if (run.options.bucket === undefined) await warnOfOtherBuckets(run, names);
-  const isMinio = await hasMinioRoutes(run);
   await forEach(run, names.values(), (bucket) =>
-    attempt(run, { bucket }, async () => void prepared.push(await prepareBucket(run, bucket, isMinio))),
+    attempt(run, { bucket }, async () => void prepared.push(await prepareBucket(run, bucket))),
   );
-  report.totals.buckets = prepared.length;
+  run.report.totals.buckets = prepared.length;
+  return prepared.toSorted((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+/** The second phase. Returns the names of the buckets that are now complete. */
+export async function importAllObjects(run: ImportRun, buckets: readonly SourceBucket[]): Promise<ReadonlySet<string>> {
   const complete = new Set<string>();
-  for (const bucket of prepared.toSorted((a, b) => (a.name < b.name ? -1 : 1)))
+  for (const bucket of buckets)
     await attempt(run, { bucket: bucket.name }, async () => {
       if (await importObjects(run, bucket)) complete.add(bucket.name);
     });
-  report.position = 'bucket settings';
-  await forEach(run, prepared.values(), (bucket) => finishBucket(run, bucket, !complete.has(bucket.name)));
+  return complete;
+}
+
+/** The last phase: applies the remaining settings. Only `complete` buckets get their policy, quota and lifecycle. */
+export async function finishBuckets(
+  run: ImportRun,
+  buckets: readonly SourceBucket[],
+  complete: ReadonlySet<string>,
+): Promise<void> {
+  run.report.position = 'bucket settings';
+  await forEach(run, buckets.values(), (bucket) => finishBucket(run, bucket, !complete.has(bucket.name)));
 }
 
 /** Also checks both credentials, so that a wrong URL or key fails at once and changes nothing. */
@@ -53,7 +72,7 @@ async function findBuckets({ source, target, options }: ImportRun): Promise<read
       if (!isResponse(error, 400, 404, 409, 501)) throw error;
     });
     if (options.bucket !== undefined) return [...new Set(options.bucket)];
-    return await listBuckets(source);
+    return await source.listBuckets();
   } catch (error) {
     if (!isReportable(error)) throw error;
     throw new CommandFailure(isTransient(error) ? EXIT.UNAVAILABLE : EXIT.ERROR, error.message);
@@ -70,35 +89,24 @@ async function warnOfOtherBuckets(run: ImportRun, sourceBuckets: readonly string
   });
 }
 
-async function hasMinioRoutes(run: ImportRun): Promise<boolean> {
-  try {
-    await retry(run, () => run.source.send('GET', { path: 'minio/health/live' }));
-    return true;
-  } catch (error) {
-    if (isReportable(error)) return false;
-    throw error;
-  }
-}
-
 /** Returns whether dht now has all versions of the source, and none that the source has deleted. */
 async function importObjects(run: ImportRun, bucket: SourceBucket): Promise<boolean> {
   const { report, options } = run;
   const { name } = bucket;
   const failedBefore = report.blockingProblemCount;
-  const hiddenKeys = new HiddenKeyFinder(run, bucket);
   let presentCount = 0;
   let greatestKey = '';
   const isNewBucket = run.newBuckets.has(name);
   const unverifiedKeys = isNewBucket ? new Set<string>() : await findUnverifiedKeys(run, name);
-  await forEach(run, listHistories(run, name), async (history) => {
+  await forEach(run, bucket.listHistories(), async (history) => {
     report.position = `${name}/${history.key}`;
     // A key that is listed twice must not count twice, or it would conceal a deleted one.
     const isNew = history.key > greatestKey;
     if (isNew) greatestKey = history.key;
-    await hiddenKeys.reportKeysBelow(history.key);
+    await history.reportHiddenKeys?.();
     const count = await importKey(
       run,
-      bucket,
+      name,
       history,
       options.verifyData === true || (unverifiedKeys?.has(history.key) ?? true),
     );
@@ -107,36 +115,28 @@ async function importObjects(run: ImportRun, bucket: SourceBucket): Promise<bool
   report.position = name;
   // Without its open upload, the next run would take an unverified copy for a good one.
   if (options.dryRun !== true && !run.unverifiedBuckets.has(name)) await abortLeftoverUploads(run, name);
-  if (!isNewBucket) await reconcileDeletions(run, bucket, presentCount);
+  if (!isNewBucket && options.ignoresDeletions !== true) await reconcileDeletions(run, bucket, presentCount);
   return report.blockingProblemCount === failedBefore;
 }
 
 async function finishBucket(run: ImportRun, bucket: SourceBucket, isIncomplete: boolean): Promise<void> {
-  const { name, isMinio } = bucket;
   for (const setting of LATE_SETTINGS) await copySetting(run, bucket, setting);
   const hasPublicAccessBlock = await copySetting(run, bucket, 'publicAccessBlock');
   // With versions or delete markers missing, a policy would expose an old version as the current one, lifecycle rules
   // would treat it as such, and a quota could reject the missing ones.
   await copySetting(run, bucket, 'policy', isIncomplete || !hasPublicAccessBlock);
-  if (isMinio) await copyQuota(run, name, isIncomplete);
+  await copyQuota(run, bucket, isIncomplete);
   if (run.options.lifecycle) await copySetting(run, bucket, 'lifecycle', isIncomplete);
-  await reportUnportableSettings(run, name);
+  await reportUnportableSettings(run, bucket);
 }
 
 /** Creates the bucket with the settings that its versions need. Imported versions get no default retention. */
-async function prepareBucket(run: ImportRun, name: string, isMinioServer: boolean): Promise<SourceBucket> {
+async function prepareBucket(run: ImportRun, name: string): Promise<SourceBucket> {
   const { source, target, options, report } = run;
   if (!/^[\w.-]+$/.test(name)) throw new ImportError('invalid bucket name');
-  const { headers } = await retry(run, () => source.send('GET', { path: name, query: { 'max-keys': '1' } }));
-  // A proxy may block MinIO's own routes, or replace this header.
-  const isMinio = isMinioServer || headers.get('server') === 'MinIO';
-  const hasMinioAccessRules = isMinio && !(await retry(run, () => supportsPublicAccessBlock(run, name)));
-  const versioning = await readSetting(run, source, name, 'versioning');
-  // Otherwise the listing would fall back to the current versions alone.
-  if (versioning !== null && hasValue(versioning, 'Status', 'Enabled'))
-    await retry(run, () => source.send('GET', { path: name, query: { versions: '', 'max-keys': '1' } }));
-  const lock = await readSetting(run, source, name, 'object-lock');
-  const ignoresSubresources = await retry(run, () => isListingReturned(run, name, ['tagging', 'acl']));
+  const bucket = await source.openBucket(name);
+  const versioning = await readSetting(bucket, 'versioning');
+  const lock = await readSetting(bucket, 'object-lock');
   if (!(await retry(run, () => hasBucket(run, name)))) {
     run.newBuckets.add(name);
     report.preview('create', { bucket: name });
@@ -145,14 +145,7 @@ async function prepareBucket(run: ImportRun, name: string, isMinioServer: boolea
   if (versioning !== null) await copyVersioning(run, name, versioning);
   if (lock !== null)
     await attempt(run, { bucket: name, setting: 'object-lock' }, () => applySetting(run, name, 'object-lock', lock));
-  return {
-    name,
-    isVersioned: versioning !== null,
-    hasObjectLock: lock !== null,
-    isMinio,
-    hasMinioAccessRules,
-    ignoresSubresources,
-  };
+  return bucket;
 }
 
 async function copyVersioning(run: ImportRun, bucket: string, document: Buffer): Promise<void> {
@@ -163,29 +156,6 @@ async function copyVersioning(run: ImportRun, bucket: string, document: Buffer):
   const hasExclusions = findElements(parseXml(document), 'ExcludedPrefixes').length > 0;
   if (hasExclusions || hasValue(document, 'ExcludeFolders', 'true') || hasValue(document, 'MfaDelete', 'Enabled'))
     run.report.addProblem(subject, 'dht supports neither excluded prefixes and folders nor MFA delete');
-}
-
-/** Tells dht from MinIO. */
-async function supportsPublicAccessBlock({ source }: ImportRun, name: string): Promise<boolean> {
-  try {
-    const { body } = await source.send('GET', { path: name, query: { publicAccessBlock: '' } });
-    return parseXml(body)?.name === 'PublicAccessBlockConfiguration';
-  } catch (error) {
-    if (!(error instanceof S3Error) || isTransient(error)) throw error;
-    return error.code === 'NoSuchPublicAccessBlockConfiguration';
-  }
-}
-
-/** Returns whether the source responds to each of these subresources with the bucket's objects, as rclone does. */
-async function isListingReturned({ source }: ImportRun, name: string, subresources: string[]): Promise<boolean> {
-  try {
-    for (const subresource of subresources)
-      await source.sendForXml('ListBucketResult', 'GET', { path: name, query: { [subresource]: '' } });
-    return true;
-  } catch (error) {
-    if (!(error instanceof S3Error) || isTransient(error)) throw error;
-    return false;
-  }
 }
 
 async function hasBucket({ target }: ImportRun, name: string): Promise<boolean> {
@@ -212,11 +182,11 @@ async function abortLeftoverUploads(run: ImportRun, bucket: string): Promise<voi
 async function reconcileDeletions(run: ImportRun, bucket: SourceBucket, presentCount: number): Promise<void> {
   if (run.options.dryRun !== true) {
     let storedCount = 0;
-    const stored = listVersions(run, run.target, bucket.name);
+    const stored = listVersions({ ...run, endpoint: run.target }, bucket.name);
     while (storedCount <= presentCount && (await stored.next()).done !== true) storedCount++;
     if (storedCount === presentCount) return;
   }
-  await forEach(run, holdBackLast(listVersions(run, run.target, bucket.name)), async (listed) => {
+  await forEach(run, holdBackLast(listVersions({ ...run, endpoint: run.target }, bucket.name)), async (listed) => {
     await attempt(run, toSubject(listed), () => reconcileDeletion(run, bucket, listed));
   });
 }

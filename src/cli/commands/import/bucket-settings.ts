@@ -12,9 +12,9 @@ import {
 } from '../../../common/s3-client/xml-response.ts';
 import { RESOURCE_ACTIONS, toVersionedAction } from '../../../iam/access/actions.ts';
 import { addImpliedActions, createActionMatcher } from '../../../iam/access/implied-actions.ts';
-import type { Endpoint } from './endpoint.ts';
-import { attempt, ensureKmsKey, ImportError, retry, type ImportRun } from './run.ts';
-import type { SourceBucket } from './source-object.ts';
+import type { Server } from './listing.ts';
+import { attempt, DifferenceError, ensureKmsKey, ImportError, retry, type ImportRun } from './run.ts';
+import type { SourceBucket } from './source.ts';
 
 /** These are only reported, because they name resources of the source or have no equivalent. */
 const UNPORTABLE_SETTINGS = {
@@ -39,26 +39,30 @@ const EMPTY_CONDITION_KEY =
 const PRESENCE_OPERATOR = /^(?:Null|ForAllValues:|ForAnyValue:\w+Not)/;
 
 const conditionsSchema = z.record(z.string(), z.record(z.string(), z.unknown())).catch({});
-const minioQuotaSchema = z.object({ quota: z.number().default(0), size: z.number().default(0) });
 const policySchema = z.looseObject({
   Statement: z.preprocess((value) => [value].flat(), z.array(z.looseObject({ Effect: z.string() }))),
 });
 const quotaSchema = z.object({ bytes: z.number().nullable() });
 
 /** Returns the document of a bucket subresource, or null if it is not set. */
-export async function readSetting(
-  run: ImportRun,
-  endpoint: Endpoint,
-  bucket: string,
-  name: string,
-): Promise<Buffer | null> {
+export async function fetchSetting(server: Server, bucket: string, name: string): Promise<Buffer | null> {
   try {
-    const { body } = await retry(run, () => endpoint.send('GET', { path: bucket, query: { [name]: '' } }));
+    const { body } = await retry(server, () => server.endpoint.send('GET', { path: bucket, query: { [name]: '' } }));
     return describe(name, body) === '' ? null : body;
   } catch (error) {
     if (isResponse(error, 404, 501)) return null;
     throw error;
   }
+}
+
+function readTargetSetting(run: ImportRun, bucket: string, name: string): Promise<Buffer | null> {
+  return fetchSetting({ ...run, endpoint: run.target }, bucket, name);
+}
+
+/** Returns the source's document, or null if it is absent or empty. */
+export async function readSetting(bucket: SourceBucket, name: string): Promise<Buffer | null> {
+  const document = await bucket.readSetting(name);
+  return document === null || describe(name, document) === '' ? null : document;
 }
 
 /** Returns whether the XML document has such an element at any depth. */
@@ -68,7 +72,7 @@ export function hasValue(document: Buffer, name: string, value: string): boolean
 
 /** @param document - The source's setting. */
 export async function applySetting(run: ImportRun, bucket: string, name: string, document: Buffer): Promise<void> {
-  const existing = await readSetting(run, run.target, bucket, name);
+  const existing = await readTargetSetting(run, bucket, name);
   if (existing !== null && describe(name, existing) === describe(name, document)) {
     // A dry run cannot know the defaults of a new bucket, and counts them too.
     if (run.newBuckets.has(bucket)) run.report.totals.settings++;
@@ -78,7 +82,10 @@ export async function applySetting(run: ImportRun, bucket: string, name: string,
     throw new ImportError('dht has a different setting, which is kept');
   await change(run, bucket, name, async () => {
     const body = name === 'encryption' ? await translateKmsKey(run, document) : document;
-    await run.target.send('PUT', { path: bucket, query: { [name]: '' }, body });
+    await run.target.send('PUT', { path: bucket, query: { [name]: '' }, body }).catch((error: unknown) => {
+      const hasTransition = name === 'lifecycle' && /<(?:NoncurrentVersion)?Transition>/.test(body.toString());
+      throw hasTransition && isResponse(error, 400, 501) ? new DifferenceError(error.message) : error;
+    });
   });
 }
 
@@ -101,11 +108,11 @@ export function copySetting(run: ImportRun, source: SourceBucket, name: string, 
   return attempt(run, { bucket, setting: name }, async () => {
     const document = await readSourceSetting(run, source, name);
     if (document === null) {
-      if (RISKY_SETTINGS.includes(name) && (await readSetting(run, run.target, bucket, name)) !== null)
+      if (RISKY_SETTINGS.includes(name) && (await readTargetSetting(run, bucket, name)) !== null)
         throw new ImportError('the source has none, but dht has one, which is kept');
       return;
     }
-    const existing = isDeferred ? await readSetting(run, run.target, bucket, name) : null;
+    const existing = isDeferred ? await readTargetSetting(run, bucket, name) : null;
     if (!isDeferred || (existing !== null && !isInterim(name, existing, document)))
       return await applySetting(run, bucket, name, document);
     const denials = name === 'policy' ? pickDenials(document) : null;
@@ -116,11 +123,11 @@ export function copySetting(run: ImportRun, source: SourceBucket, name: string, 
 
 /** Returns the document that allows no more in dht than the source does, or null if none is needed. */
 async function readSourceSetting(run: ImportRun, bucket: SourceBucket, name: string): Promise<Buffer | null> {
-  const document = await readSetting(run, run.source, bucket.name, name);
+  const document = await readSetting(bucket, name);
   if (!bucket.hasMinioAccessRules) return document;
   if (name === 'policy' && document !== null) return translateMinioPolicy(run, bucket, document);
   if (name !== 'publicAccessBlock' || document !== null) return document;
-  const existing = await readSetting(run, run.target, bucket.name, name);
+  const existing = await readTargetSetting(run, bucket.name, name);
   const hasOther = existing !== null && describe(name, existing) !== describe(name, IGNORE_PUBLIC_ACLS);
   return hasOther ? null : IGNORE_PUBLIC_ACLS;
 }
@@ -139,9 +146,10 @@ function translateMinioPolicy(
         !USER_CONDITION_KEY.test(JSON.stringify(statement))),
   );
   if (statements.length < policy.Statement.length)
-    run.report.addOmission(
+    run.report.addProblem(
       { bucket, setting: 'policy' },
       'its Allow statements for users are dropped, because MinIO applies a bucket policy only to anonymous clients',
+      'difference',
     );
   if (statements.length === 0) return null;
   if (statements.some((statement) => testsEmptyValue(statement['Condition'])))
@@ -198,10 +206,10 @@ function pickDenials(document: Buffer): Buffer | null {
   return statements.length === 0 ? null : Buffer.from(JSON.stringify({ ...policy, Statement: statements }));
 }
 
-/** Copies MinIO's hard quota. Other servers have no such API. */
-export async function copyQuota(run: ImportRun, bucket: string, isDeferred: boolean): Promise<void> {
+export async function copyQuota(run: ImportRun, source: SourceBucket, isDeferred: boolean): Promise<void> {
+  const bucket = source.name;
   await attempt(run, { bucket, setting: 'quota' }, async () => {
-    const bytes = await retry(run, () => readMinioQuota(run, bucket));
+    const bytes = await source.readQuota();
     if (bytes === 0) return;
     const path = `v1/buckets/${bucket}/quota`;
     const response = await retry(run, () => run.target.send('GET', { path })).catch(ignoreStatus(404));
@@ -216,19 +224,18 @@ export async function copyQuota(run: ImportRun, bucket: string, isDeferred: bool
   });
 }
 
-export async function reportUnportableSettings(run: ImportRun, bucket: string): Promise<void> {
+export async function reportUnportableSettings(run: ImportRun, source: SourceBucket): Promise<void> {
+  const bucket = source.name;
   for (const [setting, advice] of Object.entries(UNPORTABLE_SETTINGS))
     await attempt(run, { bucket, setting }, async () => {
-      if ((await readSetting(run, run.source, bucket, setting)) === null) return;
-      if ((await readSetting(run, run.target, bucket, setting)) === null) throw new ImportError(advice);
+      if ((await readSetting(source, setting)) === null) return;
+      if ((await readTargetSetting(run, bucket, setting)) === null) throw new DifferenceError(advice);
     });
   await attempt(run, { bucket, setting: 'acl' }, async () => {
-    const countGrants = async (endpoint: Endpoint): Promise<number> => {
-      const acl = await readSetting(run, endpoint, bucket, 'acl');
-      return findElements(acl && parseXml(acl), 'Grant').length;
-    };
-    if ((await countGrants(run.source)) > Math.max(await countGrants(run.target), 1))
-      throw new ImportError('it grants access to other accounts; use a bucket policy instead');
+    const countGrants = (acl: Buffer | null): number => findElements(acl && parseXml(acl), 'Grant').length;
+    const count = countGrants(await readSetting(source, 'acl'));
+    if (count > Math.max(countGrants(await readTargetSetting(run, bucket, 'acl')), 1))
+      throw new DifferenceError('it grants access to other accounts; use a bucket policy instead');
   });
 }
 
@@ -238,22 +245,11 @@ async function change(run: ImportRun, bucket: string, setting: string, write: ()
   run.report.totals.settings++;
 }
 
-/** Returns the limit in bytes, or 0 if there is none. */
-async function readMinioQuota({ source }: ImportRun, bucket: string): Promise<number> {
-  const message = { path: 'minio/admin/v3/get-bucket-quota', query: { bucket } };
-  const response = await source.send('GET', message).catch((error: unknown) => {
-    if (isResponse(error, 403)) throw new ImportError('the source refuses to read it; allow admin:GetBucketQuota');
-    return ignoreStatus(404, 501)(error);
-  });
-  const limits = response && parseJson(minioQuotaSchema, response.body);
-  return limits === null ? 0 : limits.size || limits.quota;
-}
-
 function createDeferredError(): ImportError {
   return new ImportError('it is applied once all other problems of the bucket are resolved');
 }
 
-function parseJson<T>(schema: z.ZodType<T>, body: Buffer): T | null {
+export function parseJson<T>(schema: z.ZodType<T>, body: Buffer): T | null {
   try {
     return schema.parse(JSON.parse(body.toString()));
   } catch {

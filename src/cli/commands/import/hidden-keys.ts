@@ -4,8 +4,9 @@
  */
 import { createDecipheriv } from 'node:crypto';
 import { isResponse } from '../../../common/s3-client/s3-error.ts';
-import { ImportError, isReportable, retry, type ImportRun } from './run.ts';
-import type { SourceBucket } from './source-object.ts';
+import type { Server } from './listing.ts';
+import type { ImportReport } from './report.ts';
+import { ImportError, isReportable, retry } from './run.ts';
 
 const METADATA_FILE = '/xl.meta';
 /** Every drive that responds adds this file. */
@@ -21,24 +22,28 @@ const TAG_BYTES = 16;
 type Matches = ReadonlyMap<string, readonly string[]>;
 
 export class HiddenKeyFinder {
-  readonly #run: ImportRun;
+  readonly #server: Server;
+  readonly #report: ImportReport;
   readonly #bucket: string;
-  #isEnabled: boolean;
+  #isEnabled = true;
 
-  constructor(run: ImportRun, bucket: SourceBucket) {
-    this.#run = run;
-    this.#bucket = bucket.name;
-    this.#isEnabled = bucket.isMinio && run.options.inspect;
+  constructor(server: Server, report: ImportReport, bucket: string) {
+    this.#server = server;
+    this.#report = report;
+    this.#bucket = bucket;
   }
 
   /** Reports each key that the listed `key` hides, or that they cannot be determined. */
   async reportKeysBelow(key: string): Promise<void> {
     if (!this.#isEnabled || key.endsWith('/')) return;
-    const { report } = this.#run;
     const bucket = this.#bucket;
     try {
       for (const hidden of await this.#findKeysBelow(key))
-        report.addOmission({ bucket, key: hidden }, `MinIO does not list it while the key "${key}" exists`);
+        this.#report.addProblem(
+          { bucket, key: hidden },
+          `MinIO does not list it while the key "${key}" exists`,
+          'omission',
+        );
     } catch (error) {
       if (!isReportable(error)) throw error;
       this.#reportFailure(key, error);
@@ -66,7 +71,7 @@ export class HiddenKeyFinder {
   async #inspect(key: string, pattern: string): Promise<Matches> {
     const file = key.replaceAll(/[*?[\\]/g, '[\\$&]') + pattern;
     const message = { path: 'minio/admin/v3/inspect-data', query: { volume: this.#bucket, file } };
-    const { body } = await retry(this.#run, () => this.#run.source.send('GET', message));
+    const { body } = await retry(this.#server, () => this.#server.endpoint.send('GET', message));
     const files = await listFiles(body).catch(() => {
       throw new ImportError('source: the response is not an inspect-data archive');
     });
@@ -81,9 +86,10 @@ export class HiddenKeyFinder {
     // dht in MinIO mode, and MinIO as a gateway, have no such drives.
     if (isResponse(error, 501)) return;
     const advice = isRejected ? 'allow admin:InspectData' : 'run the command again';
-    this.#run.report.addOmission(
+    this.#report.addProblem(
       { bucket: this.#bucket, ...(!isRejected && { key }) },
       `cannot search for keys that MinIO does not list: ${error.message}; ${advice}, or pass --no-inspect`,
+      'omission',
     );
   }
 }

@@ -1,16 +1,11 @@
 /** `dht import --iam`: sends MinIO's IAM export to a node, which creates the users, keys, groups and policies. */
 import type { IamImportJson } from '../../../common/domain/api-types.ts';
-import { MAX_COMPARED_BUCKET_POLICIES, MAX_IAM_EXPORT_BYTES } from '../../../common/domain/limits.ts';
+import { MAX_COMPARED_BUCKET_POLICIES } from '../../../common/domain/limits.ts';
 import { ImportIam } from '../../../common/operations/identities.ts';
-import type { Input } from '../../../common/operations/operation.ts';
-import type { CommandContext } from '../command-context.ts';
-import { resolveGatewayCredentials } from '../connection-settings.ts';
-import { CommandFailure, EXIT, getErrorMessage } from '../exit-code.ts';
-import { NodeClient } from '../node-client.ts';
-import { HttpStatusError } from '../node-response.ts';
-import { readWithRetries } from '../retries.ts';
-import { describeCredential } from './endpoint.ts';
+import { encodeRequest, type Input } from '../../../common/operations/operation.ts';
+import { parseJson } from './bucket-settings.ts';
 import type { ImportReport } from './report.ts';
+import { ImportError, retry, type ImportRun } from './run.ts';
 
 export interface IamImportOptions {
   readonly dryRun: boolean;
@@ -18,67 +13,78 @@ export interface IamImportOptions {
   readonly sourceRootUser: string | undefined;
 }
 
-type Request = Omit<Input<typeof ImportIam>['body'], 'zip' | 'offset'>;
+type Body = Input<typeof ImportIam>['body'];
+type Request = Omit<Body, 'zip' | 'offset'>;
+type Entry = IamImportJson['entries'][number];
 
-/** @throws CommandFailure */
-export async function importIam(
-  context: CommandContext,
-  path: string,
-  options: IamImportOptions,
-  report: ImportReport,
-): Promise<void> {
+export interface IamExport {
+  /** The file of `mc admin cluster iam export`. */
+  readonly zip: Buffer;
+  /** Calls ImportIam, with retries. */
+  readonly send: (body: Body) => Promise<IamImportJson>;
+}
+
+/** Skipping these entries takes no access to data from a user or key that dht could have. */
+const HARMLESS_SKIP =
+  /^(?:Dropped the unsupported actions (?:(?:admin|kms):[\w*]+(?:, |\.$))+|LDAP, OpenID and STS |.* expired)/;
+const LOST_DENY = /, which has a Deny\.$/;
+
+/** Returns a `send` that uses the destination of a run. It throws S3Error, ImportError or CommandFailure. */
+export function createIamSender(run: Pick<ImportRun, 'clock' | 'target'>): IamExport['send'] {
+  return async (body) => {
+    const path = encodeRequest(ImportIam, { body }).target.slice(1);
+    const message = { path, headers: { 'content-type': 'application/json' }, body: Buffer.from(JSON.stringify(body)) };
+    const page = parseJson(ImportIam.output, (await retry(run, () => run.target.send('POST', message))).body);
+    if (page === null) throw new ImportError('destination: unexpected response to the IAM export');
+    return page;
+  };
+}
+
+export async function importIam(source: IamExport, options: IamImportOptions, report: ImportReport): Promise<void> {
   const totals = { created: 0, unchanged: 0 };
   report.iam = totals;
-  for await (const { kind, name, outcome, problems } of sendExport(context, path, options, report)) {
+  for await (const entry of sendExport(source, options, report)) {
+    const { kind, name, outcome, problems } = entry;
     const subject = { setting: `${kind} ${name}` };
     const isImported = outcome === 'created' || outcome === 'unchanged';
     if (isImported) totals[outcome]++;
     if (outcome === 'created') report.preview('create', subject);
-    if (problems.length > 0) report.addProblem(subject, `${isImported ? 'incomplete: ' : ''}${problems.join(' ')}`);
+    if (problems.length > 0)
+      report.addProblem(
+        subject,
+        `${isImported ? 'incomplete: ' : ''}${problems.join(' ')}`,
+        isDifference(entry) ? 'difference' : 'failure',
+      );
   }
+}
+
+function isDifference({ outcome, problems }: Entry): boolean {
+  if (outcome === 'skipped') return problems.every((problem) => HARMLESS_SKIP.test(problem));
+  return outcome !== 'conflict' && !problems.some((problem) => LOST_DENY.test(problem));
 }
 
 /**
  * Reports the users and service accounts that lose a permission to a bucket policy. Changes nothing.
  *
  * @param policies - By bucket.
- * @throws CommandFailure
  */
 export async function reportBucketDenials(
-  context: CommandContext,
-  path: string,
+  source: IamExport,
   { sourceRootUser, policies }: Pick<IamImportOptions, 'sourceRootUser'> & { policies: ReadonlyMap<string, string> },
   report: ImportReport,
 ): Promise<void> {
   const remaining = [...policies].map(([bucket, policy]) => ({ bucket, policy }));
   while (remaining.length > 0) {
     const bucketPolicies = remaining.splice(0, MAX_COMPARED_BUCKET_POLICIES);
-    await Array.fromAsync(sendExport(context, path, { dryRun: true, sourceRootUser, bucketPolicies }, report));
+    await Array.fromAsync(sendExport(source, { dryRun: true, sourceRootUser, bucketPolicies }, report));
   }
 }
 
 /** Yields the entries of all pages, and reports their losses. */
-async function* sendExport(
-  context: CommandContext,
-  path: string,
-  request: Request,
-  report: ImportReport,
-): AsyncGenerator<IamImportJson['entries'][number]> {
-  const { files, clock } = context.deps;
-  const zip = await files.read(path, MAX_IAM_EXPORT_BYTES).catch((error: unknown) => {
-    throw new CommandFailure(EXIT.USAGE, `cannot read ${path}: ${getErrorMessage(error)}`);
-  });
-  const client = new NodeClient(context);
-  const nameKey = async (error: unknown): Promise<never> => {
-    if (!(error instanceof HttpStatusError) || ![401, 403].includes(error.response.status)) throw error;
-    const credentials = await resolveGatewayCredentials(context);
-    const key = describeCredential(credentials && { bearer: credentials.token });
-    throw new CommandFailure(error.exitCode, `destination: ${key}: ${error.message}`, error.code);
-  };
+async function* sendExport(source: IamExport, request: Request, report: ImportReport): AsyncGenerator<Entry> {
   report.position = 'the IAM export';
   for (let offset: number | null = 0; offset !== null;) {
-    const body: Input<typeof ImportIam>['body'] = { zip: zip.toString('base64'), ...request, offset };
-    const page: IamImportJson = await readWithRetries(clock, () => client.call(ImportIam, { body })).catch(nameKey);
+    const page: IamImportJson = await source.send({ zip: source.zip.toString('base64'), ...request, offset });
     for (const { kind, name, losses } of page.entries)
       if (losses.length > 0) report.warnings.push(`${kind} ${name} loses: ${losses.join('; ')}`);
     yield* page.entries;

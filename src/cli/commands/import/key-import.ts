@@ -7,20 +7,20 @@ import {
 import type { ListedVersion } from '../../../common/s3-client/listing.ts';
 import type { Fields, Message } from '../../../common/s3-client/s3-client.ts';
 import { isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
-import { isListed, readOldestFirst, type History } from './listing.ts';
+import { isEncrypted, pickMetadata, toProtectionHeaders } from './object-headers.ts';
 import { reportUnportableAttributes } from './omissions.ts';
 import type { Subject } from './report.ts';
-import { attempt, ImportError, isReportable, retry, type ImportRun } from './run.ts';
+import { attempt, ImportError, isReportable, retry, UnreadableVersionError, type ImportRun } from './run.ts';
+import type { KeyHistory, SourceBucket, SourceObject, SourceVersion } from './source.ts';
 import {
-  addressVersion,
-  isEncrypted,
-  pickMetadata,
-  readSourceObject,
-  toProtectionHeaders,
-  type SourceBucket,
-  type SourceObject,
-} from './source-object.ts';
-import { abortUpload, copyData, createUpload, digestDownload, hasSameData, isCheckedOnWrite } from './transfer.ts';
+  abortUpload,
+  addressCopy,
+  copyData,
+  createUpload,
+  digestDownload,
+  hasSameData,
+  isCheckedOnWrite,
+} from './transfer.ts';
 
 const SLASH_OMISSION = 'the bucket in dht drops leading slashes; copy the object under a key without one';
 
@@ -31,36 +31,38 @@ const SLASH_OMISSION = 'the bucket in dht drops leading slashes; copy the object
  */
 export async function importKey(
   run: ImportRun,
-  bucket: SourceBucket,
-  history: History,
+  bucket: string,
+  history: KeyHistory,
   verifiesData: boolean,
 ): Promise<number> {
+  const subject = { bucket, key: history.key };
   let presentCount = 0;
   let previousId: string | null = null;
   // Once a newer version is imported, an older one can no longer be, so a gap stops the key.
   let isBlocked = false;
-  await attempt(run, { bucket: bucket.name, key: history.key }, async () => {
-    for await (const listed of readOldestFirst(run, history)) {
-      if (presentCount === 0 && (await retry(run, () => isSlashRejected(run, listed))))
-        return run.report.addOmission({ bucket: bucket.name, key: history.key }, SLASH_OMISSION);
-      const version = new VersionImport(run, bucket, listed, previousId);
-      await attempt(run, toSubject(listed), () => version.run(isBlocked, verifiesData));
-      isBlocked ||= !version.isPresent && !version.isSuperseded;
+  let isComplete = true;
+  const isListed = await attempt(run, subject, async () => {
+    for await (const listed of history.readOldestFirst()) {
+      if (presentCount === 0 && (await retry(run, () => isSlashRejected(run, listed)))) {
+        isComplete = false;
+        return run.report.addProblem(subject, SLASH_OMISSION, 'omission');
+      }
+      const version = new VersionImport(run, listed, previousId);
+      if (!(await attempt(run, toSubject(listed), () => version.run(isBlocked, verifiesData)))) isComplete = false;
+      isBlocked ||= !version.isPresent && !version.isSuperseded && !version.isUnreadable;
       if (!version.isPresent) continue;
       presentCount++;
       previousId = listed.versionId;
     }
   });
+  await run.onKeyDone?.({ bucket, history, isComplete: isListed && isComplete });
   return presentCount;
 }
 
 /** Reports a version that was imported and that the source no longer has or, with `--delete`, deletes it. */
 export async function reconcileDeletion(run: ImportRun, bucket: SourceBucket, listed: ListedVersion): Promise<void> {
   const { version } = await retry(run, () => readState(run, listed));
-  if (version === null || version.origin === 'client' || (await retry(run, () => isInSource(run, bucket, listed))))
-    return;
-  // Some servers return the same error for a delete marker or an unreadable version as for a missing one.
-  if (await isListed(run, listed)) return;
+  if (version === null || version.origin === 'client' || (await bucket.hasVersion(listed))) return;
   if (version.origin === 'edited') throw new ImportError('the source deleted it, but a client has changed it in dht');
   if (run.options.delete !== true) throw new ImportError('the source deleted it; pass --delete to delete it in dht');
   run.report.preview('delete', toSubject(listed));
@@ -77,9 +79,9 @@ class VersionImport {
   isPresent = false;
   /** dht has a newer version of the source, so this one can never be added. */
   isSuperseded = false;
+  isUnreadable = false;
   readonly #run: ImportRun;
-  readonly #bucket: SourceBucket;
-  readonly #listed: ListedVersion;
+  readonly #listed: SourceVersion;
   readonly #previousId: string | null;
   #hasWritten = false;
   /** Of the parts that this run copied. */
@@ -87,23 +89,25 @@ class VersionImport {
   /** An empty upload that stays open until the copy is read back, so that the next run knows if this one is killed. */
   #pendingId: string | null = null;
 
-  constructor(run: ImportRun, bucket: SourceBucket, listed: ListedVersion, previousId: string | null) {
+  constructor(run: ImportRun, listed: SourceVersion, previousId: string | null) {
     this.#run = run;
-    this.#bucket = bucket;
     this.#listed = listed;
     this.#previousId = previousId;
   }
 
   async run(isBlocked: boolean, verifiesData: boolean): Promise<void> {
     const run = this.#run;
-    const { object, isUpdated } = await retry(run, () => this.#synchronize(isBlocked));
+    const { object, isUpdated } = await retry(run, () => this.#synchronize(isBlocked)).catch((error: unknown) => {
+      this.isUnreadable = error instanceof UnreadableVersionError;
+      throw error;
+    });
     if (object !== null && !(this.#hasWritten && run.options.dryRun === true))
       await this.#verify(object, verifiesData).catch((error: unknown) => {
         if (this.isPresent) run.unverifiedBuckets.add(object.bucket);
         throw error;
       });
-    if (object !== null && this.#pendingId !== null) await abortUpload(run, object.request.path, this.#pendingId);
-    if (object !== null) await reportUnportableAttributes(run, this.#bucket, toSubject(object), object);
+    if (object !== null && this.#pendingId !== null) await abortUpload(run, addressCopy(object).path, this.#pendingId);
+    if (object !== null) await reportUnportableAttributes(run, toSubject(object), object);
     run.report.totals[this.#hasWritten ? 'copied' : isUpdated ? 'updated' : 'unchanged']++;
   }
 
@@ -113,7 +117,7 @@ class VersionImport {
     const { version } = state;
     // Even if the source cannot be read below, newer versions may follow this one.
     this.isPresent = version !== null && version.origin !== 'client' && version.modifiedMs === listed.modifiedMs;
-    const object = listed.isMarker ? null : await readSourceObject(this.#run, this.#bucket, listed);
+    const object = await listed.read();
     this.isPresent &&= version?.object?.etag === object?.etag;
     if (version !== null && this.isPresent)
       return { object, isUpdated: object !== null && (await this.#updateProtection(object, version)) };
@@ -151,7 +155,8 @@ class VersionImport {
       'x-amz-dht-last-modified': new Date(listed.modifiedMs).toISOString(),
       ...(this.#previousId !== null && { 'x-amz-dht-previous-version-id': this.#previousId }),
     };
-    if (object !== null && !isCheckedOnWrite(object)) this.#pendingId ??= await createUpload(run, object.request.path);
+    if (object !== null && !isCheckedOnWrite(object))
+      this.#pendingId ??= await createUpload(run, addressCopy(object).path);
     if (object === null) await run.target.send('POST', { ...addressImport(listed), headers });
     else this.#digests = await copyData(run, object, headers);
   }
@@ -173,8 +178,7 @@ class VersionImport {
   /** Compares what a client of dht gets with what the source returned. */
   async #verify(object: SourceObject, verifiesData: boolean): Promise<void> {
     const run = this.#run;
-    const request = { ...object.request, query: { versionId: object.versionId } };
-    const { headers } = await retry(run, () => run.target.send('HEAD', request));
+    const { headers } = await retry(run, () => run.target.send('HEAD', addressCopy(object)));
     const [expected, actual] = [pickMetadata(object.headers), pickMetadata(headers)];
     const normalize = (value = ''): string => value.replaceAll(/\s*,\s*/g, ',');
     const differences = Object.keys(expected).filter((name) => normalize(expected[name]) !== normalize(actual[name]));
@@ -188,7 +192,7 @@ class VersionImport {
     }
     if (differences.length > 0) throw new ImportError(`verification failed: ${differences.join(', ')}`);
     if (!this.#hasWritten && !verifiesData) return;
-    const digests = this.#digests ?? [await retry(run, () => digestDownload(run.source, object.request))];
+    const digests = this.#digests ?? [await retry(run, () => digestDownload(object.open()))];
     if (await hasSameData(run, object, digests)) return;
     const isKept = !this.#hasWritten || !(await this.#rollBack());
     const advice = isKept
@@ -239,21 +243,6 @@ async function isSlashRejected(run: ImportRun, listed: ListedVersion): Promise<b
     return false;
   } catch (error) {
     if (isResponse(error, 400) && error.code === 'InvalidRequest') return true;
-    throw error;
-  }
-}
-
-/** Only an S3 error that names the key or version counts as absence: a bare 404 may come from a proxy. */
-async function isInSource({ source }: ImportRun, bucket: SourceBucket, listed: ListedVersion): Promise<boolean> {
-  try {
-    (await source.download({ ...addressVersion(bucket, listed), headers: { range: 'bytes=0-0' } })).body.cancel();
-    return true;
-  } catch (error) {
-    if (isResponse(error, 404) && error.code === 'NoSuchVersion') return false;
-    // Some servers also return NoSuchKey for a delete marker.
-    if (isResponse(error, 404) && error.code === 'NoSuchKey') return error.isDeleteMarker;
-    // An SSE-C object, a delete marker, or an empty object.
-    if (isResponse(error, 400, 405, 416)) return true;
     throw error;
   }
 }

@@ -8,7 +8,11 @@ import {
 import type { Fields } from '../../../common/s3-client/s3-client.ts';
 import { isResponse } from '../../../common/s3-client/s3-error.ts';
 import type { Endpoint } from './endpoint.ts';
-import { ImportError, retry, type ImportRun } from './run.ts';
+import { ImportError, retry, type RetryScope } from './run.ts';
+
+export interface Server extends RetryScope {
+  readonly endpoint: Endpoint;
+}
 
 /** The versions of one key. S3 lists them newest first, so all but the oldest window have to be listed again. */
 export interface History {
@@ -26,9 +30,9 @@ export interface History {
 
 export const WINDOW_VERSIONS = 250;
 
-export async function* listHistories(run: ImportRun, bucket: string): AsyncGenerator<History> {
+export async function* listHistories(server: Server, bucket: string): AsyncGenerator<History> {
   let history = null as History | null;
-  for await (const version of listVersions(run, run.source, bucket)) {
+  for await (const version of listVersions(server, bucket)) {
     if (history?.key !== version.key) {
       if (history !== null) yield history;
       history = {
@@ -59,10 +63,10 @@ export async function* listHistories(run: ImportRun, bucket: string): AsyncGener
   if (history !== null) yield history;
 }
 
-export async function* readOldestFirst(run: ImportRun, history: History): AsyncGenerator<ListedVersion> {
+export async function* readOldestFirst(server: Server, history: History): AsyncGenerator<ListedVersion> {
   yield* (history.isMisordered ? moveNullVersion(history) : history.window).toReversed();
   for (let index = history.boundaries.length - 1; index >= 0; index--)
-    yield* (await relistWindow(run, history, index)).toReversed();
+    yield* (await relistWindow(server, history, index)).toReversed();
 }
 
 /**
@@ -85,14 +89,14 @@ function moveNullVersion({ boundaries, window, startsWithLatest }: History): Lis
 }
 
 async function relistWindow(
-  run: ImportRun,
+  server: Server,
   { bucket, key, boundaries }: History,
   index: number,
 ): Promise<ListedVersion[]> {
   const after = boundaries[index - 1];
   const start = after === undefined ? {} : { 'key-marker': key, 'version-id-marker': after };
   const window: ListedVersion[] = [];
-  for await (const version of listVersions(run, run.source, bucket, { prefix: key, ...start })) {
+  for await (const version of listVersions(server, bucket, { prefix: key, ...start })) {
     // The newest window grows while clients write to the source.
     if (version.key !== key || window.push(version) > 10 * WINDOW_VERSIONS) break;
     if (version.versionId === boundaries[index]) return window;
@@ -102,12 +106,11 @@ async function relistWindow(
 
 /** Yields versions and delete markers by key, and then newest first. */
 export async function* listVersions(
-  run: ImportRun,
-  endpoint: Endpoint,
+  server: Server,
   bucket: string,
   filter: Fields = {},
 ): AsyncGenerator<ListedVersion> {
-  const listing: Listing = { client: endpoint, bucket, filter, retry: (step) => retry(run, step) };
+  const listing: Listing = { client: server.endpoint, bucket, filter, retry: (step) => retry(server, step) };
   let hasPages = false;
   try {
     for await (const page of listVersionPages(listing)) {
@@ -122,8 +125,8 @@ export async function* listVersions(
 }
 
 /** Returns whether the source lists this version. */
-export async function isListed(run: ImportRun, { bucket, key, versionId }: ListedVersion): Promise<boolean> {
-  for await (const version of listVersions(run, run.source, bucket, { prefix: key })) {
+export async function isListed(server: Server, { bucket, key, versionId }: ListedVersion): Promise<boolean> {
+  for await (const version of listVersions(server, bucket, { prefix: key })) {
     if (version.key !== key) break;
     if (version.versionId === versionId) return true;
   }

@@ -1,37 +1,38 @@
 /** Reports what an import cannot carry over although every listed version was copied. */
-import { ignoreStatus } from '../../../common/s3-client/s3-error.ts';
-import { findElements, parseXml } from '../../../common/s3-client/xml-response.ts';
-import type { Endpoint } from './endpoint.ts';
+import { SSE_HEADER } from './object-headers.ts';
 import type { Subject } from './report.ts';
 import { isReportable, retry, type ImportRun } from './run.ts';
-import { SSE_HEADER, type SourceBucket, type SourceObject } from './source-object.ts';
+import { countGrants } from './s3-object.ts';
+import type { SourceObject } from './source.ts';
+import { addressCopy } from './transfer.ts';
 
 export async function reportUnportableAttributes(
   run: ImportRun,
-  bucket: SourceBucket,
   subject: Subject,
   object: SourceObject,
 ): Promise<void> {
   if (object.headers.has(`${SSE_HEADER}-context`))
-    run.report.addOmission(subject, 'it is copied without its KMS encryption context, which dht does not support');
+    run.report.addProblem(
+      subject,
+      'it is copied without its KMS encryption context, which dht does not support',
+      'omission',
+    );
   if (Number(object.headers.get('x-amz-missing-meta')) > 0)
-    run.report.addOmission(subject, 'it is copied without the metadata that the source cannot return in HTTP headers');
-  // MinIO has no object ACLs.
-  if (object.headers.get('server') === 'MinIO' || bucket.ignoresSubresources) return;
+    run.report.addProblem(
+      subject,
+      'it is copied without the metadata that the source cannot return in HTTP headers',
+      'omission',
+    );
   try {
-    const count = await countGrants(run, run.source, object);
-    if (count > 0 && count > (await countGrants(run, run.target, object)))
-      run.report.addOmission(subject, 'it is copied without its ACL, which grants access to others; set it again');
+    const count = await retry(run, async () => (await object.countGrants?.()) ?? 0);
+    if (count > 0 && count > (await retry(run, () => countGrants(run.target, addressCopy(object)))))
+      run.report.addProblem(
+        subject,
+        'it is copied without its ACL, which grants access to others; set it again',
+        'omission',
+      );
   } catch (error) {
     if (!isReportable(error)) throw error;
-    run.report.addOmission(subject, `its ACL cannot be read: ${error.message}`);
+    run.report.addProblem(subject, `its ACL cannot be read: ${error.message}`, 'omission');
   }
-}
-
-/** Does not count the owner's grant. */
-async function countGrants(run: ImportRun, endpoint: Endpoint, { request }: SourceObject): Promise<number> {
-  const message = { path: request.path, query: { ...request.query, acl: '' } };
-  const response = await retry(run, () => endpoint.send('GET', message)).catch(ignoreStatus(400, 404, 405, 501));
-  const grants = findElements(response && parseXml(response.body), 'Grant');
-  return grants.length - (grants.some((grant) => findElements(grant, 'URI').length === 0) ? 1 : 0);
 }

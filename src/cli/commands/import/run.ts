@@ -4,23 +4,39 @@ import { sleep } from '../command-context.ts';
 import { CommandFailure, EXIT } from '../exit-code.ts';
 import type { Endpoint } from './endpoint.ts';
 import type { ImportReport, Subject } from './report.ts';
+import type { ImportSource, KeyHistory } from './source.ts';
 
 export interface ImportOptions {
   readonly bucket?: readonly string[];
   readonly concurrency: number;
   readonly lifecycle: boolean;
-  readonly inspect: boolean;
   readonly delete?: boolean;
   readonly verifyData?: boolean;
   readonly dryRun?: boolean;
+  /** Does not look for versions that the source has deleted. */
+  readonly ignoresDeletions?: boolean;
+}
+
+export interface KeyResult {
+  readonly bucket: string;
+  /** The object that the source yielded. */
+  readonly history: KeyHistory;
+  /** dht has every version, with its tags and lock. Data of an earlier run was compared only if it was in doubt. */
+  readonly isComplete: boolean;
+}
+
+export interface ImportSetup {
+  readonly clock: Clock;
+  readonly source: ImportSource;
+  readonly target: Endpoint;
+  readonly options: ImportOptions;
+  readonly report: ImportReport;
+  /** Called after the last version of each key is stored and verified, or has failed. */
+  readonly onKeyDone?: (result: KeyResult) => Promise<void>;
 }
 
 /** What all steps of one import share. */
-export interface ImportRun {
-  readonly clock: Clock;
-  readonly source: Endpoint;
-  readonly target: Endpoint;
-  readonly customerKeys: readonly Buffer[];
+export interface ImportRun extends ImportSetup {
   /** The KMS keys that are known to exist in dht. */
   readonly kmsKeys: Set<string>;
   /** The buckets that dht did not have before this run. */
@@ -29,12 +45,23 @@ export interface ImportRun {
   readonly unverifiedBuckets: Set<string>;
   /** By bucket, a policy with the Deny statements that bind only anonymous clients in MinIO, but also users in dht. */
   readonly denials: Map<string, string>;
-  readonly options: ImportOptions;
-  readonly report: ImportReport;
+}
+
+export function createRun(setup: ImportSetup): ImportRun {
+  return { ...setup, kmsKeys: new Set(), newBuckets: new Set(), unverifiedBuckets: new Set(), denials: new Map() };
 }
 
 /** Something cannot be carried over. The message contains no secret. */
 export class ImportError extends Error {}
+
+/** The source can never return this version, so newer versions of its key do not wait for it. */
+export class UnreadableVersionError extends ImportError {}
+
+/** If an upload skipped a part number, MinIO rejects some parts, and SeaweedFS returns the wrong ones. */
+export class PartLayoutError extends ImportError {}
+
+/** dht lacks a feature of the source, as the migration guide documents. */
+export class DifferenceError extends ImportError {}
 
 /** Whether the error belongs in the report, unlike an outage or a bug, which ends the import. */
 export function isReportable(error: unknown): error is ImportError | S3Error {
@@ -46,6 +73,13 @@ export function isTransient(error: unknown): boolean {
   return isResponse(error, 429, 500, 502, 503, 504);
 }
 
+/** The servers that a step uses. */
+export type RetryScope = Pick<ImportRun, 'clock'> & Partial<Pick<ImportRun, 'source' | 'target'>>;
+
+export function isDown(endpoint: Endpoint): Promise<boolean> {
+  return endpoint.send('GET', { path: '' }).then(() => false, isTransient);
+}
+
 /** About 30 seconds in total, which outlasts the restart of a node. */
 const RETRY_DELAYS_MS = [100, 500, 1000, 2000, 4000, 8000, 15_000];
 
@@ -54,7 +88,7 @@ const RETRY_DELAYS_MS = [100, 500, 1000, 2000, 4000, 8000, 15_000];
  *
  * @throws CommandFailure if a server stays unreachable, because every other step would fail as well.
  */
-export async function retry<T>(run: ImportRun, step: () => Promise<T>): Promise<T> {
+export async function retry<T>(run: RetryScope, step: () => Promise<T>): Promise<T> {
   for (let attempt = 0; ; attempt++) {
     try {
       return await step();
@@ -68,9 +102,8 @@ export async function retry<T>(run: ImportRun, step: () => Promise<T>): Promise<
 }
 
 /** Tells an outage from a single unreadable object, for which MinIO also returns 503. */
-async function toFinalError({ source, target }: ImportRun, { message }: S3Error): Promise<Error> {
-  const probes = await Promise.allSettled([source, target].map((endpoint) => endpoint.send('GET', { path: '' })));
-  const isOutage = probes.some((probe) => probe.status === 'rejected' && isTransient(probe.reason));
+async function toFinalError({ source, target }: RetryScope, { message }: S3Error): Promise<Error> {
+  const isOutage = (await Promise.all([source?.isDown(), target && isDown(target)])).includes(true);
   return isOutage
     ? new CommandFailure(EXIT.ERROR, `${message}; run the command again to resume`)
     : new ImportError(message);
@@ -83,7 +116,7 @@ export async function attempt(run: ImportRun, subject: Subject, step: () => Prom
     return true;
   } catch (error) {
     if (!isReportable(error)) throw error;
-    run.report.addProblem(subject, error.message);
+    run.report.addProblem(subject, error.message, error instanceof DifferenceError ? 'difference' : 'failure');
     return false;
   }
 }

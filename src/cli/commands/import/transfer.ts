@@ -1,17 +1,14 @@
 /** Streams the data of a version from the source to dht, and verifies it. */
 import { createHash, hash } from 'node:crypto';
 import pMap from 'p-map';
-import type { HttpDownload, HttpResponse } from '../../../common/ports/http-client.ts';
+import type { HttpResponse } from '../../../common/ports/http-client.ts';
 import { unquote } from '../../../common/s3-client/listing.ts';
 import { formatCompletion, type Fields, type Message } from '../../../common/s3-client/s3-client.ts';
-import { ignoreStatus, isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
+import { ignoreStatus } from '../../../common/s3-client/s3-error.ts';
 import { getChildText } from '../../../common/s3-client/xml-response.ts';
-import type { Endpoint } from './endpoint.ts';
-import { ensureKmsKey, ImportError, isTransient, retry, type ImportRun } from './run.ts';
-import { isEncrypted, pickMetadata, SSE_HEADER, toProtectionHeaders, type SourceObject } from './source-object.ts';
-
-/** Selects one part of an object in a GET request. */
-type Selector = Pick<Message, 'query' | 'headers'>;
+import { isEncrypted, pickMetadata, SSE_HEADER, toProtectionHeaders } from './object-headers.ts';
+import { ensureKmsKey, ImportError, PartLayoutError, retry, type ImportRun } from './run.ts';
+import type { DataSelector, SourceData, SourceObject } from './source.ts';
 
 interface SentPart {
   /** Of the bytes that the source returned, in hex. */
@@ -22,9 +19,6 @@ interface SentPart {
   /** The response headers of dht. */
   readonly headers: HttpResponse['headers'];
 }
-
-/** If an upload skipped a part number, MinIO rejects some parts, and SeaweedFS returns the wrong ones. */
-class PartLayoutError extends ImportError {}
 
 const MAX_PUT_BYTES = 5 * 2 ** 30;
 const MAX_PARTS = 10_000;
@@ -42,18 +36,29 @@ export async function copyData(run: ImportRun, object: SourceObject, identity: F
   const headers = await buildObjectHeaders(run, object);
   const commit = { ...identity, 'x-amz-dht-etag': object.etag };
   try {
-    const parts = await findParts(run, object);
+    const parts = await findParts(object);
     if (parts !== null) return await copyParts(run, object, parts, headers, commit);
   } catch (error) {
     if (!(error instanceof PartLayoutError)) throw error;
   }
   if (object.size > MAX_PUT_BYTES) return await copyParts(run, object, splitIntoRanges(object.size), headers, commit);
-  const { versionId, request } = object;
+  const { path } = addressCopy(object);
+  const { versionId } = object;
   const message = {
     query: { 'dht-import': '', versionId },
     headers: { ...headers, ...commit, ...pickDigests(object) },
   };
-  return [(await pipe(run, object, {}, { path: request.path, ...message })).sha256];
+  return [(await pipe(run, object, { path, ...message })).sha256];
+}
+
+/** Addresses the version in dht, with the SSE-C key if it needs one. */
+export function addressCopy({
+  bucket,
+  key,
+  versionId,
+  customerKey = {},
+}: SourceObject): Required<Omit<Message, 'body'>> {
+  return { path: `${bucket}/${key}`, query: { versionId }, headers: customerKey };
 }
 
 /** Returns whether dht rejects damaged data of this version before it commits. */
@@ -78,20 +83,22 @@ export async function hasSameData(run: ImportRun, object: SourceObject, digests:
   const isSamePart = async (expected: string, index: number): Promise<boolean> => {
     if (expected === EMPTY_SHA256) return true;
     const query = { versionId: object.versionId, ...(digests.length > 1 && { partNumber: String(index + 1) }) };
-    return (await retry(run, () => digestDownload(run.target, { ...object.request, query }))) === expected;
+    return (
+      (await retry(run, () => digestDownload(run.target.download({ ...addressCopy(object), query })))) === expected
+    );
   };
   return !(await pMap(digests, isSamePart, { concurrency: PART_CONCURRENCY })).includes(false);
 }
 
 /** Returns the SHA-256 of a response body in hex. */
-export async function digestDownload(endpoint: Endpoint, message: Message): Promise<string> {
-  const { body } = await endpoint.download(message);
+export async function digestDownload(download: Promise<Pick<SourceData, 'body'>>): Promise<string> {
+  const { body } = await download;
   const digest = createHash('sha256');
   for (let chunk = await body.next(); chunk !== null; chunk = await body.next()) digest.update(chunk);
   return digest.digest('hex');
 }
 
-async function buildObjectHeaders(run: ImportRun, { headers, protection, request }: SourceObject): Promise<Fields> {
+async function buildObjectHeaders(run: ImportRun, { headers, protection, customerKey }: SourceObject): Promise<Fields> {
   const algorithm = headers.get(SSE_HEADER)?.replace(/:dsse$/, '');
   const keyId = headers.get(`${SSE_HEADER}-aws-kms-key-id`) ?? '';
   // MinIO reports the name of a remote tier as the storage class.
@@ -101,7 +108,7 @@ async function buildObjectHeaders(run: ImportRun, { headers, protection, request
   return {
     ...pickMetadata(headers),
     ...toProtectionHeaders(protection),
-    ...request.headers,
+    ...customerKey,
     ...(algorithm !== undefined && { [SSE_HEADER]: algorithm }),
     ...(algorithm === 'aws:kms' && { [`${SSE_HEADER}-aws-kms-key-id`]: await ensureKmsKey(run, keyId) }),
     ...(storageClass !== null && { 'x-amz-storage-class': storageClass[0] }),
@@ -131,46 +138,41 @@ function findChecksum(
 }
 
 /** Returns the source's own parts, or null if it has none or does not reveal them. */
-async function findParts({ source }: ImportRun, { etag, size, request }: SourceObject): Promise<Selector[] | null> {
-  if (!/-\d+$/.test(etag) || size === 0) return null;
-  const response = await source
-    .send('HEAD', { ...request, query: { ...request.query, partNumber: '1' } })
-    .catch((error: unknown) => {
-      if (error instanceof S3Error && !isTransient(error)) return null;
-      throw error;
-    });
-  const count = Number(response?.headers.get('x-amz-mp-parts-count'));
+async function findParts(object: SourceObject): Promise<DataSelector[] | null> {
+  if (!/-\d+$/.test(object.etag) || object.size === 0) return null;
+  const count = (await object.countParts()) ?? 0;
   if (!(count >= 1 && count <= MAX_PARTS)) return null;
-  return Array.from({ length: count }, (_, index) => ({ query: { partNumber: String(index + 1) } }));
+  return Array.from({ length: count }, (_, index) => ({ partNumber: index + 1 }));
 }
 
-function splitIntoRanges(size: number): Selector[] {
+function splitIntoRanges(size: number): DataSelector[] {
   const partSize = Math.max(MIN_RANGE_BYTES, Math.ceil(size / MAX_PARTS));
   return Array.from({ length: Math.ceil(size / partSize) }, (_, index) => ({
-    headers: { range: `bytes=${index * partSize}-${Math.min((index + 1) * partSize, size) - 1}` },
+    first: index * partSize,
+    last: Math.min((index + 1) * partSize, size) - 1,
   }));
 }
 
 async function copyParts(
   run: ImportRun,
   object: SourceObject,
-  selectors: readonly Selector[],
+  selectors: readonly DataSelector[],
   objectHeaders: Fields,
   commit: Fields,
 ): Promise<string[]> {
-  const { path, headers: customerKey } = object.request;
+  const { path, headers: customerKey } = addressCopy(object);
   const checksum = findChecksum(object.headers);
   // Only CRCs can be combined into a checksum of the whole object.
   const type = checksum?.algorithm.startsWith('SHA') === true ? 'COMPOSITE' : (checksum?.type ?? '');
   const checksumHeaders = checksum && { 'x-amz-checksum-algorithm': checksum.algorithm, 'x-amz-checksum-type': type };
   const uploadId = await createUpload(run, path, { ...objectHeaders, ...checksumHeaders });
-  const copyPart = (selector: Selector, index: number): Promise<SentPart> => {
+  const copyPart = (selector: DataSelector, index: number): Promise<SentPart> => {
     const message = { path, query: { uploadId, partNumber: String(index + 1) }, headers: customerKey };
-    return retry(run, () => pipe(run, object, selector, message));
+    return retry(run, () => pipe(run, object, message, selector));
   };
   const parts = await pMap(selectors, copyPart, { concurrency: PART_CONCURRENCY });
   checkContiguous(parts);
-  if (selectors[0]?.query !== undefined) checkMultipartEtag(object, parts);
+  if (selectors.every((selector) => 'partNumber' in selector)) checkMultipartEtag(object, parts);
   const completion = {
     path,
     query: { 'dht-import-upload': uploadId, versionId: object.versionId },
@@ -203,29 +205,17 @@ function describePart({ headers }: SentPart): Fields {
   return { ETag: headers.get('etag') ?? '', ...(checksum && { [`Checksum${checksum.algorithm}`]: checksum.value }) };
 }
 
-async function openSource({ source }: ImportRun, object: SourceObject, selector: Selector): Promise<HttpDownload> {
-  const { path, query, headers } = object.request;
-  try {
-    return await source.download({
-      path,
-      query: { ...query, ...selector.query },
-      headers: { ...headers, ...selector.headers },
-    });
-  } catch (error) {
-    if (isResponse(error, 400, 416) && error.code.startsWith('InvalidPart')) throw new PartLayoutError(error.message);
-    // MinIO cannot return an empty last part. If the part was not empty, dht rejects the total size.
-    if (selector.query === undefined || !isResponse(error, 416)) throw error;
-    const body = { next: () => Promise.resolve(null), cancel: () => undefined };
-    return { status: 206, headers: new Map([...object.headers, ['content-length', '0']]), body };
-  }
-}
-
-async function pipe(run: ImportRun, object: SourceObject, selector: Selector, message: Message): Promise<SentPart> {
-  const download = await openSource(run, object, selector);
+async function pipe(
+  run: ImportRun,
+  object: SourceObject,
+  message: Message,
+  selector?: DataSelector,
+): Promise<SentPart> {
+  const { offset, size, body } = await object.open(selector);
   const digest = createHash('sha256');
   let sentBytes = 0;
   const next = async (): Promise<Buffer | null> => {
-    const chunk = await download.body.next();
+    const chunk = await body.next();
     if (chunk === null) return null;
     digest.update(chunk);
     sentBytes += chunk.length;
@@ -233,20 +223,14 @@ async function pipe(run: ImportRun, object: SourceObject, selector: Selector, me
     return chunk;
   };
   try {
-    const size = Number(download.headers.get('content-length'));
-    if (download.headers.get('etag') !== object.headers.get('etag'))
-      throw new ImportError('it changed in the source during the import; run the command again');
-    if (selector.headers !== undefined && download.status !== 206)
-      throw new ImportError('source: it ignores range requests, which an object of over 5 GiB needs');
-    if (!Number.isSafeInteger(size) || (Object.keys(selector).length === 0 && size !== object.size))
+    if (!Number.isSafeInteger(size) || (selector === undefined && size !== object.size))
       throw new ImportError('source: the response does not have the length of the object');
     const response = await run.target.upload(message, { next }, size);
-    const offset = Number(/^bytes (\d+)-/.exec(download.headers.get('content-range') ?? '')?.[1] ?? 0);
     return { sha256: digest.digest('hex'), offset, size, headers: response.headers };
   } catch (error) {
     run.report.totals.bytes -= sentBytes;
     throw error;
   } finally {
-    download.body.cancel();
+    body.cancel();
   }
 }
