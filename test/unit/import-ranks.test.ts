@@ -174,11 +174,13 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
 /** The modules that may import each package. Unlisted packages are forbidden everywhere. */
 const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   '@kubernetes/client-node': ['kubernetes'],
+  '@msgpack/msgpack': ['minio'],
   '@node-rs/crc32': ['encoding'],
   aws4: ['s3Client'],
   busboy: ['api'],
   'cli-progress': ['commands', 'runtime'],
   commander: ['commands', 'config', 'program'],
+  highwayhasher: ['minio'],
   jose: ['runtime'],
   'openid-client': ['runtime'],
   'lru-cache': [
@@ -212,12 +214,14 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
     'bucketReplication',
     'configBackup',
     'api',
+    'minio',
   ],
   pino: ['runtime'],
   'prom-client': ['metrics'],
   express: ['api'],
   sax: ['api', 's3Client'],
   undici: ['runtime'],
+  'xxhash-wasm': ['minio'],
   yaml: ['declaration'],
   yauzl: ['minio', 'commands'],
   zod: [

@@ -56,7 +56,11 @@ export class BodyCipher {
   async encrypt(password: string, plaintext: Buffer, caller = ANY_CALLER): Promise<Buffer> {
     const header = Buffer.from(this.#deps.random.hex(HEADER_BYTES), 'hex');
     header[SALT_BYTES] = ARGON2_AES_GCM;
-    const stream = new AeadStream(header, await this.#deriveKey(password, header, caller));
+    const stream = new AeadStream(
+      await this.#deriveKey(password, header, caller),
+      header.subarray(-NONCE_BYTES),
+      false,
+    );
     const fragments = split(plaintext, FRAGMENT_BYTES);
     return Buffer.concat([header, ...fragments.map((data, i) => stream.seal(data, i + 1, i + 1 === fragments.length))]);
   }
@@ -65,10 +69,10 @@ export class BodyCipher {
   async decrypt(password: string, body: Buffer, caller = ANY_CALLER): Promise<Buffer> {
     if (body.length < HEADER_BYTES + TAG_BYTES || body.readUInt8(SALT_BYTES) > PBKDF2_AES_GCM) throw decryptionError();
     const header = body.subarray(0, HEADER_BYTES);
-    const stream = new AeadStream(header, await this.#deriveKey(password, header, caller));
-    const fragments = split(body.subarray(HEADER_BYTES), FRAGMENT_BYTES + TAG_BYTES);
+    const key = await this.#deriveKey(password, header, caller);
+    const isChaCha = header[SALT_BYTES] === ARGON2_CHACHA20;
     try {
-      return Buffer.concat(fragments.map((data, i) => stream.open(data, i + 1, i + 1 === fragments.length)));
+      return decryptStream(key, header.subarray(-NONCE_BYTES), isChaCha, body.subarray(HEADER_BYTES));
     } catch {
       throw decryptionError();
     }
@@ -89,13 +93,26 @@ export class BodyCipher {
   }
 }
 
+/**
+ * Decrypts a sequence of fragments. MinIO stores its encrypted configuration in the same format.
+ *
+ * @throws Error if they are not authentic.
+ */
+export function decryptStream(key: Buffer, nonce: Buffer, isChaCha: boolean, ciphertext: Buffer): Buffer {
+  const stream = new AeadStream(key, nonce, isChaCha);
+  const fragments = split(ciphertext, FRAGMENT_BYTES + TAG_BYTES);
+  return Buffer.concat(fragments.map((data, i) => stream.open(data, i + 1, i + 1 === fragments.length)));
+}
+
 class AeadStream {
-  readonly #header: Buffer;
+  readonly #nonce: Buffer;
+  readonly #isChaCha: boolean;
   readonly #key: Buffer;
   readonly #streamTag: Buffer;
 
-  constructor(header: Buffer, key: Buffer) {
-    this.#header = header;
+  constructor(key: Buffer, nonce: Buffer, isChaCha: boolean) {
+    this.#nonce = nonce;
+    this.#isChaCha = isChaCha;
     this.#key = key;
     const cipher = createCipheriv(...this.#getParameters(0));
     cipher.final();
@@ -114,9 +131,9 @@ class AeadStream {
   }
 
   #getParameters(index: number): ['aes-256-gcm', Buffer, Buffer, { authTagLength: number }] {
-    const nonce = Buffer.concat([this.#header.subarray(-NONCE_BYTES), Buffer.alloc(4)]);
+    const nonce = Buffer.concat([this.#nonce, Buffer.alloc(4)]);
     nonce.writeUInt32LE(index, NONCE_BYTES);
-    const algorithm = this.#header[SALT_BYTES] === ARGON2_CHACHA20 ? 'chacha20-poly1305' : 'aes-256-gcm';
+    const algorithm = this.#isChaCha ? 'chacha20-poly1305' : 'aes-256-gcm';
     // Both ciphers have the same interface, but Node declares separate overloads for them.
     return [algorithm as 'aes-256-gcm', this.#key, nonce, { authTagLength: TAG_BYTES }];
   }

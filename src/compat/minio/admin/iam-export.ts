@@ -1,5 +1,5 @@
 /** Reads the ZIP file of `mc admin cluster iam export`. Errors never quote its contents, which include secret keys. */
-import { crc32 } from 'node:zlib';
+import { crc32, deflateRawSync } from 'node:zlib';
 import { z } from 'zod';
 import { invalidRequest } from '../../../api/http/json-requests.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
@@ -8,7 +8,7 @@ import { countJsonValues } from '../../../common/domain/json-values.ts';
 /** The limit on all files together, after decompression. */
 export const MAX_UNZIPPED_BYTES = 32 * 1024 * 1024;
 /** Of all files together. Enough for 100,000 users. A parsed value takes up to 100 bytes, however short its text. */
-const MAX_VALUES = 500_000;
+export const MAX_VALUES = 500_000;
 const MAX_FILES = 64;
 const DIRECTORY = 'iam-assets/';
 
@@ -78,6 +78,29 @@ export async function readIamExport(zip: Buffer): Promise<IamExport> {
   if (!success) throw invalidExportError(`${error.issues[0]?.path.join(': ') ?? ''} is missing or malformed`);
   const isOther = (path: string): boolean => !path.endsWith('/') && !known.some((name) => DIRECTORY + name === path);
   return { ...data, otherFiles: [...files.keys()].filter(isOther) };
+}
+
+/** Packs files, such as "users.json", as MinIO's export does. */
+export function writeIamExport(files: readonly (readonly [name: string, data: Buffer])[]): Buffer {
+  const u16 = (value: number): Buffer => Buffer.of(value & 0xff, value >>> 8);
+  const u32 = (value: number): Buffer => Buffer.concat([u16(value & 0xffff), u16(value >>> 16)]);
+  const entries: Buffer[] = [];
+  const index: Buffer[] = [];
+  let offset = 0;
+  for (const [name, data] of files) {
+    const path = Buffer.from(DIRECTORY + name);
+    const packed = deflateRawSync(data);
+    // Version 2.0, no flags, the deflate method, and the time 1980-01-01 00:00.
+    const fields = [20, 0, 8, 0, 0x21].map(u16);
+    fields.push(u32(crc32(data)), u32(packed.length), u32(data.length), u16(path.length), u16(0));
+    const entry = Buffer.concat([u32(0x04034b50), ...fields, path, packed]);
+    index.push(Buffer.concat([u32(0x02014b50), u16(20), ...fields, Buffer.alloc(10), u32(offset), path]));
+    entries.push(entry);
+    offset += entry.length;
+  }
+  const directory = Buffer.concat(index);
+  const end = [u32(0x06054b50), u32(0), u16(files.length), u16(files.length), u32(directory.length), u32(offset)];
+  return Buffer.concat([...entries, directory, ...end, u16(0)]);
 }
 
 async function unzip(bytes: Buffer): Promise<ReadonlyMap<string, Buffer>> {

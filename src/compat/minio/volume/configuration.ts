@@ -1,0 +1,104 @@
+/** Finds the settings that `mc admin config` has stored. Their values may be secrets, and are never returned. */
+import { z } from 'zod';
+import type { Deployment } from './drive-formats.ts';
+import type { MinioConfiguration, MinioEnvironment } from './minio-volume.ts';
+import { decodeJsonFile, MALFORMED, readSystemFile } from './system-files.ts';
+
+const FILE = 'config/config.json';
+const DEFAULT_TARGET = '_';
+/** The values that some release stores by default, as "SUBSYSTEM KEY=VALUE". An empty value is always a default. */
+const DEFAULTS = new Set(
+  Object.entries({
+    api:
+      'requests_max=0 requests_deadline=10s cluster_deadline=10s cors_allow_origin=* remote_transport_deadline=2h ' +
+      'list_quorum=strict list_quorum=optimal replication_priority=auto replication_max_workers=500 ' +
+      'replication_max_lrg_workers=10 transition_workers=100 stale_uploads_cleanup_interval=6h ' +
+      'stale_uploads_expiry=24h delete_cleanup_interval=5m disable_odirect=off odirect=on gzip_objects=off ' +
+      'root_access=on sync_events=off object_max_versions=9223372036854775807 object_max_versions=10000',
+    batch: 'replication_workers_wait=0ms keyrotation_workers_wait=0ms expiration_workers_wait=0ms',
+    browser:
+      'hsts_seconds=0 hsts_include_subdomains=off hsts_preload=off referrer_policy=strict-origin-when-cross-origin',
+    drive: 'max_timeout=30s',
+    heal: 'bitrotscan=off max_sleep=250ms max_sleep=1s max_io=100',
+    identity_openid: 'claim_name=policy redirect_uri_dynamic=off',
+    identity_tls: 'skip_verify=off',
+    ilm: 'transition_workers=100 expiration_workers=100',
+    scanner: 'speed=default alert_excess_versions=100 alert_excess_folders=50000',
+    storage_class: 'rrs=EC:1 optimize=availability',
+  }).flatMap(([subsystem, pairs]) => pairs.split(' ').map((pair) => `${subsystem} ${pair}`)),
+);
+const DEFAULT_CSP = /^default-src 'self' 'unsafe-eval' 'unsafe-inline';(?: +[a-z]+-src 'self' https:\/\/unpkg\.com;)*$/;
+/** These subsystems have no effect without this key. */
+const MAIN_KEYS: ReadonlyMap<string, string> = new Map([
+  ['cache', 'endpoint'],
+  ['etcd', 'endpoints'],
+  ['identity_ldap', 'server_addr'],
+  ['identity_openid', 'config_url'],
+  ['identity_plugin', 'url'],
+  ['policy_opa', 'url'],
+  ['policy_plugin', 'url'],
+]);
+/** These have no effect unless `enable` is on. */
+const SWITCHED = /^(?:(?:notify|audit|logger|lambda)_|compression$|callhome$)/;
+/**
+ * Without these, dht would admit a request that MinIO refuses. With LDAP or etcd, the users on the drives are not the
+ * ones that MinIO uses.
+ */
+const RESTRICTING = /^(?:api (?:root_access|cors_allow_origin)$|policy_|etcd|identity_(?!openid|tls))/;
+/** These do not affect who can sign in with OpenID, or with which policies. */
+const HARMLESS_OPENID_KEYS = /^(?:display_name|redirect_uri|redirect_uri_dynamic|client_secret)$/;
+
+const name = z.string().regex(/^[^\p{C}]{1,256}$/u);
+const targetSchema = z.array(z.object({ key: name, value: z.string() })).nullable();
+const configurationSchema = z.record(name, z.record(name, targetSchema).nullable());
+
+export async function readConfiguration(
+  deployment: Deployment,
+  environment: MinioEnvironment,
+  kmsKey: Buffer | undefined,
+): Promise<MinioConfiguration> {
+  const content = await readSystemFile(deployment, FILE);
+  if (content === null) return { settings: [], problem: null };
+  const decoded = decodeJsonFile(FILE, content, kmsKey);
+  if (!('json' in decoded)) return { settings: [], problem: decoded };
+  const { success, data } = configurationSchema.safeParse(decoded.json);
+  if (!success) return { settings: [], problem: MALFORMED };
+  const settings = Object.entries(data).flatMap(([subsystem, targets]) =>
+    Object.entries(targets ?? {}).flatMap(([target, pairs]) =>
+      classifyTarget(subsystem, target, new Map(pairs?.map(({ key, value }) => [key, value])), environment),
+    ),
+  );
+  return { settings, problem: null };
+}
+
+function classifyTarget(
+  subsystem: string,
+  target: string,
+  values: ReadonlyMap<string, string>,
+  environment: MinioEnvironment,
+): MinioConfiguration['settings'] {
+  const [label, suffix] = target === DEFAULT_TARGET ? [subsystem, ''] : [`${subsystem}:${target}`, `_${target}`];
+  const readVariable = (key: string): string => environment[`MINIO_${subsystem}_${key}`.toUpperCase() + suffix] ?? '';
+  const enable = readVariable('enable') || (values.get('enable') ?? '');
+  if (/^(?:off|false|0|disabled?)$/i.test(enable)) return [];
+  const changed = [...values]
+    .filter(([key, value]) => key !== 'comment' && readVariable(key) === '' && !isDefault(subsystem, key, value))
+    .map(([key]) => key);
+  const mainKey = MAIN_KEYS.get(subsystem);
+  // dht reads a provider's variables, but not the stored settings that complete them.
+  if (subsystem === 'identity_openid' && readVariable('config_url') !== '')
+    return changed
+      .filter((key) => key !== 'enable')
+      .map((key) => ({ name: `${label} ${key}`, restrictsAccess: !HARMLESS_OPENID_KEYS.test(key) }));
+  if (mainKey !== undefined)
+    return changed.includes(mainKey) ? [{ name: label, restrictsAccess: RESTRICTING.test(subsystem) }] : [];
+  if (SWITCHED.test(subsystem))
+    return changed.length > 0 && readVariable('enable') === '' ? [{ name: label, restrictsAccess: false }] : [];
+  return changed.map((key) => ({ name: `${label} ${key}`, restrictsAccess: RESTRICTING.test(`${subsystem} ${key}`) }));
+}
+
+function isDefault(subsystem: string, key: string, value: string): boolean {
+  return (
+    value === '' || DEFAULTS.has(`${subsystem} ${key}=${value}`) || (key === 'csp_policy' && DEFAULT_CSP.test(value))
+  );
+}

@@ -1,0 +1,16 @@
+import { UnreadableFileError } from '../../../common/ports/read-only-files.ts';
+import { MinioDamageError, type Problem } from './minio-volume.ts';
+
+export const HEAL_ADVICE = 'heal it in MinIO';
+export const IMPORT_ADVICE = 'copy it from a running MinIO with "dht import"';
+
+export function describeDamage(fault: string, advice = HEAL_ADVICE): Problem {
+  return { kind: 'damaged', reason: `${fault}; ${advice}` };
+}
+
+/** Returns the error if the volume is at fault, and rethrows any other. */
+export function catchDamage(error: unknown): MinioDamageError {
+  if (error instanceof MinioDamageError) return error;
+  if (error instanceof UnreadableFileError) return new MinioDamageError(`unreadable (${error.message})`);
+  throw error;
+}

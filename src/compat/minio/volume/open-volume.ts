@@ -1,0 +1,70 @@
+/** The entry points of the reader. Import this module dynamically, so that an ordinary start does not load it. */
+import { z } from 'zod';
+import type { ReadOnlyFiles } from '../../../common/ports/read-only-files.ts';
+import { listBuckets } from './buckets.ts';
+import { loadCodecs } from './codecs.ts';
+import { readConfiguration } from './configuration.ts';
+import { describeDamage } from './damage.ts';
+import { IMPORT_INSTEAD, readDeployment, refuseVolume, SYSTEM_BUCKET, type Deployment } from './drive-formats.ts';
+import { readIdentities } from './identities.ts';
+import { readKey, walkKeys } from './key-reader.ts';
+import type { MinioVolume, NamedProblem } from './minio-volume.ts';
+import { bytesSchema } from './stored-version.ts';
+import { decodeBinaryFile, readSystemFile } from './system-files.ts';
+
+/** `cl` is the pool's argument on MinIO's command line. */
+const poolsSchema = z.object({ pls: z.array(z.object({ cl: bytesSchema })) });
+
+/**
+ * @param directories - All drives of all pools, in any order. An empty or missing one stands for a lost drive.
+ * @throws DhtError DHT_ERR_DATA_DIR_FOREIGN if the format is unknown, or the drives are not one whole deployment.
+ */
+export async function openMinioVolume(files: ReadOnlyFiles, directories: readonly string[]): Promise<MinioVolume> {
+  const deployment = await readDeployment(files, await loadCodecs(), directories);
+  return {
+    deploymentId: deployment.id,
+    drives: directories.filter((root) =>
+      deployment.sets.some((set) => set.drives.some((drive) => drive.root === root)),
+    ),
+    warnings: deployment.warnings,
+    problems: await checkPools(deployment),
+    listBuckets: () => listBuckets(deployment),
+    walk: (bucket, options) => walkKeys(deployment, bucket, options),
+    readKey: (bucket, key) => readKey(deployment, bucket, key),
+    readIdentities: (kmsKey) => readIdentities(deployment, kmsKey),
+    readConfiguration: (environment, kmsKey) => readConfiguration(deployment, environment, kmsKey),
+    countIncompleteUploads: () => countIncompleteUploads(deployment),
+  };
+}
+
+/** A format.json describes only its own pool. Each pool has a copy of pool.bin, which lists them all. */
+async function checkPools(deployment: Deployment): Promise<readonly NamedProblem[]> {
+  const pools = Map.groupBy(deployment.sets, ({ pool }) => pool);
+  const isComplete = deployment.sets.every(({ size, drives }) => drives.length === size);
+  let isVerified = false;
+  let isUnreadable = false;
+  for (const sets of pools.values()) {
+    const bytes = await readSystemFile({ ...deployment, sets }, 'pool.bin');
+    const listed = Buffer.isBuffer(bytes) ? decodeBinaryFile(deployment, bytes, poolsSchema)?.pls : undefined;
+    isUnreadable ||= bytes !== null && listed === undefined;
+    if (listed === undefined) continue;
+    isVerified = true;
+    if (listed.length !== pools.size)
+      refuseVolume(
+        `MinIO last ran with ${listed.length} pools, but the given drives belong to ${pools.size}. Give the drives ` +
+          `of exactly those pools. One host's share of a distributed MinIO cannot be converted. ${IMPORT_INSTEAD}`,
+      );
+    if (!isComplete && listed.some(({ cl }) => cl.includes('://')))
+      refuseVolume(`These drives are only a share of a distributed MinIO. ${IMPORT_INSTEAD}`);
+  }
+  // A lone drive cannot have other pools.
+  if (isVerified || !isUnreadable || deployment.sets.every(({ size }) => size === 1)) return [];
+  return [{ name: 'list of pools', ...describeDamage('it is unreadable, so MinIO may have had more drives') }];
+}
+
+async function countIncompleteUploads(deployment: Deployment): Promise<number> {
+  let count = 0;
+  for await (const { versions } of walkKeys(deployment, `${SYSTEM_BUCKET}/multipart`, { isMetadataOnly: true }))
+    if (versions.length > 0) count++;
+  return count;
+}
