@@ -19,6 +19,7 @@ import { ObjectReader } from './objects/object-reader.ts';
 import { Objects } from './objects/objects.ts';
 import { ChangeFeed } from './transaction/change-feed.ts';
 import { Transactions } from './transaction/transaction.ts';
+import { UploadActivity } from './uploads/upload-activity.ts';
 import { UploadData } from './uploads/upload-data.ts';
 import { Uploads } from './uploads/uploads.ts';
 
@@ -55,6 +56,7 @@ export class ObjectModel {
   readonly listings: Listings;
   readonly uploads: Uploads;
   readonly uploadData: UploadData;
+  readonly uploadActivity: UploadActivity;
   readonly authorizer: Authorizer;
   readonly jobs: Jobs;
   readonly changeFeed: ChangeFeed;
@@ -96,7 +98,8 @@ export class ObjectModel {
     this.objects = new Objects(services);
     this.reader = new ObjectReader(services);
     this.listings = new Listings(services);
-    this.uploads = new Uploads(services);
+    this.uploadActivity = new UploadActivity(services, options.staleUploadMs);
+    this.uploads = new Uploads({ ...services, uploadActivity: this.uploadActivity });
     this.authorizer = new Authorizer({ buckets, clock: deps.clock, keyNames, reader: this.reader });
     this.jobs = new Jobs({ ...services, uploads: this.uploads }, options);
   }

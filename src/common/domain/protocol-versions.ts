@@ -28,6 +28,9 @@ export const SIZE_WEIGHTS_VERSION = 11;
 /** The first version whose nodes read the compressed form of a layout that exceeds a frame. */
 export const COMPRESSED_LAYOUT_VERSION = 11;
 
+/** The first version whose nodes renew the multipart uploads that they are writing to. */
+export const STALE_UPLOADS_VERSION = 11;
+
 /** Returns the lowest version that a member must support, given a layout or the identity of a data directory. */
 export function getMinVersion(source: { readonly minVersion?: number | undefined } | null | undefined): number {
   return source?.minVersion ?? PROTOCOL_VERSIONS.min;

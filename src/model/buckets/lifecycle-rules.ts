@@ -114,6 +114,11 @@ export function isUploadDue(rules: readonly LifecycleRule[], upload: LifecycleUp
   return (findUploadAbort(rules, upload, time.dayMs)?.atMs ?? Infinity) <= time.nowMs;
 }
 
+/** Returns the key prefixes for which the rules, even if disabled, decide when incomplete uploads are aborted. */
+export function listAbortPrefixes(rules: readonly LifecycleRule[]): string[] {
+  return rules.flatMap(({ prefix, abortUploadsDays }) => ((abortUploadsDays ?? 0) < 1 ? [] : [prefix]));
+}
+
 /** Returns the first rule to abort the multipart upload and the time in Unix milliseconds, or null if none will. */
 export function findUploadAbort(
   rules: readonly LifecycleRule[],

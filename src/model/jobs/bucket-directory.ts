@@ -7,7 +7,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { isHeld, type BucketRecord } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
-import type { LifecycleRule } from '../buckets/lifecycle-rules.ts';
+import { listAbortPrefixes, type LifecycleRule } from '../buckets/lifecycle-rules.ts';
 import type { Documents } from '../../documents/documents.ts';
 import { BUCKET_PREFIX } from '../../documents/reserved-names.ts';
 import type { Seq } from '../records/seq.ts';
@@ -28,6 +28,8 @@ export interface BucketSummary extends ListedBucket {
   readonly retainsSlash: boolean;
   /** The enabled rules. None while replication is held. */
   readonly rules: readonly LifecycleRule[];
+  /** See `listAbortPrefixes`. */
+  readonly abortPrefixes: readonly string[];
 }
 
 const SUMMARY_BYTES = 300;
@@ -41,7 +43,8 @@ export class BucketDirectory {
   readonly #buckets: Pick<Buckets, 'getRecoveryEpoch'>;
   readonly #summaries = new LRUCache<string, BucketSummary & { readonly recoveryEpoch: number }>({
     maxSize: MAX_CACHED_BYTES,
-    sizeCalculation: ({ rules }) => SUMMARY_BYTES + BYTES_PER_JSON_CHARACTER * JSON.stringify(rules).length,
+    sizeCalculation: ({ rules, abortPrefixes }) =>
+      SUMMARY_BYTES + BYTES_PER_JSON_CHARACTER * JSON.stringify([rules, abortPrefixes]).length,
   });
 
   constructor(registers: Pick<Registers, 'list'>, documents: Documents, buckets: Pick<Buckets, 'getRecoveryEpoch'>) {
@@ -83,6 +86,7 @@ export class BucketDirectory {
       isDeleted,
       retainsSlash,
       rules,
+      abortPrefixes: isDeleted ? [] : listAbortPrefixes(record.lifecycle),
       recoveryEpoch,
     };
     this.#summaries.set(name, summary);

@@ -18,6 +18,7 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { DownloadProbe } from '../../common/ports/download-probe.ts';
+import type { VersionGate } from '../../common/ports/version-gate.ts';
 import type { Bucket, Usage } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
@@ -36,12 +37,13 @@ import { Lifecycle, type LifecycleAction } from './lifecycle.ts';
 import { OutboxBacklog } from './outbox-backlog.ts';
 import { Outbox, type OutboxConsumer } from './outbox.ts';
 import { Scanner } from './scanner.ts';
+import { StaleUploads } from './stale-uploads.ts';
 import { UsageRecounts, type CurrentUsage } from './usage-recounts.ts';
 import { UsageReports } from './usage-reports.ts';
 import { createKeyWork, createUploadWork } from './work-sources.ts';
 import { WorkSweeper } from './work-sweeper.ts';
 
-export { createJobsOptions, type JobsOptions } from './jobs-options.ts';
+export { createJobsOptions, type JobsOptions, type StaleUploadCleanup } from './jobs-options.ts';
 
 /** What the jobs need from the node. */
 export interface JobsEnvironment {
@@ -64,6 +66,7 @@ export interface JobsDeps extends JobsEnvironment {
   readonly uploadData: UploadData;
   readonly clock: Clock;
   readonly clusterTime: ClusterTime;
+  readonly versionGate: VersionGate;
   readonly log: Log;
 }
 
@@ -92,13 +95,14 @@ export class Jobs {
     const reports: UsageReports = new UsageReports(services, options);
     const directory = new BucketDirectory(deps.registers, deps.documents, deps.buckets);
     const lifecycle = new Lifecycle(deps, options.dayMs);
+    const staleUploads = new StaleUploads({ ...deps, lifecycle }, options.staleUploadMs);
     this.dayMs = options.dayMs;
     this.#deps = deps;
     this.#directory = directory;
     this.#outbox = outbox;
     this.#backlog = backlog;
     this.#sweepers = sources.map((source) => new WorkSweeper(services, source, options));
-    this.#scanner = new Scanner({ ...services, directory, lifecycle, reports }, options);
+    this.#scanner = new Scanner({ ...services, directory, lifecycle, staleUploads, reports }, options);
     this.#recounts = new UsageRecounts(services);
   }
 

@@ -168,12 +168,16 @@ export class Lifecycle {
     return isUploadDue(rules, upload, this.getTime());
   }
 
-  /** Aborts an incomplete multipart upload if it is still due. Returns whether it did. */
-  async abort(upload: Upload): Promise<boolean> {
+  /**
+   * Aborts an incomplete multipart upload if it is still due. Returns whether it did.
+   *
+   * @param guard - Decides that in place of the bucket's rules, and throws ModelError if it is not.
+   */
+  async abort(upload: Upload, guard = (): Plan<void> => this.#checkUpload(upload)): Promise<boolean> {
     const { bucket, key, id: uploadId } = upload;
     const action = { operation: 'AbortMultipartUpload', bucket, key, uploadId } as const;
     const isAborted = await this.#attempt(action, async () => {
-      await this.#deps.uploads.abort(upload, () => this.#checkUpload(upload));
+      await this.#deps.uploads.abort(upload, guard);
       return true;
     });
     if (isAborted !== null) this.#deps.onLifecycleAction?.({ ...action, outcome: 'success' });

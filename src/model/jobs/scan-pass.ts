@@ -21,12 +21,14 @@ import { classifyBucketId, type BucketDirectory, type BucketSummary, type Listed
 import type { JobMetrics, ScanJob } from './job-metrics.ts';
 import { CandidateFinder, type Candidate, type Lifecycle } from './lifecycle.ts';
 import { saveScanState, type ScanCounts, type ScanCursor, type ScanPosition, type ScanState } from './scan-state.ts';
+import type { StaleUploads } from './stale-uploads.ts';
 import type { Throttle } from './throttle.ts';
 
 export interface ScanPassDeps {
   readonly localReplica: LocalReplica;
   readonly directory: BucketDirectory;
   readonly lifecycle: Lifecycle;
+  readonly staleUploads: StaleUploads;
   readonly transactions: Pick<Transactions, 'purge' | 'restore'>;
   readonly uploads: Pick<Uploads, 'abort' | 'measure'>;
   readonly clock: Clock;
@@ -55,6 +57,8 @@ export class ScanPass {
   /** Null once the count is known to be incomplete. */
   #counts: ScanCounts | null;
   #savedAt: MonotonicMs;
+  /** Decided once per scan, because that can take seconds. */
+  #mayAbortStale: boolean | null = null;
   #report = { deleted: 0, aborted: 0, failed: 0, lastError: '' };
 
   constructor(deps: ScanPassDeps, options: ScanPassOptions, { cursor, counts }: ScanState) {
@@ -159,17 +163,19 @@ export class ScanPass {
   }
 
   async #visitUpload(bucket: BucketSummary, upload: Upload): Promise<void> {
-    const { lifecycle, uploads } = this.#deps;
+    const { lifecycle, staleUploads, uploads } = this.#deps;
     const state = classifyBucketId(bucket, upload.bucketId);
     const measure = (): Promise<void> =>
       this.#run('usage', async () => this.#count(bucket, await uploads.measure(upload)));
     if (state === 'deleted') await this.#start('orphans', () => uploads.abort(upload).catch(ignoreClosedUpload));
     if (state !== 'live') return;
-    if (!lifecycle.isUploadDue(bucket.rules, upload)) return await this.#enqueue(measure);
+    const isStale =
+      staleUploads.isCandidate(bucket.abortPrefixes, upload) && (this.#mayAbortStale ??= await staleUploads.enable());
+    if (!isStale && !lifecycle.isUploadDue(bucket.rules, upload)) return await this.#enqueue(measure);
     await this.#start('lifecycle', async () => {
       let isAborted = false;
       try {
-        isAborted = await lifecycle.abort(upload);
+        isAborted = await (isStale ? staleUploads.abort(upload) : lifecycle.abort(upload));
       } finally {
         if (isAborted) this.#report.aborted++;
         else await measure();

@@ -149,6 +149,8 @@ export interface UploadState {
    * fills it in. Later changes omit it, so it stays.
    */
   readonly completion?: VersionIdentity | null;
+  /** When a request last renewed the open upload, in Unix milliseconds (upload-activity.ts). */
+  readonly activeMs?: number;
 }
 
 export interface UploadRow<Parameters = unknown> extends Stamped, UploadState {

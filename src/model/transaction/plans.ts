@@ -193,6 +193,14 @@ export function* planAbort(uploadId: string): Plan<Change> {
   return { ...NO_CHANGE, pending: closeUpload(uploadId, ABORTED), subject: null };
 }
 
+/** Records that an open upload is in use. It commits through the head, so a concurrent abort is planned again. */
+export function* planRenewUpload(id: string, nowMs: number): Plan<Change> {
+  const row = yield* read((key) => key.readUpload(id));
+  if (row?.state !== 'open') throw createNoSuchUploadError();
+  const set = { state: 'open', refs: 0, manifestId: null, activeMs: Math.max(row.activeMs ?? 0, nowMs) } as const;
+  return { ...NO_CHANGE, pending: [{ kind: 'upload', row: { table: 'upload', id }, set }], subject: null };
+}
+
 /** Aborts an upload whose row is lost. Its state is unknown, so it counts as open unless a version uses it. */
 export function* planAbortLost({ head }: PlanContext, uploadId: string): Plan<Change> {
   const users = yield* read((key) => key.countUploadUsers(head, uploadId));

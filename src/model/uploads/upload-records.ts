@@ -60,7 +60,7 @@ export interface StoredUpload extends UploadRow<UploadParameters | null> {
   readonly renewedMs?: number;
 }
 
-export interface Upload extends UploadRef, UploadParameters {
+export interface Upload extends UploadRef, UploadParameters, Pick<UploadRow, 'activeMs'> {
   readonly bucket: string;
   readonly key: string;
   /** Whether parts outside the key's partition were allowed when the row was read. */
@@ -220,9 +220,18 @@ export function decodeOpenUpload(rowName: string, record: LiveRecord): Upload | 
   return row.state === 'open' ? toUpload(ref, row) : null;
 }
 
-export function toUpload({ name, id }: UploadRef, row: Pick<StoredUpload, 'parameters' | 'isSpread'>): Upload | null {
+export function toUpload(
+  { name, id }: UploadRef,
+  { parameters, isSpread, activeMs }: Pick<StoredUpload, 'parameters' | 'isSpread' | 'activeMs'>,
+): Upload | null {
   const location = splitName(name);
-  return row.parameters && location && { ...row.parameters, ...location, name, id, isSpread: row.isSpread };
+  const renewal = activeMs === undefined ? {} : { activeMs };
+  return parameters && location && { ...parameters, ...location, ...renewal, name, id, isSpread };
+}
+
+/** Returns when the upload was created or last renewed, in Unix milliseconds. A part may be more recent. */
+export function getActiveMs({ initiatedMs, activeMs = 0 }: Pick<Upload, 'initiatedMs' | 'activeMs'>): number {
+  return Math.max(initiatedMs, activeMs);
 }
 
 function hashManifest(bytes: Buffer): string {

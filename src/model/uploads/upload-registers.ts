@@ -1,5 +1,5 @@
 /** Reads and writes the rows of one multipart upload. Every method throws DhtError if it cannot reach a quorum. */
-import { maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { getBallotWallMs, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { ignoreLost, isLostRecord } from '../../common/domain/lost-record.ts';
@@ -139,6 +139,16 @@ export class UploadRegisters {
     for await (const { record } of scanRecords(this.#registers, { prefix, limit: MAX_LIST_PAGE_SIZE }, 'include'))
       ballot = maxBallot(ballot, record.version);
     return ballot;
+  }
+
+  /** Returns when the newest part was stored, in Unix milliseconds, or null if there is none. */
+  async findLastPartTime(isSpread: boolean): Promise<number | null> {
+    let lastMs: number | null = null;
+    for await (const { record } of this.scanParts(isSpread)) {
+      const storedMs = isLostRecord(record) ? getBallotWallMs(record.version) : decodeRow<PartRow>(record).modifiedMs;
+      lastMs = Math.max(lastMs ?? 0, storedMs);
+    }
+    return lastMs;
   }
 
   scanManifests(): AsyncGenerator<NamedRecord, void> {

@@ -60,6 +60,7 @@ import {
   type ObjectDigests,
   type RequestedPart,
 } from './completion.ts';
+import type { UploadActivity } from './upload-activity.ts';
 import type { UploadData } from './upload-data.ts';
 import { listUploads, type UploadPage, type UploadQuery } from './upload-listing.ts';
 import {
@@ -91,6 +92,7 @@ export interface UploadsDeps extends BodyPipelineDeps {
   readonly quotas: Quotas;
   readonly ciphers: Ciphers;
   readonly uploadData: UploadData;
+  readonly uploadActivity: UploadActivity;
   readonly clock: Clock;
   readonly clusterTime: ClusterTime;
 }
@@ -207,7 +209,15 @@ export class Uploads {
    * @param number - From 1 to MAX_PARTS.
    * @see S3 API Reference, UploadPart
    */
-  async putPart(upload: Upload, number: number, request: PartWrite): Promise<Omit<ObjectDigests, 'size'>> {
+  putPart(upload: Upload, number: number, request: PartWrite): Promise<Omit<ObjectDigests, 'size'>> {
+    return this.#deps.uploadActivity.run(upload, async (confirm) => {
+      const digests = await this.#storePart(upload, number, request);
+      await confirm().catch(rethrowAsUnknown);
+      return digests;
+    });
+  }
+
+  async #storePart(upload: Upload, number: number, request: PartWrite): Promise<Omit<ObjectDigests, 'size'>> {
     const { registers, buckets, ciphers, quotas, random } = this.#deps;
     const { body: input, isClientWaiting } = request;
     const cipher = await ciphers.open(upload.name, upload.encryption, request.customerKey);
@@ -286,7 +296,8 @@ export class Uploads {
     const found = await this.#read(authz, id);
     if (found?.row.state !== 'open') return await this.#replayCompletion(found, request);
     try {
-      return await this.#commitCompletion(authz, found.upload, request);
+      const commit = (): Promise<ObjectVersion> => this.#commitCompletion(authz, found.upload, request);
+      return await this.#deps.uploadActivity.run(found.upload, commit);
     } catch (error) {
       if (!(error instanceof ModelError)) throw error;
       // A concurrent duplicate may be why the upload is closed, a part is gone, or the precondition or quota fails.
@@ -514,7 +525,7 @@ async function allowSpreading(rows: UploadRegisters): Promise<void> {
   if (row?.state !== 'open') throw createNoSuchUploadError();
 }
 
-/** Once its row exists, the collector finishes creating an upload. */
+/** For a failure after a row was written. The collector finishes creating an upload, and a part stays. */
 function rethrowAsUnknown(error: unknown): never {
   throw error instanceof DhtError ? new DhtError('DHT_ERR_OUTCOME_UNKNOWN', error.message) : error;
 }

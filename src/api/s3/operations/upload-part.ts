@@ -8,12 +8,15 @@ import { withUploadBody } from '../upload-body.ts';
 
 export async function uploadPart(request: S3Request, authz: Authorization): Promise<void> {
   const partNumber = parsePartNumber(request);
-  const { uploads } = request.store;
+  const { uploads, uploadActivity } = request.store;
   const upload = await uploads.get(authz, getUploadId(request));
   const options = { customerKey: parseCustomerKey(request), isClientWaiting: request.context.isClientWaiting };
   const expected = parseExpectedChecksum(request, upload.checksum?.algorithm ?? null);
-  const part = await withUploadBody(request, MAX_PART_BYTES, expected, (body) =>
-    uploads.putPart(upload, partNumber, { ...options, body }),
+  // A small body is received before `putPart` is called.
+  const part = await uploadActivity.run(upload, () =>
+    withUploadBody(request, MAX_PART_BYTES, expected, (body) =>
+      uploads.putPart(upload, partNumber, { ...options, body }),
+    ),
   );
   if (part === null) return;
   const headers = [...buildChecksumHeaders(part.checksum), ...buildEncryptionHeaders(request, upload.encryption)];

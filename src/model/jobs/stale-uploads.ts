@@ -1,0 +1,75 @@
+/**
+ * Aborts the multipart uploads that no abort rule covers and that have been idle for too long. The scan only nominates
+ * them. Source: protocol#objects.
+ */
+import { ModelError } from '../../common/domain/model-error.ts';
+import { STALE_UPLOADS_VERSION } from '../../common/domain/protocol-versions.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
+import type { ClusterTime } from '../../common/ports/cluster-time.ts';
+import type { VersionGate } from '../../common/ports/version-gate.ts';
+import type { Buckets } from '../buckets/buckets.ts';
+import { listAbortPrefixes } from '../buckets/lifecycle-rules.ts';
+import { read, type Plan } from '../transaction/plans.ts';
+import { getActiveMs, type Upload } from '../uploads/upload-records.ts';
+import { UploadRegisters } from '../uploads/upload-registers.ts';
+import type { Lifecycle } from './lifecycle.ts';
+
+export interface StaleUploadsDeps {
+  readonly registers: Registers;
+  readonly buckets: Pick<Buckets, 'findUncached'>;
+  readonly lifecycle: Pick<Lifecycle, 'abort'>;
+  readonly clusterTime: ClusterTime;
+  readonly versionGate: VersionGate;
+}
+
+export class StaleUploads {
+  readonly #deps: StaleUploadsDeps;
+  readonly #expiryMs: number;
+
+  /** @param expiryMs - Null if uploads never become stale. */
+  constructor(deps: StaleUploadsDeps, expiryMs: number | null) {
+    this.#deps = deps;
+    this.#expiryMs = expiryMs ?? Infinity;
+  }
+
+  /** Returns false while a member may run release 0.4.0, whose parts in flight would go unnoticed. Never rejects. */
+  async enable(): Promise<boolean> {
+    const { versionGate } = this.#deps;
+    return versionGate.isEnabled(STALE_UPLOADS_VERSION) || (await versionGate.enable(STALE_UPLOADS_VERSION));
+  }
+
+  /** @param abortPrefixes - See `listAbortPrefixes`. */
+  isCandidate(abortPrefixes: readonly string[], upload: Upload): boolean {
+    return isIdle(abortPrefixes, upload, this.#getCutoffMs());
+  }
+
+  /** Aborts a candidate if it is stale. Returns whether it did. @throws DhtError if the cluster fails. */
+  async abort(upload: Upload): Promise<boolean> {
+    const { registers, lifecycle } = this.#deps;
+    // The time is read first. A part that the listing misses is then acknowledged only under a later renewal.
+    const cutoffMs = this.#getCutoffMs();
+    const lastPartMs = await new UploadRegisters(registers, upload).findLastPartTime(upload.isSpread);
+    // With an empty upload, an import marks a copy that its next run must verify.
+    if (lastPartMs === null ? upload.protection.origin !== undefined : lastPartMs > cutoffMs) return false;
+    return await lifecycle.abort(upload, () => this.#check(upload, cutoffMs));
+  }
+
+  #getCutoffMs(): number {
+    return this.#deps.clusterTime.getConfirmed() - this.#expiryMs;
+  }
+
+  *#check(upload: Upload, cutoffMs: number): Plan<void> {
+    const row = yield* read((key) => key.readUpload(upload.id));
+    const bucket = yield* read(() => this.#deps.buckets.findUncached(upload.bucket));
+    const isStale =
+      bucket?.id === upload.bucketId &&
+      // The listing of the parts relied on the scan's copy of the flag.
+      row?.isSpread === upload.isSpread &&
+      isIdle(listAbortPrefixes(bucket.lifecycle), { ...upload, activeMs: row.activeMs ?? 0 }, cutoffMs);
+    if (!isStale) throw new ModelError('PreconditionFailed', 'The multipart upload is not stale.');
+  }
+}
+
+function isIdle(abortPrefixes: readonly string[], upload: Upload, cutoffMs: number): boolean {
+  return getActiveMs(upload) <= cutoffMs && !abortPrefixes.some((prefix) => upload.key.startsWith(prefix));
+}
