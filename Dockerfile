@@ -63,6 +63,8 @@ RUN cd /tmp \
 LABEL org.opencontainers.image.licenses="Apache-2.0 AND AGPL-3.0-or-later"
 COPY src/compat/minio/bin/ /usr/bin/
 WORKDIR /
+# As in MinIO's image, this file is read if it exists.
+ENV MINIO_CONFIG_ENV_FILE=config.env
 VOLUME /data
 EXPOSE 9000 9001
 ENTRYPOINT ["/usr/bin/docker-entrypoint.sh"]

@@ -4,6 +4,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 const SERVER = 'src/compat/minio/server';
 const PLAN_TESTS = ['test/unit/compat/minio/server-plan.test.ts'];
 const TOKEN_TESTS = ['test/integration/prometheus-token.test.ts'];
+const STALE_TESTS = ['test/unit/model/jobs/stale-uploads.test.ts'];
 const ROUTE_TESTS = ['test/unit/compat/minio/minio-routes.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -20,7 +21,27 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${SERVER}/server-plan.ts`, PLAN_TESTS, [
     ['starts without credentials', 'rootKey === null && !hasOwnKey', 'false'],
     ['starts empty under another name', 'node !== null && (', 'false && ('],
-    ['falls back to HTTP', "names.some((name) => name !== 'CAs')", 'false'],
+  ]),
+  ...createMutants(`${SERVER}/certs-directory.ts`, PLAN_TESTS, [
+    ['falls back to HTTP', 'defaultPair === null && names.length > 0', 'false'],
+  ]),
+  ...createMutants(
+    'src/platform/runtime/node-http-client.ts',
+    ['test/integration/certs-directory.test.ts'],
+    [['a client with its own authority trusts those in CAs', " && !('ca' in options)", '']],
+  ),
+  ...createMutants('src/model/jobs/stale-uploads.ts', STALE_TESTS, [
+    ['a recent part is ignored', ': lastPartMs > cutoffMs', ': false'],
+    ["an import's marker is aborted", 'upload.protection.origin !== undefined', 'false'],
+    ['parts outside the partition are missed', 'row?.isSpread === upload.isSpread', 'row !== null'],
+    ['a concurrent renewal is ignored', 'activeMs: row.activeMs ?? 0', 'activeMs: 0'],
+    ['a new abort rule is ignored', 'listAbortPrefixes(bucket.lifecycle)', '[]'],
+    ['uploads are aborted beside release 0.4.0', '(await versionGate.enable(STALE_UPLOADS_VERSION))', 'true'],
+  ]),
+  ...createMutants('src/model/uploads/upload-activity.ts', STALE_TESTS, [
+    ['a part in flight renews nothing', 'if (expiryMs !== null)', 'if (false)'],
+    ['a request starts without a renewal', 'await this.#renewIfDue(active);', ''],
+    ['a part is acknowledged without a renewal', 'work(() => this.#renewIfDue(active))', 'work(async () => {})'],
   ]),
   ...createMutants(`${SERVER}/storage-class.ts`, PLAN_TESTS, [
     ['does not enroll with release 0.4.0', 'code && chooseLegacyCode(deployment, storageClass)', 'code'],

@@ -351,7 +351,7 @@ export class HttpFixture {
         httpPort: () => fixture.port,
         isTls: false,
         region: 'us-east-1',
-        s3Domain: null,
+        s3Domains: [],
       },
     );
     await listen(consoleApp, null);

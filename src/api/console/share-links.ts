@@ -7,6 +7,7 @@ import { invalidRequest } from '../http/json-requests.ts';
 import { parseQueryText } from '../http/object-name.ts';
 import { buildPresignedQuery } from '../http/signature.ts';
 import type { SessionHandlers } from './session-handlers.ts';
+import { createHostSplitter } from '../s3/host-bucket.ts';
 
 export interface ShareLinkOptions {
   /** The gateway URL for share links. If null, it is derived from the Host header. */
@@ -14,8 +15,8 @@ export interface ShareLinkOptions {
   readonly httpPort: () => number;
   readonly isTls: boolean;
   readonly region: string;
-  /** The domain of virtual-hosted-style requests, if any. */
-  readonly s3Domain: string | null;
+  /** The domains of virtual-hosted-style requests. */
+  readonly s3Domains: readonly string[];
 }
 
 export function implementShareLinks(sessions: SessionHandlers, options: ShareLinkOptions): Implementation {
@@ -42,11 +43,10 @@ function parseSharedObject(path: string): { readonly bucket: string; readonly ke
   return object;
 }
 
-function resolveGatewayUrl(req: IncomingMessage, { publicUrl, httpPort, isTls, s3Domain }: ShareLinkOptions): string {
+function resolveGatewayUrl(req: IncomingMessage, { publicUrl, httpPort, isTls, s3Domains }: ShareLinkOptions): string {
   if (publicUrl !== null) return publicUrl;
   const consoleHost = (req.headers.host ?? 'localhost').replace(/:\d+$/, '');
   // Under the S3 domain, the gateway would interpret the console's host name as a bucket.
-  const host =
-    s3Domain !== null && consoleHost.toLowerCase().endsWith(`.${s3Domain.toLowerCase()}`) ? s3Domain : consoleHost;
+  const host = createHostSplitter(s3Domains)(consoleHost)?.domain ?? consoleHost;
   return `http${isTls ? 's' : ''}://${host}:${httpPort()}`;
 }

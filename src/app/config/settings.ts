@@ -5,6 +5,7 @@
  */
 import { z } from 'zod';
 import { assert } from '../../common/domain/assert.ts';
+import type { CertificateSettings } from '../../common/domain/certificate-settings.ts';
 import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
 import { MAX_KEY_BITS, MIN_KEY_BITS } from '../../common/domain/ring-position.ts';
 import { MAX_REPLICATION_FACTOR } from '../../common/domain/topology.ts';
@@ -18,6 +19,7 @@ import {
   FILE,
   HOST,
   HOST_PATTERNS,
+  HOSTS,
   integer,
   IP_RANGES,
   KUBERNETES_NAME,
@@ -225,10 +227,10 @@ export const settingsSchema = z.object({
       'docs/guides/single-sign-on.md. Use the same file on all nodes. Changes are reloaded within seconds.',
   }),
   buckets: setting(BUCKET_NAMES, [], { help: 'Buckets to create at startup if they do not exist.' }),
-  s3Domain: setting(HOST, null, {
+  s3Domain: setting(HOSTS, [], {
     help:
-      'Base domain for virtual-hosted-style requests. With s3.example.org, the bucket photos is served at ' +
-      'photos.s3.example.org.',
+      'Base domains for virtual-hosted-style requests. With s3.example.org, the bucket photos is served at ' +
+      'photos.s3.example.org. If several match, the longest applies.',
   }),
   s3Region: setting(
     matching('NAME', /^[a-z0-9-]{1,64}$/, 'up to 64 lowercase letters, digits or hyphens'),
@@ -361,6 +363,8 @@ export type NodeSettings = Readonly<z.output<typeof settingsSchema>> & {
   readonly explicitKeys?: readonly string[];
   /** Set by a supervisor: how many of its drives are on the file system of this one. */
   readonly directoryCount?: number;
+  /** Set by `dht server`. */
+  readonly certificates?: CertificateSettings;
 };
 
 export const DEFAULT_SETTINGS: NodeSettings = settingsSchema.parse({});

@@ -87,6 +87,8 @@ export const HOST: ValueType<string> = {
   allowedValues: 'a host name or an IP address, without a port',
 };
 
+export const HOSTS = list(HOST);
+
 export const FILE = matching('FILE', /^[^\0]+$/, 'a path');
 
 /** Stays one string, which `listDataDirectories` splits. */

@@ -5,6 +5,7 @@ import { encodeRawProblem } from '../../api/http/problem.ts';
 import { RequestIds } from '../../api/http/request-ids.ts';
 import { withRequestContext } from '../../api/http/request-context.ts';
 import { MemoryBudget } from '../../api/http/memory-budget.ts';
+import { readAuthorities } from '../../compat/minio/server/certs-directory.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import type { MetricsServer } from '../../common/ports/metrics-server.ts';
 import { deriveAdminToken, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
@@ -22,6 +23,7 @@ import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
 import { getProgramCommand } from '../../platform/runtime/program-command.ts';
 import { getBuildInfo, readProgramVersion } from '../../platform/runtime/program-version.ts';
 import { ServerRegistry } from '../../platform/runtime/server-registry.ts';
+import { trustAuthorities } from '../../platform/runtime/trust-store.ts';
 import { MAX_ADMIN_CONNECTIONS, ADMIN_DRAIN_MS, HTTP_STALL_THRESHOLDS } from './limits.ts';
 import { describeLocalServer } from './local-server.ts';
 import { createServerFiles } from './server-files.ts';
@@ -46,7 +48,9 @@ export async function runCommand(): Promise<void> {
     new ServerRegistry(),
     detectProcessManager(),
   );
-  const { checkConnection } = localServer;
+  const { checkConnection, certsDirectory } = localServer;
+  // The server has logged any warnings.
+  if (certsDirectory !== undefined) trustAuthorities(await readAuthorities(createServerFiles(), certsDirectory, []));
   process.exitCode = await runCommandLine(
     process.argv.slice(2),
     {

@@ -1,6 +1,8 @@
 /** Loads a node's cluster secret, root key and TLS certificate. The certificate is reloaded when its files change. */
 import type { NodeSettings } from '../config/settings.ts';
 import { ACCESS_KEY, SECRET_KEY } from '../config/value-types.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
+import type { KeyPairFiles } from '../../common/domain/certificate-settings.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { Installation } from '../../platform/kubernetes/installation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -14,7 +16,7 @@ import { loadLocalSecret } from '../../platform/runtime/local-secret.ts';
 import { type FileReloaderDeps, watchFiles } from '../../platform/runtime/file-reloader.ts';
 import { SettingFiles } from '../../platform/runtime/setting-files.ts';
 import { withFileTimeout, withReadTimeout } from '../../platform/runtime/read-timeout.ts';
-import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
+import { checkTls, type TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 
 const MAX_SECRET_FILE_BYTES = 4096;
 
@@ -91,25 +93,38 @@ export async function readIfPresent(
   }
 }
 
-/** Returns the initial TLS certificate, or null for plain HTTP. Renewed certificates are passed to `onRenewal`. */
+/** Returns the initial TLS certificates, or null for plain HTTP. After a renewal, they are passed to `onRenewal`. */
 export async function watchGatewayTls(
-  { tlsCertFile, tlsKeyFile }: NodeSettings,
+  { tlsCertFile, tlsKeyFile, certificates }: NodeSettings,
   deps: FileReloaderDeps,
   onRenewal: (identity: TlsIdentity) => void,
 ): Promise<TlsIdentity | null> {
   if (tlsCertFile === null || tlsKeyFile === null) return null;
-  let initial: TlsIdentity | null = null;
-  await watchFiles(deps, {
-    description: 'gateway certificate',
-    paths: [tlsCertFile, tlsKeyFile],
-    bytesMax: MAX_PEM_FILE_BYTES,
-    apply: ([cert, key]) => {
-      const identity = { cert: cert ?? Buffer.alloc(0), key: key ?? Buffer.alloc(0) };
-      if (initial === null) initial = identity;
-      else onRenewal(identity);
-    },
-  });
-  return initial;
+  const pairs = new Map<KeyPairFiles, TlsIdentity>();
+  const combine = (): TlsIdentity => {
+    const [first, ...named] = pairs.values();
+    return { ...assertDefined(first, 'the default certificate'), ...(named.length > 0 && { named }) };
+  };
+  const watch = (description: string, files: KeyPairFiles): Promise<void> =>
+    watchFiles(deps, {
+      description,
+      paths: [files.certFile, files.keyFile],
+      bytesMax: MAX_PEM_FILE_BYTES,
+      apply: ([cert = Buffer.alloc(0), key = Buffer.alloc(0)]) => {
+        checkTls({ cert, key });
+        const isRenewal = pairs.has(files);
+        pairs.set(files, { cert, key });
+        if (isRenewal) onRenewal(combine());
+      },
+    });
+  await watch('gateway certificate', { certFile: tlsCertFile, keyFile: tlsKeyFile });
+  // As in MinIO, one bad pair does not take the other names down.
+  for (const files of certificates?.namedPairs ?? [])
+    await watch(files.certFile, files).catch((error: unknown) => {
+      if (!(error instanceof DhtError)) throw error;
+      deps.log.warn('Ignoring a certificate until the next start', { file: files.certFile, detail: error.message });
+    });
+  return combine();
 }
 
 /**

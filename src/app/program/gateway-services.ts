@@ -35,7 +35,7 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { BucketMetrics } from '../../model/jobs/bucket-metrics.ts';
-import { createJobsOptions } from '../../model/jobs/jobs.ts';
+import { createJobsOptions, type StaleUploadCleanup } from '../../model/jobs/jobs.ts';
 import { Notifications } from '../../services/notifications/notifications.ts';
 import type { WebhookDefinition } from '../../common/domain/webhook.ts';
 import { isReservedName } from '../../common/domain/reserved-name.ts';
@@ -61,6 +61,8 @@ export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaul
   /** The console's interface. Defaults to the gateway's. */
   readonly consoleListen?: string | null | undefined;
   readonly kmsKey?: ExternalKeySetting | null | undefined;
+  /** By default, idle multipart uploads are kept. */
+  readonly staleUploads?: StaleUploadCleanup | null;
   readonly scope: TaskScope;
   readonly clock: Clock;
   readonly random: Random;
@@ -164,7 +166,10 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
       }),
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
     },
-    { ...createJobsOptions(settings.lifecycleDay * 1000), maxBacklogEvents: settings.eventBacklogLimit },
+    {
+      ...createJobsOptions(settings.lifecycleDay * 1000, deps.staleUploads),
+      maxBacklogEvents: settings.eventBacklogLimit,
+    },
   );
   new BucketMetrics({ registers, localReplica, clock, meter }, settings.metricsBuckets);
   const identities = new Identities({

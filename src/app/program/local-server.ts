@@ -1,4 +1,5 @@
 /** Connects the commands to the server whose container or environment they share. */
+import { resolve } from 'node:path';
 import type { LocalServer } from '../../cli/commands/command-context.ts';
 import type { ProcessManager } from '../../common/domain/deployment-style.ts';
 import { formatAddress, isLoopback, isWildcardHost } from '../../common/domain/node-address.ts';
@@ -22,16 +23,17 @@ export function announceServer(
     command,
     gatewayUrl: `${settings.tlsCertFile === null ? 'http' : 'https'}://${toAddress(httpListen, ports.httpPort)}`,
     adminUrl: `http://${toAddress(adminListen, ports.adminPort)}`,
+    certsDirectory: settings.certificates && resolve(settings.certificates.directory),
   });
 }
 
-/** The commands' HTTP client must apply the returned `checkConnection`. */
+/** The commands' HTTP client must apply the returned `checkConnection`, and trust what `certsDirectory` does. */
 export function describeLocalServer(
   variables: Environment,
   files: ServerFiles,
   registry: ServerRegistry,
   manager: ProcessManager | null,
-): LocalServer & { readonly checkConnection: ConnectionCheck } {
+): LocalServer & Pick<ServerEndpoints, 'certsDirectory'> & { readonly checkConnection: ConnectionCheck } {
   const toUrl = (port = ''): string | undefined => (/^[1-9]\d*$/.test(port) ? `http://localhost:${port}` : undefined);
   // A host may run any number of unrelated servers.
   const servers = manager?.kind === 'container' || manager?.kind === 'kubernetes' ? registry.list() : [];
@@ -40,6 +42,7 @@ export function describeLocalServer(
   return {
     gatewayUrl: own?.gatewayUrl ?? toUrl(variables['DHT_HTTP_PORT']),
     adminUrl: own?.adminUrl ?? toUrl(variables['DHT_ADMIN_PORT']),
+    certsDirectory: own?.certsDirectory,
     readRootKey: async () => await readRootKey(await ServerEnvironment.load(variables, files), files),
     restrictToServer: (urls, commands) => {
       const isUsable = (url: string): boolean => {

@@ -56,7 +56,7 @@ function withListTimeout(files: ServerFiles): ServerFiles {
   return { ...files, list };
 }
 
-function toSettings({ environment, rootKey, drives }: ServerPlan): NodeSettings {
+function toSettings({ environment, rootKey, certificates, drives }: ServerPlan): NodeSettings {
   const outcome = parseSettings([], environment, Boolean(drives?.hostList));
   if (outcome.kind !== 'settings') {
     const message = outcome.kind === 'invalid' ? translateNodeFlags(translatePortFlags(outcome.message)) : '';
@@ -68,5 +68,5 @@ function toSettings({ environment, rootKey, drives }: ServerPlan): NodeSettings 
   if (drives?.hostList && [adminPort, consolePort, probePort ?? 0].some((each) => each >= first && each <= last))
     rejectSetting(`the ports ${first} to ${last} are needed for other hosts; choose another console or admin port`);
   const root = rootKey && { rootAccessKey: rootKey.id, rootSecretKey: rootKey.secret };
-  return { ...outcome.settings, ...drives?.defaults, ...root };
+  return { ...outcome.settings, ...drives?.defaults, ...root, certificates };
 }

@@ -34,6 +34,7 @@ import { onStopSignal } from '../../platform/runtime/process-signals.ts';
 import { getBuildInfo, readProgramVersion } from '../../platform/runtime/program-version.ts';
 import { notifySystemd } from '../../platform/runtime/systemd.ts';
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
+import { trustAuthorities } from '../../platform/runtime/trust-store.ts';
 import {
   loadClusterSecret,
   watchGatewayTls,
@@ -100,6 +101,7 @@ export async function serve(
   const configured = await loadRootKey(parsedSettings, files);
   const installation = await loadInstallation(configured, { scope, random, log, meter });
   const settings = await loadInstallationRootKey(configured, installation, files);
+  if (settings.certificates !== undefined) trustAuthorities(settings.certificates.authorities);
   let renewTls: (identity: TlsIdentity) => void = () => undefined;
   const tls = await watchGatewayTls(settings, { scope, files, log }, (identity) => {
     renewTls(identity);
@@ -113,6 +115,7 @@ export async function serve(
     mayReuseRootKey: options.mayReuseRootKey,
     consoleListen: options.consoleListen,
     kmsKey: options.kmsKey,
+    staleUploads: options.staleUploads,
     bucketDefaults: options.bucketDefaults,
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,

@@ -198,7 +198,7 @@ function getConsoleInterface({ settings, options: { consoleListen } }: AppContex
 }
 
 function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerState): AppContext {
-  const resolver = createHostBucketResolver(settings.s3Domain);
+  const resolver = createHostBucketResolver(...settings.s3Domain);
   const parseHostBucket = deps.options.reservesMinioHost ? reserveMinioHost(resolver) : resolver;
   return {
     ...deps,
@@ -304,7 +304,7 @@ function createApps(
       httpPort,
       isTls: context.tls !== null,
       region: settings.s3Region,
-      s3Domain: settings.s3Domain,
+      s3Domains: settings.s3Domain,
     },
   );
   return { gateway, admin, console: consoleApp, probes: createProbesApp(createHealthChecks(health)) };

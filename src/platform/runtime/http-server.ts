@@ -21,7 +21,7 @@ import {
   type HttpExchange,
 } from './http-connection.ts';
 import { nodeHttp } from './node-http.ts';
-import { checkTls, type TlsIdentity } from './tls-identity.ts';
+import { checkTls, createContextSelector, type ContextSelector, type TlsIdentity } from './tls-identity.ts';
 import { ProgressWatchdog, type ProgressOptions } from './progress-watchdog.ts';
 
 export interface HttpServerOptions {
@@ -68,13 +68,19 @@ const MAX_BATCH_WEIGHT = 128;
 const MAX_PIPELINED_REQUESTS = 8192;
 const MAX_DISCARDED_BODIES = 1024;
 
+interface ServerState {
+  isDraining: boolean;
+  /** Null without TLS. */
+  selectContext: ContextSelector | null;
+}
+
 export class HttpServer {
   readonly #server: http.Server;
   readonly #watchdog: NodeJS.Timeout;
   /** Includes sockets still in the TLS handshake, which Node does not close with the server. */
   readonly #sockets = new Set<Socket>();
   readonly #connections: ReadonlyMap<Socket, HttpConnection>;
-  readonly #state: { isDraining: boolean };
+  readonly #state: ServerState;
   /** The bound port. */
   readonly port: number;
 
@@ -83,7 +89,7 @@ export class HttpServer {
     port: number,
     connections: ReadonlyMap<Socket, HttpConnection>,
     progress: ProgressOptions,
-    state: { isDraining: boolean },
+    state: ServerState,
   ) {
     this.#server = server;
     this.#connections = connections;
@@ -103,7 +109,8 @@ export class HttpServer {
    * @throws A system error if the port cannot be bound, or DhtError DHT_ERR_SETTING_INVALID for an invalid certificate.
    */
   static async start(app: http.RequestListener, options: HttpServerOptions): Promise<HttpServer> {
-    const state = { isDraining: false };
+    if (options.tls !== null) checkTls(options.tls);
+    const state = { isDraining: false, selectContext: options.tls && createContextSelector(options.tls) };
     const connections = new Map<Socket, HttpConnection>();
     const pipelined = new PipelinedRequests(options.pipelinedRequestsMax ?? MAX_PIPELINED_REQUESTS);
     const discarded = new DiscardedBodies(options.discardedBodiesMax ?? MAX_DISCARDED_BODIES);
@@ -124,7 +131,7 @@ export class HttpServer {
     const slots = new ConnectionSlots(options.connectionsMax);
     const rejectConnection = createRejecter(options);
     const listener: http.RequestListener = (req, res) => connections.get(req.socket)?.enqueue({ req, res });
-    const server = createServer(options.tls, listener);
+    const server = createServer(options.tls, state, listener);
     // The app sends "100 Continue" itself, after it has admitted the request.
     server.on('checkContinue', listener);
     server.on('checkExpectation', (req, res) => {
@@ -182,6 +189,7 @@ export class HttpServer {
     if (!(this.#server instanceof https.Server))
       throw new DhtError('DHT_ERR_SETTING_INVALID', 'cannot set a certificate on a server that started without TLS');
     checkTls(tls);
+    this.#state.selectContext = createContextSelector(tls);
     this.#server.setSecureContext(tls);
   }
 
@@ -247,7 +255,7 @@ function batchRequests(serve: http.RequestListener): http.RequestListener {
   };
 }
 
-function createServer(tls: TlsIdentity | null, listener: http.RequestListener): http.Server {
+function createServer(tls: TlsIdentity | null, state: ServerState, listener: http.RequestListener): http.Server {
   const options: http.ServerOptions = {
     requestTimeout: 0,
     headersTimeout: HEADERS_TIMEOUT_MS,
@@ -262,11 +270,14 @@ function createServer(tls: TlsIdentity | null, listener: http.RequestListener): 
     keepAlive: true,
     keepAliveInitialDelay: TCP_KEEPALIVE_DELAY_MS,
   };
-  if (tls !== null) checkTls(tls);
+  const tlsOptions: https.ServerOptions = {
+    handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
+    ...(tls?.named && { SNICallback: (name, done) => done(null, state.selectContext?.(name)) }),
+  };
   const server =
     tls === null
       ? nodeHttp.createServer(options, listener)
-      : https.createServer({ ...options, ...tls, handshakeTimeout: HANDSHAKE_TIMEOUT_MS }, listener);
+      : https.createServer({ ...options, ...tls, ...tlsOptions }, listener);
   // httpAllowHalfOpen lets a client half-close after its last request, as `nc -N` does, and still read the response.
   // Some Node versions silently drop headers beyond maxHeadersCount. Keeping one extra lets `serve` reject the request.
   return Object.assign(server, { httpAllowHalfOpen: true, maxHeadersCount: MAX_HEADERS + 1 });

@@ -10,6 +10,7 @@ import {
   type HttpUpload,
 } from '../../common/ports/http-client.ts';
 import { lookupForSocket } from './name-resolver.ts';
+import { getClientContext } from './trust-store.ts';
 
 /** Returns an error to close a new connection before any request is sent on it. */
 export type ConnectionCheck = (origin: string, peer: Pick<Socket, 'remoteAddress' | 'remotePort'>) => Error | null;
@@ -107,10 +108,16 @@ export class NodeHttpClient implements HttpClient {
   async #createAgent(): Promise<Agent> {
     const undici = await import('undici');
     const { connect, usesGetaddrinfo = false, checkConnection } = this.#options;
-    const connector = undici.buildConnector({ ...(!usesGetaddrinfo && { lookup: lookupForSocket }), ...connect });
+    const options = { ...(!usesGetaddrinfo && { lookup: lookupForSocket }), ...connect };
+    const baseConnector = undici.buildConnector(options);
+    let trustingConnector: buildConnector.connector | undefined;
+    const getConnector = (protocol: string): buildConnector.connector =>
+      protocol === 'https:' && !('ca' in options)
+        ? (trustingConnector ??= undici.buildConnector({ ...options, secureContext: getClientContext() }))
+        : baseConnector;
     return new undici.Agent({
       connect: (target, callback) =>
-        connector(target, (connectError, socket) => {
+        getConnector(target.protocol)(target, (connectError, socket) => {
           const fail = (error: Error): void => {
             this.#connectErrors.add(error);
             callback(error, null);

@@ -13,6 +13,8 @@ const recordSchema = z.object({
   command: z.enum(['node', 'server']),
   gatewayUrl: z.string(),
   adminUrl: z.string(),
+  /** The absolute path of the certificate directory of `dht server`. */
+  certsDirectory: z.string().optional(),
   sockets: z.array(z.string()),
 });
 type ServerRecord = z.infer<typeof recordSchema>;

@@ -31,7 +31,7 @@ export class SettingFiles {
       if ((await stat(file)).isFIFO()) this.#pipeCache.set(file, bytes);
       return bytes;
     } catch (cause) {
-      const flag = this.#entries.find((entry) => entry.file === file)?.flag ?? '';
+      const flag = this.#entries.find((entry) => entry.file === file)?.flag ?? file;
       const reason = cause instanceof Error ? cause.message : String(cause);
       throw new DhtError('DHT_ERR_SETTING_INVALID', `cannot read ${flag}: ${reason}`, { cause });
     }

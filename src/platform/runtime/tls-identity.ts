@@ -1,12 +1,33 @@
-/** Validates a server's TLS certificate and private key. */
+/** Validates a server's TLS certificates and private keys, and selects one by name. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { createSecureContext } from 'node:tls';
+import { createSecureContext, type SecureContext } from 'node:tls';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 
 /** A certificate chain and its private key, both in PEM format. */
 export interface TlsIdentity {
   readonly cert: Buffer;
   readonly key: Buffer;
+  /** Further pairs, for the clients that ask for one of their names (SNI). */
+  readonly named?: readonly TlsIdentity[];
+}
+
+/** Returns the context for a server name, or undefined for the default certificate. */
+export type ContextSelector = (serverName: string) => SecureContext | undefined;
+
+/** An exact name takes precedence over a wildcard, and then the default pair over the others. All must be valid. */
+export function createContextSelector({ cert, named = [] }: TlsIdentity): ContextSelector {
+  const candidates = [
+    { certificate: new X509Certificate(cert), context: undefined },
+    ...named.map((pair) => ({ certificate: new X509Certificate(pair.cert), context: createSecureContext(pair) })),
+  ];
+  return (serverName) => {
+    const name = serverName.replace(/\.$/, '');
+    // checkHost throws for some names, and takes a leading dot for any subdomain.
+    if (!/^\w[\w.-]*$/.test(name)) return undefined;
+    const find = (wildcards: boolean): (typeof candidates)[number] | undefined =>
+      candidates.find(({ certificate }) => certificate.checkHost(name, { wildcards }) !== undefined);
+    return (find(false) ?? find(true))?.context;
+  };
 }
 
 /** @throws DhtError DHT_ERR_SETTING_INVALID describing the problem and its fix. */

@@ -2,7 +2,7 @@
 import type { ExternalKeySetting } from '../../../model/encryption/external-key.ts';
 import type { ServerEnvironment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
-import { DOCKER_SECRETS_DIRECTORY, readSecret, type ServerFiles } from './server-files.ts';
+import { DOCKER_SECRETS_DIRECTORY, hasEntry, readSecret, type ServerFiles } from './server-files.ts';
 
 const VARIABLE = 'MINIO_KMS_SECRET_KEY';
 /** MinIO's image uses this Docker secret if it exists. */
@@ -34,6 +34,5 @@ export async function readKmsKey(
 async function findFile(environment: ServerEnvironment, files: ServerFiles): Promise<string | null> {
   const file = environment.take(`${VARIABLE}_FILE`) ?? DEFAULT_FILE;
   if (file !== DEFAULT_FILE) return file;
-  const secrets = await files.list(DOCKER_SECRETS_DIRECTORY).catch((): readonly string[] => []);
-  return secrets.includes(file) ? file : null;
+  return (await hasEntry(files, DOCKER_SECRETS_DIRECTORY, file)) ? file : null;
 }

@@ -1,6 +1,6 @@
 /** Reads MinIO's environment variables, and accounts for every one that `dht server` does not use. */
 import { GUIDE, rejectSetting } from './server-error.ts';
-import { readText, type ServerFiles } from './server-files.ts';
+import { hasEntry, readText, type ServerFiles } from './server-files.ts';
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -9,6 +9,10 @@ const SERVICE_LINK_NAME = /_SERVICE_(?:HOST|PORT(?:_\w+)?)$|_PORT_\d+_(?:TCP|UDP
 const SERVICE_LINK_VALUE = /^(?:tcp|udp|sctp):\/\//;
 const ON = /^(?:on|true|t|1|enabled)$/i;
 const OFF = /^(?:off|false|f|0|disabled)$/i;
+const UNIT_MS: Readonly<Record<string, number>> = { ns: 1e-6, us: 1e-3, ms: 1, s: 1e3, m: 6e4, h: 36e5 };
+const DURATION_TERM = /(\d+\.?\d*|\.\d+)(ns|us|ms|s|m|h)/g;
+/** MinIO's image sets MINIO_CONFIG_ENV_FILE to this name, whether or not the file exists. */
+const DEFAULT_ENV_FILE = 'config.env';
 
 /** Variables that are satisfied without any action: dht never contacts a vendor and always fsyncs. */
 const SATISFIED = /^MINIO_(?:UPDATE(?:_\w+)?|CI_CD|OPTS|FS_OSYNC|DRIVE_SYNC)$/;
@@ -28,7 +32,6 @@ const UNSUPPORTED: readonly (readonly [RegExp, string])[] = [
   [/^MINIO_LAMBDA_|^MINIO_API_SELECT_PARQUET$/, 'dht does not transform or query objects'],
   [/^MINIO_COMPRESS(?:(?:ION)?_ENABLE)?$/, 'dht does not compress objects, so they may need more space'],
   [/^MINIO_API_OBJECT_MAX_VERSIONS$/, 'limit versions with NewerNoncurrentVersions in a lifecycle rule'],
-  [/^MINIO_API_STALE_UPLOADS_EXPIRY$/, 'use AbortIncompleteMultipartUpload in a lifecycle rule'],
   [/^MINIO_API_SYNC_EVENTS$/, 'events are stored with the write, and delivered after its response'],
   [/^MINIO_BROWSER_(?:HSTS_SECONDS|CONTENT_SECURITY_POLICY|REFERRER_POLICY)$/, 'set the header in a reverse proxy'],
   [/^MINIO_ROOTD(?:RIVE|ISK)_THRESHOLD_SIZE$/, 'dht does not recognize an unmounted drive by its size'],
@@ -67,7 +70,8 @@ export class ServerEnvironment {
   /** As in MinIO, the variables in MINIO_CONFIG_ENV_FILE take precedence. */
   static async load(environment: Environment, files: ServerFiles): Promise<ServerEnvironment> {
     const file = environment['MINIO_CONFIG_ENV_FILE'] ?? '';
-    const overrides = file === '' ? {} : parseEnvFile(await readText(files, file, 'MINIO_CONFIG_ENV_FILE'));
+    const isAbsent = file === '' || (file === DEFAULT_ENV_FILE && !(await hasEntry(files, '.', file)));
+    const overrides = isAbsent ? {} : parseEnvFile(await readText(files, file, 'MINIO_CONFIG_ENV_FILE'));
     return new ServerEnvironment({ ...environment, ...overrides });
   }
 
@@ -82,6 +86,21 @@ export class ServerEnvironment {
     const value = this.take(name);
     if (value === undefined) return defaultValue;
     return ON.test(value) || (!OFF.test(value) && rejectSetting(`invalid ${name} "${value}": expected on or off`));
+  }
+
+  /**
+   * Parses a duration in Go's syntax, such as 1h30m.
+   *
+   * @returns Milliseconds, or null if the variable is unset or zero.
+   * @throws DhtError DHT_ERR_SETTING_INVALID if it is malformed or negative.
+   */
+  takeDuration(name: string): number | null {
+    const value = this.take(name) ?? '0';
+    const text = value.replace(/^\+/, '').replace(/[µμ]/g, 'u');
+    const terms = [...text.matchAll(DURATION_TERM)];
+    if (text !== '0' && (terms.length === 0 || terms.map(([term]) => term).join('') !== text))
+      rejectSetting(`invalid ${name} "${value}": expected a duration such as 24h or 1h30m`);
+    return terms.reduce((sum, [, count, unit = '']) => sum + Number(count) * (UNIT_MS[unit] ?? 0), 0) || null;
   }
 
   /**

@@ -13,6 +13,11 @@ export interface ServerFiles {
 export const DOCKER_SECRETS_DIRECTORY = '/run/secrets';
 const MAX_FILE_BYTES = 64 * 1024;
 
+/** False if the directory is unreadable. */
+export async function hasEntry(files: ServerFiles, directory: string, name: string): Promise<boolean> {
+  return (await files.list(directory).catch((): readonly string[] => [])).includes(name);
+}
+
 /** @param source - The variable that names the file, for the error message. */
 export async function readText(files: ServerFiles, path: string, source: string): Promise<string> {
   try {

@@ -2,6 +2,7 @@ import type { WeightPolicy } from '../../../common/domain/topology.ts';
 import type { ProviderConfig } from '../../../iam/oidc/provider-config.ts';
 import type { BucketSettings, CorsRule } from '../../../model/buckets/bucket.ts';
 import type { ExternalKeySetting } from '../../../model/encryption/external-key.ts';
+import type { StaleUploadCleanup } from '../../../model/jobs/jobs.ts';
 import type { RequiredParity } from './storage-class.ts';
 
 /**
@@ -22,6 +23,8 @@ export interface ServerOptions {
   readonly sendsUtf8Overrides: boolean;
   /** Settings that a new bucket gets unless its creator specifies them. */
   readonly bucketDefaults: Partial<BucketSettings>;
+  /** Null if only lifecycle rules abort multipart uploads. */
+  readonly staleUploads: StaleUploadCleanup | null;
   /** Whether the gateway port serves the metrics without authentication. */
   readonly hasPublicMetrics: boolean;
   /** The parity that the cluster must have, if the operator has set one. */
@@ -55,6 +58,7 @@ export const DEFAULT_SERVER_OPTIONS: ServerOptions = {
   rejectsExistingBucket: false,
   sendsUtf8Overrides: false,
   bucketDefaults: {},
+  staleUploads: null,
   hasPublicMetrics: false,
   parity: null,
   peerPort: 'configured',

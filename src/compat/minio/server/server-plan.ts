@@ -1,10 +1,12 @@
 /** Translates the command line and variables of `minio server` into the settings of one host. Writes nothing. */
 import { posix } from 'node:path';
+import type { CertificateSettings } from '../../../common/domain/certificate-settings.ts';
 import type { CorsRule } from '../../../model/buckets/bucket.ts';
 import type { Credential } from '../../../iam/identity/identities.ts';
+import { readCertsDirectory } from './certs-directory.ts';
 import { readKmsKey } from './kms-variables.ts';
 import { translateOpenId } from './openid-variables.ts';
-import { readRootKey } from './root-credentials.ts';
+import { hasOwnRootKey, readRootKey } from './root-credentials.ts';
 import { parseListenAddress, PORT_SETTINGS, type ListenAddress, type ServerArguments } from './server-arguments.ts';
 import { planHosts, selectHost, translateHost, type DrivesPlan, type LocateHost } from './server-drives.ts';
 import { ServerEnvironment, type Environment } from './server-environment.ts';
@@ -20,6 +22,8 @@ const DEFAULT_CONSOLE_PORT = 9001;
 /** With another S3 port, the peer port is derived from it, in a range below the ephemeral ports. */
 const DERIVED_PEER_PORTS = { first: 20_000, count: 10_000 };
 const ALL_INTERFACES = '::';
+/** A shorter expiry or interval would only keep the node busy. */
+const MIN_CLEANUP_MS = 1_000;
 /** A browser does not expand "*" for a request with credentials, so the headers that SDKs need are also named. */
 const EXPOSED_HEADERS = ['ETag', 'Content-Range', 'Accept-Ranges', 'x-amz-version-id', 'x-amz-request-id', '*'];
 
@@ -53,6 +57,7 @@ export interface ServerPlan {
   /** Null if DHT_* variables provide the root key. MinIO accepts more characters than those do. */
   readonly rootKey: Credential | null;
   readonly options: ServerOptions;
+  readonly certificates: CertificateSettings;
   /** Null for a single directory, whose node needs no supervisor. */
   readonly drives: DrivesPlan | null;
   readonly warnings: readonly string[];
@@ -81,11 +86,13 @@ export async function planServer(
   const rootKey = await requireRootKey(inputs);
   const webConsole = readConsoleAddress(inputs, gateway);
   const httpListen = gateway.host ?? environment.variables['DHT_HTTP_LISTEN'] ?? ALL_INTERFACES;
+  const { defaultPair, certificates } = await readCertificates(inputs);
   const translated = {
     ...identity,
     DHT_ADMIN_PORT: environment.variables['DHT_ADMIN_PORT'] ?? (mayShareMachine(gateway) ? '0' : undefined),
     ...translateVariables(inputs),
-    ...(await translateCertificates(inputs)),
+    DHT_TLS_CERT_FILE: defaultPair?.certFile,
+    DHT_TLS_KEY_FILE: defaultPair?.keyFile,
     DHT_DATA_DIR: volumes.map(({ dataDirectory }) => dataDirectory).join(','),
     DHT_HTTP_LISTEN: httpListen,
     DHT_HTTP_PORT: String(gateway.port),
@@ -96,6 +103,7 @@ export async function planServer(
     consoleListen: webConsole && (webConsole.host ?? httpListen),
     consoleRedirect: readConsoleRedirect(environment, webConsole !== null),
     defaultCors: readDefaultCors(environment),
+    staleUploads: readStaleUploads(environment),
     hasPublicMetrics: readMetricsAccess(environment),
     parity,
     peerPort: drives === null && volumes[0]?.node === null ? 'unrecorded' : 'recorded',
@@ -107,7 +115,7 @@ export async function planServer(
   const merged = mergeVariables(inputs, translated);
   if (deployment.scheme === 'https' && merged['DHT_TLS_CERT_FILE'] === undefined)
     rejectSetting('the URLs use https, but there is no certificate. Put public.crt and private.key in --certs-dir');
-  return { environment: merged, rootKey, options, drives, warnings: inputs.warnings };
+  return { environment: merged, rootKey, options, certificates, drives, warnings: inputs.warnings };
 }
 
 /** Returns the options of one drive's node. It reads no other drive, which might hang. */
@@ -177,7 +185,7 @@ async function requireRootKey({ environment, files, warnings }: Inputs): Promise
   if (!environment.takeSwitch('MINIO_API_ROOT_ACCESS', true))
     rejectSetting('MINIO_API_ROOT_ACCESS=off is not supported: the root key cannot be disabled');
   const rootKey = await readRootKey(environment, files);
-  const hasOwnKey = ['DHT_ROOT_ACCESS_KEY', 'DHT_ROOT_KEY_FILE'].some((name) => name in environment.variables);
+  const hasOwnKey = hasOwnRootKey(environment);
   if (rootKey === null && !hasOwnKey)
     rejectSetting('set MINIO_ROOT_USER and MINIO_ROOT_PASSWORD. Unlike MinIO, dht has no default credentials');
   if (rootKey !== null && hasOwnKey) rejectSetting('set the root key with either MINIO_* or DHT_* variables, not both');
@@ -222,10 +230,8 @@ function derivePeerPort(gatewayPort: number): number {
 }
 
 function translateVariables({ flags, environment, warnings }: Inputs): Environment {
-  const domain = environment.take('MINIO_DOMAIN');
-  if (domain?.includes(',') === true) rejectSetting('MINIO_DOMAIN must name one domain; a list is not supported');
   return {
-    DHT_S3_DOMAIN: domain,
+    DHT_S3_DOMAIN: environment.take('MINIO_DOMAIN'),
     DHT_S3_REGION: environment.take('MINIO_SITE_REGION', 'MINIO_REGION', 'MINIO_REGION_NAME'),
     DHT_PUBLIC_URL: environment.take('MINIO_SERVER_URL'),
     DHT_WEBHOOKS: translateWebhooks(environment, warnings),
@@ -235,22 +241,26 @@ function translateVariables({ flags, environment, warnings }: Inputs): Environme
 }
 
 /** MinIO enables TLS whenever its certificate directory has a key pair, even without a flag. */
-async function translateCertificates({ flags, environment, files, warnings }: Inputs): Promise<Environment> {
+async function readCertificates({
+  flags,
+  environment,
+  files,
+  warnings,
+}: Inputs): ReturnType<typeof readCertsDirectory> {
   const configDirectory = flags.get('config-dir') ?? posix.join(environment.variables['HOME'] ?? '/', '.minio');
   const directory = flags.get('certs-dir') ?? posix.join(configDirectory, 'certs');
-  const names = (await files.list(directory)).filter((name) => !name.startsWith('.'));
-  const otherNames = names.filter((name) => !['public.crt', 'private.key', 'CAs'].includes(name));
-  if (names.includes('CAs') && (await files.list(posix.join(directory, 'CAs'))).length > 0)
-    warnings.push(`${directory}/CAs has no effect; name additional authorities in NODE_EXTRA_CA_CERTS`);
-  if (names.includes('public.crt') && names.includes('private.key')) {
-    if (otherNames.length > 0) warnings.push(`only public.crt and private.key in ${directory} are used`);
-    const [certificate, key] = [posix.join(directory, 'public.crt'), posix.join(directory, 'private.key')];
-    return { DHT_TLS_CERT_FILE: certificate, DHT_TLS_KEY_FILE: key };
-  }
-  if (names.some((name) => name !== 'CAs'))
-    rejectSetting(`${directory} is not empty, but TLS needs both public.crt and private.key in it`);
-  if (flags.has('certs-dir')) warnings.push(`${directory} has no certificate, so it does not enable TLS`);
-  return {};
+  const found = await readCertsDirectory(files, directory, warnings);
+  if (found.defaultPair === null && flags.has('certs-dir'))
+    warnings.push(`${directory} has no certificate, so it does not enable TLS`);
+  return found;
+}
+
+function readStaleUploads(environment: ServerEnvironment): ServerOptions['staleUploads'] {
+  const read = (name: string): number | null => {
+    const ms = environment.takeDuration(`MINIO_API_STALE_UPLOADS_${name}`);
+    return ms === null ? null : Math.min(Math.max(Math.ceil(ms), MIN_CLEANUP_MS), Number.MAX_SAFE_INTEGER);
+  };
+  return { expiryMs: read('EXPIRY'), intervalMs: read('CLEANUP_INTERVAL') };
 }
 
 function readConsoleRedirect(environment: ServerEnvironment, hasConsole: boolean): ServerOptions['consoleRedirect'] {

@@ -6,6 +6,12 @@ import type { LocateHost } from '../../../../src/compat/minio/server/server-driv
 import type { ServerFiles } from '../../../../src/compat/minio/server/server-files.ts';
 import type { ServerHost } from '../../../../src/compat/minio/server/server-hosts.ts';
 import { planServer, type ServerPlan } from '../../../../src/compat/minio/server/server-plan.ts';
+import {
+  CERTIFICATE,
+  DOMAIN_CERTIFICATE,
+  ISSUED_CERTIFICATE,
+  RENEWED_CERTIFICATE,
+} from '../../../support/gateway-certificate.ts';
 
 /** File contents by path. A path that ends with a slash is an empty directory. */
 type Tree = Readonly<Record<string, string>>;
@@ -269,7 +275,7 @@ describe('the root key', () => {
 describe('other variables', () => {
   test('are translated', async () => {
     const { settings, options, warnings } = await plan('/data', {
-      MINIO_DOMAIN: 'minio',
+      MINIO_DOMAIN: 'minio,s3.example.org',
       MINIO_REGION: 'auto',
       MINIO_SERVER_URL: 'https://s3.example.org',
       MINIO_PROMETHEUS_AUTH_TYPE: 'public',
@@ -277,7 +283,11 @@ describe('other variables', () => {
       MINIO_UPDATE: 'off',
       DHT_AUDIT_LOG: '-',
     });
-    expect(settings).toMatchObject({ s3Domain: 'minio', s3Region: 'auto', publicUrl: 'https://s3.example.org' });
+    expect(settings).toMatchObject({
+      s3Domain: ['minio', 's3.example.org'],
+      s3Region: 'auto',
+      publicUrl: 'https://s3.example.org',
+    });
     expect(settings.auditLog).toBe('-');
     expect(options.defaultCors).toMatchObject([{ origins: ['https://a.example', 'https://*.b.example'] }]);
     expect([options.hasPublicMetrics, warnings]).toEqual([true, []]);
@@ -349,7 +359,7 @@ describe('other variables', () => {
   });
 
   test.each([
-    ['MINIO_DOMAIN', 'a.example,b.example'],
+    ...['1d', '-1h', '24', '1h x', 'h'].map((value): [string, string] => ['MINIO_API_STALE_UPLOADS_EXPIRY', value]),
     ['MINIO_BROWSER', 'maybe'],
     ['MINIO_PROMETHEUS_AUTH_TYPE', 'none'],
     ['MINIO_API_CORS_ALLOW_ORIGIN', 'https://*.*.example'],
@@ -472,6 +482,68 @@ describe('certificates', () => {
 
   test.each(['public.crt', 'example.org/public.crt'])('never fall back to HTTP with only %s', async (file) => {
     await expect(plan('/data', {}, { [`/root/.minio/certs/${file}`]: '' })).rejects.toThrow('TLS needs both');
+  });
+
+  test('in subdirectories are served, except for the copies in a mounted Secret', async () => {
+    const paths = ['', 'a/', '..data/', 'CAs/'].flatMap((at) => [`/c/${at}public.crt`, `/c/${at}private.key`]);
+    const tree = Object.fromEntries([...paths, '/c/b/public.crt'].map((path) => [path, CERTIFICATE]));
+    const { certificates, warnings } = await plan('-S /c /data', {}, tree);
+    expect(certificates.namedPairs).toEqual([{ certFile: '/c/a/public.crt', keyFile: '/c/a/private.key' }]);
+    expect(warnings).toEqual([expect.stringContaining('/c/b is ignored')]);
+  });
+
+  test("are trusted if they are in CAs itself or the server's own", async () => {
+    const invalid = '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n';
+    const tree = {
+      '/c/CAs/bundle': `# comment\n${RENEWED_CERTIFICATE}${invalid}${DOMAIN_CERTIFICATE}`,
+      '/c/CAs/README': 'text',
+      '/c/CAs/retired/old.crt': ISSUED_CERTIFICATE,
+      '/c/CAs/..data/bundle': ISSUED_CERTIFICATE,
+      '/c/public.crt': CERTIFICATE,
+      '/c/private.key': '',
+    };
+    const { certificates, warnings } = await plan('-S /c /data', {}, tree);
+    const expected = [RENEWED_CERTIFICATE, DOMAIN_CERTIFICATE, CERTIFICATE];
+    expect(certificates.authorities).toEqual(expected.map((pem) => pem.trim()));
+    expect(warnings.map((text) => text.split(' ')[0])).toEqual(['/c/CAs/bundle', '/c/CAs/README', '/c/CAs/retired']);
+  });
+});
+
+test.each([
+  ['', null],
+  ['0s', null],
+  ['1h30m', 5_400_000],
+  ['+1.5s500ms2000µs', 2_002],
+  ['1ns', 1_000],
+])('the duration "%s" of the cleanup of stale uploads means %j ms', async (text, ms) => {
+  const variables = { MINIO_API_STALE_UPLOADS_EXPIRY: text, MINIO_API_STALE_UPLOADS_CLEANUP_INTERVAL: text };
+  expect((await plan('/data', variables)).options.staleUploads).toEqual({ expiryMs: ms, intervalMs: ms });
+});
+
+describe("the default files of MinIO's image", () => {
+  const secrets = { '/run/secrets/access_key': 'from-file\n', '/run/secrets/secret_key': 'file secret\n' };
+  const inherited = {
+    MINIO_ROOT_USER_FILE: 'access_key',
+    MINIO_ROOT_PASSWORD_FILE: 'secret_key',
+    MINIO_CONFIG_ENV_FILE: 'config.env',
+  };
+
+  test.each([
+    [NO_ROOT, { id: 'from-file', secret: 'file secret' }],
+    [{ MINIO_ROOT_PASSWORD: '' }, { id: 'minio', secret: 'file secret' }],
+    [{}, { id: 'minio', secret: 'miniosecret' }],
+    [{ ...NO_ROOT, DHT_ROOT_KEY_FILE: '/key' }, null],
+  ])('supply what %j lacks of the root key', async (variables, rootKey) => {
+    expect((await plan('/data', variables, secrets)).rootKey).toEqual(rootKey);
+  });
+
+  test('may be missing although variables name them', async () => {
+    expect((await plan('/data', inherited)).rootKey?.id).toBe('minio');
+  });
+
+  test('include config.env', async () => {
+    const tree = { './config.env': '', 'config.env': 'MINIO_ROOT_USER=from-config' };
+    expect((await plan('/data', inherited, tree)).rootKey?.id).toBe('from-config');
   });
 });
 
