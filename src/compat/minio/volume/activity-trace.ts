@@ -1,12 +1,15 @@
 /** Tells cheaply whether MinIO may have changed a volume. This module loads none of the reader. */
 import { UnreadableFileError, type ReadOnlyFiles } from '../../../common/ports/read-only-files.ts';
 
-/** MinIO replaces tmp at each start, stages every write in it, and moves whatever it deletes to the trash. */
+/** MinIO replaces tmp at each start, stages new data in it, and moves whatever it deletes to the trash. */
 const TRACED_PATHS = ['.minio.sys/format.json', '.minio.sys/tmp', '.minio.sys/tmp/.trash'];
 
 /**
- * Returns a text that changes whenever MinIO starts on, writes to or deletes from one of the drives. It also changes if
- * the drives are copied or MinIO is merely running, so only the digests tell whether their content differs.
+ * Returns a text that changes whenever MinIO starts on one of the drives, and with each upload. It also changes if the
+ * drives are copied, so only the digests tell whether their content differs.
+ *
+ * Older releases rewrite an xl.meta in place. If one is already running, a change of tags or the deletion of a version
+ * shows only once its scanner next saves its results.
  */
 export async function readActivityTrace(files: ReadOnlyFiles, directories: readonly string[]): Promise<string> {
   const readStamp = async (root: string, path: string): Promise<string> => {

@@ -3,10 +3,11 @@ import pMap from 'p-map';
 import { z } from 'zod';
 import { parseXml } from '../../../common/s3-client/xml-response.ts';
 import { isVisibleEntry } from '../server/server-volume.ts';
-import { computeDigest, fromByteString, parseJson } from './codecs.ts';
+import { computeDigest, parseJson } from './codecs.ts';
 import { describeDamage } from './damage.ts';
 import { findListingError, listDirectory, listSubdirectories, type Directory } from './directory-tree.ts';
-import { refuseVolume, type Deployment, type ErasureSet } from './drive-formats.ts';
+import { refuseVolume, SYSTEM_BUCKET, type Deployment, type ErasureSet } from './drive-formats.ts';
+import { walkKeys } from './key-reader.ts';
 import {
   MinioDamageError,
   type BucketSettingName,
@@ -38,6 +39,8 @@ const LEGACY_LOCK_SETTINGS = {
 /** MinIO serves directories with these names, although it creates only those that S3 allows. */
 const BUCKET_NAME = /^[A-Za-z0-9][\w.:-]{1,61}[A-Za-z0-9]$/;
 const BUCKET_CONCURRENCY = 8;
+const SETTINGS_FILE = '.metadata.bin';
+const SAMPLED_KEYS = 100;
 
 /** A MessagePack extension with 64 bits of seconds and 32 of nanoseconds. */
 const timeSchema = z
@@ -52,27 +55,38 @@ export async function listBuckets(deployment: Deployment): Promise<MinioBuckets>
   if (error !== undefined) refuseVolume(`The root directories of MinIO's drives are ${error.message}.`);
   const names = listSubdirectories(root).filter(
     (name) =>
-      isVisibleEntry(name) && BUCKET_NAME.test(name) && deployment.sets.some((set) => mayExist(set, root, name)),
+      isVisibleEntry(name) &&
+      BUCKET_NAME.test(name) &&
+      deployment.sets.some((set) => countDrives(set, root, name).absent <= set.size / 2),
   );
-  const read = (name: string): Promise<MinioBucket> => readBucket(deployment, fromByteString(name));
+  const read = (name: string): Promise<MinioBucket> => readBucket(deployment, root, name);
   const buckets = await pMap(names, read, { concurrency: BUCKET_CONCURRENCY });
   const summarize = ({ settings, problem, ...bucket }: MinioBucket): string =>
     computeDigest([bucket, problem?.kind, Object.entries(settings).map(([name, bytes]) => [name, bytes.toString()])]);
   return { buckets, digest: computeDigest(buckets.map(summarize)) };
 }
 
-function mayExist(set: ErasureSet, root: Directory, name: string): boolean {
-  const denials = set.drives.filter((drive) => {
-    const listing = root.listings.get(drive);
-    return !drive.isHealing && !(listing instanceof MinioDamageError) && (listing?.get(name) ?? 'file') === 'file';
-  });
-  return denials.length <= set.size / 2;
+/** Counts the drives that have the subdirectory, and those that certainly lack it. */
+function countDrives(set: ErasureSet, { listings }: Directory, name: string): { present: number; absent: number } {
+  const counts = { present: 0, absent: 0 };
+  for (const drive of set.drives) {
+    const listing = listings.get(drive);
+    if (listing instanceof MinioDamageError) continue;
+    if ((listing?.get(name) ?? 'file') !== 'file') counts.present++;
+    else if (!drive.isHealing) counts.absent++;
+  }
+  return counts;
 }
 
-async function readBucket(deployment: Deployment, name: string): Promise<MinioBucket> {
+async function readBucket(deployment: Deployment, root: Directory, name: string): Promise<MinioBucket> {
   const fail = (problem: Problem): MinioBucket => ({ name, createdMs: null, settings: {}, problem });
-  const bytes = await readSystemFile(deployment, `buckets/${name}/.metadata.bin`);
-  if (bytes === null) return await readBareBucket(deployment, name);
+  if (deployment.sets.every((set) => countDrives(set, root, name).present < set.size / 2))
+    return fail(describeDamage('no quorum of the drives agrees that it exists'));
+  const bytes = await readSystemFile(deployment, `buckets/${name}/${SETTINGS_FILE}`);
+  if (bytes === null)
+    return (await hasLostSettings(deployment, name))
+      ? fail(describeDamage('its settings are missing', 'set them again in MinIO'))
+      : { name, createdMs: null, settings: {}, problem: null };
   if (!Buffer.isBuffer(bytes)) return fail(bytes);
   const metadata = decodeBinaryFile(deployment, bytes, metadataSchema);
   if (metadata === undefined) return fail(MALFORMED);
@@ -88,9 +102,17 @@ async function readBucket(deployment: Deployment, name: string): Promise<MinioBu
   return { name, createdMs: new Date(createdMs).getTime() > 0 ? createdMs : null, settings, problem: null };
 }
 
-/** A directory made with `mkdir` is a bucket without settings. One that holds something may have lost them. */
-async function readBareBucket(deployment: Deployment, name: string): Promise<MinioBucket> {
-  const isEmpty = listSubdirectories(await listDirectory(deployment, name)).length === 0;
-  const problem = isEmpty ? null : describeDamage('its settings are missing', 'set them again in MinIO');
-  return { name, createdMs: null, settings: {}, problem };
+/**
+ * MinIO serves a directory made with `mkdir` as a bucket, and stores no settings for it. Only a bucket that had
+ * settings can have their directory, or version IDs.
+ */
+async function hasLostSettings(deployment: Deployment, name: string): Promise<boolean> {
+  const parent = await listDirectory(deployment, `${SYSTEM_BUCKET}/buckets/${name}`);
+  if (deployment.sets.some((set) => countDrives(set, parent, SETTINGS_FILE).present >= set.size / 2)) return true;
+  let count = 0;
+  for await (const { versions } of walkKeys(deployment, name, { isMetadataOnly: true })) {
+    if (versions.some(({ versionId }) => versionId !== 'null')) return true;
+    if (++count === SAMPLED_KEYS) break;
+  }
+  return false;
 }

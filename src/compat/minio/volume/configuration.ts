@@ -79,8 +79,9 @@ function classifyTarget(
 ): MinioConfiguration['settings'] {
   const [label, suffix] = target === DEFAULT_TARGET ? [subsystem, ''] : [`${subsystem}:${target}`, `_${target}`];
   const readVariable = (key: string): string => environment[`MINIO_${subsystem}_${key}`.toUpperCase() + suffix] ?? '';
+  const hasSwitch = SWITCHED.test(subsystem) || subsystem === 'identity_ldap' || subsystem === 'identity_openid';
   const enable = readVariable('enable') || (values.get('enable') ?? '');
-  if (/^(?:off|false|0|disabled?)$/i.test(enable)) return [];
+  if (hasSwitch && /^(?:off|false|0|disabled?)$/i.test(enable)) return [];
   const changed = [...values]
     .filter(([key, value]) => key !== 'comment' && readVariable(key) === '' && !isDefault(subsystem, key, value))
     .map(([key]) => key);

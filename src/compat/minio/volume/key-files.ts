@@ -62,16 +62,22 @@ export function locateShards(
   const { versionId, parts, size } = version.attributes;
   const shards: Shard[] = [];
   const directory = `${path}/${layout.dataDirectory}`;
+  // When an object is copied onto itself, older releases store each drive's position in place of its shard number.
+  const hasPositions =
+    [...source.copies].filter(([{ position }, meta]) => meta.versions.get(versionId)?.shardNumber === position + 1)
+      .length >
+    source.set.size / 2;
   for (const [drive, meta] of source.copies) {
     const copy = meta.versions.get(versionId);
     const number = layout.distribution[drive.position] ?? Infinity;
-    if (number > layout.dataShards || copy?.shardNumber !== number) continue;
+    if (number > layout.dataShards || copy === undefined) continue;
+    if (copy.shardNumber !== number && !(hasPositions && copy.shardNumber === drive.position + 1)) continue;
     if (copy.version.layout?.digest !== layout.digest) continue;
     const inventory = inventories?.get(drive);
     const range = meta.inlineShards.get(versionId);
     const hasPart = (part: (typeof parts)[number]): boolean =>
       (inventory?.get(`${directory}/part.${part.number}`)?.size ?? 0) >= computeShardSize(layout, part.size);
-    // The first releases with inline data did not flag it.
+    // Such a copy also loses the flag for inline data.
     if (!copy.isInline && (inventory === undefined ? range === undefined : parts.every(hasPart)))
       shards[number - 1] = { root: drive.root, path: directory, inline: null };
     else if (parts.length === 1 && range?.size === computeShardSize(layout, size) && !inventory?.has(directory)) {

@@ -59,13 +59,15 @@ export const bytesSchema = z
 const uuid = bytesSchema
   .refine(({ length }) => length === 16)
   .transform((bytes) => bytes.toString('hex').replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-'));
-const integer = z.union([z.int(), z.bigint()]);
+const isInteger = (value: unknown): boolean => Number.isInteger(value) || typeof value === 'bigint';
+const integer = z.custom<number | bigint>(isInteger);
 const time = integer.transform(BigInt);
 const count = integer.transform(Number);
+/** Unlike z.array, yields one issue however many elements are invalid. */
 const counts = z
-  .array(count)
+  .custom<readonly unknown[]>((values) => Array.isArray(values) && values.every(isInteger))
   .nullish()
-  .transform((values) => values ?? []);
+  .transform((values) => values?.map(Number) ?? []);
 const fields = z.record(z.string(), bytesSchema.nullable()).nullish().transform(toFields);
 const headerSchema = z.tuple([uuid, time], z.unknown());
 const objectSchema = z.object({

@@ -81,7 +81,9 @@ export class XlMetaReader {
     };
     if (Math.max(readCount(), readCount()) > MAX_ENCODING_VERSION) throw new MinioDamageError('of an unknown format');
     const versions = new Map<string, VersionCopy>();
-    for (let remaining = readCount(); remaining > 0; remaining--) {
+    const count = readCount();
+    if (count * VERSION_COST > MAX_KEY_COST) throw new MinioDamageError('too large');
+    for (let i = 0; i < count; i++) {
       const [header, body] = [readBytes(), readBytes()];
       const copy = decodeVersion(this.#codecs, header, body);
       const { attributes, modifiedNs } = copy.version;
