@@ -58,6 +58,9 @@ async function populatePlain(minio: RealMinio): Promise<void> {
   await put('vague', { headers: { expires: '0', 'x-amz-storage-class': 'STANDARD' } });
   const replace = { 'x-amz-metadata-directive': 'REPLACE', 'x-amz-meta-copied': 'yes' };
   for (const key of ['blocks', 'a0']) await put(key, { headers: { 'x-amz-copy-source': `plain/${key}`, ...replace } });
+  // The release of 2024-02 cannot read such a copy of an inline object by its version ID.
+  const { status } = await minio.try('HEAD', 'plain/a0', { query: { versionId: 'null' } });
+  if (status !== 200) await put('a0', { body: 'a0' });
   await upload(minio, 'plain/gaps', { 2: createData(5 * MIB + 3), 7: createData(10) }, false);
   await upload(minio, 'plain/composite', { 1: createData(100) }, true);
   await minio.send('POST', 'plain/incomplete', { query: { uploads: '' } });
