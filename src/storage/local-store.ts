@@ -112,6 +112,8 @@ export interface LocalStoreOptions {
   readonly maintenance: LogMaintenanceTuning;
   /** Settings for free space monitoring and for the ballast file, which reserves disk space for emergencies. */
   readonly space: SpaceTuning;
+  /** See `StoreDirectoryOptions`. */
+  readonly mayRename?: boolean;
   /** Test only: acknowledges changes before the fsync, violating R1. */
   readonly resolveBeforeSync: boolean;
   /** Test only: unlinks a body file before its replacement is durable, violating R7. */

@@ -16,6 +16,7 @@ import { getMinVersion, SIZE_WEIGHTS_VERSION } from '../../common/domain/protoco
 import { runToEnd, type Steps } from '../../common/domain/steps.ts';
 import { balanceTokens, hasUnequalWeights, needsBalancing } from '../ring/token-balancing.ts';
 import { inheritRecoveries } from './lineage.ts';
+import { renameMember, type MemberRename } from './renaming.ts';
 import { numberSlots } from './slots.ts';
 
 /** The attributes that follow a node's settings on every start. */
@@ -32,6 +33,8 @@ export interface LayoutUpdate {
   /** Whether joining nodes are weighted by size from now on. Request it together with `weights`, and without `code`. */
   readonly isWeightedBySize?: boolean | undefined;
   readonly locations: readonly (MemberLocation & { readonly nodeId: NodeId })[];
+  /** Request it together with `locations`, and without `code`. */
+  readonly renames?: readonly MemberRename[] | undefined;
   /** Evens out the members' shares. Request it on its own, because its message carries nothing else. */
   readonly rebalances?: true;
   /** Starts a new epoch even if nothing changes. Not sent to other voters, so only a voter can request it. */
@@ -45,10 +48,9 @@ export function isSameLocation(a: MemberLocation, b: MemberLocation): boolean {
 }
 
 /** Whether the update changes weights and nothing else. Only such an update may interrupt a rebalance (L15). */
-export function isWeightUpdate({ replicas, code, minVersion, weights, locations }: LayoutUpdate): boolean {
-  return (
-    replicas === null && code === undefined && minVersion === undefined && locations.length === 0 && weights.length > 0
-  );
+export function isWeightUpdate({ replicas, code, minVersion, weights, locations, renames }: LayoutUpdate): boolean {
+  const changesMembers = locations.length + (renames?.length ?? 0) > 0;
+  return replicas === null && code === undefined && minVersion === undefined && !changesMembers && weights.length > 0;
 }
 
 /** Returns the protocol version that every member must support. The update raises the layout's minimum to it. */
@@ -68,6 +70,7 @@ export function mergeUpdates(earlier: LayoutUpdate, later: LayoutUpdate): Layout
   const code = later.code ?? earlier.code;
   const isWeightedBySize = later.isWeightedBySize ?? earlier.isWeightedBySize;
   const minVersion = Math.max(earlier.minVersion ?? 0, later.minVersion ?? 0);
+  const renames = keepLatest([...(earlier.renames ?? []), ...(later.renames ?? [])]);
   return {
     replicas: later.replicas ?? earlier.replicas,
     ...(code && { code }),
@@ -75,6 +78,7 @@ export function mergeUpdates(earlier: LayoutUpdate, later: LayoutUpdate): Layout
     ...(isWeightedBySize !== undefined && { isWeightedBySize }),
     weights: keepLatest([...earlier.weights, ...later.weights]),
     locations: keepLatest([...earlier.locations, ...later.locations]),
+    ...(renames.length > 0 && { renames }),
     ...((earlier.rebalances ?? later.rebalances) && { rebalances: true }),
     ...((earlier.isForced ?? later.isForced) && { isForced: true }),
   };
@@ -91,6 +95,7 @@ export function findUnappliedUpdate(layout: Layout, update: LayoutUpdate): Layou
   const locations = update.locations.filter((location) =>
     layout.members.some((member) => member.nodeId === location.nodeId && !isSameLocation(member, location)),
   );
+  const renames = (update.renames ?? []).filter((rename) => renameMember(layout.members, rename) !== layout.members);
   const minVersion = getRequiredVersion(update);
   const raisesVersion = minVersion > getMinVersion(layout);
   const { isWeightedBySize } = update;
@@ -102,10 +107,11 @@ export function findUnappliedUpdate(layout: Layout, update: LayoutUpdate): Layou
     ...(raisesVersion && { minVersion }),
     weights,
     locations,
+    ...(renames.length > 0 && { renames }),
   };
   if (update.rebalances) return { ...unapplied, rebalances: true, ...(update.isForced && { isForced: true }) };
   if (update.isForced) return { ...unapplied, isForced: true };
-  if (raisesVersion || changesWeighting) return unapplied;
+  if (raisesVersion || changesWeighting || renames.length > 0) return unapplied;
   return replicas === null && code === undefined && weights.length + locations.length === 0 ? null : unapplied;
 }
 
@@ -157,11 +163,15 @@ export function applyUpdate(layout: Layout, requested: LayoutUpdate): Layout | n
 export function* applyUpdateInSteps(layout: Layout, requested: LayoutUpdate): Steps<Layout | null> {
   const update = findUnappliedUpdate(layout, requested);
   if (update === null) return null;
-  const members = layout.members.map((member) => ({
+  const { renames = [] } = update;
+  const located = layout.members.map((member) => ({
     ...member,
     ...update.locations.find(({ nodeId }) => nodeId === member.nodeId),
     ...update.weights.find(({ nodeId }) => nodeId === member.nodeId),
+    // A rename relabels whole machines. A node whose label is still wrong afterward asks again.
+    ...(renames.length > 0 && { machine: member.machine }),
   }));
+  const members = renames.reduce<readonly LayoutMember[]>(renameMember, located);
   const recoveries = inheritRecoveries(layout, members);
   const replicas = update.replicas ?? layout.replicas;
   const version = update.minVersion !== undefined && { minVersion: update.minVersion };
@@ -173,7 +183,7 @@ export function* applyUpdateInSteps(layout: Layout, requested: LayoutUpdate): St
     members,
     recoveries,
   };
-  const hasNewDomain = members.some(
+  const hasNewDomain = located.some(
     ({ zone, machine }, i) => zone !== layout.members[i]?.zone || machine !== layout.members[i].machine,
   );
   const affectsLoad = hasNewDomain || update.replicas !== null || update.weights.length > 0;

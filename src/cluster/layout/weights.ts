@@ -87,6 +87,28 @@ export function resolveJoinWeights(
   return applicants.map((applicant) => withWeight(applicant, weights.get(applicant)));
 }
 
+/**
+ * Returns the weights by size that the members of a single host need before it grows into a cluster, or null. Release
+ * 0.4.0 gave each of them 1, and a file system may have been expanded or shared with further directories since.
+ */
+export function planSizeWeights(
+  { members, isWeightedBySize }: Layout,
+  applicants: readonly Applicant[],
+  drives: ReadonlyMap<NodeId, MemberDrive>,
+): { readonly nodeId: NodeId; readonly weight: number }[] | null {
+  const [{ machine } = { machine: '' }] = members;
+  const isOneHost = machine !== '' && members.every((member) => member.machine === machine);
+  const isGrowing = members.length === 1 || (isOneHost && applicants.some((it) => it.machine !== machine));
+  if (!isGrowing || applicants.some(({ weightRequest }) => weightRequest?.policy !== 'default-size')) return null;
+  // Any other weight is the operator's.
+  if (!isWeightedBySize && members.some(({ weight }) => weight !== 1)) return null;
+  const sized = members.flatMap(({ nodeId }) => drives.get(nodeId) ?? []).filter(({ totalBytes }) => totalBytes > 0);
+  if (sized.length < members.length) return null;
+  const weights = equalizeWeights(sized.map(getSizeWeight), isWeightedBySize ? members.map((it) => it.weight) : []);
+  if (isWeightedBySize && members.every(({ weight }, i) => weight === weights[i])) return null;
+  return members.map(({ nodeId, weight }, i) => ({ nodeId, weight: weights[i] ?? weight }));
+}
+
 /** Returns the typical weight per usable GiB. Release 0.4.0 did not record whether `auto` had made it 1. */
 function estimateScale({ members }: Layout, drives: ReadonlyMap<NodeId, MemberDrive>): number {
   const scales = members.flatMap(({ nodeId, weight }) => {

@@ -13,7 +13,7 @@ import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { MAX_MEMBERS, MAX_PENDING_JOINS } from '../../common/domain/limits.ts';
-import { getMinVersion } from '../../common/domain/protocol-versions.ts';
+import { getMinVersion, SIZE_WEIGHTS_VERSION } from '../../common/domain/protocol-versions.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import {
@@ -38,7 +38,7 @@ import {
   waitsForSpace,
   type LayoutPlanInput,
 } from '../layout/next-layout.ts';
-import { resolveJoinWeights, type Applicant } from '../layout/weights.ts';
+import { planSizeWeights, resolveJoinWeights, type Applicant } from '../layout/weights.ts';
 import { runSlice, type Steps } from '../../common/domain/steps.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type {
@@ -73,7 +73,7 @@ const JOIN_BATCH_MS = 2_000;
 
 const NO_NODES: ReadonlySet<NodeId> = new Set();
 
-export interface LayoutLeaderDeps extends Pick<MembershipOptions, 'getDrives'> {
+export interface LayoutLeaderDeps extends Pick<MembershipOptions, 'getDrives' | 'weightRequest'> {
   readonly self: NodeRef;
   readonly versionMax: number;
   readonly effectTracker: EffectTracker;
@@ -425,6 +425,7 @@ export class LayoutLeader {
     if (layout.phase === 'moving') this.#updateProgress(layout, now);
     else if (!hasPendingVote && this.#awaitsReplacement(now)) return;
     else if (!hasPendingVote && suspended === null && this.#awaitsDrives(layout, now)) return;
+    else if (!hasPendingVote && suspended === null && this.#awaitsWeights(layout, now)) return;
     if (
       !paxos.canPropose(now) ||
       !this.#shouldPropose(layout, now) ||
@@ -446,6 +447,23 @@ export class LayoutLeader {
         elapsedMs(firstRequestAt, now) < JOIN_BATCH_MS && layout.members.every(({ name }) => name !== joiningNode.name),
     );
     return hasRecentJoin && aimsForBalance(layout) && hasDrivesOnHosts(layout.members);
+  }
+
+  /**
+   * Weights the drives of a single host by size before it grows, so that the joining nodes are weighted by theirs. The
+   * joins wait only briefly for the members to confirm their versions.
+   */
+  #awaitsWeights(layout: Layout, now: MonotonicMs): boolean {
+    const { getDrives, weightRequest, layoutState, times, versionMax } = this.#deps;
+    if (this.#joins.size === 0 || weightRequest?.policy !== 'default-size' || versionMax < SIZE_WEIGHTS_VERSION)
+      return false;
+    const joins = [...this.#joins.values()];
+    const applicants = joins.map(({ joiningNode }) => joiningNode);
+    const weights = planSizeWeights(layout, applicants, getDrives?.() ?? new Map());
+    if (weights === null) return false;
+    this.serveUpdate(layout.epoch, { ...EMPTY_UPDATE, weights, isWeightedBySize: true }, now);
+    const isRecent = (at: MonotonicMs): boolean => elapsedMs(at, now) < times.pendingChangeTtlMs;
+    return this.#update === null && [layoutState.adoptedAt, ...joins.map((it) => it.firstRequestAt)].some(isRecent);
   }
 
   /**
@@ -544,7 +562,9 @@ type UpdateRequest = RequestOf<'layout-update' | 'code-update' | 'version-update
 function buildUpdateRequest(epoch: Epoch, { code, minVersion, rebalances, ...update }: LayoutUpdate): UpdateRequest {
   if (minVersion !== undefined) return { kind: 'version-update', epoch, minVersion };
   if (rebalances) return { kind: 'rebalance-update', epoch };
-  return code ? { kind: 'code-update', epoch, ...update, code } : { kind: 'layout-update', epoch, ...update };
+  if (code) return { kind: 'code-update', epoch, ...update, code };
+  // The appended fields have no tags, so the last needs the one before it.
+  return { kind: 'layout-update', epoch, ...(update.isWeightedBySize !== undefined && { renames: [] }), ...update };
 }
 
 export function toLayoutUpdate(request: UpdateRequest): LayoutUpdate {

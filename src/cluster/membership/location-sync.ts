@@ -1,5 +1,5 @@
 /**
- * Keeps this node's address and failure domain in the layout equal to its settings. While they differ, the node
+ * Keeps this node's name, address and failure domain in the layout equal to its settings. While they differ, the node
  * repeats an update request to the voters. Source: protocol L13.
  *
  * If no connected member is at its old address, the cluster may be a restored copy whose original still runs there. The
@@ -59,14 +59,18 @@ export class LocationSync {
   tick(now: MonotonicMs): void {
     const { layoutState, leader, options } = this.#deps;
     const { layout } = layoutState;
-    const { nodeId } = options.self;
+    const { nodeId, name } = options.self;
     const ownEntry = layout === null ? undefined : findMember(layout, nodeId);
-    if (layout === null || ownEntry === undefined || isSameLocation(ownEntry, this.#location)) return;
+    if (layout === null || ownEntry === undefined) return;
+    const isRenamed = ownEntry.name !== name;
+    if (!isRenamed && isSameLocation(ownEntry, this.#location)) return;
     if (this.#nextAttemptAt !== null && !isAtOrAfter(now, this.#nextAttemptAt)) return;
     const others = this.hasMoved ? this.#listMovedPeers(layout, now) : [];
     if (others === null) return;
     this.#nextAttemptAt = plusMs(now, options.times.retryMs);
-    leader.requestUpdate(layout.epoch, { ...EMPTY_UPDATE, locations: [{ nodeId, ...this.#location }, ...others] }, now);
+    const locations = [{ nodeId, ...this.#location }, ...others];
+    const rename = isRenamed && { renames: [{ nodeId, name, machine: options.machine }] };
+    leader.requestUpdate(layout.epoch, { ...EMPTY_UPDATE, locations, ...rename }, now);
   }
 
   /** Returns the other locations to update along with this node's address, or null if it is too early to tell. */

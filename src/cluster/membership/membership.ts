@@ -146,6 +146,7 @@ export class Membership {
         isUp,
         versionMax: options.versionMax,
         getDrives: options.getDrives,
+        weightRequest: options.weightRequest,
         paxos: this.#paxos,
         unreachable: () => failureDetector.unreachable,
         full: () => failureDetector.overload.full,

@@ -185,6 +185,8 @@ function open({
     {
       directory,
       name: formatAddress(address),
+      // The supervisor renames a node by renaming its directory, which is atomic.
+      mayRename: options.deployment?.command === 'server',
       keyBits: options.ring.keyBits,
       ...options.tuning.store,
       bodies: options.tuning.bodies,

@@ -169,7 +169,14 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
     channel: 'control',
     replies: ['layout-update-reply'],
     fields: layoutUpdateFields,
-    appended: { isWeightedBySize: field.bool },
+    appended: {
+      renames: field.list(
+        field.struct({ nodeId: field.nodeId, name: field.address, machine: field.address }),
+        MAX_MEMBERS,
+        20,
+      ),
+      isWeightedBySize: field.bool,
+    },
   },
   'layout-update-reply': { type: 0x38, fields: {} },
   /** A `layout-update` that also sets the code. */

@@ -58,6 +58,8 @@ export interface StoreDirectoryOptions {
   readonly directory: string;
   /** The node name, `host:port`. */
   readonly name: string;
+  /** Whether `name` replaces another one in the identity file. Otherwise, that directory is `foreign`. */
+  readonly mayRename?: boolean;
   readonly keyBits: number;
   /**
    * Test only: reuses the node ID after a disk wipe, which is unsafe because the node has lost its Paxos state (R16).
@@ -120,15 +122,13 @@ async function openLocked(
   lock: DiskLock,
 ): Promise<DirectoryOutcome> {
   const { disk, random } = deps;
-  const { directory, name, keyBits } = options;
+  const { directory, name, keyBits, mayRename = false } = options;
   const identityResult = await readIdentity(disk, directory);
   if (identityResult.kind === 'unsupported-version' || identityResult.kind === 'unmigrated') return identityResult;
   if (identityResult.kind === 'corrupt') return { ...identityResult, offset: 0, nodeId: null, rejoinSeeds: [] };
-  if (
-    identityResult.kind === 'identity' &&
-    (identityResult.identity.name !== name || identityResult.identity.keyBits !== keyBits)
-  ) {
-    return { kind: 'foreign', name: identityResult.identity.name, keyBits: identityResult.identity.keyBits };
+  if (identityResult.kind === 'identity') {
+    const stored = { name: mayRename ? name : identityResult.identity.name, keyBits: identityResult.identity.keyBits };
+    if (stored.name !== name || stored.keyBits !== keyBits) return { kind: 'foreign', ...stored };
   }
   if (identityResult.kind === 'missing' && (await listLogs(disk, directory)).length > 0) {
     return {
@@ -142,7 +142,7 @@ async function openLocked(
   }
   const previousIdentity: Identity =
     identityResult.kind === 'identity'
-      ? identityResult.identity
+      ? { ...identityResult.identity, name }
       : {
           name,
           keyBits,

@@ -290,6 +290,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     replicas: orNull(fc.integer({ min: 1, max: 7 })),
     weights: list(fc.record({ nodeId, weight: fc.double({ min: 0.1, max: 10, noNaN: true }) })),
     locations: list(fc.record({ nodeId, advertise: address, zone: text, machine: text })),
+    renames: list(fc.record({ nodeId, name: address, machine: text })),
     isWeightedBySize: fc.boolean(),
   }),
   'code-update': fc.record({
