@@ -14,7 +14,7 @@ import { getIndexMemoryBudget } from '../../platform/runtime/memory-limit.ts';
 /** Converts user-facing settings to the options of a DhtNode. */
 export function toNodeOptions(
   settings: NodeSettings,
-  { volumes, defaultWeight }: ServerOptions,
+  { command, volumes, defaultWeight }: ServerOptions,
   listenHost: string,
   transport: 'tls-psk' | 'plaintext',
   acceptedConnectionsMax: number,
@@ -22,6 +22,7 @@ export function toNodeOptions(
   const { host, port, replicas, code, keyBits, tokens, candidates } = settings;
   const isExplicit = (key: keyof NodeSettings): boolean => settings.explicitKeys?.includes(key) === true;
   const fallbackCode = code === null || isExplicit('code') ? null : narrowToUngated(code);
+  const isPlanned = command === 'server' && !isExplicit('code') && !isExplicit('replicas');
   return {
     address: { host, port },
     advertise: settings.advertise === null ? null : formatAddress(getAdvertisedAddress(settings)),
@@ -55,6 +56,7 @@ export function toNodeOptions(
       ...(isExplicit('candidates') && { candidatesPerToken: candidates }),
       ...(isExplicit('weight') && settings.weight !== 'auto' && { weight: settings.weight }),
     },
+    ...(isPlanned && { plannedCode: code ?? { dataShards: 1, parityShards: replicas - 1 } }),
     zone: settings.zone,
     machine: settings.machine,
     weight: isExplicit('weight') ? settings.weight : defaultWeight,

@@ -4,6 +4,7 @@ import type { Log } from '../../common/ports/log.ts';
 import type { RequiredParity } from '../../compat/minio/server/storage-class.ts';
 import type { ExternalKeyId } from '../../model/encryption/object-cipher.ts';
 import type { NodeDeps } from '../../node/lifecycle/node-options.ts';
+import { formatConversion } from '../../node/status/code-offer.ts';
 import type { NodeSettings } from '../config/settings.ts';
 
 /** The settings forbid the node to bootstrap or serve a cluster. Starting it again would not help. */
@@ -68,9 +69,11 @@ export function checkKmsKey(own: ExternalKeyId | null, actual: ExternalKeyId | n
   );
 }
 
-function describeParity({ variable, shards }: RequiredParity, actual: number): string {
+function describeParity({ variable, shards, code }: RequiredParity, actual: number): string {
+  const command = code === undefined ? 'dht topology code' : formatConversion(code, actual);
   return (
     `${variable} is EC:${shards}, but the cluster has a parity of ${actual}. The variable applies ` +
-    'only to a new cluster. Remove it, and change the code with "dht topology code"'
+    `only to a new cluster. Start all hosts without it, and once their drives have joined, run "${command}". ` +
+    'Afterward it may be set again'
   );
 }

@@ -39,6 +39,23 @@ export function parseCode(text: string): ErasureCode | null {
   return code.dataShards >= 2 && hasValidParity && getCodeWidth(code) <= MAX_CODE_WIDTH ? code : null;
 }
 
+/** Whether k shards remain without any one host, if need be after `dht recover`. */
+export function survivesHostLoss(code: ErasureCode, driveCounts: readonly number[]): boolean {
+  if (code.dataShards === 1) return code.parityShards > 0;
+  return canSpread(getCodeWidth(code), code.parityShards, driveCounts);
+}
+
+/** A request needs k shards, and a majority. */
+export function toleratesHostOutage(code: ErasureCode, driveCounts: readonly number[]): boolean {
+  const width = getCodeWidth(code);
+  return canSpread(width, Math.min(code.parityShards, Math.floor((width - 1) / 2)), driveCounts);
+}
+
+/** Placement spreads the shards as evenly as possible, so it stays within any limit that can be met. */
+function canSpread(shards: number, maxPerHost: number, driveCounts: readonly number[]): boolean {
+  return driveCounts.reduce((sum, count) => sum + Math.min(count, maxPerHost), 0) >= shards;
+}
+
 export function formatCode({ dataShards, parityShards }: ErasureCode): string {
   return `${dataShards}+${parityShards}`;
 }

@@ -10,6 +10,7 @@ import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { describeConflict, type ClusterConflict } from '../status/cluster-conflict.ts';
+import { describeCodeOffer } from '../status/code-offer.ts';
 import type { NodeOptions } from './node-options.ts';
 
 const BOOTSTRAP_FLAGS = [
@@ -31,6 +32,8 @@ export interface ConfigurationCheckDeps {
   /** Returns why this node has given up joining a cluster, or null. */
   readonly getJoinFailure: () => string | null;
   readonly conflicts: { readonly conflict: ClusterConflict | null };
+  /** The code that `dht server` derives from its arguments, unless the operator has set one. */
+  readonly plannedCode?: ErasureCode | undefined;
 }
 
 interface Problem {
@@ -124,7 +127,14 @@ export class ConfigurationCheck {
       const detail = `${this.#name} ${addressProblem}`;
       problems.push({ level: 'error', message: 'Cannot reconnect at the new address', detail });
     }
-    return [...problems, ...this.#findIgnoredSettings()];
+    return [...problems, ...this.#findIgnoredSettings(), ...this.#findCodeOffer()];
+  }
+
+  #findCodeOffer(): readonly Problem[] {
+    const { getLayout, plannedCode } = this.#deps;
+    const layout = getLayout();
+    const detail = layout === null || plannedCode === undefined ? null : describeCodeOffer(layout, plannedCode);
+    return detail === null ? [] : [{ level: 'warn', message: 'The cluster can be converted to a better code', detail }];
   }
 
   /** For the log only, because the cluster status derives the same warnings from the layout. */

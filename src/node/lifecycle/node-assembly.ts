@@ -296,7 +296,7 @@ function createRecoder(
 
 function createConfigurationCheck(
   { log }: NodeDeps,
-  { explicitRing }: NodeOptions,
+  { explicitRing, plannedCode }: NodeOptions,
   name: string,
   { member, caller, addressBook, discovery, conflicts }: NodePeers & { readonly member: RingMember },
 ): ConfigurationCheck {
@@ -312,7 +312,16 @@ function createConfigurationCheck(
   ];
   const getAddressProblem = (): string | null => discovery.describeProblem();
   return new ConfigurationCheck(
-    { log, getLayout, getJoinFailure, getSecretMismatches, getPeerAddresses, getAddressProblem, conflicts },
+    {
+      log,
+      getLayout,
+      getJoinFailure,
+      getSecretMismatches,
+      getPeerAddresses,
+      getAddressProblem,
+      conflicts,
+      plannedCode,
+    },
     name,
     explicitRing,
   );

@@ -94,6 +94,8 @@ export interface NodeOptions {
   readonly ring: RingOptions;
   /** The values of `ring` and `weight` that the operator set. */
   readonly explicitRing?: Partial<RingOptions & { readonly weight: number }>;
+  /** The code to offer if the cluster has outgrown its own. One data shard means full copies. */
+  readonly plannedCode?: ErasureCode;
   /** Null keeps the zone that the stored layout records for this node. */
   readonly zone: string | null;
   readonly machine: string;

@@ -9,6 +9,8 @@ import {
   MAX_CODE_WIDTH,
   MAX_UNGATED_CODE_WIDTH,
   parseCode,
+  survivesHostLoss,
+  toleratesHostOutage,
   type ErasureCode,
 } from '../../../common/domain/erasure-code.ts';
 import type { ServerEnvironment } from './server-environment.ts';
@@ -30,6 +32,8 @@ const MAX_LEGACY_DATA_SHARDS = 6;
 export interface RequiredParity {
   readonly variable: typeof VARIABLE | typeof REDUCED_VARIABLE;
   readonly shards: number;
+  /** The code that a new cluster would get. */
+  readonly code?: ErasureCode;
 }
 
 export interface Redundancy {
@@ -64,7 +68,7 @@ export function readRedundancy(environment: ServerEnvironment, deployment: Deplo
     enrollmentCode: legacyCode === null ? '' : formatCode(legacyCode),
     hostLossWarning: describeHostLoss(code ?? readOwnCode(environment), deployment),
   };
-  const standard = parity === null ? null : ({ variable: VARIABLE, shards: parity } as const);
+  const standard = parity === null ? null : ({ variable: VARIABLE, shards: parity, ...(code && { code }) } as const);
   const drives = countDrives(deployment);
   // MinIO also ignores the variable on one drive.
   if (reduced === null || drives === 1) return { ...choice, parity: standard };
@@ -179,21 +183,4 @@ function describeHostLoss(code: ErasureCode | null, { hosts }: Deployment): stri
     `the data of a new cluster on these drives would not survive the loss of a host: ${reason}. ` +
     'See docs/operations/failure-domains.md'
   );
-}
-
-/** Whether k shards remain without any one host, if need be after `dht recover`. */
-function survivesHostLoss(code: ErasureCode, driveCounts: readonly number[]): boolean {
-  if (code.dataShards === 1) return code.parityShards > 0;
-  return canSpread(getCodeWidth(code), code.parityShards, driveCounts);
-}
-
-/** A request needs k shards, and a majority. */
-function toleratesHostOutage(code: ErasureCode, driveCounts: readonly number[]): boolean {
-  const width = getCodeWidth(code);
-  return canSpread(width, Math.min(code.parityShards, Math.floor((width - 1) / 2)), driveCounts);
-}
-
-/** Placement spreads the shards as evenly as possible, so it stays within any limit that can be met. */
-function canSpread(shards: number, maxPerHost: number, driveCounts: readonly number[]): boolean {
-  return driveCounts.reduce((sum, count) => sum + Math.min(count, maxPerHost), 0) >= shards;
 }

@@ -1,0 +1,75 @@
+import { describe, expect, test } from '@jest/globals';
+import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
+import { applyUpdate, EMPTY_UPDATE } from '../../../../src/cluster/layout/layout-update.ts';
+import { planSizeWeights } from '../../../../src/cluster/layout/weights.ts';
+import { parseCode } from '../../../../src/common/domain/erasure-code.ts';
+import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { getVolumeWeight } from '../../../../src/common/domain/topology.ts';
+import { describeCodeOffer } from '../../../../src/node/status/code-offer.ts';
+
+const toId = (i: number): NodeId => String(i).padStart(32, '0') as NodeId;
+
+/** @param hosts - One letter per drive. */
+function createLayout(hosts: string, codeText = '', weight = 1): Layout {
+  const members = hosts.split('').map((machine, i) => {
+    const name = `${machine}:${7400 + i - hosts.indexOf(machine)}`;
+    return { nodeId: toId(i), name, advertise: name, zone: '', machine, weight };
+  });
+  const code = parseCode(codeText);
+  const ring = { keyBits: 48, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1, ...(code && { code }) };
+  return createInitialLayout({ ...ring, clusterId: toId(0) as string as ClusterId, members });
+}
+
+describe('a rename', () => {
+  const rename = (layout: Layout, index: number, machine: string): Layout => {
+    const entry = { nodeId: toId(index), name: `${machine}:7400`, machine };
+    const locations = [{ nodeId: entry.nodeId, advertise: entry.name, zone: '', machine }];
+    return applyUpdate(layout, { ...EMPTY_UPDATE, locations, renames: [entry] }) ?? layout;
+  };
+  const listMembers = ({ members }: Layout): string[] => members.map(({ name, machine }) => `${name} ${machine}`);
+
+  test('relabels all drives of the host at once', () => {
+    expect(listMembers(rename(createLayout('aab'), 0, 'c'))).toEqual(['c:7400 c', 'a:7401 c', 'b:7400 b']);
+  });
+
+  test('takes no name from a member that is still at that address', () => {
+    expect(rename(createLayout('ab'), 0, 'b').members.map(({ name }) => name)).toEqual(['a:7400', 'b:7400']);
+  });
+
+  test('exchanges names with a member that has moved', () => {
+    expect(listMembers(rename(rename(createLayout('ab'), 0, 'b'), 1, 'a'))).toEqual(['b:7400 b', 'a:7400 a']);
+  });
+});
+
+test.each([
+  ['one drive', createLayout('a'), true],
+  ['one host', createLayout('aa'), true],
+  ['several hosts', createLayout('ab'), false],
+  ["the operator's weights", createLayout('a', '', 2), false],
+])('a cluster with %s is weighted by size before it grows, or not', (_, layout, isWeighted) => {
+  const drive = { host: '', path: '', totalBytes: 2 ** 40, directoryCount: 1 };
+  const applicant = { nodeId: toId(9), name: '', advertise: '', zone: '', machine: 'new', weight: 1 };
+  const drives = new Map(layout.members.map(({ nodeId }) => [nodeId, drive]));
+  const weights = planSizeWeights(
+    layout,
+    [{ ...applicant, weightRequest: { ...drive, policy: 'default-size' } }],
+    drives,
+  );
+  expect(weights?.[0]?.weight).toBe(isWeighted ? getVolumeWeight(drive.totalBytes) : undefined);
+});
+
+test.each([
+  ['aabbcc', '', 3, 3, 'dht topology code 3+3'],
+  ['abc', '', 2, 1, 'dht topology code 2+1 --accept-fewer-replicas'],
+  ['ab', '', 1, 1, 'dht topology replicas 2 --accept-fewer-replicas'],
+  ['aabbcc', '2+2', 3, 3, 'dht topology code 3+3'],
+  ['aabbccdd', '2+2', 4, 4, 'dht topology code 4+4'],
+  ['abc', '', 1, 2, undefined],
+  ['aabb', '', 3, 3, undefined],
+  ['aabbcc', '4+2', 3, 3, undefined],
+  ['aabbcc', '3+3', 3, 3, undefined],
+])('the drives %s with the code "%s" and a plan of %i+%i get the offer %s', (hosts, code, k, m, command) => {
+  const offer = describeCodeOffer(createLayout(hosts, code), { dataShards: k, parityShards: m });
+  expect(offer?.split('"')[1]).toBe(command);
+});
