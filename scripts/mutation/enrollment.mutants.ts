@@ -3,6 +3,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const ENROLLMENT = 'src/app/program/enrollment';
 const TESTS = ['test/unit/app/program/enrollment.test.ts'];
+const RENAME_TESTS = ['test/unit/app/program/host-rename.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${ENROLLMENT}/enrollment-rules.ts`, TESTS, [
@@ -16,6 +17,17 @@ export const MUTANTS: readonly Mutant[] = [
     ['a member skips the revocation check', '!hasSeenCluster && ', ''],
     ['a revoked password admits a host', "verdict === 'current'", "verdict !== 'unknown'"],
     ['an unconfirmed password admits a host', "verdict === 'current'", "verdict !== 'revoked'"],
+  ]),
+  ...createMutants(`${ENROLLMENT}/enrollment-rules.ts`, RENAME_TESTS, [
+    ["another cluster's drives are renamed", 'foreign.length > 0', 'false'],
+    ['a host that is not renamed confirms a swap', 'reply.renameId === undefined || ', ''],
+    ['a copy confirms a swap', ' || reply.renameId === previousId', ''],
+  ]),
+  ...createMutants('src/app/program/drives/host-rename.ts', RENAME_TESTS, [
+    ['misplaced drives outvote those of the host', 'node.host !== host || nodes.includes(node)', 'true'],
+    ['the drives of two hosts are renamed', 'misplaced === undefined', 'true'],
+    ['a part of a cluster takes any name', 'members.length <= joinedCount', 'true'],
+    ['a swap needs no enrollment', '(!canAsk)', '(false)'],
   ]),
   ...createMutants(`${ENROLLMENT}/enrollment.ts`, TESTS, [
     ['the cluster is never asked', 'isForming(drives.hasSeenCluster, absenceAgeMs)', 'true'],

@@ -4,6 +4,7 @@ import * as fs from 'node:fs';
 import * as os from 'node:os';
 import * as path from 'node:path';
 import { expect, test } from '@jest/globals';
+import { buildOldRelease } from '../e2e/upgrade/old-build.ts';
 import { directory } from '../support/program.ts';
 import { getDrive, Host, NEW_PASSWORD, reservePorts, toUrls, wipe } from '../support/server-hosts.ts';
 
@@ -37,14 +38,45 @@ test('a single directory keeps its data and its copies when drives are appended'
   await single.store();
   await single.stop('SIGTERM');
   const grown = new Host(port, ['data{1...4}']);
-  expect((await grown.waitUntilHealthy(4)).coding).toBeUndefined();
+  expect((await grown.waitUntilHealthy(4, '"dht topology code 2+2"')).coding).toBeUndefined();
   await grown.expectObject();
   await grown.stop('SIGTERM');
 
   const refused = new Host(port, ['data{1...6}'], undefined, { MINIO_STORAGE_CLASS_STANDARD: 'EC:3' });
   expect(await refused.program.exit).toBe(2);
-  expect(refused.program.stderr).toContain('the cluster has a parity of 2');
+  expect(refused.program.stderr).toMatch(/the cluster has a parity of 2.*dht topology code 3\+3/);
 });
+
+test('a volume of release 0.4.0 grows into a coded cluster, whose hosts then swap names', async () => {
+  const [port = 0] = await reservePorts(1);
+  const addresses = ['127.0.0.2', '127.0.0.3', '127.0.0.4'];
+  const single = new Host(port, ['b/data1'], undefined, {}, { main: buildOldRelease() });
+  await single.waitUntilReady();
+  await single.store();
+  const start = (machines: readonly string[], index: number): Host => {
+    const urls = machines.map((machine, i) => `http://${addresses[i] ?? ''}${directory}/${machine}/data{1...2}`);
+    return new Host(port, urls, undefined, {}, { address: addresses[index] ?? '' });
+  };
+  await single.stop('SIGTERM');
+  const [first, last] = [start(['a', 'b', 'c'], 0), start(['a', 'b', 'c'], 2)];
+  await first.waitForText(`127.0.0.3:${port}: no valid reply`);
+  const old = start(['a', 'b', 'c'], 1);
+  const { members } = await first.waitUntilHealthy(6, '"dht topology code 3+3"');
+  expect(new Set(members.map(({ weight }) => weight)).size).toBe(1);
+  expect(await last.runCommand('status')).not.toContain('localhost');
+  await first.runCommand('topology', 'code', '3+3');
+  await first.waitUntilHealthy(6);
+  await old.stop();
+  await last.expectObject();
+
+  for (const host of [first, last]) await host.stop('SIGTERM');
+  const alone = new Host(port, ['b/data1']);
+  expect([await alone.program.exit, alone.program.stderr]).toEqual([2, expect.stringContaining("cluster's URLs")]);
+  const [swapped] = [0, 1, 2].map((index) => start(['b', 'a', 'c'], index)) as [Host];
+  await swapped.waitUntilHealthy(6);
+  await swapped.waitFor(async () => (await swapped.runCommand('status')).includes(`127.0.0.2:${directory}/b/data1`));
+  await swapped.expectObject();
+}, 240_000);
 
 test('a pool that asks for too much parity is refused before it joins', async () => {
   const [a = 0, b = 0] = await reservePorts(2);

@@ -35,3 +35,18 @@ test('hosts form one cluster, and after a password change only the new password 
   for (const { program } of [first, third, rotated, replaced])
     for (const text of [secret, PASSWORD, NEW_PASSWORD]) expect(program.stderr).not.toContain(text);
 }, 180_000);
+
+test('one directory is restarted with URLs, and the new hosts then serve its data without it', async () => {
+  const ports = await reservePorts(3);
+  const [a = 0, b = 0, c = 0] = ports;
+  const single = new Host(b, [getDrive(b)]);
+  const [first, last] = [new Host(a, toUrls(ports)), new Host(c, toUrls(ports))];
+  await single.waitUntilReady();
+  await single.store();
+  await single.stop('SIGTERM');
+  const grown = new Host(b, toUrls(ports));
+  const { members } = await first.waitUntilHealthy(3);
+  expect(members.map(({ name }) => name).join()).not.toContain('localhost');
+  await grown.stop();
+  await last.expectObject();
+}, 180_000);

@@ -32,13 +32,18 @@ export class Program {
   hasExited = false;
 
   /** @param maxOpenFiles - The file descriptor limit, or null to inherit it. */
-  constructor(args: readonly string[], environment: Record<string, string> = {}, maxOpenFiles: number | null = null) {
+  constructor(
+    args: readonly string[],
+    environment: Record<string, string> = {},
+    maxOpenFiles: number | null = null,
+    main = MAIN,
+  ) {
     const inheritedEnvironment = Object.fromEntries(
       Object.entries(process.env).filter(([name]) => !name.startsWith('DHT_') && name !== 'NODE_OPTIONS'),
     );
     // bin/dht.js explains DEP0169.
     const flags = ['--disable-warning=ExperimentalWarning', '--disable-warning=DEP0169'];
-    const command = [process.execPath, ...flags, MAIN, ...args];
+    const command = [process.execPath, ...flags, main, ...args];
     const commandWithLimit =
       maxOpenFiles === null ? command : ['/bin/sh', '-c', `ulimit -n ${maxOpenFiles}; exec "$@"`, 'sh', ...command];
     this.process = spawn(commandWithLimit[0] as string, commandWithLimit.slice(1), {

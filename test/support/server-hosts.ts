@@ -17,7 +17,7 @@ const BODY = randomBytes(150_000).toString('hex');
 interface Ring {
   readonly health: string;
   readonly clusterId: string;
-  readonly members: readonly { readonly machine: string }[];
+  readonly members: readonly { readonly name: string; readonly machine: string; readonly weight: number }[];
   readonly coding?: { readonly code: string };
   readonly warnings: readonly string[];
 }
@@ -26,19 +26,30 @@ export class Host {
   readonly port: number;
   readonly program: Program;
   readonly #password: string;
+  readonly #address: string;
 
-  constructor(port: number, drives: readonly string[], password = PASSWORD, variables: Record<string, string> = {}) {
+  /** @param options - The loopback address to bind instead of all interfaces, and the program of another release. */
+  constructor(
+    port: number,
+    drives: readonly string[],
+    password = PASSWORD,
+    variables: Record<string, string> = {},
+    { address = '', main }: { readonly address?: string; readonly main?: string } = {},
+  ) {
+    this.#address = `${address || '127.0.0.1'}:${port}`;
     this.port = port;
     this.#password = password;
     const environment = { HOME: directory, MINIO_ROOT_USER: 'admin', MINIO_ROOT_PASSWORD: password, ...variables };
-    this.program = new Program(['server', '--address', `:${port}`, ...drives], {
-      MINIO_BROWSER: 'off',
-      ...environment,
-    });
+    this.program = new Program(
+      ['server', '--address', `${address}:${port}`, ...drives],
+      { MINIO_BROWSER: 'off', ...environment },
+      null,
+      main,
+    );
   }
 
   send(method: string, target: string, body?: string, password = this.#password): Promise<Response> {
-    const host = `127.0.0.1:${this.port}`;
+    const host = this.#address;
     const headers = method === 'PUT' && body !== undefined ? { 'x-amz-server-side-encryption': 'AES256' } : {};
     const request = { method, host, path: target, query: '', body: body ?? '', headers };
     const signed = buildSignedHeaders({ id: 'admin', secret: password }, request);
@@ -46,7 +57,7 @@ export class Host {
   }
 
   async check(name: string): Promise<number> {
-    return (await fetch(`http://127.0.0.1:${this.port}/minio/health/${name}`).catch(() => null))?.status ?? 0;
+    return (await fetch(`http://${this.#address}/minio/health/${name}`).catch(() => null))?.status ?? 0;
   }
 
   waitFor(condition: () => boolean | Promise<boolean>): Promise<void> {
@@ -69,13 +80,16 @@ export class Host {
     return (await response.json()) as Ring;
   }
 
-  async waitUntilHealthy(members: number): Promise<Ring> {
+  /** @param warning - Part of the only warning that is expected. */
+  async waitUntilHealthy(members: number, warning?: string): Promise<Ring> {
     await this.waitUntilReady();
     let ring = await this.readRing();
     const isHealthy = async (): Promise<boolean> => {
       await sleep(POLL_MS);
       ring = await this.readRing();
-      return ring.health === 'healthy' && ring.members.length === members && ring.warnings.length === 0;
+      const hasWarnings =
+        ring.warnings.length === (warning === undefined ? 0 : 1) && ring.warnings.join().includes(warning ?? '');
+      return ring.health === 'healthy' && ring.members.length === members && hasWarnings;
     };
     await waitUntil(isHealthy, () => `${JSON.stringify(ring)}\n${this.program.stderr}`);
     return ring;
@@ -83,13 +97,19 @@ export class Host {
 
   /** Decommissions the node of a data directory. */
   async removeNode(drive: string): Promise<void> {
-    const { adminPort } = await this.program.waitForLog('Supervisor listening');
     const started = this.program.stderr.split('\n').find((line) => line.includes(`"drive":"${drive}","node"`));
     const { node } = JSON.parse(started ?? '') as { node: string };
-    const variables = { DHT_ADMIN_URL: `http://127.0.0.1:${String(adminPort)}`, DHT_TOKEN: `admin:${this.#password}` };
-    const leave = new Program(['leave', node], variables);
-    expect([await leave.exit, leave.stderr]).toEqual([0, expect.any(String)]);
+    await this.runCommand('leave', node);
     await this.waitForText('Drive can be removed');
+  }
+
+  /** Returns the output of a `dht` command, which must succeed. */
+  async runCommand(...args: string[]): Promise<string> {
+    const { adminPort } = await this.program.waitForLog('Supervisor listening');
+    const variables = { DHT_ADMIN_URL: `http://127.0.0.1:${String(adminPort)}`, DHT_TOKEN: `admin:${this.#password}` };
+    const command = new Program(args, variables);
+    expect([await command.exit, command.stderr]).toEqual([0, expect.any(String)]);
+    return command.stdout;
   }
 
   async store(): Promise<void> {

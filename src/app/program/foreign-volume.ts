@@ -17,7 +17,9 @@ import { hasIdentityFile } from '../../storage/volume/identity-file.ts';
 import { listDataDirectories } from '../config/data-directories.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { parseManifest } from './drives/drive-plan.ts';
+import { readMembers } from './drives/drive-platform.ts';
 import { DRIVE_TIMEOUT_MS } from './drives/drive.ts';
+import { rejectLoneDrive } from './drives/host-rename.ts';
 import { rejectTokenVolume } from './token-volume.ts';
 
 /**
@@ -59,6 +61,20 @@ export async function rejectUnmountedVolume(
     'DHT_ERR_DISK_FAILED',
     `${settings.dataDir} holds no data, and its file system in /etc/fstab is not mounted. Mount the drive`,
   );
+}
+
+/**
+ * For `dht server` with one directory. Without a manifest or with seeds, the node's cluster was not formed from URLs.
+ *
+ * @throws RefusalError if the directory is a drive of a cluster with other hosts.
+ */
+export async function rejectDriveOfCluster(settings: NodeSettings): Promise<void> {
+  const { dataDir, host, join, explicitKeys } = settings;
+  if (join.length > 0 || explicitKeys?.includes('advertise') === true) return;
+  const read = async (): Promise<readonly string[]> =>
+    (await readManifestText(dataDir)) === null ? [] : await readMembers(getNodeDirectory(dataDir, settings));
+  // The node itself reports an unusable directory.
+  rejectLoneDrive(host, await withFileTimeout(read(), new NodeClock(), DRIVE_TIMEOUT_MS, dataDir).catch(() => []));
 }
 
 /** Nodes may share an ordinary data directory, but one with a manifest belongs to a single node. */

@@ -45,6 +45,7 @@ async function superviseDrives(settings: NodeSettings, { options, drives }: Serv
   const hostList = (settings.clusterSecret ?? settings.clusterSecretFile) === null ? drives?.hostList : null;
   await supervise(settings, log, {
     minio: options,
+    hostList: drives?.hostList,
     ...(hostList && (await prepareEnrollment(settings, hostList, options.defaultCors ?? [], log))),
   });
 }

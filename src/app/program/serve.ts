@@ -44,7 +44,7 @@ import {
 } from './credentials.ts';
 import type { SupervisorLink } from './drives/supervisor-link.ts';
 import { loadInstallation, loadInstallationRootKey, monitorInstallation, resolveZone } from './installation.ts';
-import { rejectUnmountedVolume } from './foreign-volume.ts';
+import { rejectDriveOfCluster, rejectUnmountedVolume } from './foreign-volume.ts';
 import { createInitialBuckets } from './initial-buckets.ts';
 import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
@@ -87,6 +87,7 @@ export async function serve(
   options: ServerOptions = DEFAULT_SERVER_OPTIONS,
 ): Promise<void> {
   if (supervisor === null) await rejectUnmountedVolume(parsedSettings);
+  if (supervisor === null && options.command === 'server') await rejectDriveOfCluster(parsedSettings);
   const version = readProgramVersion();
   const clock = new NodeClock();
   // The supervisor needs heartbeats during the shutdown too. Everything else ends with the node.

@@ -4,7 +4,7 @@ import * as path from 'node:path';
 import { CONFIRMATION_FILE } from '../../common/domain/drive-confirmation.ts';
 import { getErrnoCode } from './error-code.ts';
 import { isNodeDirectory, isWithinDirectory } from './file-walk.ts';
-import { NodeDisk } from './node-disk.ts';
+import { isDirectoryLocked, NodeDisk } from './node-disk.ts';
 import { NodeLocalFiles } from './node-local-files.ts';
 import { retryOnResourceShortage } from './resource-shortage.ts';
 
@@ -229,6 +229,26 @@ export async function writeDrive(
   await fs.rm(path.join(directory, CONFIRMATION_FILE), { force: true });
   const handle = await fs.open(directory, 'r');
   await handle.sync().finally(() => handle.close());
+}
+
+/**
+ * Durably renames the node directory `from`.
+ *
+ * @param directoryId - From `readDrive`.
+ * @throws Error with the code EBUSY if a node is running in it.
+ */
+export async function renameNodeDirectory(
+  dataDirectory: string,
+  directoryId: string,
+  from: string,
+  to: string,
+): Promise<void> {
+  await rejectIfUnmounted(dataDirectory, directoryId);
+  const source = path.join(dataDirectory, from);
+  if (await isDirectoryLocked(source))
+    throw Object.assign(new Error(`${source} is in use. Stop the server that runs on it`), { code: 'EBUSY' });
+  await fs.rename(source, path.join(dataDirectory, to));
+  await new NodeDisk().syncDirectory(dataDirectory);
 }
 
 async function hasNodeData(directory: string, names: readonly string[]): Promise<boolean> {

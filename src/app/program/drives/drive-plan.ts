@@ -10,7 +10,7 @@
 import { z } from 'zod';
 import { getAdvertisedAddress } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
-import { parseAddress } from '../../../common/domain/node-address.ts';
+import { parseAddress, type NodeAddress } from '../../../common/domain/node-address.ts';
 import { getNodeDirectory } from '../../../node/lifecycle/node-storage.ts';
 import { parseClusterSecret } from '../../../platform/runtime/cluster-secret.ts';
 import { CONFIRMATION_FILE } from '../../../common/domain/drive-confirmation.ts';
@@ -19,6 +19,15 @@ import { MANIFEST_FILE, type DriveContents } from '../../../platform/runtime/dri
 const MIN_INDEX_MIB = 16;
 const MAX_PORT = 65_535;
 
+const nodeRecordSchema = z.object({
+  port: z.number(),
+  /** Null if another node's drive is now mounted there. */
+  directory: z.string().nullable(),
+  /** The names that the node's directory may have, until it has been renamed (host-rename.ts). */
+  aliases: z.array(z.string()).readonly().optional(),
+});
+export type NodeRecord = z.infer<typeof nodeRecordSchema>;
+
 const manifestSchema = z.object({
   /** Incremented by every change. */
   generation: z.number(),
@@ -26,22 +35,25 @@ const manifestSchema = z.object({
   basePort: z.number(),
   /** The nodes that may bootstrap a cluster. Empty once any node has been a member. */
   initialPorts: z.array(z.number()).readonly(),
-  /** Every port ever assigned. The directory is null if another node's drive is now mounted there. */
-  nodes: z.array(z.object({ port: z.number(), directory: z.string().nullable() })).readonly(),
+  /** Every port ever assigned. */
+  nodes: z.array(nodeRecordSchema).readonly(),
   /** The member that admitted this host, if the settings do not list it. */
   seed: z.string().optional(),
   /** The directories that `dht drive offline` has taken out of service. */
   offline: z.array(z.string()).readonly().optional(),
+  /** The latest rename of the host. Copies from before its generation have other ports. */
+  rename: z.object({ id: z.string(), generation: z.number() }).optional(),
 });
 export type Manifest = z.infer<typeof manifestSchema>;
-type NodeRecord = Manifest['nodes'][number];
 
 export type Inspection = { readonly directory: string } & (
   ({ readonly kind: 'readable' } & DriveContents) | { readonly kind: 'unreadable'; readonly detail: string }
 );
 
 export type DriveDecision =
-  { readonly kind: 'run'; readonly port: number } | { readonly kind: 'blocked'; readonly reason: string };
+  /** The node's directory is first renamed if it is still named `alias`. */
+  | { readonly kind: 'run'; readonly port: number; readonly alias?: string }
+  | { readonly kind: 'blocked'; readonly reason: string };
 
 export interface DrivePlan {
   /** In the order of the inspections. */
@@ -50,11 +62,15 @@ export interface DrivePlan {
   readonly manifest: Manifest | null;
 }
 
+interface NodeFinding {
+  readonly kind: 'node';
+  readonly port: number;
+  readonly alias?: string;
+}
+
 /** What a drive alone reveals. `unknown` may hide a node's data; `unusable` does not. */
 type Finding =
-  | { readonly kind: 'node'; readonly port: number }
-  | { readonly kind: 'empty' }
-  | { readonly kind: 'unknown' | 'unusable'; readonly reason: string };
+  NodeFinding | { readonly kind: 'empty' } | { readonly kind: 'unknown' | 'unusable'; readonly reason: string };
 
 /** Returns null if the text is absent or malformed. */
 export function parseManifest(text: string | null): Manifest | null {
@@ -74,16 +90,18 @@ export function planDrives(settings: NodeSettings, drives: readonly Inspection[]
   const isUnused = known === null && findings.every(({ finding }) => finding.kind !== 'node');
   const hiding = findings.find(({ finding }) => finding.kind === 'unknown')?.drive.directory;
   const isNew = isUnused && hiding === undefined;
-  const holders = findings.flatMap(({ drive: { directory }, finding }) =>
-    finding.kind === 'node' ? [{ port: finding.port, directory }] : [],
-  );
+  const holders = findings.flatMap(({ drive: { directory }, finding }) => {
+    if (finding.kind !== 'node') return [];
+    const unfinished = finding.alias !== undefined && known?.nodes.find(({ port }) => port === finding.port);
+    return [{ ...unfinished, port: finding.port, directory }];
+  });
   let nodes = holders
     .filter((holder) => findRival(holder, holders, known) === undefined)
     .reduce(assignPort, known?.nodes ?? []);
   const decisions = findings.map(({ drive, finding }): DriveDecision => {
     const { directory } = drive;
     if ('reason' in finding) return { kind: 'blocked', reason: finding.reason };
-    if (finding.kind === 'node') return decideExistingNode(drive, finding.port, holders, known);
+    if (finding.kind === 'node') return decideExistingNode(drive, finding, holders, known);
     if (isUnused && hiding !== undefined && settings.join.length === 0)
       return block(`not creating a cluster, because ${hiding} may hold one. Fix it or remove it from --data-dir`);
     // A directory that ran a single node has no manifest, so only a new installation can be sure that --port is free.
@@ -147,7 +165,7 @@ export function listOfflineDirectories(drives: readonly Inspection[]): readonly 
 
 function reviseManifest(
   previous: Manifest | null,
-  { basePort, initialPorts, nodes, seed, offline = [] }: Omit<Manifest, 'generation'>,
+  { basePort, initialPorts, nodes, seed, offline = [], rename }: Omit<Manifest, 'generation'>,
 ): Manifest {
   const generation = previous?.generation ?? 0;
   const sorted = nodes.toSorted((a, b) => a.port - b.port);
@@ -158,16 +176,19 @@ function reviseManifest(
     nodes: sorted,
     ...(seed !== undefined && { seed }),
     ...(offline.length > 0 && { offline }),
+    ...(rename && { rename }),
   };
   return JSON.stringify(next) === JSON.stringify(previous) ? next : { ...next, generation: generation + 1 };
 }
 
 /** The newest copy wins, but a port from any copy stays reserved. */
-function mergeManifests(copies: readonly (Manifest | null)[]): Manifest | null {
+export function mergeManifests(copies: readonly (Manifest | null)[]): Manifest | null {
   const sorted = copies.filter((copy) => copy !== null).sort((a, b) => a.generation - b.generation);
   const newest = sorted.at(-1);
   if (newest === undefined) return null;
-  const nodes = sorted.flatMap((copy) => copy.nodes).reduce(assignPort, []);
+  const nodes = sorted
+    .flatMap((copy) => (copy.generation < (newest.rename?.generation ?? 0) ? [] : copy.nodes))
+    .reduce(assignPort, []);
   return { ...newest, nodes: nodes.toSorted((a, b) => a.port - b.port) };
 }
 
@@ -187,13 +208,15 @@ const block = (reason: string): DriveDecision => ({ kind: 'blocked', reason });
 
 function decideExistingNode(
   drive: Inspection,
-  port: number,
+  finding: NodeFinding,
   holders: NodeRecord[],
   known: Manifest | null,
 ): DriveDecision {
+  const { port } = finding;
   const rival = findRival({ port, directory: drive.directory }, holders, known);
   if (rival !== undefined) return block(`${rival.directory ?? ''} holds a node with the same port, ${port}`);
-  return drive.kind === 'readable' && drive.isWritable ? { kind: 'run', port } : block('the directory is not writable');
+  if (drive.kind !== 'readable' || !drive.isWritable) return block('the directory is not writable');
+  return { ...finding, kind: 'run' };
 }
 
 /** Of several drives that hold the same node, only the one in the manifest may run. */
@@ -222,7 +245,26 @@ function examineDrive(
     const advice = `Remove the drive from the arguments. To use it again, run: ${command}`;
     return { kind: 'unusable', reason: `its node has left the cluster. ${advice}` };
   }
-  return examineContents(settings, drive, record);
+  return findRenamedNode(settings.host, drive, record, known) ?? examineContents(settings, drive, record);
+}
+
+/** Returns null unless the drive's node directory has one of the names in an unfinished rename. */
+function findRenamedNode(
+  host: string,
+  { nodeDirectories: [name, ...others] }: DriveContents,
+  record: NodeRecord | undefined,
+  known: Manifest | null,
+): NodeFinding | null {
+  if (name === undefined || others.length > 0) return null;
+  const isRenamed = ({ port }: NodeRecord): boolean => formatNodeDirectory({ host, port }) === name;
+  if (record !== undefined && isRenamed(record)) return null;
+  const match = [record, ...(known?.nodes ?? [])].find((each) => each?.aliases?.includes(name));
+  return match === undefined || isRenamed(match) ? null : { kind: 'node', port: match.port, alias: name };
+}
+
+/** Returns `<host>_<port>`. */
+export function formatNodeDirectory(address: NodeAddress): string {
+  return getNodeDirectory('', address).slice(1);
 }
 
 function examineContents(settings: NodeSettings, drive: DriveContents, record: NodeRecord | undefined): Finding {
@@ -235,10 +277,12 @@ function examineContents(settings: NodeSettings, drive: DriveContents, record: N
 function identifyNode(host: string, names: readonly string[], record: NodeRecord | undefined): Finding {
   const ports = names
     .map((name) => Number(name.slice(name.lastIndexOf('_') + 1)))
-    .filter((port, index) => getNodeDirectory('', { host, port }) === `/${names[index] ?? ''}`);
+    .filter((port, index) => formatNodeDirectory({ host, port }) === names[index]);
   const port = ports.length === 1 ? ports[0] : ports.find((candidate) => candidate === record?.port);
   if (port !== undefined) return { kind: 'node', port };
-  const reason = `the directory holds ${names.join(', ')}, but a drive must hold one node of --host ${host}`;
+  const reason =
+    `the directory holds ${names.join(', ')}, but a drive must hold one node of --host ${host}. ` +
+    "Mount this host's own drive, or an empty one";
   return { kind: 'unknown', reason };
 }
 

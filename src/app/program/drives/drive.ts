@@ -7,18 +7,13 @@ import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
-import {
-  readDrive,
-  readVolumeDrive,
-  setUpDrive,
-  writeDrive,
-  type DriveContents,
-} from '../../../platform/runtime/drive-files.ts';
+import type { DriveContents } from '../../../platform/runtime/drive-files.ts';
 import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
 import { withFileTimeout } from '../../../platform/runtime/read-timeout.ts';
-import { SupervisedProcess, type Connection, type ProcessExit } from '../../../platform/runtime/supervised-process.ts';
+import type { Connection, ProcessExit } from '../../../platform/runtime/supervised-process.ts';
 import { releaseIfConfirmed, type Grant } from '../enrollment/enrollment-rules.ts';
 import type { Inspection } from './drive-plan.ts';
+import { DRIVE_PLATFORM, type DrivePlatform, type NodeProcess } from './drive-platform.ts';
 import {
   assessNode,
   DRIVE_NODE_COMMAND,
@@ -46,6 +41,7 @@ const OFFLINE_REASON =
 export interface DriveDeps {
   readonly clock: Clock;
   readonly log: Log;
+  readonly platform?: DrivePlatform | undefined;
   readonly proxyToken: string;
   readonly socketDirectory?: string | null | undefined;
   /** Set if the command is `dht server`. */
@@ -59,7 +55,8 @@ export interface DriveDeps {
 export class Drive {
   readonly directory: string;
   readonly #deps: DriveDeps;
-  #process: SupervisedProcess<NodeCommand, NodeReport> | null = null;
+  readonly #platform: DrivePlatform;
+  #process: NodeProcess | null = null;
   #report: NodeReport | null = null;
   #heardAtMs = 0;
   #name: string | null = null;
@@ -81,6 +78,7 @@ export class Drive {
   constructor(directory: string, deps: DriveDeps) {
     this.directory = directory;
     this.#deps = deps;
+    this.#platform = deps.platform ?? DRIVE_PLATFORM;
   }
 
   /** False for a killed process, which may never exit if it is blocked on its drive. */
@@ -167,7 +165,7 @@ export class Drive {
   /** Like `inspect`, but also for an offline drive. */
   async read(): Promise<Inspection> {
     const { directory } = this;
-    const read = this.#deps.minio === undefined ? readDrive : readVolumeDrive;
+    const read = this.#deps.minio === undefined ? this.#platform.readDrive : this.#platform.readVolumeDrive;
     try {
       return { directory, kind: 'readable', ...(await this.#access(() => read(directory))) };
     } catch (error) {
@@ -180,11 +178,23 @@ export class Drive {
   }
 
   write(directoryId: string, manifestText: string, secret: string | null): Promise<void> {
-    return this.#access(() => writeDrive(this.directory, directoryId, manifestText, secret));
+    return this.#access(() => this.#platform.writeDrive(this.directory, directoryId, manifestText, secret));
+  }
+
+  renameNode(directoryId: string, from: string, to: string): Promise<void> {
+    return this.#access(() => this.#platform.renameNodeDirectory(this.directory, directoryId, from, to));
+  }
+
+  /** Never rejects. The node itself reports a directory that cannot be read. */
+  async readNode(name: string): Promise<{ readonly members: readonly string[]; readonly isInUse: boolean }> {
+    const directory = `${this.directory}/${name}`;
+    const members = await this.#access(() => this.#platform.readMembers(directory)).catch(() => []);
+    const isInUse = await this.#access(() => this.#platform.isDirectoryLocked(directory)).catch(() => false);
+    return { members, isInUse };
   }
 
   setUp(contents: DriveContents): Promise<void> {
-    return this.#access(() => setUpDrive(this.directory, contents));
+    return this.#access(() => this.#platform.setUpDrive(this.directory, contents));
   }
 
   /** Returns the node's cluster secret only if a quorum confirms now that the node's root key is the current one. */
@@ -225,7 +235,7 @@ export class Drive {
   #spawn(settings: NodeSettings, directoryId: string, ports: PublicPorts): void {
     const { clock, log, proxyToken, socketDirectory = null, minio = null, onReport } = this.#deps;
     const startedAtMs = clock.monotonicNow();
-    const child = new SupervisedProcess<NodeCommand, NodeReport>([DRIVE_NODE_COMMAND, this.directory], (report) => {
+    const child = this.#platform.spawn([DRIVE_NODE_COMMAND, this.directory], (report) => {
       if (this.#process !== child) return;
       this.#report = report;
       this.#heardAtMs = clock.monotonicNow();

@@ -84,7 +84,7 @@ async function rejectAmbiguousList(dataDir: string, clock: Clock): Promise<void>
 }
 
 /** What `dht server` adds to the supervisor. */
-export interface SupervisedServer extends Pick<SupervisorDeps, 'enroll'> {
+export interface SupervisedServer extends Pick<SupervisorDeps, 'enroll' | 'hostList'> {
   readonly minio: ServerOptions;
   /** Serves a gateway connection while the host waits for the cluster secret. */
   readonly serveWaiting?: (connection: Connection) => void;

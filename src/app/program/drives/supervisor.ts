@@ -1,5 +1,5 @@
 /** Runs one node process per drive, restarts those that fail, and hands each connection to one that can serve it. */
-import { basename, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import { EXIT } from '../../../cli/commands/exit-code.ts';
 import { TaskScope } from '../../../common/pacing/task-scope.ts';
 import { findDirectoryOverlap, listDataDirectories } from '../../config/data-directories.ts';
@@ -12,10 +12,10 @@ import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { Random } from '../../../common/ports/random.ts';
+import type { HostList } from '../../../compat/minio/server/server-drives.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import { selectVolume } from '../../../compat/minio/server/server-plan.ts';
 import { identifyKey } from '../../../model/encryption/external-key.ts';
-import { getNodeDirectory } from '../../../node/lifecycle/node-storage.ts';
 import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts';
 import type { Connection } from '../../../platform/runtime/supervised-process.ts';
 import type { Admission, Grant } from '../enrollment/enrollment-rules.ts';
@@ -27,6 +27,7 @@ import {
   deriveNodeSettings,
   findSharedDevices,
   findStoredSecret,
+  formatNodeDirectory,
   hasDataDrive,
   isUnusedHost,
   listFirstStartProblems,
@@ -38,7 +39,9 @@ import {
   type DriveDecision,
   type Inspection,
   type Manifest,
+  type NodeRecord,
 } from './drive-plan.ts';
+import type { DrivePlatform } from './drive-platform.ts';
 import {
   assessHost,
   listDriveWarnings,
@@ -49,6 +52,7 @@ import {
   type NodeCommand,
   type PublicPorts,
 } from './drive-state.ts';
+import { findNamesake, findRenameId, planRename, type HostRename } from './host-rename.ts';
 
 const TICK_MS = 250;
 const POLL_MS = 20;
@@ -59,6 +63,7 @@ const STOP_TIMEOUT_MS = 10_000;
 /** Time that a drive command waits for a reconciliation or another command. */
 const COMMAND_WAIT_MS = 12_000;
 const PROXY_TOKEN_BYTES = 32;
+const RENAME_ID_BYTES = 8;
 
 const FAILURES = {
   offline: (path: string) => `Cannot take ${path} offline`,
@@ -71,10 +76,13 @@ export interface SupervisorDeps {
   readonly random: Random;
   readonly log: Log;
   readonly exit: (code: number) => void;
+  readonly platform?: DrivePlatform;
   /** For the Unix sockets between the nodes. */
   readonly socketDirectory?: string | null;
   /** Set if the command is `dht server`. */
   readonly minio?: ServerOptions | undefined;
+  /** Set if the arguments of `dht server` are URLs. */
+  readonly hostList?: HostList | null | undefined;
   /** Set if the cluster secret is shared with other hosts. */
   readonly enroll?: Enroll | undefined;
 }
@@ -83,7 +91,7 @@ export interface SupervisorDeps {
 export type Enroll = (
   scope: TaskScope,
   drives: EnrollingDrives,
-  found: Pick<EnrollmentOptions, 'storedSecret' | 'isUnused'>,
+  found: Pick<EnrollmentOptions, 'storedSecret' | 'isUnused' | 'renameId' | 'pendingRename'>,
 ) => Promise<Admission | null>;
 
 export class Supervisor implements EnrollingDrives {
@@ -216,13 +224,20 @@ export class Supervisor implements EnrollingDrives {
 
   /** Obtains the cluster secret, and only then writes to unused drives. Returns null if the supervisor stops first. */
   async #prepareServer(initial: readonly Inspection[]): Promise<readonly Inspection[] | null> {
-    const { enroll } = this.#deps;
+    const { enroll, hostList = null, random, log } = this.#deps;
     const isUnused = this.#checkFirstStart(initial);
     this.#hasDataDrive = hasDataDrive(initial);
     const storedSecret = findStoredSecret(initial);
-    const admission = await enroll?.(this.#scope, this, { storedSecret, isUnused });
-    if (admission === null) return null;
+    const rename = planRename(this.#settings, initial, { hasUrls: hostList !== null, id: random.hex(RENAME_ID_BYTES) });
+    const pendingRename = rename === null ? undefined : await this.#checkRename(rename);
+    const renameId = rename?.manifest.rename?.id ?? findRenameId(initial);
+    const admission = await enroll?.(this.#scope, this, { storedSecret, isUnused, renameId, pendingRename });
+    if (admission === null || this.#scope.isStopped) return null;
     if (admission !== undefined) this.#acceptAdmission(admission);
+    if (rename !== null) {
+      this.#manifest = rename.manifest;
+      log.info('Renaming the drives of this host', { from: rename.previousHost, to: this.#settings.host });
+    }
     if (!isUnused && storedSecret !== null) return initial;
     // The wait may have been long.
     const inspections = await this.#inspect();
@@ -230,6 +245,23 @@ export class Supervisor implements EnrollingDrives {
     for (const [index, inspection] of inspections.entries())
       if (inspection.kind === 'readable') await this.#drives[index]?.setUp(inspection);
     return await this.#inspect();
+  }
+
+  /** Waits until no other server runs on the drives. @throws RefusalError if they cannot take this host's name. */
+  async #checkRename(rename: HostRename): Promise<EnrollmentOptions['pendingRename']> {
+    const { hostList = null, enroll, log } = this.#deps;
+    const read = ({ directory, name }: HostRename['nodes'][number]) =>
+      this.#drives.filter((drive) => drive.directory === directory).map((drive) => drive.readNode(name));
+    for (let polls = 0; ; polls++) {
+      const nodes = await Promise.all(rename.nodes.flatMap(read));
+      if (this.#scope.isStopped || !nodes.some(({ isInUse }) => isInUse)) {
+        const memberLists = nodes.map(({ members }) => members);
+        const namesake = findNamesake(rename, memberLists, hostList, enroll !== undefined);
+        return { namesake, previousId: rename.previousId };
+      }
+      if (polls === 0) log.warn('Waiting for another server on these drives to stop', { host: rename.previousHost });
+      await this.#scope.wait(TICK_MS);
+    }
   }
 
   /** @throws RefusalError if the cluster has too little parity or another KMS key. The drives stay untouched. */
@@ -334,8 +366,10 @@ export class Supervisor implements EnrollingDrives {
       return action === 'online' ? null : 'it is in service. Run "dht drive offline" first';
     if (drive.serviceState === 'stopping') return 'a process still uses the old drive. Wait for it to exit';
     const [inspection, others] = await Promise.all([drive.read(), this.#inspect(drive)]);
-    const port = this.#findPort(drive);
-    const own = port === undefined ? null : basename(getNodeDirectory('', { host: this.#settings.host, port }));
+    const record = this.#findRecord(drive);
+    const held = inspection.kind === 'readable' ? inspection.nodeDirectories : [];
+    const alias = held.find((name) => record?.aliases?.includes(name));
+    const own = alias ?? (record === undefined ? null : formatNodeDirectory({ ...this.#settings, port: record.port }));
     const problem =
       action === 'online' ? findOnlineProblem(inspection, own) : findReplacementProblem(inspection, others, own);
     if (problem !== null || inspection.kind !== 'readable') return problem;
@@ -365,12 +399,12 @@ export class Supervisor implements EnrollingDrives {
     return this.#drives.filter(({ state }) => state === 'offline').map(({ directory }) => directory);
   }
 
-  #findPort({ directory }: Drive): number | undefined {
-    return this.#manifest?.nodes.find((node) => node.directory === directory)?.port;
+  #findRecord({ directory }: Drive): NodeRecord | undefined {
+    return this.#manifest?.nodes.find((node) => node.directory === directory);
   }
 
   #getMemberName(drive: Drive): string | null {
-    const port = this.#findPort(drive);
+    const port = this.#findRecord(drive)?.port;
     return port === undefined ? null : formatAddress({ host: this.#settings.host, port });
   }
 
@@ -385,6 +419,8 @@ export class Supervisor implements EnrollingDrives {
     const manifest = seeded && recordOffline(seeded, this.#listOffline());
     this.#manifest = manifest !== null && this.#hasMember ? markBootstrapped(manifest) : manifest;
     this.#secret = this.#findLocalSecret(inspections, decisions);
+    // After a crash, a new drive that is in the manifest of another, but not set up, would look unmounted.
+    await Promise.all(this.#drives.map((drive, index) => this.#setUp(drive, inspections[index], decisions[index])));
     const shared = findSharedDevices(inspections.filter((_, index) => decisions[index]?.kind === 'run'));
     await Promise.all(
       this.#drives.map((drive, index) => {
@@ -392,6 +428,14 @@ export class Supervisor implements EnrollingDrives {
         return this.#apply(drive, inspections[index], decisions[index], { ports, directoryCount });
       }),
     );
+  }
+
+  async #setUp(drive: Drive, inspection: Inspection | undefined, decision: DriveDecision | undefined): Promise<void> {
+    if (decision?.kind !== 'run' || inspection?.kind !== 'readable' || inspection.volume?.needsSetUp !== true) return;
+    await drive.setUp(inspection).catch((error: unknown) => {
+      if (drive.isDue && inspection.nodeDirectories.length === 0)
+        drive.block(String(error), this.#getMemberName(drive));
+    });
   }
 
   async #apply(
@@ -408,12 +452,12 @@ export class Supervisor implements EnrollingDrives {
     if (drive.state === 'offline') return drive.setName(this.#getMemberName(drive));
     if (decision?.kind === 'blocked') return block(decision.reason);
     if (decision === undefined || manifest === null || inspection?.kind !== 'readable') return;
+    // The next tick inspects the new directory. A node on a full drive starts even if the setup has failed.
+    if (inspection.volume?.needsSetUp === true && inspection.nodeDirectories.length === 0) return;
     const { directoryId } = inspection;
     const text = `${JSON.stringify(manifest)}\n`;
     const missingSecret = inspection.secret === null ? this.#secret : null;
     try {
-      // The next tick inspects the new directory.
-      if (inspection.volume?.needsSetUp === true) return await drive.setUp(inspection);
       // After a crash, a host with a secret does not enroll again, and only enrollment tells it the seed.
       if (missingSecret !== null && manifest.seed !== undefined) await drive.write(directoryId, text, null);
       if (text !== inspection.manifestText || missingSecret !== null)
@@ -423,6 +467,11 @@ export class Supervisor implements EnrollingDrives {
       if (inspection.nodeDirectories.length === 0) return block(String(error));
     }
     if (!isDue || this.#scope.isStopped) return;
+    // The next tick finds the new name, and removes the aliases from the manifest before the node starts.
+    if (decision.alias !== undefined) {
+      const name = formatNodeDirectory({ host: this.#settings.host, port: decision.port });
+      return await drive.renameNode(directoryId, decision.alias, name).catch((error: unknown) => block(String(error)));
+    }
     const indexBytes = getIndexMemoryBudget(this.#settings.indexMemory);
     const assignment = { directory, port: decision.port, manifest, driveCount: this.#drives.length, indexBytes };
     // A node that found no secret file would listen on the network without authentication.

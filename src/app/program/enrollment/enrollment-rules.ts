@@ -5,6 +5,7 @@
  */
 import { z } from 'zod';
 import type { RootKeyVerdict } from '../drives/drive-state.ts';
+import { describeMisplacedDrives } from '../drives/host-rename.ts';
 
 /** How long a round that found no cluster stands in for the cluster's confirmation of the root key. */
 export const ABSENCE_VALID_MS = 5_000;
@@ -21,6 +22,10 @@ export const replySchema = z.object({
   state: hostStateSchema,
   /** The digest of the host's drive arguments, code and KMS key fingerprint. */
   digest: z.string(),
+  /** Short hashes of the lines of the host's secret file, which tell clusters apart. Release 0.4.0 omits them. */
+  secretIds: z.array(z.string()).optional(),
+  /** That of the latest rename of the host's drives, which may still be pending. */
+  renameId: z.string().optional(),
   /** The text of the secret file. */
   secret: z.string().optional(),
   isRevoked: z.boolean().optional(),
@@ -39,7 +44,11 @@ export type Grant = Pick<EnrollmentReply, 'secret' | 'isRevoked' | 'seed' | 'has
 export type Admission = Grant & { readonly secret: string };
 
 /** The result of asking the listed host `name`. */
-export type Contact = { readonly name: string } & ({ readonly reply: EnrollmentReply } | { readonly failure: string });
+export type Contact = { readonly name: string } & (
+  | { readonly reply: EnrollmentReply }
+  /** `isPending` means that the host is running, and will reply soon. */
+  | { readonly failure: string; readonly isPending?: boolean }
+);
 
 export interface LocalHost {
   readonly state: HostState;
@@ -69,9 +78,60 @@ export function assessRound(local: LocalHost, contacts: readonly Contact[]): Rou
   return { isClusterAbsent, mayGenerate: local.isFirst && isClusterAbsent && isSecretAbsent, obstacles };
 }
 
-/** A stale address may lead to a host of another cluster with the same root credentials, whose secret is ignored. */
+/** The drives of this host are about to take its name. */
+export interface PendingRename {
+  /** The listed host that has their previous name, if it must confirm the rename. */
+  readonly namesake: string | null;
+  /** The ID of their previous rename. The namesake has the same one if they are its drives, or copies of them. */
+  readonly previousId: string | undefined;
+}
+
+export type RenameVerdict =
+  { readonly kind: 'proceed' } | { readonly kind: 'wait' | 'refuse'; readonly detail: string };
+
+/**
+ * Decides whether the drives may take this host's name. Of the hosts that are down, it waits only for the namesake.
+ *
+ * @param contacts - One for every other listed host.
+ */
+export function assessRename(
+  { namesake, previousId }: PendingRename,
+  secretIds: readonly string[],
+  contacts: readonly Contact[],
+): RenameVerdict {
+  const foreign = contacts.filter((contact) => {
+    const others = getReply(contact)?.secretIds ?? [];
+    return secretIds.length > 0 && others.length > 0 && !others.some((id) => secretIds.includes(id));
+  });
+  if (foreign.length > 0) {
+    const detail =
+      `${foreign.map(({ name }) => name).join(', ')}: it has another cluster secret than this host's drives, and ` +
+      'clusters cannot be merged. Correct its DNS record, or stop the host whose drives do not belong here, and ' +
+      'restart it with its own drives or empty ones';
+    return { kind: 'wait', detail };
+  }
+  const contact = contacts.find(({ name }) => name === namesake);
+  if (contact !== undefined) {
+    const reply = getReply(contact);
+    if (reply === null) {
+      const failure = 'failure' in contact ? contact.failure : `its address leads to ${contact.reply.name}`;
+      const finding = `which has yet to confirm that it has been renamed too (${failure})`;
+      return { kind: 'wait', detail: describeMisplacedDrives(contact.name, finding) };
+    }
+    if (reply.renameId === undefined || reply.renameId === previousId)
+      return { kind: 'refuse', detail: describeMisplacedDrives(contact.name, 'which has not been renamed') };
+  }
+  const pending = contacts.flatMap((it) => ('failure' in it && it.isPending ? `${it.name}: ${it.failure}` : []));
+  return pending.length === 0 ? { kind: 'proceed' } : { kind: 'wait', detail: pending.join('; ') };
+}
+
+/** A stale address may lead to a host of another cluster with the same root credentials, whose reply is ignored. */
+function getReply(contact: Contact): EnrollmentReply | null {
+  return 'reply' in contact && contact.reply.name === contact.name ? contact.reply : null;
+}
+
 export function findAdmission(contact: Contact): Admission | null {
-  const reply = 'reply' in contact && contact.reply.name === contact.name ? contact.reply : null;
+  const reply = getReply(contact);
   return reply?.secret === undefined ? null : { ...reply, secret: reply.secret };
 }
 

@@ -15,7 +15,9 @@ import type { HostList, ListedHost } from '../../../compat/minio/server/server-d
 import type { Credential } from '../../../iam/identity/identities.ts';
 import { parseClusterSecret, type TransportKeys } from '../../../platform/runtime/cluster-secret.ts';
 import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
+import { RefusalError } from '../refusal.ts';
 import {
+  assessRename,
   assessRound,
   findAdmission,
   isForming,
@@ -27,6 +29,8 @@ import {
   type EnrollmentRequest,
   type Grant,
   type HostState,
+  type PendingRename,
+  type RenameVerdict,
 } from './enrollment-rules.ts';
 import { FailureLog } from './failure-log.ts';
 import { PasswordKeys, SALT_BYTES, type PasswordKeysDeps } from './password-keys.ts';
@@ -38,6 +42,15 @@ const MAX_OPEN_REQUESTS = 256;
 const POLL = { fastMs: 400, fastRounds: 50, slowMs: 2_000 };
 /** An unchanged progress report is repeated less often. */
 const REPORT = { changedMs: 2_000, unchangedMs: 30_000 };
+/** How long a rename waits for a host to check the credentials. A flood of handshakes can delay that indefinitely. */
+const MAX_CHECKING_MS = 20_000;
+const SECRET_ID_LENGTH = 8;
+const WAITING_ADVICE =
+  'a new cluster needs all hosts, and an existing one a quorum, with the same root credentials; restart a server ' +
+  'that still runs with directories with these URLs; if hosts were lost, run "dht status" on a surviving one';
+const LOST_SECRET_ADVICE =
+  'the drives hold data, but no .dht/cluster-secret. If no other host has the secret, restore that file, or set the ' +
+  'previous DHT_CLUSTER_SECRET_FILE on all hosts';
 const CHECKING = 'it has yet to check the root credentials';
 const WRONG_CREDENTIALS = "its MINIO_ROOT_USER or MINIO_ROOT_PASSWORD differs from this host's";
 
@@ -66,6 +79,9 @@ export interface EnrollmentOptions extends HostList {
   readonly storedSecret: string | null;
   /** Whether no drive has ever held a node. */
   readonly isUnused: boolean;
+  /** That of the drives' pending or latest rename. */
+  readonly renameId?: string | undefined;
+  readonly pendingRename?: PendingRename | undefined;
 }
 
 export class Enrollment {
@@ -78,6 +94,9 @@ export class Enrollment {
   /** The hosts whose last verdict was that the credentials differ. */
   readonly #mismatches = new Set<string>();
   #admission: Admission | null;
+  /** Null until the first round of a pending rename. */
+  #renameVerdict: RenameVerdict | null;
+  readonly #startedAtMs: number;
   #absentAtMs = -Infinity;
   #openRequests = 0;
   #lastReport: { readonly detail: string; readonly atMs: number };
@@ -90,14 +109,16 @@ export class Enrollment {
     this.#salt = deps.random.hex(SALT_BYTES);
     this.#digest = hash('sha256', options.configuration);
     this.#admission = options.storedSecret === null ? null : { secret: options.storedSecret };
-    this.#lastReport = { detail: '', atMs: deps.scope.clock.monotonicNow() };
+    this.#renameVerdict = options.pendingRename === undefined ? { kind: 'proceed' } : null;
+    this.#startedAtMs = deps.scope.clock.monotonicNow();
+    this.#lastReport = { detail: '', atMs: this.#startedAtMs };
   }
 
   /**
    * Serves other hosts until the scope stops.
    *
-   * @returns The cluster secret as soon as this host has it, or null if the scope stops first.
-   * @throws A system error if the port cannot be bound.
+   * @returns The cluster secret once this host has it and may rename its drives, or null if the scope stops first.
+   * @throws RefusalError if the drives belong to another host, or a system error if the port cannot be bound.
    */
   async start(): Promise<Admission | null> {
     const { scope, log, drives, createNetwork } = this.#deps;
@@ -113,16 +134,21 @@ export class Enrollment {
       (rejection) => this.#recordRejection(rejection),
     );
     scope.onStop(() => void listener.close());
-    if (this.#admission === null)
+    if (this.#isWaiting)
       log.info('Contacting the other hosts', { host: self.name, hosts: hosts.length, port: listener.port });
     let rounds = 0;
     const poll = async (): Promise<number> => {
-      if (this.#admission === null || (!drives.hasSeenCluster && drives.areNodesEmpty)) await this.#runRound(network);
+      if (this.#isWaiting || (!drives.hasSeenCluster && drives.areNodesEmpty)) await this.#runRound(network);
       return ++rounds < POLL.fastRounds ? POLL.fastMs : POLL.slowMs;
     };
     scope.every(POLL.fastMs, 'enrollment', poll, { startsNow: true });
-    await scope.waitUntil(() => this.#admission !== null, POLL.fastMs / 4);
+    await scope.waitUntil(() => !this.#isWaiting || this.#renameVerdict?.kind === 'refuse', POLL.fastMs / 4);
+    if (this.#renameVerdict?.kind === 'refuse') throw new RefusalError(this.#renameVerdict.detail);
     return scope.isStopped ? null : this.#admission;
+  }
+
+  get #isWaiting(): boolean {
+    return this.#admission === null || this.#renameVerdict?.kind !== 'proceed';
   }
 
   #getState(): HostState {
@@ -132,7 +158,7 @@ export class Enrollment {
 
   async #runRound(network: ByteNetwork): Promise<void> {
     const { scope, log, random } = this.#deps;
-    const { hosts, self } = this.#options;
+    const { hosts, self, pendingRename, isUnused } = this.#options;
     const startedAtMs = scope.clock.monotonicNow();
     const others = hosts.filter(({ name }) => name !== self.name);
     const contacts = await Promise.all(
@@ -141,7 +167,12 @@ export class Enrollment {
     const local = { state: this.#getState(), digest: this.#digest, isFirst: hosts[0]?.name === self.name };
     const { isClusterAbsent, mayGenerate, obstacles } = assessRound(local, contacts);
     if (isClusterAbsent) this.#absentAtMs = startedAtMs;
+    if (pendingRename !== undefined && (this.#renameVerdict?.kind ?? 'wait') === 'wait') {
+      this.#renameVerdict = assessRename(pendingRename, listSecretIds(this.#admission), contacts);
+      if (this.#renameVerdict.kind === 'wait') return this.#report(this.#renameVerdict.detail, null);
+    }
     if (this.#admission !== null) return;
+    if (!isUnused) return this.#report(obstacles.join('; ') || 'no host has sent the secret', LOST_SECRET_ADVICE);
     if (!mayGenerate)
       return this.#report(obstacles.join('; ') || 'all hosts are new, and the first has yet to reach them all');
     this.#admission = { secret: generateClusterSecret(random) };
@@ -156,17 +187,12 @@ export class Enrollment {
     return contact;
   }
 
-  #report(detail: string): void {
+  #report(detail: string, advice: string | null = WAITING_ADVICE): void {
     const atMs = this.#deps.scope.clock.monotonicNow();
     if (atMs - this.#lastReport.atMs < (detail === this.#lastReport.detail ? REPORT.unchangedMs : REPORT.changedMs))
       return;
     this.#lastReport = { detail, atMs };
-    this.#deps.log.warn('Waiting for other hosts', {
-      detail,
-      advice:
-        'a new cluster needs all hosts, and an existing one a quorum, with the same root credentials; ' +
-        'if hosts were lost, run "dht status" on a surviving one',
-    });
+    this.#deps.log.warn('Waiting for other hosts', { detail, ...(advice !== null && { advice }) });
   }
 
   /** Never rejects. */
@@ -181,7 +207,9 @@ export class Enrollment {
       if (reply.secret !== undefined) parseClusterSecret(reply.secret);
       return { name, reply };
     } catch (error) {
-      return { name, failure: this.#describeFailure(name, enrollment.port, error) };
+      const failure = this.#describeFailure(name, enrollment.port, error);
+      const waitedMs = this.#deps.scope.clock.monotonicNow() - this.#startedAtMs;
+      return { name, failure, isPending: failure === CHECKING && waitedMs < MAX_CHECKING_MS };
     } finally {
       stream?.destroy();
     }
@@ -216,9 +244,9 @@ export class Enrollment {
       const request = requestSchema.parse(await receive(stream, scope, onClose));
       this.#keys.confirm(request.salt);
       const grant = request.needsSecret ? await this.#decideGrant(request, stream.remote) : {};
-      stream.write([
-        encode({ name: this.#options.self.name, state: this.#getState(), digest: this.#digest, ...grant }),
-      ]);
+      const { self, renameId } = this.#options;
+      const status = { state: this.#getState(), digest: this.#digest, secretIds: listSecretIds(this.#admission) };
+      stream.write([encode({ name: self.name, ...status, renameId, ...grant })]);
       await scope.withTimeout(closed, MESSAGE_TIMEOUT_MS);
     } catch {
       // The peer retries. A parse error would quote its message.
@@ -240,6 +268,17 @@ export class Enrollment {
     log.info('Sent the cluster secret to a host', { host: name, remote });
     audit?.recordEnrollment(name, stripPort(remote));
     return grant;
+  }
+}
+
+/** Empty if the secret is missing or damaged. The hashes are short, so that they cannot confirm a guess. */
+function listSecretIds(admission: Admission | null): string[] {
+  try {
+    return parseClusterSecret(admission?.secret ?? '').accepted.map((secret) =>
+      hash('sha256', `dht secret ID ${secret.toString('hex')}`).slice(0, SECRET_ID_LENGTH),
+    );
+  } catch {
+    return [];
   }
 }
 

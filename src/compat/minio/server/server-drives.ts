@@ -4,9 +4,8 @@ import { formatAddress, type NodeAddress } from '../../../common/domain/node-add
 import { identifyKey, type ExternalKeySetting } from '../../../model/encryption/external-key.ts';
 import type { ListenAddress } from './server-arguments.ts';
 import type { Environment } from './server-environment.ts';
-import { GUIDE, IMPORT_COMMAND, rejectSetting } from './server-error.ts';
+import { rejectSetting } from './server-error.ts';
 import { getMachine, type Deployment, type ServerHost } from './server-hosts.ts';
-import type { ServerVolume } from './server-volume.ts';
 import type { Redundancy } from './storage-class.ts';
 
 /** Every host must derive the same names and ports for all nodes, and authenticate its peers. */
@@ -57,35 +56,20 @@ export async function selectHost(
   return scheme === null ? first : await locate(candidates, gateway);
 }
 
-/** @throws DhtError DHT_ERR_SETTING_INVALID if a drive belongs to another host, or a variable conflicts. */
-export function translateHost(
-  { scheme, hosts }: Deployment,
-  self: ServerHost,
-  volumes: readonly ServerVolume[],
-  variables: Environment,
-): Environment {
+/** @throws DhtError DHT_ERR_SETTING_INVALID if a variable conflicts. */
+export function translateHost({ scheme, hosts }: Deployment, self: ServerHost, variables: Environment): Environment {
   if (scheme === null)
     return {
-      DHT_HOST: checkOwner(variables['DHT_HOST'] ?? self.host, volumes),
+      DHT_HOST: variables['DHT_HOST'] ?? self.host,
       DHT_PORT: variables['DHT_PORT'] ?? String(self.peerPort),
     };
   const conflict = DERIVED_VARIABLES.find((name) => name in variables);
   if (conflict !== undefined) rejectSetting(`${conflict} cannot be combined with drive URLs`);
   return {
-    DHT_HOST: checkOwner(self.host, volumes),
+    DHT_HOST: self.host,
     DHT_PORT: String(self.peerPort),
     DHT_MACHINE: variables['DHT_MACHINE'] ?? getMachine(hosts, self),
   };
-}
-
-/** A single misplaced drive fails alone, under the supervisor. */
-function checkOwner(host: string, volumes: readonly ServerVolume[]): string {
-  const owners = volumes.flatMap(({ node }) => node?.host ?? []);
-  if (owners.length === 0 || owners.includes(host.replaceAll(':', '-'))) return host;
-  return rejectSetting(
-    `the drives belong to the host ${owners[0] ?? ''}, but the arguments name this one ${host}. Restore the ` +
-      `previous arguments, or start on empty drives and copy the data with "${IMPORT_COMMAND}"; see ${GUIDE}`,
-  );
 }
 
 export function planHosts(

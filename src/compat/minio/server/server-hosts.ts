@@ -11,7 +11,7 @@ export const DEFAULT_PORT = 9000;
 export const DEFAULT_PEER_PORT = 7400;
 /** With another S3 port, a host uses one of these blocks. The count is prime, so that round port numbers differ. */
 const PORT_BLOCKS = { first: 20_000, size: 100, count: 127 };
-const MAX_DRIVES_PER_HOST = PORT_BLOCKS.size - 1;
+export const MAX_DRIVES_PER_HOST = PORT_BLOCKS.size - 1;
 const MAX_SET_SIZE = 16;
 const RANGE = /\{([\da-f]+)\.\.\.([\da-f]+)\}/i;
 const URL_SCHEME = /^\w+:\/\//i;

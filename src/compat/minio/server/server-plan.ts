@@ -152,7 +152,7 @@ async function planStorage(
   // MinIO's traffic between hosts uses the interface of --address too.
   const listen = deployment.scheme === null ? null : gateway.host;
   const identity = {
-    ...translateHost(deployment, self, volumes, environment.variables),
+    ...translateHost(deployment, self, environment.variables),
     DHT_LISTEN: environment.variables['DHT_LISTEN'] ?? listen ?? undefined,
   };
   return { volumes, identity, parity, drives: planHosts(deployment, self, redundancy, kmsKey) };

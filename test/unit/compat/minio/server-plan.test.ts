@@ -145,7 +145,11 @@ describe('several drives', () => {
     ['/data', {}, null],
     ['/data{1...3}', {}, { variable: 'MINIO_STORAGE_CLASS_RRS', shards: 2 }],
     [URLS, {}, { variable: 'MINIO_STORAGE_CLASS_RRS', shards: 2 }],
-    [URLS, { MINIO_STORAGE_CLASS_STANDARD: 'EC:4' }, { variable: 'MINIO_STORAGE_CLASS_STANDARD', shards: 4 }],
+    [
+      URLS,
+      { MINIO_STORAGE_CLASS_STANDARD: 'EC:4' },
+      { variable: 'MINIO_STORAGE_CLASS_STANDARD', shards: 4, code: { dataShards: 4, parityShards: 4 } },
+    ],
   ])('%s accept a reduced redundancy of EC:2 with %j, and require %j', async (commandLine, variables, parity) => {
     const { options } = await plan(commandLine, { ...variables, MINIO_STORAGE_CLASS_RRS: 'EC:2' });
     expect(options.parity).toEqual(parity);
@@ -207,7 +211,6 @@ describe('several drives', () => {
 
   test.each<[string, Variables, Tree, string]>([
     [URLS, {}, { '/data2/.minio.sys/format.json': '' }, "/data2 holds MinIO's data"],
-    ['http://minio{1...4}/data', {}, USED_VOLUME, 'belong to the host localhost'],
     ['https://minio{1...4}/data', {}, {}, 'there is no certificate'],
     ['http://minio{1...4}:9100/data', {}, {}, 'set --address'],
     [URLS, { DHT_INSECURE_TRANSPORT: 'true' }, {}, 'cannot be combined'],

@@ -1,0 +1,36 @@
+/** The files and processes of the drive supervisor, which the simulator replaces. */
+import {
+  readDrive,
+  readVolumeDrive,
+  renameNodeDirectory,
+  setUpDrive,
+  writeDrive,
+} from '../../../platform/runtime/drive-files.ts';
+import { isDirectoryLocked, NodeDisk } from '../../../platform/runtime/node-disk.ts';
+import { SupervisedProcess } from '../../../platform/runtime/supervised-process.ts';
+import { readIdentity } from '../../../storage/volume/identity-file.ts';
+import type { NodeCommand, NodeReport } from './drive-state.ts';
+
+export type NodeProcess = Pick<
+  SupervisedProcess<NodeCommand, NodeReport>,
+  'pid' | 'exited' | 'send' | 'kill' | 'dropQueuedConnections'
+>;
+
+export const DRIVE_PLATFORM = {
+  readDrive,
+  readVolumeDrive,
+  writeDrive,
+  setUpDrive,
+  renameNodeDirectory,
+  isDirectoryLocked,
+  readMembers,
+  spawn: (args: readonly string[], onReport: (report: NodeReport) => void): NodeProcess =>
+    new SupervisedProcess<NodeCommand, NodeReport>(args, onReport),
+};
+export type DrivePlatform = typeof DRIVE_PLATFORM;
+
+/** Returns the addresses of the members that the node in this directory last knew, including its own. */
+export async function readMembers(nodeDirectory: string): Promise<readonly string[]> {
+  const outcome = await readIdentity(new NodeDisk(), nodeDirectory);
+  return outcome.kind === 'identity' ? (outcome.identity.members ?? []) : [];
+}
