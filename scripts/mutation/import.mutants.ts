@@ -52,6 +52,22 @@ export const MUTANTS: readonly Mutant[] = [
     ['a history is imported in reverse', 'history.isMisordered ? move', 'false ? move'],
     ['a reversed history passes for a misplaced null version', ' && isSorted', ''],
   ]),
+  ...createMutants('src/api/s3/listing-request.ts', TESTS, [
+    ['a listing reveals the origin to any user', "isAllowed('s3:ImportObject')", 'true'],
+    ['a listing reveals the digest of unreadable tags', ' || !actions.every(isAllowed)', ''],
+  ]),
+  ...createMutants('src/cli/commands/import/comparison.ts', TESTS, [
+    ['an overwrite with the same ETag is skipped', 'stored?.modifiedMs !== listed.modifiedMs', 'stored === undefined'],
+    ["a client's write passes for the source's", "stored.origin === 'client'", 'false'],
+    ['changed tags are skipped', 'details.protection === stored.details.protection', 'true'],
+  ]),
+  ...createMutants('src/cli/commands/import/listing-details.ts', TESTS, [
+    ['omitted tags count as none', 'digestProtection(protection) === sample.details?.protection', 'true'],
+    ['a metadata name comments out a key', 'IRREGULAR_MARKUP.test(content)', 'false'],
+  ]),
+  ...createMutants('src/cli/commands/import/pending-checks.ts', TESTS, [
+    ['a problem is forgotten after one more run', ' && !this.#kept.has(key)', ''],
+  ]),
   ...createMutants('src/cli/commands/import/hidden-keys.ts', TESTS, [
     ['a failed search for hidden keys counts as none', 'drives.length === 0', 'false'],
   ]),

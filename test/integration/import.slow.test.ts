@@ -105,6 +105,28 @@ describe('operations', () => {
     expect([await request('?dht-import&versionId=v1'), await request('')]).toEqual([403, 200]);
   });
 
+  test.each<[string, string[]]>([
+    ['nothing', ['ProtectionDigest', 'GrantCount']],
+    ['s3:GetObjectVersionTagging', []],
+    ['s3:GetObjectVersionAcl', []],
+    ['s3:GetObjectRetention', []],
+    ['s3:GetObjectLegalHold', []],
+  ])('a listing shows a user who is denied %s only the state %j', async (denied, elements) => {
+    await put('v1', 2001);
+    const name = `boss-${bucket}`;
+    await target.identities.saveUser({ name, grants: [], mayCreateBuckets: false, roles: ['admin'] }, 'create');
+    const denial = denied === 'nothing' ? [] : [{ Effect: 'Deny', Action: denied, Resource: '*' }];
+    const Statement = [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }, ...denial];
+    const policy = JSON.stringify({ Version: '2012-10-17', Statement });
+    const credential = await target.identities.createKey(name, { credential: null, expiresMs: null, policy });
+    const headers = { 'x-amz-dht-import-state': 'true' };
+    const { text } = await target.send('GET', `/${bucket}?versions`, { credential, headers });
+    expect(text.match(/(?<=<)(?:VersionId|ImportOrigin|ProtectionDigest|GrantCount)(?=>)/g)).toEqual([
+      'VersionId',
+      ...elements,
+    ]);
+  });
+
   test('random inputs cause no server error, and leave the key listable', async () => {
     const routes = OPERATIONS.map(({ route }) => route).filter((route) => route.includes('?dht-import'));
     const value = (...valid: string[]) => fc.oneof({ arbitrary: fc.constantFrom(...valid), weight: 6 }, fc.string());
@@ -369,7 +391,7 @@ describe('dht import', () => {
   test("deletes nothing because of a proxy's 404", async () => {
     await write(source, 'PUT', '/a', 'old');
     await runImport();
-    await write(target, 'PUT', '/own', 'client');
+    await write(source, 'DELETE', '/a');
     const body = { next: () => Promise.resolve(null), cancel: () => undefined };
     const download = () => Promise.resolve({ status: 404, headers: new Map<string, string>(), body });
     expect(await runImport(['--delete'], { download })).toMatchObject({ deleted: 0, ...failsWith('status 404') });
@@ -563,6 +585,143 @@ describe('dht import', () => {
     expect(await runImport([], { send: intercept })).toMatchObject({ copied: 1, ...failsWith('notifications') });
   });
 
+  /** Records the requests that address an object, and the searches for hidden keys, as "METHOD KEY". */
+  function recordRequests(client: Partial<HttpClient> = {}): { client: Partial<HttpClient>; requests: string[] } {
+    const requests: string[] = [];
+    const record = <T extends { readonly method: string; readonly url: string }>(request: T): T => {
+      const key = new RegExp(`/${bucket}/([^?]+)|inspect-data.*file=(\\w+)`).exec(request.url);
+      if (key !== null) requests.push(`${request.method} ${key[1] ?? key[2] ?? ''}`);
+      return request;
+    };
+    const send: HttpClient['send'] = (request) => client.send?.(record(request)) ?? http.send(record(request));
+    return { client: { send, download: (request) => http.download(record(request)) }, requests };
+  }
+
+  const editListings = (server: S3Gateway, edit: (page: string) => string, client: Partial<HttpClient> = {}) => ({
+    send: (async (request) => {
+      const response = await (client.send?.(request) ?? http.send(request));
+      const isListing = request.url.includes(`${server.host}/${bucket}?versions`);
+      return isListing ? { ...response, body: Buffer.from(edit(response.body.toString())) } : response;
+    }) satisfies HttpClient['send'],
+  });
+
+  describe('a repeated run', () => {
+    const hideState = (server: S3Gateway): Partial<HttpClient> =>
+      editListings(server, (page) => page.replaceAll(/<(ImportOrigin|ProtectionDigest|GrantCount)>.*?<\/\1>/g, ''));
+    const hold = (status: string): string => `<LegalHold><Status>${status}</Status></LegalHold>`;
+    const warns = (text: string): Record<string, unknown> => ({ warnings: [expect.stringContaining(text)] });
+
+    test('sends requests only for the keys that have changed', async () => {
+      await write(source, 'PUT', '/same', 'null', { 'x-amz-tagging': 'z=1&a=2' });
+      await write(source, 'PUT', '?versioning', VERSIONING);
+      await write(source, 'DELETE', '/same');
+      for (const key of ['same', encodeComponent('\ufb01'), encodeComponent('😀')])
+        await write(source, 'PUT', `/${key}`, 'data', { 'x-amz-server-side-encryption': 'AES256' });
+      const id = await write(source, 'PUT', '/deleted', 'data');
+      await runImport();
+      await write(target, 'PUT', '/own', 'client');
+      await write(source, 'DELETE', `/deleted?versionId=${id}`);
+      await write(source, 'PUT', '/new', 'data');
+      const { client, requests } = recordRequests();
+      const result = await runImport(['--delete'], client);
+      expect(result).toMatchObject({ exitCode: 0, copied: 1, deleted: 1, unchanged: 5, warnings: [] });
+      expect(new Set(requests.map((request) => request.split(' ')[1]))).toEqual(new Set(['deleted', 'new']));
+    });
+
+    test.each<[string, string, string, string]>([
+      ['other tags', 'PUT', 'tagging', tagging('new')],
+      ['removed tags', 'DELETE', 'tagging', ''],
+      ['a released legal hold', 'PUT', 'legal-hold', hold('OFF')],
+      [
+        'a longer retention',
+        'PUT',
+        'retention',
+        `<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>${inYear(2101)}</RetainUntilDate></Retention>`,
+      ],
+    ])('copies %s', async (_, method, subresource, body) => {
+      bucket += '-locked';
+      await write(source, 'PUT', '', '', WITH_LOCK);
+      const protection = {
+        'x-amz-tagging': 'k=old',
+        'x-amz-object-lock-legal-hold': 'ON',
+        ...retain('GOVERNANCE', 2100),
+      };
+      await write(source, 'PUT', '/a', 'data', protection);
+      await runImport();
+      await write(source, method, `/a?${subresource}`, body);
+      expect(await runImport()).toMatchObject({ exitCode: 0, updated: 1 });
+    });
+
+    test('copies an overwrite with the same ETag', async () => {
+      for (const year of [2001, 2002]) {
+        const identity = { 'x-amz-dht-last-modified': inYear(year), 'x-amz-dht-etag': 'same' };
+        await write(source, 'PUT', '/a?dht-import&versionId=null', 'data', identity);
+        expect(await runImport()).toMatchObject({ exitCode: 0, copied: 1 });
+      }
+    });
+
+    test("reports a client's write with the time and ETag of the source's", async () => {
+      await write(source, 'PUT', '/a', 'data');
+      await runImport();
+      await write(target, 'PUT', '/a', 'data');
+      const time = /<LastModified>[^<]*/;
+      const sourceTime = time.exec((await listVersions(source)).join())?.[0] ?? '';
+      const client = editListings(target, (page) => page.replace(time, sourceTime));
+      expect(await runImport([], client)).toMatchObject(failsWith('a client'));
+    });
+
+    describe('of an imported object', () => {
+      beforeEach(async () => {
+        await write(source, 'PUT', '/a', 'data');
+        await runImport();
+      });
+
+      test('reports a new ACL', async () => {
+        await write(source, 'PUT', '/a?acl', '', { 'x-amz-acl': 'authenticated-read' });
+        expect(await runImport()).toMatchObject(failsWith('without its ACL'));
+      });
+
+      test('checks it with --verify-metadata', async () => {
+        const { client, requests } = recordRequests();
+        await runImport(['--verify-metadata'], client);
+        expect(requests).toContain('HEAD a');
+      });
+
+      test('copies tags that the source does not list, or says that --trust-listing skipped them', async () => {
+        await write(source, 'PUT', '/a?tagging', tagging('new'));
+        const client = hideState(source);
+        expect(await runImport(['--trust-listing'], client)).toMatchObject({
+          updated: 0,
+          ...warns('--verify-metadata'),
+        });
+        expect(await runImport([], client)).toMatchObject({ exitCode: 0, updated: 1, ...warns('one by one') });
+      });
+
+      test('copies tags and deletes if the destination lists no state, as in release 0.4.0', async () => {
+        await write(source, 'PUT', '/a?tagging', tagging('new'));
+        expect(await runImport([], hideState(target))).toMatchObject({ exitCode: 0, updated: 1, ...warns('0.4.0') });
+        await write(source, 'DELETE', '/a');
+        await write(target, 'PUT', '/own', 'client');
+        expect(await runImport(['--delete'], hideState(target))).toMatchObject({ exitCode: 0, deleted: 1 });
+      });
+
+      test('estimates the outage in a dry run from the listings and the pending changes', async () => {
+        await write(source, 'PUT', '/b', 'data');
+        const large = editListings(source, (page) => page.replace(/(<Key>b<.*?<Size>)4/, `$1${2 ** 30}`));
+        const send: HttpClient['send'] = async (request) => {
+          const response = await large.send(request);
+          const headers = new Map([...response.headers, ['content-length', String(2 ** 30)]]);
+          return request.method === 'HEAD' ? { ...response, headers } : response;
+        };
+        const { outage } = (await runImport(['--dry-run'], { send })) as { outage: Record<string, number> };
+        const { seconds = 0, listingSeconds = 0, checkSeconds = 0, changeSeconds = 0 } = outage;
+        expect(outage).toMatchObject({ changes: 1, changeSeconds: 20.68 });
+        expect(listingSeconds).toBeGreaterThan(0);
+        expect(seconds).toBeCloseTo(listingSeconds + checkSeconds + changeSeconds, 1);
+      });
+    });
+  });
+
   describe('from a server that deviates from S3', () => {
     /** Rewrites the source's version listings, which have pages of `pageSize` entries. */
     const editListing = (edit: (page: string) => string, pageSize = 1000): Partial<HttpClient> => ({
@@ -740,7 +899,11 @@ describe('dht import', () => {
       const next = (): Promise<Buffer> => Promise.resolve(Buffer.from(`<Error><Code>${code}</Code></Error>`));
       const download: HttpClient['download'] = () =>
         Promise.resolve({ status: 404, headers: new Map(), body: { next, cancel: () => undefined } });
-      expect(await runImport(['--delete'], { download })).toMatchObject({ exitCode: 0, deleted: 1 });
+      // Only the listing of the whole bucket omits the key.
+      const omitting = editEntries(() => []);
+      const send: HttpClient['send'] = (request) =>
+        (request.url.includes('prefix=') ? null : omitting.send?.(request)) ?? http.send(request);
+      expect(await runImport(['--delete'], { download, send })).toMatchObject({ exitCode: 0, deleted: 1 });
       expect(await listVersions(target)).toEqual(await listVersions(source));
     });
 
@@ -848,6 +1011,88 @@ describe('dht import', () => {
       const client = asMinio(() => result);
       expect(await runImport([], client)).toMatchObject({ exitCode: 1, copied: 2, failed });
       expect(await runImport(['--no-inspect'], client)).toMatchObject({ exitCode: 0 });
+    });
+
+    describe('a repeated run', () => {
+      const withoutHiddenKeys = asMinio((pattern) => [`/d1:${pattern.slice(0, -1)}xl.meta`]);
+      const withHiddenKey = asMinio((pattern) =>
+        pattern === 'a/*' ? ['/d1:a/xl.meta', '/d1:a/b/'] : ['/d1:a/b/xl.meta'],
+      );
+      const edit = (change: (page: string) => string) => editListings(source, change, withoutHiddenKeys);
+
+      test('sends requests for two keys of a page, and names the pass that finds new hidden keys', async () => {
+        for (const key of ['a', 'b', 'c', 'd']) await write(source, 'PUT', `/${key}`, 'data');
+        await runImport([], withoutHiddenKeys);
+        const { client, requests } = recordRequests(withoutHiddenKeys);
+        const warnings = [expect.stringMatching(/4 unchanged keys .* --verify-metadata/)];
+        expect(await runImport(['--delete'], client)).toMatchObject({ exitCode: 0, unchanged: 4, warnings });
+        expect(requests.toSorted()).toEqual(['GET a', 'GET d']);
+      });
+
+      test('keeps reporting a hidden key until it is gone, also after a run that skips the search', async () => {
+        await write(source, 'PUT', '/a', 'data');
+        await runImport([], withoutHiddenKeys);
+        expect(await runImport(['--verify-metadata'], withHiddenKey)).toMatchObject(failsWith('does not list it'));
+        for (const flag of ['--no-inspect', '--trust-listing']) await runImport([flag], withHiddenKey);
+        for (let i = 0; i < 2; i++)
+          expect(await runImport([], withHiddenKey)).toMatchObject(failsWith('does not list it'));
+        expect(await runImport([], withoutHiddenKeys)).toMatchObject({ exitCode: 0 });
+        expect((await send(target, 'GET', '?uploads')).text).not.toContain('<Key>');
+      });
+
+      test('searches below every key once the search is no longer denied', async () => {
+        for (const key of ['a', 'b']) await write(source, 'PUT', `/${key}`, 'data');
+        await runImport(
+          [],
+          asMinio(() => 403),
+        );
+        expect(await runImport([], withoutHiddenKeys)).toMatchObject({ exitCode: 0, warnings: [] });
+      });
+
+      test('ignores the listed ETag only of an encrypted object', async () => {
+        for (const key of ['a', 'b']) await write(source, 'PUT', `/${key}`, 'data', { 'x-amz-tagging': 'k=a%20b' });
+        await runImport([], withoutHiddenKeys);
+        const encryption = '<X-Amz-Server-Side-Encryption>AES256</X-Amz-Server-Side-Encryption>';
+        const client = edit((page) =>
+          page.replaceAll(/<ETag>[^<]*/g, '<ETag>x').replace('<UserMetadata>', `$&${encryption}`),
+        );
+        expect(await runImport([], client)).toMatchObject({ unchanged: 1, problems: [{ key: 'b' }] });
+      });
+
+      test.each([
+        ['omits the tags', /<UserTags>.*?<\/UserTags>/],
+        ['omits all metadata', /<UserMetadata>.*<\/UserTags>/],
+      ])('copies new tags if the listing %s', async (_, omitted) => {
+        await write(source, 'PUT', '/a', 'data');
+        await runImport([], withoutHiddenKeys);
+        await write(source, 'PUT', '/a?tagging', tagging('new'));
+        expect(
+          await runImport(
+            [],
+            edit((page) => page.replace(omitted, '')),
+          ),
+        ).toMatchObject({ updated: 1 });
+      });
+
+      test('fails if the key may no longer read tags, which the listing then omits', async () => {
+        await write(source, 'PUT', '/a', 'data');
+        await runImport([], withoutHiddenKeys);
+        const send: HttpClient['send'] = (request) =>
+          request.url.includes(`${source.host}/${bucket}/a?tagging`)
+            ? Promise.resolve({ status: 403, headers: new Map(), body: Buffer.alloc(0) })
+            : (withoutHiddenKeys.send?.(request) ?? http.send(request));
+        expect(await runImport([], { send })).toMatchObject(failsWith('403'));
+      });
+
+      test.each([
+        ['breaks the XML', '<X-Amz-Meta-Odd!>', ''],
+        ['comments out an entry', '<!--', '-->'],
+        ['encloses an entry', '<x><Version>', '</Version></x>'],
+      ])('copies every key if a metadata name %s', async (_, start, end) => {
+        for (const key of ['a', 'b']) await write(source, 'PUT', `/${key}`, 'data');
+        const client = edit((page) => page.replace(/<\/UserMetadata><\/Version>.*<UserMetadata>/, () => start + end));
+        expect(await runImport([], client)).toMatchObject({ exitCode: 0, copied: 2 });
+      });
     });
 
     const importSettings = (): Promise<object> =>
@@ -978,14 +1223,15 @@ describe('dht import', () => {
     expect(await runImport()).toMatchObject({ exitCode: 0 });
   });
 
-  test('reports an encryption context, and does not ask MinIO for object ACLs', async () => {
+  test('reports an encryption context in every run, and does not ask MinIO for object ACLs', async () => {
     await write(source, 'PUT', '/a', 'data', { 'x-amz-acl': 'authenticated-read' });
     const added = Object.entries({ server: 'MinIO', 'x-amz-server-side-encryption-context': 'eyJhIjoiYiJ9' });
     const intercept: HttpClient['send'] = async (request) => {
       const response = await http.send(request);
       return request.method === 'HEAD' ? { ...response, headers: new Map([...response.headers, ...added]) } : response;
     };
-    expect(await runImport([], { send: intercept })).toMatchObject({ copied: 1, ...failsWith('encryption context') });
+    for (const copied of [1, 0, 0])
+      expect(await runImport([], { send: intercept })).toMatchObject({ copied, ...failsWith('encryption context') });
   });
 
   test('keeps a setting that differs in dht', async () => {

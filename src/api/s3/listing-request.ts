@@ -1,9 +1,11 @@
 import { decodeHeaderText } from '../../common/domain/header-text.ts';
+import { digestProtection, IMPORT_STATE_HEADER } from '../../common/domain/import-state.ts';
+import { isPrivateAcl } from '../../iam/access/acl.ts';
 import { toVersionedAction, type Action } from '../../iam/access/actions.ts';
 import { retainPolicy, type Bucket } from '../../model/buckets/bucket.ts';
 import { getObjectOwner } from '../../model/objects/authorizer.ts';
 import type { PageRequest } from '../../model/objects/listings.ts';
-import type { ObjectMetadata, Version } from '../../model/records/object-version.ts';
+import { getImportOrigin, type ObjectMetadata, type Version } from '../../model/records/object-version.ts';
 import { estimateListingBytes, estimatePolicyBytes } from '../http/request-memory.ts';
 import { S3Error } from '../http/s3-error.ts';
 import { buildOwnerNode } from './acl-document.ts';
@@ -40,7 +42,7 @@ export function parseListing(request: S3Request): ListingRequest {
     isClientWaiting: request.context.isClientWaiting,
     getPageBytes: (pageCount, { policy }) =>
       factor * estimateListingBytes(pageCount * limit) +
-      (includesMetadata ? estimatePolicyBytes(request.principal, policy) : 0),
+      (includesMetadata || request.parseFlag(IMPORT_STATE_HEADER) ? estimatePolicyBytes(request.principal, policy) : 0),
     encode: createKeyEncoder(request),
     isEncoded: isUrlEncoded(request),
   };
@@ -134,6 +136,44 @@ export async function loadMetadataNodes(
       isReadable ? ['UserMetadata', buildMetadataNodes(metadata)] : null,
       hasTags ? ['UserTags', encodeTagQuery(protection.tags)] : null,
     ];
+  };
+  const nodes: (readonly XmlNode[])[] = [];
+  for (const { key, version } of entries) {
+    await request.context.pace();
+    nodes.push(build(key, version));
+  }
+  return nodes;
+}
+
+/**
+ * Returns the elements by which `dht import` recognizes an unchanged version. An entry lacks those that the client
+ * could not learn from other requests, so that an omission never looks like a version without tags.
+ */
+export async function loadImportStateNodes(
+  request: S3Request,
+  initialBucket: Bucket,
+  entries: readonly { readonly key: string; readonly version: Version }[],
+): Promise<readonly (readonly XmlNode[])[]> {
+  if (!request.parseFlag(IMPORT_STATE_HEADER)) return [];
+  request.startBatch(MAX_METADATA_POLICY_STEPS);
+  const { principal, conditionValues, sharedBudget, store } = request;
+  const bucket = retainPolicy(initialBucket);
+  const actions: Action[] = ['s3:GetObjectVersionTagging', 's3:GetObjectVersionAcl'];
+  if (bucket.objectLock !== null) actions.push('s3:GetObjectRetention', 's3:GetObjectLegalHold');
+  const build = (key: string, version: Version): readonly XmlNode[] => {
+    const object = version.kind === 'object' ? version : null;
+    const isAllowed = (action: Action): boolean => {
+      const query = { principal, conditionValues, sharedBudget, action, versionId: version.id };
+      return store.authorizer.authorizeVersion(query, bucket, key, object) !== null;
+    };
+    const origin: XmlNode = isAllowed('s3:ImportObject')
+      ? ['ImportOrigin', getImportOrigin(version) ?? 'client']
+      : null;
+    if (object === null || object.hasUnverifiedTags === true || !actions.every(isAllowed)) return [origin];
+    const owner = getObjectOwner(object, bucket);
+    const acl = (bucket.access.hasAcls ? object.protection.acl : null) ?? [];
+    const grantCount = acl.filter((grant) => !isPrivateAcl([grant], owner)).length;
+    return [origin, ['ProtectionDigest', digestProtection(object.protection)], ['GrantCount', grantCount]];
   };
   const nodes: (readonly XmlNode[])[] = [];
   for (const { key, version } of entries) {

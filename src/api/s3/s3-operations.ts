@@ -238,6 +238,7 @@ export const OPERATIONS: readonly Operation[] = [
     '?key-marker',
     '?version-id-marker',
     '?metadata',
+    'x-amz-dht-import-state',
   ]),
 
   // Bucket configuration.

@@ -1,5 +1,5 @@
 /** `dht import`: copies buckets with their history from another S3 server. See docs/internals/import.md. */
-import type { Command } from 'commander';
+import { Option, type Command } from 'commander';
 import type { IndexCapacityJson } from '../../common/domain/api-types.ts';
 import { MAX_IAM_EXPORT_BYTES } from '../../common/domain/limits.ts';
 import { GetIndexCapacity } from '../../common/operations/configuration.ts';
@@ -54,7 +54,14 @@ export function registerImportCommand(program: Command, context: CommandContext)
     .option('--no-lifecycle', 'do not copy lifecycle rules yet; use it until the last run')
     .option('--no-inspect', "do not search MinIO's drives for keys that it does not list")
     .option('--delete', 'delete imported versions that the source no longer has')
-    .option('--verify-data', 'also compare the bytes of versions that an earlier run copied')
+    .option('--verify-metadata', 'check every version and key, even if the listings show no change')
+    .option('--verify-data', 'like --verify-metadata, and also compare the bytes of every version')
+    .addOption(
+      new Option(
+        '--trust-listing',
+        'skip unchanged versions even if the source does not list their tags and locks',
+      ).conflicts(['verifyMetadata', 'verifyData']),
+    )
     .option('--iam <file>', 'also import users, keys and policies from "mc admin cluster iam export"', parseNonEmpty)
     .option('--iam-root-user <name>', "MinIO's root user (default: the source's access key)", parseNonEmpty)
     .option('--dry-run', 'print what would change')
@@ -74,7 +81,9 @@ async function runImport(context: CommandContext, flags: ImportFlags): Promise<v
     // Users come first, because bucket policies can name them.
     if (users !== null) await importIam(users, { dryRun, sourceRootUser }, report);
     if (run === null) return;
+    const startMs = run.clock.monotonicNow();
     await importBuckets(run);
+    if (dryRun) printer.estimateOutage(run.clock.monotonicNow() - startMs, flags.concurrency);
     if (dryRun) printer.compareIndexCapacity(await readIndexCapacity(run));
     if (users !== null) await reportBucketDenials(users, { sourceRootUser, policies: run.denials }, report);
   });

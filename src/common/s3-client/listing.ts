@@ -1,5 +1,5 @@
 /** Paginated S3 listings. They tolerate the deviations of other servers, and throw S3Error instead of looping. */
-import type { Fields, S3Client } from './s3-client.ts';
+import type { Fields, Message, S3Client } from './s3-client.ts';
 import { S3Error } from './s3-error.ts';
 import { getChildText, type XmlElement } from './xml-response.ts';
 
@@ -11,6 +11,8 @@ export interface Listing {
   readonly filter?: Fields;
   /** The caller's retry policy for the request of one page. */
   readonly retry?: (step: () => Promise<XmlElement>) => Promise<XmlElement>;
+  /** Requests a page with a server's extension. If it returns null, the page is requested without. */
+  readonly sendExtended?: (message: Message) => Promise<XmlElement | null>;
 }
 
 export interface ListedVersion {
@@ -31,10 +33,20 @@ export interface ListedVersion {
 export const MAX_EMPTY_PAGES = 10_000;
 const MAX_BUCKET_PAGES = 10_000;
 
-/** Yields the versions and delete markers of each page, in the server's order (ListObjectVersions). */
-export async function* listVersionPages(listing: Listing): AsyncGenerator<ListedVersion[]> {
+/**
+ * Yields the versions and delete markers of each page, in the server's order (ListObjectVersions).
+ *
+ * @param parseExtension - Returns further fields of an entry.
+ */
+export async function* listVersionPages<T extends object = object>(
+  listing: Listing,
+  parseExtension?: (entry: XmlElement) => T,
+): AsyncGenerator<(ListedVersion & Partial<T>)[]> {
   for await (const page of listPages(listing, 'ListVersionsResult', { versions: '' }, getVersionMarkers))
-    yield parseEntries(listing.bucket, page);
+    yield findEntries(page).map((entry) => {
+      const extension: Partial<T> = parseExtension?.(entry) ?? {};
+      return { ...parseEntry(listing.bucket, page, entry), ...extension };
+    });
 }
 
 /** Yields the current versions of each page (ListObjectsV2). */
@@ -42,7 +54,7 @@ export async function* listObjectPages(listing: Listing): AsyncGenerator<ListedV
   const pages = listPages(listing, 'ListBucketResult', { 'list-type': '2' }, (page) => ({
     'continuation-token': getChildText(page, 'NextContinuationToken'),
   }));
-  for await (const page of pages) yield parseEntries(listing.bucket, page);
+  for await (const page of pages) yield findEntries(page).map((entry) => parseEntry(listing.bucket, page, entry));
 }
 
 /** Yields the incomplete multipart uploads. */
@@ -77,7 +89,7 @@ export function unquote(etag: string): string {
 }
 
 async function* listPages(
-  { client, bucket, filter, retry = (step) => step() }: Listing,
+  { client, bucket, filter, retry = (step) => step(), sendExtended }: Listing,
   rootName: string,
   operation: Fields,
   getMarkers: (page: XmlElement) => Fields,
@@ -87,7 +99,10 @@ async function* listPages(
   for (let count = 1, emptyPages = 0; ; count++) {
     const fields = Object.entries({ ...operation, ...filter, ...markers, 'encoding-type': 'url' });
     const query = Object.fromEntries(fields.filter(([name, value]) => value !== '' || !name.endsWith('-marker')));
-    const page = await retry(() => client.sendForXml(rootName, 'GET', { path: bucket, query }));
+    const message = { path: bucket, query };
+    const page = await retry(
+      async () => (await sendExtended?.(message)) ?? client.sendForXml(rootName, 'GET', message),
+    );
     yield page;
     if (getChildText(page, 'IsTruncated') !== 'true') return;
     const next = getMarkers(page);
@@ -112,20 +127,20 @@ function getVersionMarkers(page: XmlElement): Fields {
   return { 'key-marker': key, 'version-id-marker': versionId };
 }
 
-function parseEntries(bucket: string, page: XmlElement): ListedVersion[] {
-  return page.children
-    .filter(({ name }) => ['Version', 'DeleteMarker', 'Contents'].includes(name))
-    .map((entry) => {
-      const key = decodeKey(page, getChildText(entry, 'Key'));
-      const modifiedMs = Date.parse(getChildText(entry, 'LastModified'));
-      const size = Number(getChildText(entry, 'Size'));
-      if (key === '' || Number.isNaN(modifiedMs) || !Number.isSafeInteger(size))
-        throw new S3Error('the listing has an entry without a key, time or size');
-      const versionId = getChildText(entry, 'VersionId') || 'null';
-      const etag = unquote(getChildText(entry, 'ETag'));
-      const isLatest = getChildText(entry, 'IsLatest') === 'true';
-      return { bucket, key, versionId, isMarker: entry.name === 'DeleteMarker', isLatest, modifiedMs, size, etag };
-    });
+function findEntries(page: XmlElement): XmlElement[] {
+  return page.children.filter(({ name }) => ['Version', 'DeleteMarker', 'Contents'].includes(name));
+}
+
+function parseEntry(bucket: string, page: XmlElement, entry: XmlElement): ListedVersion {
+  const key = decodeKey(page, getChildText(entry, 'Key'));
+  const modifiedMs = Date.parse(getChildText(entry, 'LastModified'));
+  const size = Number(getChildText(entry, 'Size'));
+  if (key === '' || Number.isNaN(modifiedMs) || !Number.isSafeInteger(size))
+    throw new S3Error('the listing has an entry without a key, time or size');
+  const versionId = getChildText(entry, 'VersionId') || 'null';
+  const etag = unquote(getChildText(entry, 'ETag'));
+  const isLatest = getChildText(entry, 'IsLatest') === 'true';
+  return { bucket, key, versionId, isMarker: entry.name === 'DeleteMarker', isLatest, modifiedMs, size, etag };
 }
 
 function decodeKey(page: XmlElement, key: string): string {

@@ -344,12 +344,33 @@ test('names the keys that MinIO does not list', async () => {
   const hidden = ['[a*/b', '[a*/c/d/e', '[a*/f/', 'g\\h/i\\j'];
   for (const key of ['[a*', 'g\\h', ...hidden]) await put('nested', key);
   await put('nested', 'large\\file', { Body: randomBytes(2 ** 18) });
-  expect(await startImport('--bucket', 'nested', '--concurrency', '1').result).toMatchObject({
-    exitCode: 1,
-    copied: 3,
-    failed: hidden.length,
-    problems: expect.arrayContaining(hidden.map((key) => expect.objectContaining({ key }))),
-  });
+  for (const copied of [3, 0])
+    expect(await startImport('--bucket', 'nested', '--concurrency', '1').result).toMatchObject({
+      exitCode: 1,
+      copied,
+      failed: hidden.length,
+      problems: expect.arrayContaining(hidden.map((key) => expect.objectContaining({ key }))),
+    });
+});
+
+test('finds changed tags and locks in the listing of MinIO', async () => {
+  const Bucket = 'cases';
+  await source.createBucket({ Bucket, ObjectLockEnabledForBucket: true });
+  const options = {
+    Tagging: 'k=a%20b%2B&empty=',
+    ObjectLockLegalHoldStatus: 'ON',
+    ObjectLockMode: 'GOVERNANCE',
+    ObjectLockRetainUntilDate: new Date('2099-01-01'),
+    ChecksumAlgorithm: 'CRC32',
+    ServerSideEncryption: 'AES256',
+  } as const;
+  for (const key of ['hold', 'retention', 'same', 'tags']) await put(Bucket, key, options);
+  await startImport('--bucket', Bucket).result;
+  await source.putObjectLegalHold({ Bucket, Key: 'hold', LegalHold: { Status: 'OFF' } });
+  await source.putObjectRetention({ Bucket, Key: 'retention', Retention: {}, BypassGovernanceRetention: true });
+  await source.deleteObjectTagging({ Bucket, Key: 'tags' });
+  const warnings = [expect.stringContaining('below 1 unchanged keys')];
+  expect(await startImport('--bucket', Bucket).result).toMatchObject({ exitCode: 0, updated: 3, warnings });
 });
 
 test('migrates from a local directory', async () => {

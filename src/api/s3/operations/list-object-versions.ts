@@ -4,6 +4,7 @@ import { S3Error } from '../../http/s3-error.ts';
 import {
   buildPageNodes,
   buildVersionNodes,
+  loadImportStateNodes,
   loadMetadataNodes,
   loadOwnerNodes,
   parseListing,
@@ -25,6 +26,7 @@ export async function listObjectVersions(request: S3Request, authz: Authorizatio
   const page = await store.listings.listVersions(authz, { ...listing, after });
   const buildOwner = await loadOwnerNodes(request, bucket, page.versions);
   const metadata = await loadMetadataNodes(request, bucket, page.versions, true);
+  const importStates = await loadImportStateNodes(request, bucket, page.versions);
   const { next } = page;
   const extraNodes: readonly XmlNode[] = [
     ['Prefix', encode(prefix)],
@@ -42,6 +44,7 @@ export async function listObjectVersions(request: S3Request, authz: Authorizatio
       ...buildVersionNodes(version),
       buildOwner(version),
       ...(metadata[i] ?? []),
+      ...(importStates[i] ?? []),
     ],
   ]);
   request.respondXml(['ListVersionsResult', buildPageNodes(bucket, listing, page, extraNodes, versions)]);

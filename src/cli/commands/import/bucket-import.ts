@@ -1,5 +1,5 @@
 /** Creates the buckets, imports the keys of one bucket after another, and then applies the remaining settings. */
-import { listBuckets, listUploads } from '../../../common/s3-client/listing.ts';
+import { listBuckets } from '../../../common/s3-client/listing.ts';
 import { ignoreStatus, isResponse } from '../../../common/s3-client/s3-error.ts';
 import { findElements, parseXml } from '../../../common/s3-client/xml-response.ts';
 import { CommandFailure, EXIT } from '../exit-code.ts';
@@ -11,16 +11,17 @@ import {
   readSetting,
   reportUnportableSettings,
 } from './bucket-settings.ts';
-import { importKey, reconcileDeletion, toSubject } from './key-import.ts';
+import { pairKeys } from './comparison.ts';
+import { importKey } from './key-import.ts';
+import { createStateExtension } from './listing-details.ts';
 import { listVersions } from './listing.ts';
+import { PendingChecks } from './pending-checks.ts';
 import { attempt, ImportError, isReportable, isTransient, retry, type ImportRun } from './run.ts';
 import type { SourceBucket } from './source.ts';
 import { abortUpload } from './transfer.ts';
 
 /** Applied after the objects. Default encryption would encrypt versions that are not encrypted in the source. */
 const LATE_SETTINGS = ['tagging', 'cors', 'encryption', 'ownershipControls'];
-/** Bounds the memory for the keys that an interrupted run may have left unverified. */
-const MAX_UNVERIFIED_KEYS = 10_000;
 
 export async function importBuckets(run: ImportRun): Promise<void> {
   const buckets = await prepareBuckets(run);
@@ -94,28 +95,19 @@ async function importObjects(run: ImportRun, bucket: SourceBucket): Promise<bool
   const { report, options } = run;
   const { name } = bucket;
   const failedBefore = report.blockingProblemCount;
-  let presentCount = 0;
-  let greatestKey = '';
   const isNewBucket = run.newBuckets.has(name);
-  const unverifiedKeys = isNewBucket ? new Set<string>() : await findUnverifiedKeys(run, name);
-  await forEach(run, bucket.listHistories(), async (history) => {
-    report.position = `${name}/${history.key}`;
-    // A key that is listed twice must not count twice, or it would conceal a deleted one.
-    const isNew = history.key > greatestKey;
-    if (isNew) greatestKey = history.key;
-    await history.reportHiddenKeys?.();
-    const count = await importKey(
-      run,
-      name,
-      history,
-      options.verifyData === true || (unverifiedKeys?.has(history.key) ?? true),
-    );
-    if (isNew) presentCount += count;
+  const checks = new PendingChecks(run, bucket);
+  if (!isNewBucket) await checks.load();
+  const target = { ...run, endpoint: run.target, extension: createStateExtension(run.target) };
+  const stored = isNewBucket || options.ignoresDeletions === true ? [] : listVersions(target, name);
+  await forEach(run, measureListing(run, pairKeys(bucket.listHistories(), stored)), (pair) => {
+    report.position = `${name}/${pair.key}`;
+    return importKey({ run, bucket, checks }, pair);
   });
   report.position = name;
-  // Without its open upload, the next run would take an unverified copy for a good one.
-  if (options.dryRun !== true && !run.unverifiedBuckets.has(name)) await abortLeftoverUploads(run, name);
-  if (!isNewBucket && options.ignoresDeletions !== true) await reconcileDeletions(run, bucket, presentCount);
+  // dht refuses to abort the uploads of clients this way.
+  if (options.dryRun !== true)
+    await forEach(run, checks.listFinished(), ({ key, id }) => abortUpload(run, `${name}/${key}`, id));
   return report.blockingProblemCount === failedBefore;
 }
 
@@ -162,40 +154,15 @@ async function hasBucket({ target }: ImportRun, name: string): Promise<boolean> 
   return (await target.send('GET', { path: name, query: { location: '' } }).catch(ignoreStatus(404))) !== null;
 }
 
-function listTargetUploads(run: ImportRun, bucket: string): ReturnType<typeof listUploads> {
-  return listUploads({ client: run.target, bucket, retry: (step) => retry(run, step) });
-}
-
-/** An open upload marks a copy that may not have been read back. Returns null if there are too many to track. */
-async function findUnverifiedKeys(run: ImportRun, bucket: string): Promise<ReadonlySet<string> | null> {
-  const keys = new Set<string>();
-  for await (const { key } of listTargetUploads(run, bucket)) if (keys.add(key).size > MAX_UNVERIFIED_KEYS) return null;
-  return keys;
-}
-
-/** Aborts the uploads that this or an interrupted run left open. dht refuses to abort those of clients this way. */
-async function abortLeftoverUploads(run: ImportRun, bucket: string): Promise<void> {
-  await forEach(run, listTargetUploads(run, bucket), ({ key, id }) => abortUpload(run, `${bucket}/${key}`, id));
-}
-
-/** Looks for versions that the source has deleted, unless the number of versions in dht shows that there are none. */
-async function reconcileDeletions(run: ImportRun, bucket: SourceBucket, presentCount: number): Promise<void> {
-  if (run.options.dryRun !== true) {
-    let storedCount = 0;
-    const stored = listVersions({ ...run, endpoint: run.target }, bucket.name);
-    while (storedCount <= presentCount && (await stored.next()).done !== true) storedCount++;
-    if (storedCount === presentCount) return;
+/** Adds the time that `items` takes to produce each item to the report. */
+async function* measureListing<T>({ clock, report }: ImportRun, items: AsyncIterator<T>): AsyncGenerator<T> {
+  while (true) {
+    const startMs = clock.monotonicNow();
+    const step = await items.next();
+    report.listingMs += clock.monotonicNow() - startMs;
+    if (step.done === true) return;
+    yield step.value;
   }
-  await forEach(run, holdBackLast(listVersions({ ...run, endpoint: run.target }, bucket.name)), async (listed) => {
-    await attempt(run, toSubject(listed), () => reconcileDeletion(run, bucket, listed));
-  });
-}
-
-/** Delays each item until the next is listed: the last version of a page is the marker for the next page. */
-async function* holdBackLast<T>(items: AsyncIterable<T>): AsyncGenerator<T> {
-  const held: T[] = [];
-  for await (const item of items) yield* held.splice(0, 1, item);
-  yield* held;
 }
 
 /** Visits items concurrently. After an error, it waits for the visits in flight and starts no more. */

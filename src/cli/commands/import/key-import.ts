@@ -7,11 +7,13 @@ import {
 import type { ListedVersion } from '../../../common/s3-client/listing.ts';
 import type { Fields, Message } from '../../../common/s3-client/s3-client.ts';
 import { isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
+import { compareVersions, type KeyPair, type StoredVersions } from './comparison.ts';
 import { isEncrypted, pickMetadata, toProtectionHeaders } from './object-headers.ts';
 import { reportUnportableAttributes } from './omissions.ts';
+import type { PendingChecks } from './pending-checks.ts';
 import type { Subject } from './report.ts';
 import { attempt, ImportError, isReportable, retry, UnreadableVersionError, type ImportRun } from './run.ts';
-import type { KeyHistory, SourceBucket, SourceObject, SourceVersion } from './source.ts';
+import type { DetailedVersion, KeyHistory, SourceBucket, SourceObject, SourceVersion } from './source.ts';
 import {
   abortUpload,
   addressCopy,
@@ -24,43 +26,102 @@ import {
 
 const SLASH_OMISSION = 'the bucket in dht drops leading slashes; copy the object under a key without one';
 
-/**
- * Returns the number of the source's versions that dht has.
- *
- * @param verifiesData - Also compares the bytes of the versions that an earlier run copied.
- */
-export async function importKey(
-  run: ImportRun,
-  bucket: string,
-  history: KeyHistory,
-  verifiesData: boolean,
-): Promise<number> {
-  const subject = { bucket, key: history.key };
-  let presentCount = 0;
-  let previousId: string | null = null;
-  // Once a newer version is imported, an older one can no longer be, so a gap stops the key.
-  let isBlocked = false;
-  let isComplete = true;
-  const isListed = await attempt(run, subject, async () => {
-    for await (const listed of history.readOldestFirst()) {
-      if (presentCount === 0 && (await retry(run, () => isSlashRejected(run, listed)))) {
-        isComplete = false;
-        return run.report.addProblem(subject, SLASH_OMISSION, 'omission');
+export interface BucketRun {
+  readonly run: ImportRun;
+  readonly bucket: SourceBucket;
+  readonly checks: PendingChecks;
+}
+
+/** Copies what the source has added or changed, and then handles the versions that only dht lists. */
+export async function importKey(scope: BucketRun, { history, stored }: KeyPair): Promise<void> {
+  const { run, bucket } = scope;
+  if (history !== null) await new KeyImport(scope, history, stored).run();
+  for (const listed of stored.values())
+    if (listed.origin !== 'client') await attempt(run, toSubject(listed), () => reconcileDeletion(run, bucket, listed));
+}
+
+class KeyImport {
+  readonly #scope: BucketRun;
+  readonly #history: KeyHistory;
+  /** Each version that the source lists is removed. */
+  readonly #stored: StoredVersions;
+  #previousId: string | null = null;
+  /** Once a newer version is imported, an older one can no longer be, so a gap stops the key. */
+  #isBlocked = false;
+  #isComplete = true;
+  #isSearched = false;
+
+  constructor(scope: BucketRun, history: KeyHistory, stored: StoredVersions) {
+    this.#scope = scope;
+    this.#history = history;
+    this.#stored = stored;
+  }
+
+  async run(): Promise<void> {
+    const { run, bucket, checks } = this.#scope;
+    const history = this.#history;
+    const { key } = history;
+    const subject = { bucket: bucket.name, key };
+    if (checks.needs('search', key)) await this.#searchHiddenKeys();
+    const comparesListings = !checks.needs('metadata', key);
+    const isListed = await attempt(run, subject, async () => {
+      for await (const listed of history.readOldestFirst()) {
+        const stored = this.#stored.get(listed.versionId);
+        this.#stored.delete(listed.versionId);
+        if (comparesListings && this.#skipUnchanged(listed, stored)) continue;
+        await this.#searchHiddenKeys();
+        if (this.#previousId === null && (await retry(run, () => isSlashRejected(run, listed)))) {
+          this.#isComplete = false;
+          return run.report.addProblem(subject, SLASH_OMISSION, 'omission');
+        }
+        await this.#importVersion(listed, stored !== undefined);
       }
-      const version = new VersionImport(run, listed, previousId);
-      if (!(await attempt(run, toSubject(listed), () => version.run(isBlocked, verifiesData)))) isComplete = false;
-      isBlocked ||= !version.isPresent && !version.isSuperseded && !version.isUnreadable;
-      if (!version.isPresent) continue;
-      presentCount++;
-      previousId = listed.versionId;
-    }
-  });
-  await run.onKeyDone?.({ bucket, history, isComplete: isListed && isComplete });
-  return presentCount;
+    });
+    if (!isListed && this.#stored.size > 0) await checks.keep('metadata', key);
+    if (!this.#isSearched && bucket.hasMinioAccessRules && bucket.reportHiddenKeys !== undefined)
+      run.report.coverage.unsearchedKeys++;
+    await run.onKeyDone?.({ bucket: bucket.name, history, isComplete: isListed && this.#isComplete });
+  }
+
+  #skipUnchanged(listed: SourceVersion, stored: DetailedVersion | undefined): boolean {
+    const { options, report } = this.#scope.run;
+    const match = compareVersions(listed, stored);
+    const isTrusted = match === 'same-data' && options.trustListing === true;
+    if (isTrusted) report.coverage.trusted++;
+    else if (match === 'same-data') report.coverage.unlistedBySource++;
+    else if (match === 'unknown') report.coverage.unlistedByTarget++;
+    if (match !== 'same' && !isTrusted) return false;
+    report.totals.unchanged++;
+    this.#previousId = listed.versionId;
+    return true;
+  }
+
+  /** Precedes the first write, after which the key would look unchanged to the next run. */
+  async #searchHiddenKeys(): Promise<void> {
+    if (this.#isSearched) return;
+    this.#isSearched = true;
+    const { bucket, checks } = this.#scope;
+    const { key } = this.#history;
+    const problem = (await bucket.reportHiddenKeys?.(key)) ?? null;
+    if (problem !== null) await checks.keep('search', problem === 'key' ? key : null);
+  }
+
+  async #importVersion(listed: SourceVersion, isStored: boolean): Promise<void> {
+    const { run, checks } = this.#scope;
+    const version = new VersionImport(run, listed, this.#previousId);
+    const isImported = await attempt(run, toSubject(listed), () =>
+      version.run(this.#isBlocked, checks.needsData(listed.key)),
+    );
+    this.#isComplete &&= isImported;
+    if (version.hasOmission || (!isImported && (version.isPresent || isStored)))
+      await checks.keep('metadata', listed.key);
+    this.#isBlocked ||= !version.isPresent && !version.isSuperseded && !version.isUnreadable;
+    if (version.isPresent) this.#previousId = listed.versionId;
+  }
 }
 
 /** Reports a version that was imported and that the source no longer has or, with `--delete`, deletes it. */
-export async function reconcileDeletion(run: ImportRun, bucket: SourceBucket, listed: ListedVersion): Promise<void> {
+async function reconcileDeletion(run: ImportRun, bucket: SourceBucket, listed: ListedVersion): Promise<void> {
   const { version } = await retry(run, () => readState(run, listed));
   if (version === null || version.origin === 'client' || (await bucket.hasVersion(listed))) return;
   if (version.origin === 'edited') throw new ImportError('the source deleted it, but a client has changed it in dht');
@@ -70,7 +131,7 @@ export async function reconcileDeletion(run: ImportRun, bucket: SourceBucket, li
   run.report.totals.deleted++;
 }
 
-export function toSubject({ bucket, key, versionId }: ListedVersion): Subject {
+function toSubject({ bucket, key, versionId }: ListedVersion): Subject {
   return { bucket, key, versionId };
 }
 
@@ -80,6 +141,7 @@ class VersionImport {
   /** dht has a newer version of the source, so this one can never be added. */
   isSuperseded = false;
   isUnreadable = false;
+  hasOmission = false;
   readonly #run: ImportRun;
   readonly #listed: SourceVersion;
   readonly #previousId: string | null;
@@ -107,7 +169,7 @@ class VersionImport {
         throw error;
       });
     if (object !== null && this.#pendingId !== null) await abortUpload(run, addressCopy(object).path, this.#pendingId);
-    if (object !== null) await reportUnportableAttributes(run, toSubject(object), object);
+    if (object !== null) this.hasOmission = await reportUnportableAttributes(run, toSubject(object), object);
     run.report.totals[this.#hasWritten ? 'copied' : isUpdated ? 'updated' : 'unchanged']++;
   }
 

@@ -8,10 +8,13 @@ import {
 import type { Fields } from '../../../common/s3-client/s3-client.ts';
 import { isResponse } from '../../../common/s3-client/s3-error.ts';
 import type { Endpoint } from './endpoint.ts';
+import type { ListingExtension } from './listing-details.ts';
 import { ImportError, retry, type RetryScope } from './run.ts';
+import type { DetailedVersion } from './source.ts';
 
 export interface Server extends RetryScope {
   readonly endpoint: Endpoint;
+  readonly extension?: ListingExtension;
 }
 
 /** The versions of one key. S3 lists them newest first, so all but the oldest window have to be listed again. */
@@ -21,7 +24,7 @@ export interface History {
   /** The ID of the last version of each earlier window, in listing order. */
   readonly boundaries: string[];
   /** Newest first. */
-  window: ListedVersion[];
+  window: DetailedVersion[];
   /** The source marks the first version as the latest. */
   readonly startsWithLatest: boolean;
   /** The source lists the latest version after an older one. */
@@ -63,7 +66,7 @@ export async function* listHistories(server: Server, bucket: string): AsyncGener
   if (history !== null) yield history;
 }
 
-export async function* readOldestFirst(server: Server, history: History): AsyncGenerator<ListedVersion> {
+export async function* readOldestFirst(server: Server, history: History): AsyncGenerator<DetailedVersion> {
   yield* (history.isMisordered ? moveNullVersion(history) : history.window).toReversed();
   for (let index = history.boundaries.length - 1; index >= 0; index--)
     yield* (await relistWindow(server, history, index)).toReversed();
@@ -74,7 +77,7 @@ export async function* readOldestFirst(server: Server, history: History): AsyncG
  *
  * @throws ImportError if the order is wrong in any other way.
  */
-function moveNullVersion({ boundaries, window, startsWithLatest }: History): ListedVersion[] {
+function moveNullVersion({ boundaries, window, startsWithLatest }: History): DetailedVersion[] {
   const last = window.at(-1);
   const others = window.slice(0, -1);
   const isSorted = others
@@ -92,10 +95,10 @@ async function relistWindow(
   server: Server,
   { bucket, key, boundaries }: History,
   index: number,
-): Promise<ListedVersion[]> {
+): Promise<DetailedVersion[]> {
   const after = boundaries[index - 1];
   const start = after === undefined ? {} : { 'key-marker': key, 'version-id-marker': after };
-  const window: ListedVersion[] = [];
+  const window: DetailedVersion[] = [];
   for await (const version of listVersions(server, bucket, { prefix: key, ...start })) {
     // The newest window grows while clients write to the source.
     if (version.key !== key || window.push(version) > 10 * WINDOW_VERSIONS) break;
@@ -109,13 +112,18 @@ export async function* listVersions(
   server: Server,
   bucket: string,
   filter: Fields = {},
-): AsyncGenerator<ListedVersion> {
+): AsyncGenerator<DetailedVersion> {
   const listing: Listing = { client: server.endpoint, bucket, filter, retry: (step) => retry(server, step) };
+  const { extension } = server;
   let hasPages = false;
   try {
-    for await (const page of listVersionPages(listing)) {
+    for await (const page of listVersionPages(
+      { ...listing, ...(extension && { sendExtended: extension.send }) },
+      extension?.parse,
+    )) {
       hasPages = true;
-      yield* interleaveMarkers(page);
+      const isReliable = (await extension?.isReliable?.(page)) ?? true;
+      yield* interleaveMarkers(isReliable ? page : page.map(({ details: _details, ...version }) => version));
     }
   } catch (error) {
     // Some servers have no versioning at all.
@@ -134,7 +142,7 @@ export async function isListed(server: Server, { bucket, key, versionId }: Liste
 }
 
 /** Some servers list the versions of a page before its delete markers, or the reverse. This merges the two lists. */
-function interleaveMarkers(entries: readonly ListedVersion[]): readonly ListedVersion[] {
+function interleaveMarkers(entries: readonly DetailedVersion[]): readonly DetailedVersion[] {
   const isMarker = entries[0]?.isMarker;
   const split = entries.findIndex((entry) => entry.isMarker !== isMarker);
   if (split < 0 || entries.findLastIndex((entry) => entry.isMarker === isMarker) > split) return entries;

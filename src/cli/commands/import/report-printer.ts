@@ -1,5 +1,6 @@
 /** Prints the progress and the result of `dht import`. */
 import type { IndexCapacityJson } from '../../../common/domain/api-types.ts';
+import { formatDuration } from '../../../common/domain/duration-text.ts';
 import type { CommandContext } from '../command-context.ts';
 import { EXIT, ReportedFailure } from '../exit-code.ts';
 import { formatBytes, printNotice, printResult } from '../output.ts';
@@ -8,6 +9,12 @@ import { formatSubject, ImportReport, type Problem, type ReportListener, type Su
 const PROGRESS_INTERVAL_MS = 5_000;
 /** Bounds the list in the result. Every problem is also printed to stderr when it is found. */
 const MAX_LISTED_PROBLEMS = 1_000;
+/** What a dry run cannot measure: storing one change and reading it back, and the speed of doing so with data. */
+const ASSUMED_CHANGE_MS = 200;
+const ASSUMED_BYTES_PER_SECOND = 50 * 2 ** 20;
+
+/** How long the same run would take without --dry-run. */
+type Outage = Readonly<Record<'seconds' | 'listingSeconds' | 'checkSeconds' | 'changeSeconds' | 'changes', number>>;
 
 export class ReportPrinter implements ReportListener {
   readonly report: ImportReport = new ImportReport(this);
@@ -15,6 +22,7 @@ export class ReportPrinter implements ReportListener {
   readonly #isDryRun: boolean;
   readonly #problems: Problem[] = [];
   #index: { readonly neededObjects: number; readonly capacity: IndexCapacityJson['index'] } | undefined;
+  #outage: Outage | undefined;
 
   constructor(context: CommandContext, isDryRun: boolean) {
     this.#context = context;
@@ -42,6 +50,22 @@ export class ReportPrinter implements ReportListener {
       );
   }
 
+  /** @param elapsedMs - Of a dry run, which lists and checks everything that a real run does. */
+  estimateOutage(elapsedMs: number, concurrency: number): void {
+    const { totals, listingMs } = this.report;
+    const changes = totals.copied + totals.updated + totals.deleted;
+    const changeMs =
+      Math.ceil(changes / concurrency) * ASSUMED_CHANGE_MS + (1000 * totals.bytes) / ASSUMED_BYTES_PER_SECOND;
+    const toSeconds = (ms: number): number => Math.round(ms) / 1000;
+    this.#outage = {
+      seconds: toSeconds(elapsedMs + changeMs),
+      listingSeconds: toSeconds(listingMs),
+      checkSeconds: toSeconds(elapsedMs - listingMs),
+      changeSeconds: toSeconds(changeMs),
+      changes,
+    };
+  }
+
   /** Shows progress while `work` runs, and then prints the result. @throws ReportedFailure if there were problems. */
   async track(work: () => Promise<void>): Promise<void> {
     const { clock, terminal } = this.#context.deps;
@@ -51,11 +75,13 @@ export class ReportPrinter implements ReportListener {
     };
     let timer = clock.after(PROGRESS_INTERVAL_MS, showProgress);
     await work().finally(() => timer.cancel());
-    const { warnings, iam } = this.report;
+    const { iam } = this.report;
+    const warnings = [...this.report.warnings, ...describeCoverage(this.report.coverage)];
     const result = { dryRun: this.#isDryRun, ...this.report.totals, iam, problems: this.#problems, warnings };
-    printResult(this.#context, { ...result, index: this.#index }, [
+    printResult(this.#context, { ...result, index: this.#index, outage: this.#outage }, [
       this.#summarize(),
       ...this.#describeIndex(),
+      ...this.#describeOutage(),
       ...warnings.map((text) => `warning: ${text}`),
     ]);
     if (this.report.totals.failed > 0)
@@ -74,6 +100,17 @@ export class ReportPrinter implements ReportListener {
     return [`index memory: the import adds ${format(neededObjects)} objects, counting versions and parts; ${allowed}`];
   }
 
+  #describeOutage(): readonly string[] {
+    if (this.#outage === undefined) return [];
+    const { seconds, listingSeconds, checkSeconds, changeSeconds, changes } = this.#outage;
+    return [
+      `outage: about ${formatDuration(seconds)} if this were the last run: ${formatDuration(listingSeconds)} for ` +
+        `listings and ${formatDuration(checkSeconds)} for other checks, as measured, and ` +
+        `${formatDuration(changeSeconds)} for ${changes} changes with ${formatBytes(this.report.totals.bytes)}, ` +
+        `assuming ${formatBytes(ASSUMED_BYTES_PER_SECOND)}/s`,
+    ];
+  }
+
   #summarize(): string {
     const { buckets, settings, copied, bytes, updated, unchanged, deleted, failed } = this.report.totals;
     const { iam } = this.report;
@@ -84,4 +121,21 @@ export class ReportPrinter implements ReportListener {
       `deleted ${deleted}, not imported ${failed}`
     );
   }
+}
+
+/** Says what a run did not check, and why it was slow. */
+function describeCoverage(coverage: ImportReport['coverage']): readonly string[] {
+  const { unsearchedKeys, trusted, unlistedBySource, unlistedByTarget } = coverage;
+  const pass = 'a run with --verify-metadata does, and with --dry-run it is safe after the cutover';
+  return [
+    unsearchedKeys > 0 &&
+      `this run did not search below ${unsearchedKeys} unchanged keys for keys that MinIO hides; ${pass}`,
+    trusted > 0 && `this run did not check the tags, locks and ACLs of ${trusted} versions; ${pass}`,
+    unlistedBySource > 0 &&
+      `${unlistedBySource} versions were checked one by one, because the source does not list their tags and locks; ` +
+        '--trust-listing skips that',
+    unlistedByTarget > 0 &&
+      `${unlistedByTarget} versions were checked one by one, because the destination does not list their state; ` +
+        'upgrade it if it runs release 0.4.0',
+  ].filter((text) => text !== false);
 }

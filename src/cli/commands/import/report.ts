@@ -40,6 +40,17 @@ export class ImportReport {
   iam: { readonly created: number; readonly unchanged: number } | undefined;
   /** In a dry run, the versions and parts that would be added. */
   indexEntries = 0;
+  /** The time spent waiting for the listings of the source and of dht. */
+  listingMs = 0;
+  readonly coverage = {
+    /** Unchanged keys below which MinIO's drives were not searched. */
+    unsearchedKeys: 0,
+    /** Versions that were skipped although their tags and lock were not listed. */
+    trusted: 0,
+    /** Versions that needed their own requests, because the source or dht listed too little about them. */
+    unlistedBySource: 0,
+    unlistedByTarget: 0,
+  };
 
   constructor(listener: ReportListener) {
     this.#listener = listener;

@@ -12,8 +12,12 @@ export interface ImportOptions {
   readonly lifecycle: boolean;
   readonly delete?: boolean;
   readonly verifyData?: boolean;
+  /** Checks every version and key with its own requests, whatever the listings show. */
+  readonly verifyMetadata?: boolean;
+  /** Skips a version whose listed data is unchanged, even if its tags and lock are not listed. */
+  readonly trustListing?: boolean;
   readonly dryRun?: boolean;
-  /** Does not look for versions that the source has deleted. */
+  /** Does not list dht's versions, and so finds no deletions and checks each version with its own requests. */
   readonly ignoresDeletions?: boolean;
 }
 

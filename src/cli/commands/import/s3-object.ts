@@ -150,7 +150,7 @@ function toCustomerKeyHeaders(key: Buffer): Fields {
 }
 
 /** HeadObject silently omits what the access key may not read, whereas these requests fail. */
-async function readProtection(bucket: S3Bucket, address: Address): Promise<Protection> {
+export async function readProtection(bucket: S3Bucket, address: Address): Promise<Protection> {
   const read = (subresource: string, rootName: string): Promise<XmlElement | null> =>
     bucket.endpoint
       .sendForXml(rootName, 'GET', { ...address, query: { ...address.query, [subresource]: '' } })

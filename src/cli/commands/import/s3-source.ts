@@ -7,6 +7,7 @@ import { parseXml } from '../../../common/s3-client/xml-response.ts';
 import { fetchSetting, hasValue, parseJson } from './bucket-settings.ts';
 import type { Endpoint } from './endpoint.ts';
 import { HiddenKeyFinder } from './hidden-keys.ts';
+import { createMinioExtension, createStateExtension } from './listing-details.ts';
 import { isListed, listHistories, readOldestFirst, type History, type Server } from './listing.ts';
 import type { ImportReport } from './report.ts';
 import { ImportError, isDown, isReportable, isTransient, retry } from './run.ts';
@@ -66,6 +67,8 @@ export class S3Source implements ImportSource {
       hasObjectLock: lock !== null,
       ignoresSubresources: await retry(server, () => isListingReturned(endpoint, name, ['tagging', 'acl'])),
     };
+    const extension = hasMinioAccessRules ? createMinioExtension(server, bucket) : createStateExtension(endpoint);
+    const finder = new HiddenKeyFinder(server, report, name);
     return {
       name,
       isVersioned: bucket.isVersioned,
@@ -73,27 +76,23 @@ export class S3Source implements ImportSource {
       readSetting: async (setting) =>
         known.has(setting) ? (known.get(setting) ?? null) : await fetchSetting(server, name, setting),
       readQuota: async () => (isMinio ? await retry(server, () => readMinioQuota(endpoint, name)) : 0),
-      listHistories: () =>
-        this.#listKeys(name, bucket, isMinio && inspect ? new HiddenKeyFinder(server, report, name) : null),
+      listHistories: () => listKeys({ ...server, extension }, name, bucket),
+      ...(isMinio && inspect && { reportHiddenKeys: (key: string) => finder.reportKeysBelow(key) }),
       // Some servers return the same error for a delete marker or an unreadable version as for a missing one.
       hasVersion: async (listed) =>
         (await retry(server, () => isInSource(bucket, listed))) || (await isListed(server, listed)),
     };
   }
+}
 
-  async *#listKeys(name: string, bucket: S3Bucket, finder: HiddenKeyFinder | null): AsyncGenerator<KeyHistory> {
-    for await (const history of listHistories(this.#server, name))
-      yield {
-        key: history.key,
-        readOldestFirst: () => this.#readVersions(bucket, history),
-        ...(finder !== null && { reportHiddenKeys: () => finder.reportKeysBelow(history.key) }),
-      };
-  }
+async function* listKeys(server: Server, name: string, bucket: S3Bucket): AsyncGenerator<KeyHistory> {
+  for await (const history of listHistories(server, name))
+    yield { key: history.key, readOldestFirst: () => readVersions(server, bucket, history) };
+}
 
-  async *#readVersions(bucket: S3Bucket, history: History): AsyncGenerator<SourceVersion> {
-    for await (const listed of readOldestFirst(this.#server, history))
-      yield { ...listed, read: async () => (listed.isMarker ? null : await readS3Object(bucket, listed)) };
-  }
+async function* readVersions(server: Server, bucket: S3Bucket, history: History): AsyncGenerator<SourceVersion> {
+  for await (const listed of readOldestFirst(server, history))
+    yield { ...listed, read: async () => (listed.isMarker ? null : await readS3Object(bucket, listed)) };
 }
 
 async function hasMinioRoutes(server: Server): Promise<boolean> {

@@ -1,5 +1,5 @@
 /** What an import reads from its source, which is an S3 server or the drives of a stopped MinIO. */
-import type { StoredVersionJson } from '../../../common/domain/import-state.ts';
+import type { Protection } from '../../../common/domain/import-state.ts';
 import type { BodyReader } from '../../../common/domain/object-operation.ts';
 import type { HttpResponse } from '../../../common/ports/http-client.ts';
 import type { ListedVersion } from '../../../common/s3-client/listing.ts';
@@ -26,21 +26,41 @@ export interface SourceBucket {
   readSetting(name: string): Promise<Buffer | null>;
   /** Returns the hard quota in bytes, or 0 if there is none. */
   readQuota(): Promise<number>;
-  /** Yields each key. Only the search for deletions needs them in ascending order. */
+  /** Yields each key. Unless `ignoresDeletions` is set, any other than ascending order costs requests. */
   listHistories(): AsyncIterator<KeyHistory>;
   /** Returns false only if the source has certainly deleted the version. */
   hasVersion(version: ListedVersion): Promise<boolean>;
+  /**
+   * Reports the keys that the source omits from its listing because of this one. Returns `key` if it has reported a
+   * problem, and `bucket` if the search fails for every key.
+   */
+  reportHiddenKeys?(key: string): Promise<'key' | 'bucket' | null>;
 }
 
 export interface KeyHistory {
   readonly key: string;
   /** Yields the versions and delete markers. */
   readOldestFirst(): AsyncIterable<SourceVersion> | Iterable<SourceVersion>;
-  /** Reports the keys that the source omits from its listing because of this one. */
-  reportHiddenKeys?(): Promise<void>;
 }
 
-export interface SourceVersion extends ListedVersion {
+/** What the listing of MinIO or dht reveals beyond that of S3. */
+export interface ListedDetails {
+  /** The result of `digestProtection`. */
+  readonly protection: string;
+  /** The ACL grants other than the owner's. */
+  readonly grantCount: number;
+  readonly hasTags?: boolean;
+  /** The object is encrypted, and its listed ETag may differ from the one that clients see. */
+  readonly hasOpaqueEtag?: boolean;
+}
+
+export interface DetailedVersion extends ListedVersion {
+  readonly details?: ListedDetails;
+  /** In dht: `client`, `imported` or `edited`. */
+  readonly origin?: string;
+}
+
+export interface SourceVersion extends DetailedVersion {
   /**
    * Returns null for a delete marker.
    *
@@ -49,7 +69,7 @@ export interface SourceVersion extends ListedVersion {
   read(): Promise<SourceObject | null>;
 }
 
-export type Protection = Pick<NonNullable<StoredVersionJson['object']>, 'tags' | 'retention' | 'legalHold'>;
+export type { Protection };
 
 export interface SourceObject extends ListedVersion {
   /** As in a response to HeadObject, in lowercase: user metadata, content headers, checksum, encryption and class. */
