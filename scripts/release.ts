@@ -76,6 +76,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       [...JEST, 'must-fail/domain-rules.slow', 'swarm/s3.slow', 'storage/checkpoint.slow', 'canary/canary.slow'],
       [...JEST, 'storage/salvage.slow'],
       [...JEST, 'layout/many-drives.slow'],
+      [...JEST, 'minio-conversion.slow'],
       [...JEST, 'servers/servers.slow'],
       [...JEST, 'misconfigured-node.release', 'tool-arguments.release'],
       [...JEST, 'object-write-cost.release', 'multipart-availability.release', 'dashboards-on-prometheus.release'],

@@ -138,6 +138,12 @@ function Health({ ring }: { readonly ring: RingView }): JSX.Element {
           {summary} <strong>Next step:</strong> {nextStep}
         </p>
       ))}
+      {ring.minioFiles !== undefined && (
+        <p>
+          MinIO's files still take {formatBytes(ring.minioFiles.bytes)} on this host. To delete them, run{' '}
+          <code>{ring.minioFiles.command}</code>.
+        </p>
+      )}
       <ul>
         {ring.warnings.map((text) => (
           <li key={text}>{text}</li>

@@ -9,7 +9,7 @@ const ROUTE_TESTS = ['test/unit/compat/minio/minio-routes.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${SERVER}/server-volume.ts`, PLAN_TESTS, [
-    ["starts beside MinIO's data", 'names.includes(MINIO_DIRECTORY)', 'false'],
+    ["starts beside MinIO's data", 'node, isFromMinio: true,', 'node,'],
     ['starts beside unknown files', 'entries.data.length > 0 && node === null', 'false'],
     ['starts beside the data of dht node', "names.includes('cluster-secret')", 'false'],
   ]),

@@ -9,7 +9,7 @@ import { parseSettings } from './config/parse-settings.ts';
 import { formatSettingsHelp } from './config/settings-help.ts';
 import { assertNever } from '../common/domain/assert.ts';
 import { runCommand } from './program/commands.ts';
-import { DRIVE_NODE_COMMAND } from './program/drives/drive-state.ts';
+import { CONVERSION_COMMAND, DRIVE_NODE_COMMAND } from './program/drives/drive-state.ts';
 import { SupervisorLink } from './program/drives/supervisor-link.ts';
 import { runDriveNode, runNode } from './program/run-node.ts';
 import { ignoreUnusedSignals } from '../platform/runtime/process-signals.ts';
@@ -22,6 +22,8 @@ async function main(): Promise<void> {
   const [command, ...args] = process.argv.slice(2);
   if (command === 'node') return await runNodeCommand(args);
   if (command === 'server') return await (await import('./program/run-server.ts')).runServer(args);
+  if (command === CONVERSION_COMMAND && process.connected)
+    return (await import('./program/run-server.ts')).runPrivateCluster();
   const link = command === DRIVE_NODE_COMMAND ? await SupervisorLink.connect() : null;
   await (link === null ? runCommand() : runDriveNode(link));
 }

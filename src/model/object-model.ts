@@ -105,7 +105,7 @@ export class ObjectModel {
   }
 
   /** Starts the background jobs: crash recovery, garbage collection, the outbox, lifecycle rules and usage scans. */
-  start(): void {
-    this.jobs.start();
+  start(scans = true): void {
+    this.jobs.start(scans);
   }
 }

@@ -210,11 +210,11 @@ test('names the variable of an internal port that is in use, while it can still 
   occupant.close();
 }, 60_000);
 
-test("a volume with MinIO's data is left unchanged", async () => {
+test('a volume in an unknown format of MinIO is left unchanged', async () => {
   fs.mkdirSync(path.join(directory, 'data/.minio.sys'), { recursive: true });
   const server = startServer(FIRST_KEY);
   expect(await server.exit).toBe(1);
-  expect(server.stderr).toContain('dht import --from http://minio:9000');
+  expect(server.stderr).toContain('No drive of MinIO is readable');
   expect(fs.readdirSync(directory, { recursive: true })).toEqual(['data', 'data/.minio.sys']);
 });
 

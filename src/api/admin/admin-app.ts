@@ -18,9 +18,9 @@ import { createHealthChecks, implementHealthChecks, type HealthDeps } from './he
 import { implementLostItems } from './lost-items.ts';
 import { implementMembershipChanges, type DeploymentPlatform } from './membership-changes.ts';
 import { implementMetrics, type MetricsSource } from './metrics-app.ts';
-import { implementActivity, implementChecks, implementStatus } from './status-handlers.ts';
+import { implementActivity, implementChecks, implementStatus, type StatusServices } from './status-handlers.ts';
 
-export interface AdminDeps extends HealthDeps {
+export interface AdminDeps extends HealthDeps, Pick<StatusServices, 'readMinioFiles'> {
   readonly metrics: MetricsSource;
   readonly store: ObjectModel;
   readonly fsckResults: FsckResultStore;

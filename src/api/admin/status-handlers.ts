@@ -4,6 +4,7 @@ import type {
   FsckSummaryJson,
   NodeJson,
   ReplicationLagJson,
+  RingJson,
   WebhookLagJson,
 } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -34,9 +35,12 @@ export interface StatusServices {
   readonly clock: Clock;
   readonly maintenanceReason: () => string | null;
   readonly listDriveWarnings?: () => readonly string[];
+  /** Absent unless the command is `dht server`. Never rejects. */
+  readonly readMinioFiles?: () => Promise<RingJson['minioFiles']>;
 }
 
-export function implementStatus({ node, store, clock, listDriveWarnings }: StatusServices): Implementation[] {
+export function implementStatus(services: StatusServices): Implementation[] {
+  const { node, store, clock, listDriveWarnings, readMinioFiles } = services;
   const streams = new EventStreams();
   const nameLostItems = createLossWarning(node, clock);
   const listSlashWarnings = createSlashWarning(store, clock);
@@ -46,9 +50,10 @@ export function implementStatus({ node, store, clock, listDriveWarnings }: Statu
     implement(operations.GetCluster, async (_input, context) => {
       const showsNames = maySeeBucketNames(context);
       const showsKeys = maySeeObjectNames(context) && showsNames;
-      const [{ offsiteCopies, warnings }, slashWarnings] = await Promise.all([
+      const [{ offsiteCopies, warnings }, slashWarnings, minioFiles] = await Promise.all([
         readReplication({ showsNames, showsKeys }),
         listSlashWarnings(showsNames),
+        readMinioFiles?.(),
       ]);
       await node().refreshReports();
       const ring = node().ring();
@@ -56,6 +61,7 @@ export function implementStatus({ node, store, clock, listDriveWarnings }: Statu
       return {
         ...ring,
         offsiteCopies,
+        ...(minioFiles && { minioFiles }),
         warnings: [...lost, ...(listDriveWarnings?.() ?? []), ...warnings, ...ring.warnings, ...slashWarnings],
       };
     }),

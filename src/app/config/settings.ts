@@ -136,6 +136,12 @@ export const settingsSchema = z.object({
   restoreWithout: setting(SEED_ADDRESSES, [], {
     help: 'Names of the members that have no snapshot, which --restore then removes. Use the same list on every node.',
   }),
+  minioAccept: setting(matching('DIGEST', /^[0-9a-f]{12}$/, '12 hexadecimal digits'), null, {
+    help:
+      'For "dht server" on a volume of MinIO: accepts what the refusal with this digest describes, and nothing else. ' +
+      'It can stay set. See docs/reference/minio-conversion.md.',
+    isEnvironmentOnly: true,
+  }),
   replicas: setting(integer(1, MAX_REPLICATION_FACTOR), 3, {
     help: 'Replication factor. Applies only at bootstrap; change it later with "dht topology replicas".',
   }),

@@ -3,7 +3,7 @@ import { EXIT } from '../../cli/commands/exit-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
 import { translateNodeFlags } from '../../common/domain/setting-names.ts';
-import type { Log } from '../../common/ports/log.ts';
+import type { Log, LogFields } from '../../common/ports/log.ts';
 import { parseServerArguments, SERVER_HELP, translatePortFlags } from '../../compat/minio/server/server-arguments.ts';
 import { rejectSetting } from '../../compat/minio/server/server-error.ts';
 import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
@@ -11,10 +11,13 @@ import { planServer, type ServerPlan } from '../../compat/minio/server/server-pl
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
 import { withFileTimeout } from '../../platform/runtime/read-timeout.ts';
+import { connectToParent } from '../../platform/runtime/supervised-process.ts';
 import { parseSettings } from '../config/parse-settings.ts';
 import type { NodeSettings } from '../config/settings.ts';
+import type { ServerSetup } from './conversion/private-cluster.ts';
 import { supervise } from './drives/supervise.ts';
 import { locateHost, prepareEnrollment } from './enrollment/enrolling-server.ts';
+import { announceServer } from './local-server.ts';
 import { runProcess } from './run-node.ts';
 import { serve } from './serve.ts';
 import { createServerFiles } from './server-files.ts';
@@ -27,12 +30,14 @@ export async function runServer(args: readonly string[]): Promise<void> {
     if (parsed === 'help') return new ProcessTerminal().print(SERVER_HELP);
     const plan = await planServer(parsed, process.env, withListTimeout(createServerFiles()), locateHost);
     const settings = toSettings(plan);
-    const fields = plan.drives === null ? { node: formatAddress(settings) } : { supervisor: settings.host };
-    const run = (log: Log): Promise<void> => {
+    const run = async (log: Log): Promise<void> => {
       for (const detail of plan.warnings) log.warn('MinIO compatibility', { detail });
-      return plan.drives === null ? serve(settings, log, null, plan.options) : superviseDrives(settings, plan, log);
+      const setup = { ...plan, settings };
+      // Imported lazily, so that other volumes load neither the reader nor the import.
+      const conversion = plan.isFromMinio ? await import('./conversion/prepare-volume.ts') : null;
+      await runNodes({ ...setup, options: (await conversion?.prepareMinioVolume(setup, log)) ?? plan.options }, log);
     };
-    await runProcess(settings, fields, run, 'server');
+    await runProcess(settings, getLogFields(settings, plan), run, 'server');
   } catch (error) {
     if (!(error instanceof Error && 'code' in error)) throw error;
     process.stderr.write(`dht server: ${error.message}\n`);
@@ -41,11 +46,32 @@ export async function runServer(args: readonly string[]): Promise<void> {
   }
 }
 
-async function superviseDrives(settings: NodeSettings, { options, drives }: ServerPlan, log: Log): Promise<void> {
-  const hostList = (settings.clusterSecret ?? settings.clusterSecretFile) === null ? drives?.hostList : null;
+/** The child process of conversion/private-cluster.ts. It reports its ports only to its parent. */
+export function runPrivateCluster(): void {
+  // The parent tells systemd when the real server is ready.
+  delete process.env['NOTIFY_SOCKET'];
+  const send = connectToParent((message) => {
+    const setup = message as ServerSetup;
+    const run = (log: Log): Promise<void> => runNodes(setup, log, (_command, _settings, ports) => send?.(ports));
+    void runProcess(setup.settings, getLogFields(setup.settings, setup), run, 'server');
+  });
+}
+
+function getLogFields(settings: NodeSettings, { drives }: Pick<ServerPlan, 'drives'>): LogFields {
+  return drives === null ? { node: formatAddress(settings) } : { supervisor: settings.host };
+}
+
+async function runNodes(
+  { settings, options, drives }: ServerSetup,
+  log: Log,
+  announce = announceServer,
+): Promise<void> {
+  if (drives === null) return await serve(settings, log, null, options, announce);
+  const hostList = (settings.clusterSecret ?? settings.clusterSecretFile) === null ? drives.hostList : null;
   await supervise(settings, log, {
     minio: options,
-    hostList: drives?.hostList,
+    hostList: drives.hostList,
+    announce,
     ...(hostList && (await prepareEnrollment(settings, hostList, options.defaultCors ?? [], log))),
   });
 }

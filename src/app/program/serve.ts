@@ -85,6 +85,7 @@ export async function serve(
   log: Log,
   supervisor: SupervisorLink | null,
   options: ServerOptions = DEFAULT_SERVER_OPTIONS,
+  announce = announceServer,
 ): Promise<void> {
   if (supervisor === null) await rejectUnmountedVolume(parsedSettings);
   if (supervisor === null && options.command === 'server') await rejectDriveOfCluster(parsedSettings);
@@ -136,7 +137,7 @@ export async function serve(
   );
   const { gateway } = servers;
   const ports = supervisor?.ports ?? servers.ports;
-  if (supervisor === null) announceServer(options.command, settings, ports);
+  if (supervisor === null) announce(options.command, settings, ports);
   renewTls = (identity) => {
     gateway.renewTls(identity);
     servers.console?.renewTls(identity);
@@ -268,7 +269,7 @@ export function startBackgroundWork(
     // The root key is shared with other nodes in encrypted form, and decrypting it requires the cluster secret.
     await authRequirement.enable(hasSecret ? identities : null);
     const bucketDeps = { buckets: store.buckets, files: createServerFiles(), scope, log };
-    await createInitialBuckets(bucketDeps, buckets, options.volumes);
+    await createInitialBuckets(bucketDeps, buckets, options.conversionKey ? [] : options.volumes);
     store.keyNames.startMigration();
     if (declarationFile !== null) services.declarations.watch(declarationFile, createFileReader(scope.clock));
   };
@@ -287,7 +288,7 @@ export function startBackgroundWork(
   };
   watchAuthMode(services.authMode, node, { scope, log }, refuse);
   scope.run('auth-restore', () => authRequirement.restore());
-  store.start();
+  store.start(options.conversionKey === undefined);
   services.replication.start();
   void whenRestored.then(() => scope.run('provisioning', provisionWhenReady));
   void node.whenTerminated.then(() => scope.stop());

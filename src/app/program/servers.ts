@@ -34,6 +34,7 @@ import { createLazyAdminApi } from '../../compat/minio/admin/lazy-admin-api.ts';
 import { extendExclusions } from '../../compat/minio/admin/policy-exclusions.ts';
 import { deriveArgon2Key } from '../../platform/runtime/node-argon2.ts';
 import type { PromMeter } from '../../platform/metrics/prom-meter.ts';
+import { createAdminUser, ROOT_USER } from '../../iam/access/principal.ts';
 import { needsClusterKey } from '../../iam/identity/auth-mode.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
@@ -48,6 +49,7 @@ import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-
 import { NODE_HEAP } from '../../platform/runtime/node-heap.ts';
 import { getProgramCommand } from '../../platform/runtime/program-command.ts';
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
+import { createMinioFilesReader } from './conversion/state-files.ts';
 import { createSupervisorMetrics } from './drives/drive-metrics.ts';
 import { createDeploymentPlatform } from './hosting.ts';
 import type { GatewayServices } from './gateway-services.ts';
@@ -219,6 +221,7 @@ function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerS
 
 function createAuthenticator({
   settings,
+  options: { conversionKey },
   state,
   services,
   clock,
@@ -232,7 +235,10 @@ function createAuthenticator({
     hosts: { configured: [settings.host, getAdvertisedAddress(settings).host], allowed: settings.allowedHosts },
     authMode: services.authMode,
     isAwaitingCluster: () => (state.node?.clusterId ?? null) === null,
-    findKey: (id, freshness) => services.findAccessKey(id, freshness),
+    findKey: (id, freshness) =>
+      conversionKey === undefined
+        ? services.findAccessKey(id, freshness)
+        : Promise.resolve(id === conversionKey.id ? { ...conversionKey, user: createAdminUser(ROOT_USER) } : null),
     sessions: services.sessions,
     wallNow: () => clock.wallNow(),
     listOtherTimes: () => listPlausibleTimes(services.store.clusterTime, localClock),
@@ -283,6 +289,7 @@ function createApps(
       platform,
       signInLinks,
       listDriveWarnings,
+      ...(context.options.command === 'server' && { readMinioFiles: createMinioFilesReader(settings.dataDir, clock) }),
     },
     { version },
   );
@@ -367,6 +374,7 @@ function createMinioRoutes(context: AppContext, access: Authenticator, metrics: 
       },
     }),
     serveAdmin: createMinioAdminApi(context, access, metrics),
+    isLiveAtOnce: context.options.isLiveAtOnce,
     isReady: () =>
       state.isProvisioned &&
       (state.drainReason ?? state.maintenanceReason) === null &&

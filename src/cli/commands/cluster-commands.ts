@@ -57,6 +57,7 @@ const statusSchema = ringSchema
     coding: ringSchema.shape.coding,
     removal: z.string().optional(),
     offsiteCopies: ringSchema.shape.offsiteCopies,
+    minioFiles: ringSchema.shape.minioFiles,
     warnings: z.array(z.string()),
   });
 
@@ -285,6 +286,7 @@ function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): st
     `Token ranges: ${ranges.healthy} of ${ranges.total} healthy, ${ranges.degraded} degraded, ` +
       `${ranges.unavailable} unavailable.`,
     ...formatUsableCapacity(capacity ? { ...capacity, limitedBy: getName(capacity.limitedBy) } : null),
+    ...formatMinioFiles(ring.minioFiles),
     ...(ring.tolerance === undefined ? [] : formatTolerance(ring.tolerance)),
     ...(coding === undefined ? formatMissingReplicas(affected) : formatCoding(coding)),
   ];
@@ -302,6 +304,11 @@ function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): st
   if (ring.removal !== undefined && drives.length === (hosts?.length ?? 0))
     lines.push(`Can this node be removed? ${ring.removal}`);
   return [...lines, ...ring.warnings.map((warning) => `Warning: ${warning}`)];
+}
+
+function formatMinioFiles(files: RingJson['minioFiles']): string[] {
+  if (files === undefined) return [];
+  return [`MinIO's files still take ${formatBytes(files.bytes)} on this host. To delete them, run "${files.command}".`];
 }
 
 function formatTolerance(tolerance: RingJson['tolerance']): string[] {

@@ -629,6 +629,10 @@ export const ringSchema = z.object({
     )
     .optional()
     .describe('Up to 100 replicated buckets, those with gaps first. Only GetCluster returns it.'),
+  minioFiles: z
+    .object({ bytes: int, command: string.describe('The command that deletes them.') })
+    .optional()
+    .describe("What MinIO's files still take on the responding host after a conversion. Only GetCluster returns it."),
   warnings: strings,
 });
 export type RingJson = InferJson<typeof ringSchema>;

@@ -247,6 +247,12 @@ export const ERRORS = {
     title: 'The data directory belongs to another node',
     remedy: 'Start the node with its previous --host and --port, or give a new node its own --data-dir.',
   },
+  DHT_ERR_MINIO_VOLUME: {
+    status: 500,
+    retryable: false,
+    title: "MinIO's volume cannot be converted or served",
+    remedy: 'The message says how to continue. See docs/reference/minio-conversion.md.',
+  },
   DHT_ERR_DATA_DIR_IN_USE: {
     status: 500,
     retryable: false,

@@ -23,6 +23,8 @@ export type ClusterHealth = Pick<RingView, 'health' | 'causes' | 'tolerance'>;
 
 export interface HealthRoutesDeps {
   readonly clock: Clock;
+  /** Whether the liveness check passes before the node is first ready. */
+  readonly isLiveAtOnce?: boolean | undefined;
   /** Whether the node serves clients, is not draining, and has created its initial users and buckets. */
   readonly isReady: () => boolean;
   /** Returns the cluster's verdict from current reports, or null while the node is starting. */
@@ -67,6 +69,7 @@ export class HealthRoutes {
   }
 
   #isLive(): boolean {
+    if (this.#deps.isLiveAtOnce === true) return true;
     const uptimeMs = elapsedMs(this.#startedAt, this.#deps.clock.monotonicNow());
     return this.#isReady() || this.#hasBeenReady || uptimeMs >= LIVENESS_STARTUP_MS;
   }

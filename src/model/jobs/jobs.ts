@@ -106,8 +106,9 @@ export class Jobs {
     this.#recounts = new UsageRecounts(services);
   }
 
-  start(): void {
-    for (const job of [...this.#sweepers, this.#scanner]) job.start();
+  /** @param scans - Whether to apply lifecycle rules and count usage. */
+  start(scans = true): void {
+    for (const job of [...this.#sweepers, ...(scans ? [this.#scanner] : [])]) job.start();
   }
 
   /**

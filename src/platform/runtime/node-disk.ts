@@ -24,7 +24,7 @@ import { makeDirectory } from './make-directory.ts';
 import { limitRead } from './read-limit.ts';
 import { retryOnResourceShortage, toShortageError } from './resource-shortage.ts';
 
-const LOCK_NAME = 'lock';
+export const LOCK_NAME = 'lock';
 const STALE_LOCK_NAME = 'lock.stale';
 /** A socket path length that all platforms support. */
 const MAX_SOCKET_PATH_BYTES = 100;

@@ -23,8 +23,10 @@ export function ignoreUnusedSignals(): void {
   if (!isTerminalOutput()) process.on('SIGHUP', () => undefined);
 }
 
-export function onStopSignal(fn: (signal: string) => void): void {
-  for (const signal of STOP_SIGNALS) handleStopSignal(signal, fn);
+/** Returns a function that removes the handler. */
+export function onStopSignal(fn: (signal: string) => void): () => void {
+  const listeners = STOP_SIGNALS.map((signal) => [signal, handleStopSignal(signal, fn)] as const);
+  return () => listeners.forEach(([signal, listener]) => process.off(signal, listener));
 }
 
 /** Like `onStopSignal`, but also triggers when the command's terminal is closed. */
@@ -37,11 +39,13 @@ export function onHangUp(fn: () => void): void {
   process.on('SIGHUP', fn);
 }
 
-function handleStopSignal(signal: StopSignal, fn: (signal: string) => void): void {
-  process.once(signal, () => {
+function handleStopSignal(signal: StopSignal, fn: (signal: string) => void): () => void {
+  const listener = (): void => {
     process.once(signal, () => exitProcess(128 + constants.signals[signal]));
     fn(signal);
-  });
+  };
+  process.once(signal, listener);
+  return listener;
 }
 
 function isTerminalOutput(): boolean {

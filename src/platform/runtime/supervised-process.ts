@@ -61,8 +61,8 @@ export class SupervisedProcess<Command extends object, Report> {
     for (const connection of this.#queued) connection.destroy();
   }
 
-  kill(): void {
-    this.#child.kill('SIGKILL');
+  kill(signal: 'SIGKILL' | 'SIGTERM' = 'SIGKILL'): void {
+    this.#child.kill(signal);
   }
 }
 

@@ -88,7 +88,7 @@ export interface SpaceView extends DiskSpace {
 }
 
 /** The ballast is at most the volume size divided by this. */
-const BALLAST_DIVISOR = 64;
+export const BALLAST_DIVISOR = 64;
 const SEGMENTS_PER_BALLAST = 4;
 const MIN_SEGMENT_BYTES = 256 * 1024;
 /** Smallest block size that file systems deduplicate. */

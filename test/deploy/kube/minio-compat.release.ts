@@ -232,7 +232,7 @@ test('the image provisions a server in place of minio/mc, and carries the licens
 });
 
 test.each([
-  ['minio-data', 'mkdir /data/.minio.sys', LANGFUSE.environment, 'dht import --from http://minio:9000'],
+  ['minio-data', 'mkdir /data/.minio.sys', LANGFUSE.environment, 'No drive of MinIO is readable'],
   ['no-credentials', 'true', {}, 'no default credentials'],
 ])('a Pod with %s fails and says why', async (name, setUp, environment, message) => {
   const start = { command: ['sh', '-c', `${setUp} && minio server /data`] };

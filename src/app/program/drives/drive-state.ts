@@ -9,6 +9,8 @@ import type { NodeSettings } from '../../config/settings.ts';
 
 /** The first argument of a supervised node. Its settings, which may contain secrets, arrive as a message. */
 export const DRIVE_NODE_COMMAND = 'drive-node';
+/** The first argument of the private cluster of a conversion, which gets its settings in the same way. */
+export const CONVERSION_COMMAND = 'conversion-cluster';
 
 /** Authenticates the supervisor's forwarding headers, because any local user can connect to a node's admin port. */
 export const PROXY_TOKEN_HEADER = 'x-dht-proxy-token';

@@ -86,6 +86,7 @@ async function rejectAmbiguousList(dataDir: string, clock: Clock): Promise<void>
 /** What `dht server` adds to the supervisor. */
 export interface SupervisedServer extends Pick<SupervisorDeps, 'enroll' | 'hostList'> {
   readonly minio: ServerOptions;
+  readonly announce?: typeof announceServer;
   /** Serves a gateway connection while the host waits for the cluster secret. */
   readonly serveWaiting?: (connection: Connection) => void;
 }
@@ -127,7 +128,7 @@ export async function supervise(settings: NodeSettings, log: Log, server?: Super
     });
   });
   const ports = { httpPort: gateway.port, adminPort, consolePort: consoleListener?.port ?? 0 };
-  announceServer(server === undefined ? 'node' : 'server', settings, ports);
+  (server?.announce ?? announceServer)(server === undefined ? 'node' : 'server', settings, ports);
   await supervisor.start(ports);
   if (supervisor.isStopping) return;
   log.info('Supervisor listening', { ...ports, drives: supervisor.listStatuses().length });

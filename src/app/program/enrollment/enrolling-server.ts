@@ -1,25 +1,17 @@
 /** Connects the supervisor of `dht server` to the other hosts in its arguments. */
 import { MemoryBudget } from '../../../api/http/memory-budget.ts';
-import { encodeRawProblem } from '../../../api/http/problem.ts';
-import { getContext, withRequestContext, type RequestContextDeps } from '../../../api/http/request-context.ts';
 import { RequestIds } from '../../../api/http/request-ids.ts';
-import { isApiPath, parseRequestTarget } from '../../../api/http/request-target.ts';
-import { S3Error } from '../../../api/http/s3-error.ts';
-import { buildCorsHeaders } from '../../../api/s3/cors.ts';
-import { sendS3Error } from '../../../api/s3/s3-routes.ts';
 import { assertDefined } from '../../../common/domain/assert.ts';
 import { isWildcardHost, formatAddress } from '../../../common/domain/node-address.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { Log } from '../../../common/ports/log.ts';
-import { HealthRoutes } from '../../../compat/minio/health-routes.ts';
-import { ADMIN_PATH } from '../../../compat/minio/minio-routes.ts';
 import type { HostList, LocateHost } from '../../../compat/minio/server/server-drives.ts';
 import { rejectSetting } from '../../../compat/minio/server/server-error.ts';
 import { findOwnHosts } from '../../../compat/minio/server/server-hosts.ts';
 import type { CorsRule } from '../../../model/buckets/bucket.ts';
 import { exitProcess } from '../../../platform/runtime/exit-process.ts';
-import { HttpServer } from '../../../platform/runtime/http-server.ts';
+import type { HttpServer } from '../../../platform/runtime/http-server.ts';
 import { getHostName, isLocalAddress } from '../../../platform/runtime/machine-identity.ts';
 import { resolveHost } from '../../../platform/runtime/name-resolver.ts';
 import { deriveArgon2Key } from '../../../platform/runtime/node-argon2.ts';
@@ -28,15 +20,13 @@ import { NodeNetwork } from '../../../platform/runtime/node-network.ts';
 import { NodeRandom } from '../../../platform/runtime/node-random.ts';
 import { onStopSignal } from '../../../platform/runtime/process-signals.ts';
 import type { TransportKeys } from '../../../platform/runtime/cluster-secret.ts';
-import type { TlsIdentity } from '../../../platform/runtime/tls-identity.ts';
 import { getBindInterfaces, getOwnHost, LOOPBACK } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { openAudit } from '../audit.ts';
 import { createSettingFiles, loadRootKey, watchGatewayTls } from '../credentials.ts';
 import type { SupervisedServer } from '../drives/supervise.ts';
 import type { Enroll } from '../drives/supervisor.ts';
-import { HTTP_STALL_THRESHOLDS, MAX_ADMIN_CONNECTIONS } from '../limits.ts';
-import type { App } from '../servers.ts';
+import { createWaitingGateway, startWaitingServer } from '../waiting-server.ts';
 import { Enrollment } from './enrollment.ts';
 
 const MAX_HANDSHAKES = 64;
@@ -98,7 +88,8 @@ export async function prepareEnrollment(
   let waiting: HttpServer | null = null;
   const tls = await watchGatewayTls(settings, { scope: waitingScope, files, log }, (it) => waiting?.renewTls(it));
   const contextDeps = { clock, log, requestIds: new RequestIds(random), memoryBudget: new MemoryBudget(clock) };
-  waiting = await startWaitingServer(contextDeps, defaultCors, tls);
+  const app = createWaitingGateway(clock, { defaultCors }, 'The server is waiting for other hosts.');
+  waiting = await startWaitingServer(contextDeps, app, { host: LOOPBACK, port: 0, tls });
   const enroll: Enroll = async (scope, drives, found) => {
     const admission = await new Enrollment({ ...deps, scope, drives }, { ...options, ...found }).start();
     waitingScope.stop();
@@ -106,32 +97,4 @@ export async function prepareEnrollment(
     return admission;
   };
   return { enroll, serveWaiting: (connection) => waiting.adopt(connection) };
-}
-
-/** Serves requests until the nodes can start, so that a liveness probe does not restart a waiting host. */
-async function startWaitingServer(
-  deps: RequestContextDeps,
-  defaultCors: readonly CorsRule[],
-  tls: TlsIdentity | null,
-): Promise<HttpServer> {
-  const { clock, requestIds } = deps;
-  const health = new HealthRoutes({ clock, isReady: () => false, fetchClusterHealth: () => Promise.resolve(null) });
-  const app: App = (req, res) => {
-    if (health.tryHandle(req, res)) return;
-    const { path } = parseRequestTarget(req.url ?? '');
-    if (isApiPath(path) || ADMIN_PATH.test(path)) return void res.writeHead(503, { 'retry-after': '1' }).end();
-    // No preflight is approved: the browser would cache that, although the bucket's own rules may forbid the request.
-    getContext(req).corsHeaders = buildCorsHeaders(req, defaultCors);
-    sendS3Error(getContext(req), new S3Error('ServiceUnavailable', 'The server is waiting for other hosts.'));
-  };
-  const server = await HttpServer.start(withRequestContext(deps, app), {
-    host: LOOPBACK,
-    port: 0,
-    connectionsMax: MAX_ADMIN_CONNECTIONS,
-    tls,
-    progress: HTTP_STALL_THRESHOLDS,
-    formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, requestIds.next()),
-  });
-  server.drain();
-  return server;
 }

@@ -166,7 +166,7 @@ async function* measureListing<T>({ clock, report }: ImportRun, items: AsyncIter
 }
 
 /** Visits items concurrently. After an error, it waits for the visits in flight and starts no more. */
-async function forEach<T>(
+export async function forEach<T>(
   { options }: ImportRun,
   iterator: AsyncIterator<T> | Iterator<T>,
   visit: (item: T) => Promise<unknown>,

@@ -115,7 +115,8 @@ class KeyImport {
     this.#isComplete &&= isImported;
     if (version.hasOmission || (!isImported && (version.isPresent || isStored)))
       await checks.keep('metadata', listed.key);
-    this.#isBlocked ||= !version.isPresent && !version.isSuperseded && !version.isUnreadable;
+    const isSkipped = version.isSuperseded || version.isUnreadable || run.options.skipsFailedVersions === true;
+    this.#isBlocked ||= !version.isPresent && !isSkipped;
     if (version.isPresent) this.#previousId = listed.versionId;
   }
 }

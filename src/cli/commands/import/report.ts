@@ -20,8 +20,8 @@ export interface Problem extends Subject {
 }
 
 export interface ReportListener {
-  /** The report counts problems, but does not keep them. */
-  readonly onProblem: (problem: Problem, kind: ProblemKind) => void;
+  /** The report counts problems, but does not keep them. `cause` is the S3Error behind one, if any. */
+  readonly onProblem: (problem: Problem, kind: ProblemKind, cause?: unknown) => void;
   /** Receives each change, before it is made or in a dry run. */
   readonly onChange?: (verb: string, subject: Subject) => void;
 }
@@ -57,10 +57,10 @@ export class ImportReport {
   }
 
   /** Records something that was not carried over, which makes the command fail. */
-  addProblem(subject: Subject, reason: string, kind: ProblemKind = 'failure'): void {
+  addProblem(subject: Subject, reason: string, kind: ProblemKind = 'failure', cause?: unknown): void {
     this.totals.failed++;
     if (kind === 'failure') this.blockingProblemCount++;
-    this.#listener.onProblem({ ...subject, reason }, kind);
+    this.#listener.onProblem({ ...subject, reason }, kind, cause);
   }
 
   /** Announces a change that a dry run would make. */

@@ -19,6 +19,8 @@ export interface ImportOptions {
   readonly dryRun?: boolean;
   /** Does not list dht's versions, and so finds no deletions and checks each version with its own requests. */
   readonly ignoresDeletions?: boolean;
+  /** Copies the newer versions of a key even if an older one has failed, which then can no longer be added. */
+  readonly skipsFailedVersions?: boolean;
 }
 
 export interface KeyResult {
@@ -106,11 +108,12 @@ export async function retry<T>(run: RetryScope, step: () => Promise<T>): Promise
 }
 
 /** Tells an outage from a single unreadable object, for which MinIO also returns 503. */
-async function toFinalError({ source, target }: RetryScope, { message }: S3Error): Promise<Error> {
+async function toFinalError({ source, target }: RetryScope, cause: S3Error): Promise<Error> {
+  const { message } = cause;
   const isOutage = (await Promise.all([source?.isDown(), target && isDown(target)])).includes(true);
   return isOutage
     ? new CommandFailure(EXIT.ERROR, `${message}; run the command again to resume`)
-    : new ImportError(message);
+    : new ImportError(message, { cause });
 }
 
 /** Runs a step, and returns false after reporting its subject as not carried over. */
@@ -120,7 +123,8 @@ export async function attempt(run: ImportRun, subject: Subject, step: () => Prom
     return true;
   } catch (error) {
     if (!isReportable(error)) throw error;
-    run.report.addProblem(subject, error.message, error instanceof DifferenceError ? 'difference' : 'failure');
+    const kind = error instanceof DifferenceError ? 'difference' : 'failure';
+    run.report.addProblem(subject, error.message, kind, error instanceof S3Error ? error : error.cause);
     return false;
   }
 }

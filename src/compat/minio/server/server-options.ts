@@ -1,4 +1,5 @@
 import type { WeightPolicy } from '../../../common/domain/topology.ts';
+import type { Credential } from '../../../iam/identity/identities.ts';
 import type { ProviderConfig } from '../../../iam/oidc/provider-config.ts';
 import type { BucketSettings, CorsRule } from '../../../model/buckets/bucket.ts';
 import type { ExternalKeySetting } from '../../../model/encryption/external-key.ts';
@@ -47,6 +48,13 @@ export interface ServerOptions {
   readonly extendsSessionExclusions: boolean;
   /** Whether a supervised drive whose node has left stays out after a restart. */
   readonly marksDecommissioned: boolean;
+  /** Set if the process has already passed MinIO's liveness check, which must then not fail while the nodes start. */
+  readonly isLiveAtOnce?: boolean;
+  /**
+   * Set for the private cluster of a conversion, which accepts only this key, as root. It also applies no lifecycle
+   * rules, and makes no buckets of directories.
+   */
+  readonly conversionKey?: Credential;
   /** Applies without --weight. */
   readonly defaultWeight: Exclude<WeightPolicy, 'auto'>;
 }

@@ -60,6 +60,8 @@ export interface ServerPlan {
   readonly certificates: CertificateSettings;
   /** Null for a single directory, whose node needs no supervisor. */
   readonly drives: DrivesPlan | null;
+  /** Whether a conversion, or a check of MinIO's files, must precede the nodes. */
+  readonly isFromMinio: boolean;
   readonly warnings: readonly string[];
 }
 
@@ -115,7 +117,8 @@ export async function planServer(
   const merged = mergeVariables(inputs, translated);
   if (deployment.scheme === 'https' && merged['DHT_TLS_CERT_FILE'] === undefined)
     rejectSetting('the URLs use https, but there is no certificate. Put public.crt and private.key in --certs-dir');
-  return { environment: merged, rootKey, options, certificates, drives, warnings: inputs.warnings };
+  const isFromMinio = volumes.some((volume) => volume.isFromMinio === true);
+  return { environment: merged, rootKey, options, certificates, drives, isFromMinio, warnings: inputs.warnings };
 }
 
 /** Returns the options of one drive's node. It reads no other drive, which might hang. */

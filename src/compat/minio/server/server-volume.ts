@@ -7,8 +7,10 @@ import { GUIDE, IMPORT_COMMAND } from './server-error.ts';
 import type { ServerFiles } from './server-files.ts';
 
 /** The node's data directory within the volume. No bucket can have this name. */
-const DATA_DIRECTORY = '.dht';
-const MINIO_DIRECTORY = '.minio.sys';
+export const DATA_DIRECTORY = '.dht';
+/** In the data directory of a volume that is or was MinIO's. */
+export const CONVERSION_FILE = 'minio-conversion.json';
+export const MINIO_DIRECTORY = '.minio.sys';
 const NODE_DIRECTORY = /^(.+)_(\d{1,5})$/;
 /** Files that only keep an empty directory in version control, or that a file manager leaves behind. */
 const PLACEHOLDERS = ['.gitkeep', '.keep', '.gitignore', '.DS_Store'];
@@ -19,20 +21,23 @@ export interface ServerVolume {
   readonly dataDirectory: string;
   /** The name of the node that has run on this volume, or null for a new volume. */
   readonly node: { readonly host: string; readonly port: number } | null;
+  /** Whether it has MinIO's files, or a record of their conversion. */
+  readonly isFromMinio?: boolean;
   readonly warnings: readonly string[];
 }
 
 type EntryKind = 'bucket' | 'invalid-name' | 'file' | 'data';
 
-/** @throws DhtError DHT_ERR_DATA_DIR_FOREIGN if the volume holds data of MinIO, of `dht node` or of unknown origin. */
+/** @throws DhtError DHT_ERR_DATA_DIR_FOREIGN if the volume holds data of `dht node` or of unknown origin. */
 export async function inspectVolume(files: ServerFiles, directory: string): Promise<ServerVolume> {
   const names = await files.list(directory);
-  rejectMinioVolume(directory, names);
   if (names.includes('cluster-secret') || names.includes('drives.json'))
     rejectVolume(`${directory} is a data directory of "dht node". Start it with: dht node --data-dir ${directory}`);
   const dataDirectory = posix.join(directory, DATA_DIRECTORY);
   const node = await findNode(files, dataDirectory);
   if (node === null) await rejectNestedVolume((path) => files.isDirectory(path), directory);
+  // The other entries are MinIO's buckets, which the conversion examines.
+  if (names.includes(MINIO_DIRECTORY)) return { directory, dataDirectory, node, isFromMinio: true, warnings: [] };
   const entries: Record<EntryKind, string[]> = { bucket: [], 'invalid-name': [], file: [], data: [] };
   for (const name of names.filter(isVisibleEntry)) entries[await classifyEntry(files, directory, name)].push(name);
   entries.file = entries.file.filter((name) => name !== CONFIRMATION_FILE);
@@ -50,7 +55,8 @@ export async function inspectVolume(files: ServerFiles, directory: string): Prom
     ...warn('file', 'these files are not served'),
     ...warn('invalid-name', 'these directories are not valid bucket names'),
   ];
-  return { directory, dataDirectory, node, warnings };
+  const isFromMinio = (await files.list(dataDirectory)).includes(CONVERSION_FILE);
+  return { directory, dataDirectory, node, isFromMinio, warnings };
 }
 
 /**
@@ -73,9 +79,13 @@ export function inspectVolumes(files: ServerFiles, directories: readonly string[
  * @throws DhtError DHT_ERR_DATA_DIR_FOREIGN if the directory's entries are those of MinIO or of `dht server`.
  */
 export function rejectServerVolume(directory: string, names: readonly string[]): void {
-  rejectMinioVolume(directory, names);
   if (names.includes(DATA_DIRECTORY))
     rejectVolume(`${directory} is a volume of "dht server". Start it with: dht server ${directory}`);
+  if (names.includes(MINIO_DIRECTORY))
+    rejectVolume(
+      `${directory} holds MinIO's data, which only "dht server" converts. Stop MinIO, and run "dht server" with the ` +
+        `arguments of "minio server". Or choose an empty directory, and copy the data with "${IMPORT_COMMAND}"`,
+    );
 }
 
 /**
@@ -92,14 +102,6 @@ export async function rejectNestedVolume(isDirectory: ServerFiles['isDirectory']
           'take the directory for a bucket, and could delete it. Choose one outside its drives.',
       );
   }
-}
-
-function rejectMinioVolume(directory: string, names: readonly string[]): void {
-  if (names.includes(MINIO_DIRECTORY))
-    rejectVolume(
-      `${directory} holds MinIO's data, which dht cannot read. Keep MinIO running on this volume, start dht on an ` +
-        `empty one, and copy the data with:\n\n  ${IMPORT_COMMAND}\n`,
-    );
 }
 
 async function findNode(files: ServerFiles, dataDirectory: string): Promise<ServerVolume['node']> {

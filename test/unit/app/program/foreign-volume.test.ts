@@ -8,7 +8,7 @@ const check = (dataDir: string): Promise<void> => rejectForeignVolumes({ ...DEFA
 
 test.each([
   ['.dht', 'Start it with: dht server'],
-  ['.minio.sys', 'dht import'],
+  ['.minio.sys', 'only "dht server" converts'],
 ])('a new node does not start empty beside %s', async (name, advice) => {
   const volume = `${directory}/volume`;
   await expect(check(volume)).resolves.toBeUndefined();

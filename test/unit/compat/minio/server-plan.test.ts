@@ -210,7 +210,6 @@ describe('several drives', () => {
   });
 
   test.each<[string, Variables, Tree, string]>([
-    [URLS, {}, { '/data2/.minio.sys/format.json': '' }, "/data2 holds MinIO's data"],
     ['https://minio{1...4}/data', {}, {}, 'there is no certificate'],
     ['http://minio{1...4}:9100/data', {}, {}, 'set --address'],
     [URLS, { DHT_INSECURE_TRANSPORT: 'true' }, {}, 'cannot be combined'],
@@ -560,8 +559,6 @@ describe('the volume', () => {
   });
 
   test.each([
-    [{ '/data/.minio.sys/format.json': '' }, '\n  dht import --from http://minio:9000\n'],
-    [{ '/data/.minio.sys/format.json': '', ...USED_VOLUME }, "holds MinIO's data"],
     [{ '/.minio.sys/format.json': '' }, '/data is inside /,'],
     [{ '/data/photos/a.jpg': '' }, 'not empty or not readable (photos)'],
     [{ '/data/unreadable/': '' }, 'not readable (unreadable)'],
@@ -575,6 +572,14 @@ describe('the volume', () => {
     const tree = { ...USED_VOLUME, '/data/photos/a.jpg': '', '/data/unreadable/': '', '/.minio.sys/format.json': '' };
     const { settings, warnings } = await plan('/data', {}, tree);
     expect([settings.buckets, warnings]).toEqual([[], [expect.stringContaining('in /data: photos, unreadable')]]);
+  });
+
+  test.each([
+    [{ '/data/.minio.sys/format.json': '', '/data/photos/a.jpg/xl.meta': '' }, true],
+    [{ '/data/.dht/minio-conversion.json': '', ...USED_VOLUME }, true],
+    [USED_VOLUME, false],
+  ])('with %j needs the conversion phase: %s', async (tree, isFromMinio) => {
+    expect(await plan('/data', {}, tree)).toMatchObject({ isFromMinio, warnings: [] });
   });
 
   test('has no warning for the file that confirms a new drive', async () => {

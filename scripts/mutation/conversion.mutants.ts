@@ -1,0 +1,24 @@
+/** Mutants for the conversion of MinIO's volume. Each entry is [injected bug, original code, replacement]. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const DIRECTORY = 'src/app/program/conversion';
+const RULES = ['test/unit/app/program/conversion/conversion-rules.test.ts'];
+const PROCESSES = ['test/integration/minio-conversion.slow.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(`${DIRECTORY}/conversion-rules.ts`, RULES, [
+    ['a cluster without a state is converted into', 'state === null && hasNode', 'false'],
+    ['a conversion starts without a drive that may hold a cluster', 'if (failed !== undefined)', 'if (false)'],
+    ['a converted cluster is converted again', "if (state?.phase === 'converted') return", 'if (false) return'],
+    ['any digest accepts a change', 'if (accepted === digest)', 'if (accepted !== null)'],
+    ['a change by MinIO passes for one by hand', 'if (!seen.hasMinioRun)', 'if (true)'],
+    ['a deleted user stays in the copy', ' || state.fingerprint.identities !== fingerprint.identities', ''],
+  ]),
+  ...createMutants(`${DIRECTORY}/conversion-state.ts`, RULES, [
+    ['an outdated copy of the state resumes the conversion', 'getRank(b) - getRank(a) || ', ''],
+    ['a corrupt state is used', 'computeDigest(state) === sha256', 'true'],
+  ]),
+  ...createMutants(`${DIRECTORY}/conversion.ts`, PROCESSES, [
+    ['any digest accepts a list', 'minioAccept === summary.digest', 'minioAccept !== null'],
+  ]),
+];

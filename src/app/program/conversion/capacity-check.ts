@@ -1,0 +1,99 @@
+/** Estimates whether a copy of MinIO's objects fits beside them. Does no I/O. Source: docs/operations/sizing.md. */
+import { formatBytes } from '../../../cli/commands/output.ts';
+import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
+import { MAX_INLINE_BODY_BYTES, MIN_CODED_BODY_BYTES } from '../../../common/domain/limits.ts';
+import { getUnusableBytes } from '../../../common/domain/space-level.ts';
+import type { DiskSpace } from '../../../common/ports/disk.ts';
+import { NODE_TUNING } from '../../../node/lifecycle/node-tuning.ts';
+import { INDEX_FULL_RATIO } from '../../../storage/index/index-budget.ts';
+import { BALLAST_DIVISOR } from '../../../storage/volume/space-guard.ts';
+
+/** In the log and the checkpoints. */
+const RECORD_BYTES = 1_500;
+/** A file's header, and the unused part of its last block. */
+const FILE_OVERHEAD_BYTES = 4_096;
+const INDEX_ENTRY_BYTES = 80;
+const INDEX_NAME_FACTOR = 1.3;
+/** Uploads stop when this fraction of the inodes, or this number, is left. */
+const SPARE_INODES = { fraction: 0.08, max: 100_000 };
+const MIB = 2 ** 20;
+
+/** What one replica of each object needs, or one shard if it is coded. */
+export class Demand {
+  /** The code of the new cluster. Copies count as a code with one data shard. */
+  readonly code: ErasureCode;
+  diskBytes = 0;
+  fileCount = 0;
+  indexBytes = 0;
+  #previousKey = '';
+
+  constructor(code: ErasureCode) {
+    this.code = code;
+  }
+
+  /**
+   * The index shares the prefixes of adjacent keys, so add the keys of a bucket in order.
+   *
+   * @param versions - For each version, the sizes of its parts.
+   */
+  addKey(key: string, versions: readonly (readonly number[])[]): void {
+    let shared = 0;
+    while (shared < key.length && key[shared] === this.#previousKey[shared]) shared++;
+    this.#previousKey = key;
+    this.indexBytes += INDEX_NAME_FACTOR * Buffer.byteLength(key.slice(shared));
+    const { dataShards } = this.code;
+    for (const parts of versions) {
+      const records = parts.length > 1 ? 1 + parts.length : 1;
+      this.indexBytes += records * INDEX_ENTRY_BYTES;
+      this.diskBytes += records * RECORD_BYTES;
+      for (const size of parts) {
+        const isFile = dataShards > 1 ? size >= MIN_CODED_BODY_BYTES : size > MAX_INLINE_BODY_BYTES;
+        this.diskBytes += isFile ? size / dataShards + FILE_OVERHEAD_BYTES : size;
+        if (isFile) this.fileCount++;
+      }
+    }
+  }
+}
+
+export interface DriveSpace extends DiskSpace {
+  readonly directory: string;
+  /** Drives with the same device share their space. */
+  readonly device: number;
+}
+
+/** Returns a sentence with the numbers for each file system that is too small. */
+export function findSpaceShortages(demand: Demand, drives: readonly DriveSpace[]): readonly string[] {
+  const fileSystems = [...Map.groupBy(drives, ({ device }) => device).values()];
+  const allBytes = fileSystems.reduce((sum, [drive]) => sum + (drive?.totalBytes ?? 0), 0);
+  const width = getCodeWidth(demand.code);
+  return fileSystems.flatMap((group) => {
+    const { totalBytes, freeBytes, totalInodes, freeInodes } = group[0] as DriveSpace;
+    const names = group.map(({ directory }) => directory).join(', ');
+    // Drives are weighted by their size, but none holds two shards of an object.
+    const share = width >= drives.length ? group.length : Math.min(group.length, (width * totalBytes) / allBytes);
+    const dataBytes = share * demand.diskBytes;
+    const ballastBytes = Math.min(NODE_TUNING.store.space.ballastBytes, totalBytes / BALLAST_DIVISOR);
+    const reserveBytes = getUnusableBytes(totalBytes) + group.length * ballastBytes;
+    if (dataBytes + reserveBytes > freeBytes)
+      return (
+        `${names}: the copy needs ${formatBytes(dataBytes)} and a reserve of ${formatBytes(reserveBytes)}, but ` +
+        `${formatBytes(freeBytes)} of ${formatBytes(totalBytes)} are free`
+      );
+    const inodes = Math.ceil(
+      share * demand.fileCount + Math.min(SPARE_INODES.fraction * totalInodes, SPARE_INODES.max),
+    );
+    return totalInodes > 0 && inodes > freeInodes
+      ? `${names}: the copy needs ${inodes} inodes, but ${freeInodes} are free`
+      : [];
+  });
+}
+
+/** @param budgetBytes - The index memory of the whole host. Returns null if it suffices. */
+export function findIndexShortage(demand: Demand, budgetBytes: number): string | null {
+  const neededMib = Math.ceil((getCodeWidth(demand.code) * demand.indexBytes) / INDEX_FULL_RATIO / MIB);
+  if (neededMib * MIB <= budgetBytes) return null;
+  return (
+    `the index of the objects needs ${neededMib} MiB of memory, but may use ${Math.floor(budgetBytes / MIB)} MiB. ` +
+    `Raise the memory limit to at least ${2 * neededMib} MiB, or set DHT_INDEX_MEMORY to at least ${neededMib}`
+  );
+}

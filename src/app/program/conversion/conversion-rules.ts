@@ -1,0 +1,155 @@
+/** Decides whether to convert, resume, serve or refuse. Does no I/O. Source: docs/internals/conversion.md. */
+import { createState, selectState, type ConversionState } from './conversion-state.ts';
+import {
+  compareBuckets,
+  computeShortDigest,
+  EMPTY_SUM,
+  isSameFingerprint,
+  type BucketChange,
+  type Fingerprint,
+} from './fingerprint.ts';
+
+export interface DriveFinding {
+  readonly directory: string;
+  /** Why the drive cannot be examined. The other fields are then false or null. */
+  readonly failure: string | null;
+  readonly hasMinioFiles: boolean;
+  readonly hasNode: boolean;
+  readonly state: ConversionState | 'corrupt' | null;
+}
+
+export interface Refusal {
+  readonly kind: 'refuse';
+  readonly message: string;
+}
+
+export type StartDecision =
+  /** No client has used the cluster, if there is one. */
+  | { readonly kind: 'convert'; readonly state: ConversionState | null }
+  /** Serve, unless MinIO's files differ from the state. */
+  | { readonly kind: 'check'; readonly state: ConversionState }
+  | Refusal;
+
+const MAX_NAMED_CHANGES = 10;
+const MOVE_ASIDE = 'rename .dht to .dht-old on every drive';
+
+/** @param accepted - The value of DHT_MINIO_ACCEPT. */
+export function decideStart(drives: readonly DriveFinding[], accepted: string | null): StartDecision {
+  const state = selectState(drives.map((drive) => drive.state));
+  const hasNode = drives.some((drive) => drive.hasNode);
+  const failed = drives.find(({ failure }) => failure !== null);
+  const isRecordLost = state === null && drives.some((drive) => drive.state === 'corrupt');
+  if (!hasNode && failed === undefined && (state?.phase === 'converted' || isRecordLost))
+    return refuse(
+      `.dht records a conversion from MinIO, but holds no data. Restore it, or ${MOVE_ASIDE} to start anew`,
+    );
+  if (state?.phase === 'converted') return { kind: 'check', state };
+  // Such a state matches no files of MinIO, so the check asks the operator.
+  if (state === null && hasNode) return { kind: 'check', state: createState({ phase: 'converted' }) };
+  if (failed !== undefined)
+    return refuse(`the conversion from MinIO needs all drives. ${failed.directory}: ${failed.failure ?? ''}`);
+  if (state === null || drives.some(({ hasMinioFiles }) => hasMinioFiles))
+    return { kind: 'convert', state: state?.phase === 'blocked' && !hasNode ? { ...state, phase: 'copying' } : state };
+  const digest = computeShortDigest(['incomplete', state.fingerprint]);
+  if (accepted === digest && state.phase !== 'discarding')
+    return { kind: 'check', state: { ...state, phase: 'converted', hasDiverged: true } };
+  const serve = state.phase === 'discarding' ? '' : `, or set DHT_MINIO_ACCEPT=${digest} to serve what was copied`;
+  return refuse(
+    `the conversion from MinIO is unfinished, and .minio.sys is gone. Restore MinIO's files${serve}. To start anew, ` +
+      MOVE_ASIDE,
+  );
+}
+
+/**
+ * Decides what to do with the copy that an earlier start has left. The import adds, replaces and deletes versions, but
+ * never removes a bucket, setting or user, so only a change of objects can be applied to it.
+ */
+export function decideAttempt(
+  state: ConversionState | null,
+  fingerprint: Fingerprint,
+): 'start' | 'discard' | 'revise' | 'resume' {
+  if (state === null) return 'start';
+  if (state.phase === 'discarding' || state.fingerprint.identities !== fingerprint.identities) return 'discard';
+  const changes = compareBuckets(state.fingerprint, fingerprint);
+  if (changes.some(({ kind }) => kind !== 'objects')) return 'discard';
+  return changes.length > 0 ? 'revise' : 'resume';
+}
+
+/** What MinIO's files hold now. */
+export interface Observation {
+  /** From before the scan. Empty if no drive has MinIO's files. */
+  readonly traces: readonly string[];
+  /** Whether a trace from before or after the scan is not in the state. */
+  readonly hasMinioRun: boolean;
+  /** A string says why the files cannot be read. */
+  readonly contents: { readonly fingerprint: Fingerprint; readonly minioBytes: number } | string;
+}
+
+export type ChangeDecision =
+  { readonly kind: 'serve'; readonly state: ConversionState; readonly warning: string | null } | Refusal;
+
+/** A lost drive takes its trace with it, which does not mean that MinIO has run. */
+export function hasMinioRun(state: ConversionState, traces: readonly string[]): boolean {
+  return traces.some((trace) => !state.traces.includes(trace));
+}
+
+/** Decides whether a converted cluster may serve beside MinIO's files, and returns the state to record if so. */
+export function decideChange(state: ConversionState, seen: Observation, accepted: string | null): ChangeDecision {
+  const { traces, contents } = seen;
+  const serve = (fields: Partial<ConversionState>, warning: string | null = null): ChangeDecision => ({
+    kind: 'serve',
+    state: { ...state, ...fields },
+    warning,
+  });
+  // The fingerprint stays, in case the files come back.
+  if (traces.length === 0) return serve({ minioBytes: 0 });
+  const isReadable = typeof contents !== 'string';
+  if (isReadable && isSameFingerprint(state.fingerprint, contents.fingerprint))
+    return serve({ ...contents, traces: seen.hasMinioRun ? traces : state.traces });
+  if (!seen.hasMinioRun) {
+    if (!isReadable || traces.length < state.traces.length)
+      return serve({}, `MinIO has not run since, but its files are incomplete${isReadable ? '' : `: ${contents}`}`);
+    if (hasOnlyDirectoryChanges(state.fingerprint, contents.fingerprint))
+      return serve(contents, "bucket directories were deleted or created by hand; dht's data is not affected");
+  }
+  const digest = computeShortDigest(['change', state.fingerprint, isReadable ? contents.fingerprint : traces]);
+  if (accepted === digest)
+    return serve({ ...(isReadable && contents), traces, hasDiverged: true }, "ignoring MinIO's data, as accepted");
+  return refuse(
+    `${describeChange(state, contents)}, so dht may have stale data. Stop MinIO, and choose one. ` +
+      `(1) To serve dht's data and ignore MinIO's, set DHT_MINIO_ACCEPT=${digest}. ` +
+      `(2) To convert MinIO's data again, without what clients wrote to dht, ${MOVE_ASIDE}. ` +
+      '(3) To go back to MinIO, also without that, start it instead of dht',
+  );
+}
+
+/** Whether the difference is what `rm -r BUCKET` and `mkdir BUCKET` leave. */
+function hasOnlyDirectoryChanges(before: Fingerprint, after: Fingerprint): boolean {
+  const isEmpty = (name: string): boolean => after.buckets.some((it) => it.name === name && it.keys === EMPTY_SUM);
+  const isByHand = ({ name, kind }: BucketChange): boolean =>
+    kind === 'deleted' || (kind !== 'settings' && isEmpty(name));
+  return before.identities === after.identities && compareBuckets(before, after).every(isByHand);
+}
+
+function describeChange(state: ConversionState, contents: Observation['contents']): string {
+  if (state.fingerprint.identities === '')
+    return '.dht holds a cluster, but no readable record that it was converted from the MinIO data beside it';
+  if (typeof contents === 'string')
+    return `MinIO has run since the conversion, and its files are unreadable (${contents})`;
+  return `MinIO's data has changed since the conversion (${listChanges(state.fingerprint, contents.fingerprint)})`;
+}
+
+export function listChanges(before: Fingerprint, after: Fingerprint): string {
+  const changes = [
+    ...(before.identities === after.identities ? [] : ['users, keys or policies']),
+    ...compareBuckets(before, after).map(({ name, kind }) =>
+      kind === 'created' || kind === 'deleted' ? `bucket ${name} ${kind}` : `${kind} of ${name}`,
+    ),
+  ];
+  const more = changes.length > MAX_NAMED_CHANGES ? ` and ${changes.length - MAX_NAMED_CHANGES} more` : '';
+  return changes.slice(0, MAX_NAMED_CHANGES).join(', ') + more;
+}
+
+function refuse(message: string): Refusal {
+  return { kind: 'refuse', message };
+}

@@ -1,0 +1,84 @@
+/** The record of a conversion, of which every drive has a copy. Does no I/O. Source: docs/internals/conversion.md. */
+import { z } from 'zod';
+import { computeDigest, fingerprintSchema } from './fingerprint.ts';
+
+export const UNCARRIED_KINDS = [
+  'damaged',
+  'encrypted',
+  'compressed',
+  'tiered',
+  'rejected',
+  'identity',
+  'setting',
+] as const;
+export type UncarriedKind = (typeof UNCARRIED_KINDS)[number];
+
+const stateSchema = z.object({
+  format: z.literal(1),
+  /** Incremented by every change. */
+  generation: z.number(),
+  /**
+   * - `discarding`: an outdated copy is being deleted.
+   * - `copying`: the copy is incomplete.
+   * - `blocked`: the copy is complete, but `uncarried` is not accepted.
+   * - `converted`: clients may have used the cluster. It is final, and implies that `uncarried` is accepted.
+   */
+  phase: z.enum(['discarding', 'copying', 'blocked', 'converted']),
+  /** What MinIO's files held when they were last compared. */
+  fingerprint: fingerprintSchema,
+  /** One value for each of MinIO's drives at that time. It changes whenever MinIO runs. */
+  traces: z.array(z.string()).readonly(),
+  /** Set if part of the copy was made from an earlier state of the volume. */
+  isRevised: z.boolean(),
+  /** Set if the operator has accepted that MinIO's files may hold data that is neither in dht nor in the list. */
+  hasDiverged: z.boolean(),
+  /** Describes the list in UNCARRIED_FILE. Null until the copy is complete, and if the list is empty. */
+  uncarried: z
+    .object({
+      digest: z.string(),
+      counts: z.partialRecord(z.enum(UNCARRIED_KINDS), z.number()),
+      /** The digest of the entries that concern the volume as a whole, which the fingerprint does not cover. */
+      findings: z.string(),
+    })
+    .nullable(),
+  /** The disk space of MinIO's objects on all drives. */
+  minioBytes: z.number(),
+});
+export type ConversionState = Readonly<z.infer<typeof stateSchema>>;
+export type UncarriedSummary = NonNullable<ConversionState['uncarried']>;
+
+const fileSchema = z.object({ sha256: z.string(), state: z.unknown() });
+
+export function encodeState(state: ConversionState): string {
+  return `${JSON.stringify({ sha256: computeDigest(state), state })}\n`;
+}
+
+export function decodeState(text: string): ConversionState | 'corrupt' {
+  try {
+    const { sha256, state } = fileSchema.parse(JSON.parse(text));
+    return computeDigest(state) === sha256 ? stateSchema.parse(state) : 'corrupt';
+  } catch {
+    return 'corrupt';
+  }
+}
+
+/** Returns the newest copy. One that is `converted` beats all others, because clients may have written since. */
+export function selectState(copies: readonly (ConversionState | 'corrupt' | null)[]): ConversionState | null {
+  const getRank = ({ phase }: ConversionState): number => (phase === 'converted' ? 1 : 0);
+  const valid = copies.filter((copy) => copy !== null && copy !== 'corrupt');
+  return valid.sort((a, b) => getRank(b) - getRank(a) || b.generation - a.generation)[0] ?? null;
+}
+
+export function createState(fields: Pick<ConversionState, 'phase'> & Partial<ConversionState>): ConversionState {
+  return {
+    format: 1,
+    generation: 0,
+    fingerprint: { identities: '', buckets: [] },
+    traces: [],
+    isRevised: false,
+    hasDiverged: false,
+    uncarried: null,
+    minioBytes: 0,
+    ...fields,
+  };
+}

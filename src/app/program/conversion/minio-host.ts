@@ -1,0 +1,69 @@
+/** What the conversion and the later checks share: the settings, the state files, and read access to MinIO's files. */
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import type { Log } from '../../../common/ports/log.ts';
+import { MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
+import { readActivityTrace } from '../../../compat/minio/volume/activity-trace.ts';
+import type { MinioKey, MinioVolume } from '../../../compat/minio/volume/minio-volume.ts';
+import { openMinioVolume } from '../../../compat/minio/volume/open-volume.ts';
+import { NodeClock } from '../../../platform/runtime/node-clock.ts';
+import { NodeReadOnlyFiles } from '../../../platform/runtime/node-read-only-files.ts';
+import { rejectConversion } from './conversion-error.ts';
+import type { ServerSetup } from './private-cluster.ts';
+import { Progress } from './progress.ts';
+import { StateFiles } from './state-files.ts';
+import { scanVolume, type VolumeScan } from './volume-scan.ts';
+
+/** Stands in for a hung drive. The reader takes it for a lost one. */
+const NO_DIRECTORY = '/dev/null';
+const UNREADABLE = 'unreadable';
+
+export class MinioHost {
+  readonly setup: ServerSetup;
+  readonly log: Log;
+  readonly clock = new NodeClock();
+  readonly progress = new Progress(this.clock);
+  readonly files: StateFiles;
+  /** MinIO encrypts its users and settings with it. */
+  readonly kmsKey: Buffer | undefined;
+  readonly #minioFiles = new NodeReadOnlyFiles();
+
+  constructor(setup: ServerSetup, log: Log) {
+    const { volumes, kmsKey } = setup.options;
+    this.setup = setup;
+    this.log = log;
+    this.files = new StateFiles(volumes, this.clock);
+    this.kmsKey = kmsKey === null ? undefined : Buffer.from(kmsKey.key, 'base64');
+  }
+
+  /** Returns one trace for each drive that MinIO could start on. Never rejects. */
+  async readTraces(): Promise<readonly string[]> {
+    const read = async (directory: string): Promise<string | null> =>
+      (await this.#minioFiles.stat(directory, `${MINIO_DIRECTORY}/format.json`)) &&
+      (await readActivityTrace(this.#minioFiles, [directory]));
+    const results = await Promise.all(
+      this.files.directories.map((directory) =>
+        this.files.access(directory, () => read(directory)).catch(() => UNREADABLE),
+      ),
+    );
+    const traces = results.filter((trace) => trace !== null);
+    const readable = traces.filter((trace) => trace !== UNREADABLE);
+    // One dead drive says nothing about MinIO, but files that are hidden from this user are not gone.
+    return traces.length < results.length || readable.length > 0 ? readable : [UNREADABLE];
+  }
+
+  /** @throws DhtError DHT_ERR_MINIO_VOLUME */
+  openVolume(): Promise<MinioVolume> {
+    const directories = this.files.directories.map((it) => (this.files.isStalled(it) ? NO_DIRECTORY : it));
+    return openMinioVolume(this.#minioFiles, directories).catch(rethrowRefusal);
+  }
+
+  /** @throws DhtError DHT_ERR_MINIO_VOLUME */
+  scan(volume: MinioVolume, visit: (key: MinioKey) => Promise<void> | void): Promise<VolumeScan> {
+    return scanVolume(volume, this.kmsKey, visit).catch(rethrowRefusal);
+  }
+}
+
+function rethrowRefusal(error: unknown): never {
+  if (!(error instanceof DhtError && error.code === 'DHT_ERR_DATA_DIR_FOREIGN')) throw error;
+  return rejectConversion(error.message.split('\n')[0] ?? '');
+}

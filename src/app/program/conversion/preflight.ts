@@ -1,0 +1,82 @@
+/** The checks that precede the first write of a conversion. */
+import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
+import { IMPORT_COMMAND } from '../../../compat/minio/server/server-error.ts';
+import { readVolumeDrive, type DriveContents } from '../../../platform/runtime/drive-files.ts';
+import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts';
+import { NodeDisk } from '../../../platform/runtime/node-disk.ts';
+import { listFirstStartProblems } from '../drives/drive-plan.ts';
+import { findIndexShortage, findSpaceShortages, type Demand } from './capacity-check.ts';
+import { rejectConversion } from './conversion-error.ts';
+import type { ServerSetup } from './private-cluster.ts';
+import { getDataDirectory } from './state-files.ts';
+
+const UNCHANGED = "MinIO's files are unchanged";
+
+/** @throws DhtError unless the settings create a new cluster on this host alone. */
+export function checkSingleHost({ settings, drives }: ServerSetup): void {
+  if ((drives?.hostList?.hosts.length ?? 1) > 1)
+    rejectConversion(
+      "the URLs name several hosts, but a drive holds MinIO's data that is not converted yet. Start this host alone " +
+        `with the arguments that MinIO had, and add the other hosts once it serves. ${UNCHANGED}`,
+    );
+  const isJoining = settings.explicitKeys?.includes('join') === true || settings.noJoin;
+  if (isJoining || settings.restore !== null)
+    rejectConversion(
+      "MinIO's volume is converted only into a new cluster. Remove DHT_JOIN, DHT_NO_JOIN and DHT_RESTORE, or copy " +
+        `into an existing cluster with "${IMPORT_COMMAND}". ${UNCHANGED}`,
+    );
+}
+
+/** Returns the code that the cluster is created with. */
+export function getInitialCode({ settings, options }: ServerSetup): ErasureCode {
+  const { code, replicas } = settings;
+  const driveCount = options.volumes.length;
+  if (code !== null && getCodeWidth(code) <= driveCount) return code;
+  return { dataShards: 1, parityShards: Math.min(replicas, driveCount) - 1 };
+}
+
+/** @throws DhtError if a drive is read-only or, for a new cluster, looks unmounted. */
+export async function checkDrives({ settings, options, drives }: ServerSetup, isNew: boolean): Promise<void> {
+  const inspections = await inspectDrives(options.volumes);
+  const readOnly = inspections.filter(({ isWritable }) => !isWritable).map(({ path }) => path);
+  if (readOnly.length > 0)
+    rejectConversion(
+      `the conversion needs to create .dht in ${readOnly.join(', ')}, but cannot write there. Mount the volume ` +
+        `read-write, and run dht as the user that MinIO ran as. ${UNCHANGED}`,
+    );
+  const problems = isNew && drives !== null ? listFirstStartProblems(settings, inspections) : [];
+  if (problems.length > 0) rejectConversion(`the conversion needs all drives. ${problems.join('. ')}`);
+}
+
+/** @throws DhtError with the numbers, if the copy would not fit. */
+export async function checkSpace({ options }: ServerSetup, demand: Demand): Promise<void> {
+  const drives = (await inspectDrives(options.volumes)).map(async ({ path, device, volume }) => ({
+    ...(await new NodeDisk().getSpace(volume?.existing ?? path)),
+    directory: path,
+    device,
+  }));
+  const shortages = findSpaceShortages(demand, await Promise.all(drives));
+  if (shortages.length > 0)
+    rejectConversion(
+      `there is not enough space for a copy beside MinIO's files. ${shortages.join('. ')}. Enlarge the volume, or ` +
+        "set DHT_MINIO_FILES=delete, which deletes MinIO's files as they are converted and gives up the way back. " +
+        UNCHANGED,
+    );
+}
+
+/** @throws DhtError with the numbers, if the index would not fit. */
+export function checkIndexMemory({ settings }: ServerSetup, demand: Demand): void {
+  const shortage = findIndexShortage(demand, getIndexMemoryBudget(settings.indexMemory));
+  if (shortage !== null) rejectConversion(`${shortage}. ${UNCHANGED}`);
+}
+
+function inspectDrives(
+  volumes: readonly string[],
+): Promise<(DriveContents & { kind: 'readable'; directory: string; path: string })[]> {
+  return Promise.all(
+    volumes.map(async (path) => {
+      const directory = getDataDirectory(path);
+      return { kind: 'readable' as const, directory, path, ...(await readVolumeDrive(directory)) };
+    }),
+  );
+}

@@ -1,0 +1,75 @@
+/** The phase of `dht server` that precedes its nodes on a volume of MinIO. Source: docs/internals/conversion.md. */
+import { EXIT } from '../../../cli/commands/exit-code.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { TaskScope } from '../../../common/pacing/task-scope.ts';
+import type { Log } from '../../../common/ports/log.ts';
+import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
+import { exitProcess } from '../../../platform/runtime/exit-process.ts';
+import { onStopSignal } from '../../../platform/runtime/process-signals.ts';
+import { ChangeCheck } from './change-check.ts';
+import { convertVolume } from './conversion.ts';
+import { rejectConversion } from './conversion-error.ts';
+import { decideStart } from './conversion-rules.ts';
+import { MinioHost } from './minio-host.ts';
+import type { ServerSetup } from './private-cluster.ts';
+import { showProgress } from './progress-ports.ts';
+
+/** After this time, a scan continues in the background or, if MinIO has run, with the ports open. */
+const QUICK_SCAN_MS = 3_000;
+
+/**
+ * Converts the volume, or checks that MinIO has not changed it since. Afterward, ends the process if MinIO does.
+ *
+ * @returns The options to serve with.
+ * @throws DhtError DHT_ERR_MINIO_VOLUME, which says how to continue.
+ */
+export async function prepareMinioVolume(setup: ServerSetup, log: Log): Promise<ServerOptions> {
+  // Every step can be interrupted, and the private cluster exits with this process.
+  const removeHandler = onStopSignal((signal) => {
+    log.info('Stopping; the next start resumes from here', { signal });
+    exitProcess(EXIT.OK);
+  });
+  const host = new MinioHost(setup, log);
+  const options = await prepare(host, new TaskScope(host.clock, log));
+  removeHandler();
+  return options;
+}
+
+async function prepare(host: MinioHost, scope: TaskScope): Promise<ServerOptions> {
+  const { setup, files, progress, log } = host;
+  const liveOptions = { ...setup.options, isLiveAtOnce: true };
+  const withPorts = async (work: () => Promise<void>): Promise<void> => {
+    const close = await showProgress(setup.settings, liveOptions, { progress, scope, log });
+    await work();
+    await close();
+  };
+  let drives = await files.inspect();
+  let decision = decideStart(drives, setup.settings.minioAccept);
+  const isConverting = decision.kind === 'convert';
+  if (decision.kind === 'convert') {
+    const { state } = decision;
+    await withPorts(async () => {
+      await convertVolume(host, state);
+      drives = await files.inspect();
+    });
+    decision = decideStart(drives, null);
+  }
+  if (decision.kind !== 'check')
+    rejectConversion(decision.kind === 'refuse' ? decision.message : 'the record of the conversion has disappeared');
+  const check = new ChangeCheck(host, scope, decision.state);
+  await check.seal(drives);
+  const isSuspect = await check.hasMinioRun();
+  // A conversion ends with a scan.
+  const scanning = isConverting && !isSuspect ? Promise.resolve() : check.run();
+  const isDone = (await scope.withTimeout(scanning, isConverting && isSuspect ? 0 : QUICK_SCAN_MS)) !== null;
+  if (!isDone && isSuspect) await withPorts(() => scanning);
+  void check.watch(scanning).catch((error: unknown) => stopServing(error, log));
+  return isConverting || (!isDone && isSuspect) ? liveOptions : setup.options;
+}
+
+/** Does not drain, because every further response could be stale. */
+function stopServing(error: unknown, log: Log): never {
+  if (!(error instanceof DhtError)) throw error;
+  log.error('Stopping', { code: error.code, detail: error.message });
+  return exitProcess(EXIT.ERROR);
+}

@@ -1,0 +1,116 @@
+/** Reads and writes the state of a conversion on the drives of this host. */
+import { posix } from 'node:path';
+import { coalesce } from '../../../api/admin/coalesce.ts';
+import type { RingJson } from '../../../common/domain/api-types.ts';
+import type { Clock } from '../../../common/ports/clock.ts';
+import { CONVERSION_FILE, DATA_DIRECTORY, MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
+import { replaceFile } from '../../../platform/runtime/conversion-files.ts';
+import { listNodeDirectories } from '../../../platform/runtime/drive-files.ts';
+import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
+import { NodeDisk } from '../../../platform/runtime/node-disk.ts';
+import { NodeLocalFiles } from '../../../platform/runtime/node-local-files.ts';
+import { withFileTimeout, withReadTimeout } from '../../../platform/runtime/read-timeout.ts';
+import type { DriveFinding } from './conversion-rules.ts';
+import { decodeState, encodeState, type ConversionState } from './conversion-state.ts';
+
+export const DELETE_COMMAND = 'dht minio-files delete';
+/** Enough for 200,000 buckets. */
+const MAX_STATE_BYTES = 64 * 2 ** 20;
+const DRIVE_TIMEOUT_MS = 15_000;
+const STATUS_TIMEOUT_MS = 1_000;
+
+export class StateFiles {
+  /** The volumes that the operator has named. */
+  readonly directories: readonly string[];
+  readonly #clock: Clock;
+  readonly #stalled = new Set<string>();
+  #generation = 0;
+
+  constructor(directories: readonly string[], clock: Clock) {
+    this.directories = directories;
+    this.#clock = clock;
+  }
+
+  get dataDirectories(): readonly string[] {
+    return this.directories.map(getDataDirectory);
+  }
+
+  /** Changes nothing, and never rejects. */
+  inspect(): Promise<readonly DriveFinding[]> {
+    const inspect = async (directory: string): Promise<DriveFinding> => {
+      const disk = new NodeDisk();
+      const hasMinioFiles = (await disk.list(directory)).includes(MINIO_DIRECTORY);
+      const hasNode = listNodeDirectories(await disk.list(getDataDirectory(directory))).length > 0;
+      const state = await readState(new NodeLocalFiles(), getDataDirectory(directory));
+      if (state !== null && state !== 'corrupt') this.#generation = Math.max(this.#generation, state.generation);
+      return { directory, failure: null, hasMinioFiles, hasNode, state };
+    };
+    const unknown = { hasMinioFiles: false, hasNode: false, state: null };
+    return Promise.all(
+      this.directories.map((directory) =>
+        this.access(directory, () => inspect(directory)).catch((error: unknown): DriveFinding => ({
+          directory,
+          failure: String(error),
+          ...unknown,
+        })),
+      ),
+    );
+  }
+
+  /**
+   * Writes the state with the next generation, and returns it. Call `inspect` first.
+   *
+   * @param required - The drives on which a failure rejects. Others may be dead, full or not set up yet.
+   */
+  async write(fields: ConversionState, required = this.directories): Promise<ConversionState> {
+    const state = { ...fields, generation: ++this.#generation };
+    const text = encodeState(state);
+    const write = async (directory: string): Promise<void> => {
+      const file = posix.join(getDataDirectory(directory), CONVERSION_FILE);
+      // A busy drive may take long to sync, and a required one has no alternative.
+      if (required.includes(directory)) await replaceFile(file, text);
+      else await this.access(directory, () => replaceFile(file, text)).catch(() => undefined);
+    };
+    await Promise.all(this.directories.map(write));
+    return state;
+  }
+
+  isStalled(directory: string): boolean {
+    return this.#stalled.has(directory);
+  }
+
+  /** Gives up on a hung drive, and leaves it alone until it responds, because each call occupies a thread. */
+  async access<T>(directory: string, operation: () => Promise<T>): Promise<T> {
+    if (this.#stalled.has(directory)) throw new Error('I/O on the drive is stalled');
+    let isPending = true;
+    const result = operation().finally(() => {
+      isPending = false;
+      this.#stalled.delete(directory);
+    });
+    return await withFileTimeout(result, this.#clock, DRIVE_TIMEOUT_MS, `Cannot access ${directory}`).finally(() => {
+      if (isPending) this.#stalled.add(directory);
+    });
+  }
+}
+
+export function getDataDirectory(directory: string): string {
+  return posix.join(directory, DATA_DIRECTORY);
+}
+
+/** Returns a function that tells the status what MinIO's files take, from the state on a node's own drive. */
+export function createMinioFilesReader(dataDirectory: string, clock: Clock): () => Promise<RingJson['minioFiles']> {
+  const files = withReadTimeout(new NodeLocalFiles(), clock, STATUS_TIMEOUT_MS);
+  return coalesce(clock, async () => {
+    const state = await readState(files, dataDirectory);
+    const bytes = state === null || state === 'corrupt' ? 0 : state.minioBytes;
+    return bytes === 0 ? undefined : { bytes, command: DELETE_COMMAND };
+  });
+}
+
+async function readState(files: Pick<NodeLocalFiles, 'read'>, dataDirectory: string): Promise<DriveFinding['state']> {
+  try {
+    return decodeState((await files.read(posix.join(dataDirectory, CONVERSION_FILE), MAX_STATE_BYTES)).toString());
+  } catch (error) {
+    return getErrnoCode(error) === 'ENOENT' ? null : 'corrupt';
+  }
+}

@@ -1,0 +1,150 @@
+/** Runs the import from a MinIO volume, and sorts its problems into those that block and those that are logged. */
+import {
+  finishBuckets,
+  forEach,
+  importAllObjects,
+  prepareBuckets,
+} from '../../../cli/commands/import/bucket-import.ts';
+import type { Endpoint } from '../../../cli/commands/import/endpoint.ts';
+import { createIamSender, importIam, reportBucketDenials } from '../../../cli/commands/import/iam-import.ts';
+import { formatSubject, ImportReport, type Problem, type ProblemKind } from '../../../cli/commands/import/report.ts';
+import { createRun, retry, type ImportRun, type KeyResult } from '../../../cli/commands/import/run.ts';
+import { ignoreStatus, isResponse } from '../../../common/s3-client/s3-error.ts';
+import type { Clock } from '../../../common/ports/clock.ts';
+import type { MinioVolume } from '../../../compat/minio/volume/minio-volume.ts';
+import { rejectConversion } from './conversion-error.ts';
+import type { Progress } from './progress.ts';
+import type { UncarriedEntry } from './uncarried-list.ts';
+import type { ScannedBucket, VolumeScan } from './volume-scan.ts';
+import { createVolumeSource, findVersionProblem, type VolumeHistory } from './volume-source.ts';
+
+const CONCURRENCY = 16;
+/** Several drives take seconds to confirm a bucket setting, but do little meanwhile. */
+const SETTINGS_CONCURRENCY = 64;
+/** Without one of these, a bucket would protect its objects less than in MinIO, or lose its public access. */
+const BLOCKING_SETTINGS = ['policy', 'publicAccessBlock', 'object-lock', 'versioning', 'encryption'];
+
+export interface VolumeImportDeps {
+  readonly clock: Clock;
+  readonly volume: MinioVolume;
+  readonly target: Endpoint;
+  readonly progress: Progress;
+  readonly onUncarried: (entry: UncarriedEntry) => void;
+  /** Receives what differs in dht, but does not block. */
+  readonly onDifference: (text: string) => void;
+}
+
+export interface VolumeImportOptions {
+  readonly scan: VolumeScan;
+  readonly rootUser: string;
+  /** Whether to delete the versions that dht has and the volume lacks. */
+  readonly deletesOthers: boolean;
+}
+
+/**
+ * Can be repeated, and then copies only what is missing.
+ *
+ * @throws DhtError if the cluster is full or unavailable, which says nothing about what can be carried.
+ */
+export async function importVolume(deps: VolumeImportDeps, options: VolumeImportOptions): Promise<void> {
+  const { clock, volume, target, progress } = deps;
+  const { scan, rootUser: sourceRootUser, deletesOthers } = options;
+  const sorter = new ProblemSorter(deps);
+  const report = new ImportReport({ onProblem: (...args) => sorter.add(...args) });
+  const run = createRun({
+    ...{ clock, target, report },
+    source: createVolumeSource(volume, scan.buckets, (bytes) => progress.add(0, bytes)),
+    options: {
+      ...{ concurrency: CONCURRENCY, lifecycle: true, skipsFailedVersions: true },
+      ...(deletesOthers ? { delete: true } : { ignoresDeletions: true }),
+    },
+    onKeyDone: async (result) => {
+      const { entry, readBytes } = result.history as VolumeHistory;
+      const bytes = entry.versions.reduce((sum, { problem, size }) => sum + (problem === null ? size : 0), 0);
+      progress.add(entry.versions.length, bytes - readBytes);
+      await sorter.finishKey(result);
+    },
+  });
+  // Users come first, because bucket policies can name them.
+  const iam = { zip: scan.identities.zip, send: createIamSender(run) };
+  await importIam(iam, { dryRun: false, sourceRootUser }, report);
+  sorter.settingKind = 'setting';
+  const settingsRun = { ...run, options: { ...run.options, concurrency: SETTINGS_CONCURRENCY } };
+  const buckets = await prepareBuckets(settingsRun);
+  const names = new Set(buckets.map(({ name }) => name));
+  const existing = scan.buckets.filter(({ name }) => names.has(name) && !run.newBuckets.has(name));
+  await forEach(settingsRun, existing.values(), (bucket) => removeLateSettings(run, bucket));
+  await importAllObjects(run, buckets);
+  sorter.finishDeletions();
+  // No client sees the cluster before the operator has accepted its gaps, so no setting needs to wait for them.
+  await finishBuckets(settingsRun, buckets, names);
+  await reportBucketDenials(iam, { sourceRootUser, policies: run.denials }, report);
+  for (const warning of report.warnings) deps.onDifference(warning);
+}
+
+/** An earlier run may have applied them, and they would reject or encrypt what this one has yet to copy. */
+async function removeLateSettings(run: ImportRun, { name, settings }: ScannedBucket): Promise<void> {
+  const messages = [
+    settings.policy && { path: name, query: { policy: '' } },
+    settings.encryption && { path: name, query: { encryption: '' } },
+    settings.quota && { path: `v1/buckets/${name}/quota` },
+  ];
+  for (const message of messages)
+    if (message !== undefined) await retry(run, () => run.target.send('DELETE', message)).catch(ignoreStatus(404));
+}
+
+class ProblemSorter {
+  /** The kind of a problem that names no bucket or object. */
+  settingKind: 'identity' | 'setting' = 'identity';
+  readonly #deps: VolumeImportDeps;
+  /** The problems of the keys in flight, by bucket and key. */
+  readonly #pending = new Map<string, Problem[]>();
+
+  constructor(deps: VolumeImportDeps) {
+    this.#deps = deps;
+  }
+
+  add(problem: Problem, kind: ProblemKind, cause?: unknown): void {
+    const { bucket, key, setting, reason } = problem;
+    if (isResponse(cause, 429, 503, 507))
+      rejectConversion(
+        `${reason} (at ${formatSubject(problem)}). Resolve that, and start again to resume the conversion`,
+      );
+    const isOptional = bucket !== undefined && setting !== undefined && !BLOCKING_SETTINGS.includes(setting);
+    if (kind === 'difference' || isOptional) return this.#deps.onDifference(`${formatSubject(problem)}: ${reason}`);
+    if (key === undefined)
+      return this.#deps.onUncarried({ kind: setting === undefined ? 'rejected' : this.settingKind, ...problem });
+    const name = `${bucket ?? ''}/${key}`;
+    const problems = this.#pending.get(name) ?? [];
+    this.#pending.set(name, problems);
+    problems.push(problem);
+  }
+
+  /** Asks the volume why a version has failed, because the import stops at the first of several possible reasons. */
+  async finishKey({ bucket, history }: KeyResult): Promise<void> {
+    const { key, versions, problem: keyProblem } = (history as VolumeHistory).entry;
+    const problems = this.#pending.get(`${bucket}/${key}`);
+    if (problems === undefined) return;
+    this.#pending.delete(`${bucket}/${key}`);
+    const byId = new Map(versions.map((version) => [version.versionId, version]));
+    const failedIds = new Set(problems.map(({ versionId }) => versionId));
+    const replacement = versions.find(({ versionId }) => !failedIds.has(versionId));
+    for (const problem of problems) {
+      const version = byId.get(problem.versionId ?? '');
+      const cause = version === undefined ? keyProblem : await findVersionProblem(version);
+      const isReplaced = version !== undefined && version === versions[0] && replacement !== undefined;
+      this.#deps.onUncarried({
+        kind: 'rejected',
+        ...problem,
+        ...cause,
+        ...(isReplaced && { revealsOlderVersion: true }),
+      });
+    }
+  }
+
+  /** What is left concerns versions that only dht has, and refuses to delete. */
+  finishDeletions(): void {
+    for (const problem of [...this.#pending.values()].flat()) this.#deps.onUncarried({ kind: 'rejected', ...problem });
+    this.#pending.clear();
+  }
+}

@@ -1,0 +1,54 @@
+/** Reads all metadata of a MinIO volume once. */
+import type { MinioBucket, MinioIdentities, MinioKey, MinioVolume } from '../../../compat/minio/volume/minio-volume.ts';
+import { addToSum, computeDigest, EMPTY_SUM, type BucketFingerprint, type Fingerprint } from './fingerprint.ts';
+
+export interface ScannedBucket extends MinioBucket {
+  /** Whether any version needs versioning, or Object Lock. */
+  readonly hasVersionIds: boolean;
+  readonly hasLocks: boolean;
+}
+
+export interface VolumeScan {
+  readonly fingerprint: Fingerprint;
+  /** The disk space of the objects' files. */
+  readonly minioBytes: number;
+  readonly buckets: readonly ScannedBucket[];
+  readonly identities: MinioIdentities;
+}
+
+/** @param visit - Receives each key, and can slow the scan down. */
+export async function scanVolume(
+  volume: MinioVolume,
+  kmsKey: Buffer | undefined,
+  visit: (key: MinioKey) => Promise<void> | void,
+): Promise<VolumeScan> {
+  const buckets: ScannedBucket[] = [];
+  const summaries: BucketFingerprint[] = [];
+  let minioBytes = 0;
+  const identities = await volume.readIdentities(kmsKey);
+  for (const bucket of (await volume.listBuckets()).buckets) {
+    let [keys, hasVersionIds, hasLocks] = [EMPTY_SUM, false, false];
+    for await (const entry of volume.walk(bucket.name)) {
+      keys = addToSum(keys, identifyKey(entry));
+      hasVersionIds ||= entry.versions.some(({ versionId }) => versionId !== 'null');
+      hasLocks ||= entry.versions.some(({ retention, legalHold }) => retention !== null || legalHold === 'ON');
+      for (const { allocatedBytes } of entry.files) minioBytes += allocatedBytes;
+      await visit(entry);
+    }
+    buckets.push({ ...bucket, hasVersionIds, hasLocks });
+    summaries.push({ name: bucket.name, settings: digestSettings(bucket), keys });
+  }
+  const fingerprint = { identities: computeDigest([volume.deploymentId, identities.digest]), buckets: summaries };
+  return { fingerprint, minioBytes, buckets, identities };
+}
+
+/** Returns the item that a key adds to the sum of its bucket. */
+export function identifyKey({ key, digest }: MinioKey): unknown {
+  return [key, digest];
+}
+
+/** Omits the creation time, which MinIO assigns at its next start if the bucket was made with `mkdir`. */
+function digestSettings({ settings, problem }: MinioBucket): string {
+  const documents = Object.entries(settings).map(([name, document]) => `${name} ${document.toString('base64')}`);
+  return computeDigest([documents.sort(), problem !== null]);
+}

@@ -1,0 +1,147 @@
+/** Presents a MinIO volume to the import. */
+import { z } from 'zod';
+import { parseJson } from '../../../cli/commands/import/bucket-settings.ts';
+import { ImportError, UnreadableVersionError } from '../../../cli/commands/import/run.ts';
+import type * as source from '../../../cli/commands/import/source.ts';
+import type { ListedVersion } from '../../../common/s3-client/listing.ts';
+import {
+  MinioDamageError,
+  type BucketSettingName,
+  type ByteRange,
+  type MinioKey,
+  type MinioVersion,
+  type MinioVolume,
+} from '../../../compat/minio/volume/minio-volume.ts';
+import type { ScannedBucket } from './volume-scan.ts';
+
+const VERSIONING = Buffer.from('<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>');
+const OBJECT_LOCK = Buffer.from(
+  '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>',
+);
+/** Source: [RFC 9110] "Field Names", "Field Values". */
+const FIELD_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
+const FIELD_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;
+
+const quotaSchema = z.object({ quota: z.number().default(0), size: z.number().default(0) });
+
+/** @param onRead - Receives the size of each chunk of data. */
+export function createVolumeSource(
+  volume: MinioVolume,
+  buckets: readonly ScannedBucket[],
+  onRead: (bytes: number) => void,
+): source.ImportSource {
+  const byName = new Map(buckets.map((bucket) => [bucket.name, bucket]));
+  return {
+    listBuckets: () => Promise.resolve([...byName.keys()]),
+    openBucket: (name) => Promise.resolve(openBucket(volume, byName.get(name) as ScannedBucket, onRead)),
+    isDown: () => Promise.resolve(false),
+  };
+}
+
+function openBucket(volume: MinioVolume, bucket: ScannedBucket, onRead: (bytes: number) => void): source.SourceBucket {
+  const { name, hasVersionIds, hasLocks } = bucket;
+  // The versions need these settings even if MinIO has lost them.
+  const settings = {
+    ...((hasVersionIds || hasLocks) && { versioning: VERSIONING }),
+    ...(hasLocks && { 'object-lock': OBJECT_LOCK }),
+    ...bucket.settings,
+  };
+  return {
+    name,
+    isVersioned: settings.versioning !== undefined,
+    hasMinioAccessRules: true,
+    readSetting: (setting) => Promise.resolve(settings[setting as BucketSettingName] ?? null),
+    readQuota: () => {
+      const limits = settings.quota === undefined ? { size: 0, quota: 0 } : parseJson(quotaSchema, settings.quota);
+      if (limits === null) return Promise.reject(new ImportError('it is malformed'));
+      return Promise.resolve(limits.size || limits.quota);
+    },
+    listHistories: async function* () {
+      for await (const entry of volume.walk(name, { isMetadataOnly: true }))
+        yield new VolumeHistory(name, entry, onRead);
+    },
+    hasVersion: async ({ key, versionId }) =>
+      (await volume.readKey(name, key))?.versions.some((version) => version.versionId === versionId) ?? false,
+  };
+}
+
+export class VolumeHistory implements source.KeyHistory {
+  readonly entry: MinioKey;
+  /** Of the data of all versions, including retries. */
+  readBytes = 0;
+  readonly #bucket: string;
+  readonly #onRead: (bytes: number) => void;
+
+  constructor(bucket: string, entry: MinioKey, onRead: (bytes: number) => void) {
+    this.entry = entry;
+    this.#bucket = bucket;
+    this.#onRead = onRead;
+  }
+
+  get key(): string {
+    return this.entry.key;
+  }
+
+  *readOldestFirst(): Generator<source.SourceVersion> {
+    const { key, versions, problem } = this.entry;
+    if (problem !== null) throw new ImportError(problem.reason);
+    for (const version of versions.toReversed()) {
+      const { versionId, modifiedMs, etag, size, isDeleteMarker: isMarker } = version;
+      const listed = { bucket: this.#bucket, key, versionId, modifiedMs, etag, size, isMarker };
+      const withRank = { ...listed, isLatest: version === versions[0] };
+      yield { ...withRank, read: () => Promise.try(() => this.#describe(withRank, version)) };
+    }
+  }
+
+  #describe(listed: ListedVersion, version: MinioVersion): source.SourceObject | null {
+    const { problem, parts, tags, retention, legalHold } = version;
+    if (problem !== null) throw new UnreadableVersionError(problem.reason);
+    if (version.isDeleteMarker) return null;
+    const headers = Object.entries({
+      ...version.headers,
+      ...version.checksums,
+      'x-amz-storage-class': version.storageClass,
+    });
+    if (!headers.every(([name, value]) => FIELD_NAME.test(name) && FIELD_VALUE.test(value)))
+      throw new UnreadableVersionError('its metadata is not valid in HTTP headers');
+    return {
+      ...listed,
+      headers: new Map(headers),
+      protection: { tags: tags.map(([name, value]) => [name, value]), retention, legalHold },
+      countParts: () => Promise.resolve(parts.length > 0 ? parts.length : null),
+      open: (selector) => Promise.try(() => this.#open(version, toRange(version, selector))),
+    };
+  }
+
+  #open(version: MinioVersion, { offset, size }: ByteRange): source.SourceData {
+    const chunks = version.read({ offset, size })[Symbol.asyncIterator]();
+    const next = async (): Promise<Buffer | null> => {
+      const step = await chunks.next().catch((error: unknown) => {
+        throw error instanceof MinioDamageError ? new UnreadableVersionError(error.message) : error;
+      });
+      if (step.done === true) return null;
+      this.readBytes += step.value.length;
+      this.#onRead(step.value.length);
+      return step.value;
+    };
+    return { offset, size, body: { next, cancel: () => void chunks.return?.().catch(() => undefined) } };
+  }
+}
+
+function toRange({ size, parts }: MinioVersion, selector: source.DataSelector | undefined): ByteRange {
+  if (selector === undefined) return { offset: 0, size };
+  if ('partNumber' in selector) return parts[selector.partNumber - 1] as ByteRange;
+  return { offset: selector.first, size: selector.last - selector.first + 1 };
+}
+
+/** Returns why MinIO's files do not yield this version, or null if they do. Reads all its data. */
+export async function findVersionProblem(version: MinioVersion): Promise<MinioVersion['problem']> {
+  if (version.problem !== null || version.isDeleteMarker) return version.problem;
+  try {
+    for await (const _chunk of version.read());
+    return null;
+  } catch (error) {
+    if (error instanceof MinioDamageError) return { kind: 'damaged', reason: error.message };
+    throw error;
+  }
+}

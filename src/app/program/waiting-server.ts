@@ -1,0 +1,48 @@
+/** The HTTP servers of a `dht server` whose nodes cannot start yet, so that a liveness probe does not restart it. */
+import { encodeRawProblem } from '../../api/http/problem.ts';
+import { getContext, withRequestContext, type RequestContextDeps } from '../../api/http/request-context.ts';
+import { isApiPath, parseRequestTarget } from '../../api/http/request-target.ts';
+import { S3Error } from '../../api/http/s3-error.ts';
+import { buildCorsHeaders } from '../../api/s3/cors.ts';
+import { sendS3Error } from '../../api/s3/s3-routes.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { HealthRoutes } from '../../compat/minio/health-routes.ts';
+import { ADMIN_PATH } from '../../compat/minio/minio-routes.ts';
+import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
+import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-server.ts';
+import { HTTP_STALL_THRESHOLDS, MAX_ADMIN_CONNECTIONS } from './limits.ts';
+import type { App } from './servers.ts';
+
+/** Serves MinIO's health checks, and responds to everything else with 503 and the message. */
+export function createWaitingGateway(
+  clock: Clock,
+  { defaultCors = [], isLiveAtOnce }: Pick<ServerOptions, 'defaultCors' | 'isLiveAtOnce'>,
+  message: string,
+): App {
+  const fetchClusterHealth = (): Promise<null> => Promise.resolve(null);
+  const health = new HealthRoutes({ clock, isLiveAtOnce, isReady: () => false, fetchClusterHealth });
+  return (req, res) => {
+    if (health.tryHandle(req, res)) return;
+    const { path } = parseRequestTarget(req.url ?? '');
+    if (isApiPath(path) || ADMIN_PATH.test(path)) return void res.writeHead(503, { 'retry-after': '1' }).end();
+    // No preflight is approved: the browser would cache that, although the bucket's own rules may forbid the request.
+    getContext(req).corsHeaders = buildCorsHeaders(req, defaultCors);
+    sendS3Error(getContext(req), new S3Error('ServiceUnavailable', message));
+  };
+}
+
+/** Each connection is closed after one response, so that no client stays behind when the nodes take over. */
+export async function startWaitingServer(
+  deps: RequestContextDeps,
+  app: App,
+  listener: Pick<HttpServerOptions, 'host' | 'port' | 'tls'>,
+): Promise<HttpServer> {
+  const server = await HttpServer.start(withRequestContext(deps, app), {
+    ...listener,
+    connectionsMax: MAX_ADMIN_CONNECTIONS,
+    progress: HTTP_STALL_THRESHOLDS,
+    formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, deps.requestIds.next()),
+  });
+  server.drain();
+  return server;
+}

@@ -1,0 +1,48 @@
+/** File operations for the records that a conversion from MinIO keeps at the top of each data directory. */
+import { appendFileSync, createReadStream } from 'node:fs';
+import * as fs from 'node:fs/promises';
+import * as path from 'node:path';
+import { createInterface } from 'node:readline';
+import { LOCK_NAME } from './node-disk.ts';
+
+const MODE = 0o640;
+
+/** Durably and atomically replaces a file. Never creates its directory, which may belong to an unmounted drive. */
+export async function replaceFile(file: string, contents: string | AsyncIterable<string>): Promise<void> {
+  await fs.rm(`${file}.part`, { force: true });
+  await fs.writeFile(`${file}.part`, contents, { flag: 'wx', mode: MODE, flush: true });
+  await fs.rename(`${file}.part`, file);
+  await syncDirectory(path.dirname(file));
+}
+
+/** Blocks, so that no text queues up in memory. */
+export function appendText(file: string, text: string): void {
+  appendFileSync(file, text, { mode: MODE });
+}
+
+export async function removeFile(file: string): Promise<void> {
+  await fs.rm(file, { force: true });
+}
+
+/** Yields the lines with their line feeds. */
+export async function* readLines(file: string): AsyncGenerator<string> {
+  const input = createReadStream(file);
+  try {
+    for await (const line of createInterface({ input, crlfDelay: Infinity })) yield `${line}\n`;
+  } finally {
+    input.destroy();
+  }
+}
+
+/** Durably deletes everything in a directory but its lock and one file. Follows no symbolic link in it. */
+export async function clearDirectory(directory: string, keptName: string): Promise<void> {
+  for (const name of await fs.readdir(directory))
+    if (name !== keptName && name !== LOCK_NAME) await fs.rm(path.join(directory, name), { recursive: true });
+  await syncDirectory(directory);
+}
+
+/** Unlike NodeDisk, leaves no descriptor open, which would keep the drive from being unmounted. */
+async function syncDirectory(directory: string): Promise<void> {
+  const handle = await fs.open(directory, 'r');
+  await handle.sync().finally(() => handle.close());
+}
