@@ -193,7 +193,8 @@ export async function grow(run: ServerRun): Promise<void> {
   const { members } = await run.settle(urls);
   const sizes = run.machines.flatMap(({ drives }) => drives.map(({ capacityBytes }) => getVolumeWeight(capacityBytes)));
   const weights = members.map(({ weight }) => weight);
-  if (weights.sort().join() !== sizes.sort().join()) sim.fail(`the weights are ${weights.join()}, not ${sizes.join()}`);
+  if (weights.sort((a, b) => a - b).join() !== sizes.sort((a, b) => a - b).join())
+    sim.fail(`the weights are ${weights.join()}, not ${sizes.join()}`);
   // The code 2+2 has no quorum without the host that holds two shards.
   if (oldCount > 1) return;
   const wiped = pick(random, run.machines);
