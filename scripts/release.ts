@@ -250,13 +250,16 @@ const SUITES: Readonly<Record<string, Suite>> = {
     commands: [[...JEST, '--runInBand', 'minio-compat.release', 'minio-statefulset.release']],
   },
   'minio-volume': {
-    description: 'reads the drives of real MinIO releases; needs mc, and the releases in MINIO_RELEASES_DIR',
+    description: 'reads and converts the drives of real MinIO releases; needs mc, and MINIO_RELEASES_DIR',
     checkPrerequisites: () => {
       requireProgram('mc');
       if (!existsSync(process.env['MINIO_RELEASES_DIR'] ?? ''))
         throw new Error('Set MINIO_RELEASES_DIR; see docs/internals/minio-format.md.');
     },
-    commands: [[...JEST, 'minio-volume.release']],
+    commands: [
+      [...JEST, 'minio-volume.release'],
+      [...JEST, 'minio-volume/conversion.release'],
+    ],
   },
   'minio-cluster': {
     description: 'dht server on several drives and hosts: formation, wiped hosts, pools and replaced drives',

@@ -12,6 +12,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a converted cluster is converted again', "if (state?.phase === 'converted') return", 'if (false) return'],
     ['any digest accepts a change', 'if (accepted === digest)', 'if (accepted !== null)'],
     ['a change by MinIO passes for one by hand', 'if (!seen.hasMinioRun)', 'if (true)'],
+    ['the only copy is discarded', '!hasObjects(before) || hasObjects(after)', 'true'],
     ['a deleted user stays in the copy', ' || state.fingerprint.identities !== fingerprint.identities', ''],
   ]),
   ...createMutants(`${DIRECTORY}/conversion-state.ts`, RULES, [

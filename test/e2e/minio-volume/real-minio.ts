@@ -25,15 +25,52 @@ export interface MinioResponse {
 
 let mcProgram: string | undefined;
 
-export class RealMinio implements AsyncDisposable {
+/** Sends requests with the root key to MinIO, or to a server that has replaced it. */
+export class RootClient {
   readonly port: number;
+
+  constructor(port: number) {
+    this.port = port;
+  }
+
+  /** @throws Error unless the request succeeds. */
+  async send(method: string, path: string, message: MinioRequest = {}): Promise<MinioResponse> {
+    const response = await this.try(method, path, message);
+    if (response.status >= 300) throw new Error(`${method} ${path}: ${response.status} ${response.body.toString()}`);
+    return response;
+  }
+
+  async try(
+    method: string,
+    path: string,
+    { query = {}, headers, body = '' }: MinioRequest = {},
+  ): Promise<MinioResponse> {
+    const search = Object.entries(query).map((pair) => pair.map(encodeComponent).join('='));
+    const options = {
+      host: `127.0.0.1:${this.port}`,
+      service: 's3',
+      method,
+      path: `/${path.split('/').map(encodeComponent).join('/')}?${search.join('&')}`,
+      headers: { 'content-md5': hash('md5', body, 'base64'), 'x-amz-content-sha256': hash('sha256', body), ...headers },
+      // aws4 would sign these bytes in another encoding.
+      extraHeadersToIgnore: { 'x-amz-meta-raw': true },
+    };
+    const signed = aws4.sign(options, ROOT_KEY);
+    const outgoing = request({ ...signed, host: '127.0.0.1', port: this.port, agent: false }).end(Buffer.from(body));
+    const [response] = (await once(outgoing, 'response')) as [IncomingMessage];
+    const chunks = (await response.toArray()) as Buffer[];
+    return { status: response.statusCode ?? 0, headers: response.headers, body: Buffer.concat(chunks) };
+  }
+}
+
+export class RealMinio extends RootClient implements AsyncDisposable {
   /** Holds the files of `mc`, which runs in it. */
   readonly workDirectory: string;
   readonly #child: ChildProcess;
 
   private constructor(child: ChildProcess, port: number, workDirectory: string) {
+    super(port);
     this.#child = child;
-    this.port = port;
     this.workDirectory = workDirectory;
   }
 
@@ -72,35 +109,6 @@ export class RealMinio implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.#child.exitCode === null && this.#child.kill()) await once(this.#child, 'exit');
-  }
-
-  /** @throws Error unless the request succeeds. */
-  async send(method: string, path: string, message: MinioRequest = {}): Promise<MinioResponse> {
-    const response = await this.try(method, path, message);
-    if (response.status >= 300) throw new Error(`${method} ${path}: ${response.status} ${response.body.toString()}`);
-    return response;
-  }
-
-  async try(
-    method: string,
-    path: string,
-    { query = {}, headers, body = '' }: MinioRequest = {},
-  ): Promise<MinioResponse> {
-    const search = Object.entries(query).map((pair) => pair.map(encodeComponent).join('='));
-    const options = {
-      host: `127.0.0.1:${this.port}`,
-      service: 's3',
-      method,
-      path: `/${path.split('/').map(encodeComponent).join('/')}?${search.join('&')}`,
-      headers: { 'content-md5': hash('md5', body, 'base64'), 'x-amz-content-sha256': hash('sha256', body), ...headers },
-      // aws4 would sign these bytes in another encoding.
-      extraHeadersToIgnore: { 'x-amz-meta-raw': true },
-    };
-    const signed = aws4.sign(options, ROOT_KEY);
-    const outgoing = request({ ...signed, host: '127.0.0.1', port: this.port, agent: false }).end(Buffer.from(body));
-    const [response] = (await once(outgoing, 'response')) as [IncomingMessage];
-    const chunks = (await response.toArray()) as Buffer[];
-    return { status: response.statusCode ?? 0, headers: response.headers, body: Buffer.concat(chunks) };
   }
 
   /** Runs `mc`, in which this server is "m". The arguments are separated by spaces. */

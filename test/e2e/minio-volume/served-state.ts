@@ -9,20 +9,25 @@ import {
   type VolumeState,
 } from '../../support/minio-volume-state.ts';
 import { HIDDEN_KEYS } from './populate.ts';
-import type { RealMinio } from './real-minio.ts';
+import type { RootClient } from './real-minio.ts';
 
 const SETTINGS = ['policy', 'versioning', 'object-lock', 'tagging', 'lifecycle', 'encryption', 'notification'];
 const METADATA_HEADER =
   /^(?:x-amz-(?:meta|website)-|(?:content-(?:type|encoding|disposition|language)|cache-control|expires)$)/;
 
-export async function readServedState(minio: RealMinio): Promise<VolumeState> {
+export async function readServedState(minio: RootClient): Promise<VolumeState> {
+  const { body } = await minio.send('GET', 'minio/admin/v3/export-iam');
+  return { buckets: await readServedBuckets(minio), identities: await describeIdentities(body) };
+}
+
+export async function readServedBuckets(minio: RootClient): Promise<BucketState[]> {
   const buckets = [];
   for (const bucket of findElements(parseXml((await minio.send('GET', '')).body), 'Bucket'))
     buckets.push(await readBucket(minio, getChildText(bucket, 'Name')));
-  return { buckets, identities: await describeIdentities((await minio.send('GET', 'minio/admin/v3/export-iam')).body) };
+  return buckets;
 }
 
-async function readBucket(minio: RealMinio, name: string): Promise<BucketState> {
+async function readBucket(minio: RootClient, name: string): Promise<BucketState> {
   const settings: Record<string, unknown> = {};
   for (const setting of SETTINGS) {
     const { status, body } = await minio.try('GET', name, { query: { [setting]: '' } });
@@ -44,7 +49,7 @@ async function readBucket(minio: RealMinio, name: string): Promise<BucketState> 
   return { name, settings, versions: versions.sort((a, b) => Buffer.from(a.key).compare(Buffer.from(b.key))) };
 }
 
-async function readObject(minio: RealMinio, object: string, versionId: string): Promise<VersionState['object']> {
+async function readObject(minio: RootClient, object: string, versionId: string): Promise<VersionState['object']> {
   const query = { versionId };
   const { headers } = await minio.send('HEAD', object, { query, headers: { 'x-amz-checksum-mode': 'ENABLED' } });
   const pick = (pattern: RegExp): Record<string, string> =>

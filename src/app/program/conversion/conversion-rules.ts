@@ -123,6 +123,16 @@ export function decideChange(state: ConversionState, seen: Observation, accepted
   );
 }
 
+/** Returns why a copy must not follow a volume that has lost all its objects, as after `rm -r /data/*`, or null. */
+export function findEmptiedRefusal(before: Fingerprint, after: Fingerprint): string | null {
+  const hasObjects = ({ buckets }: Fingerprint): boolean => buckets.some(({ keys }) => keys !== EMPTY_SUM);
+  if (!hasObjects(before) || hasObjects(after)) return null;
+  return (
+    "the conversion from MinIO is unfinished, and all of MinIO's objects are gone, so .dht may have their only copy. " +
+    `Restore them, or rename .minio.sys to be offered what was copied. To start without them, ${MOVE_ASIDE}`
+  );
+}
+
 /** Whether the difference is what `rm -r BUCKET` and `mkdir BUCKET` leave. */
 function hasOnlyDirectoryChanges(before: Fingerprint, after: Fingerprint): boolean {
   const isEmpty = (name: string): boolean => after.buckets.some((it) => it.name === name && it.keys === EMPTY_SUM);

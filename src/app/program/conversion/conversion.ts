@@ -13,7 +13,7 @@ import { isDirectoryLocked, NodeDisk } from '../../../platform/runtime/node-disk
 import { createSettingFiles, loadRootKey } from '../credentials.ts';
 import { Demand } from './capacity-check.ts';
 import { rejectConversion } from './conversion-error.ts';
-import { decideAttempt, listChanges } from './conversion-rules.ts';
+import { decideAttempt, findEmptiedRefusal, listChanges } from './conversion-rules.ts';
 import { createState, selectState, type ConversionState, type UncarriedSummary } from './conversion-state.ts';
 import { computeDigest, isSameFingerprint } from './fingerprint.ts';
 import type { MinioHost } from './minio-host.ts';
@@ -123,6 +123,8 @@ async function prepareState(
 ): Promise<ConversionState> {
   const attempt = decideAttempt(previous, survey.fingerprint);
   if (previous === null) return await beginCopy(host, survey, false);
+  const emptied = attempt === 'resume' ? null : findEmptiedRefusal(previous.fingerprint, survey.fingerprint);
+  if (emptied !== null) rejectConversion(emptied);
   if (attempt === 'discard') return await discard(host, survey, previous);
   if (attempt === 'revise') return await beginCopy(host, survey, true);
   const verdict = previous.phase === 'blocked' ? await recheckList(host, survey, previous.uncarried) : 'unknown';

@@ -99,7 +99,8 @@ export async function findUncarriedFile(dataDirectories: readonly string[], dige
 
 export function describeEntry(entry: UncarriedEntry): string {
   const note = entry.revealsOlderVersion ? '. An older version of this key becomes the current one' : '';
-  return `${formatSubject(entry)}: ${entry.reason}${note}`;
+  const scope = entry.key === undefined && entry.setting === undefined ? ' (the bucket, with all its objects)' : '';
+  return `${formatSubject(entry)}${scope}: ${entry.reason}${note}`;
 }
 
 export function describeRefusal({ counts, digest }: UncarriedSummary, file: string): string {

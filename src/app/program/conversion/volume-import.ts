@@ -8,7 +8,14 @@ import {
 import type { Endpoint } from '../../../cli/commands/import/endpoint.ts';
 import { createIamSender, importIam, reportBucketDenials } from '../../../cli/commands/import/iam-import.ts';
 import { formatSubject, ImportReport, type Problem, type ProblemKind } from '../../../cli/commands/import/report.ts';
-import { createRun, retry, type ImportRun, type KeyResult } from '../../../cli/commands/import/run.ts';
+import {
+  attempt,
+  createRun,
+  isTransient,
+  retry,
+  type ImportRun,
+  type KeyResult,
+} from '../../../cli/commands/import/run.ts';
 import { ignoreStatus, isResponse } from '../../../common/s3-client/s3-error.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { MinioVolume } from '../../../compat/minio/volume/minio-volume.ts';
@@ -67,7 +74,9 @@ export async function importVolume(deps: VolumeImportDeps, options: VolumeImport
   });
   // Users come first, because bucket policies can name them.
   const iam = { zip: scan.identities.zip, send: createIamSender(run) };
-  await importIam(iam, { dryRun: false, sourceRootUser }, report);
+  const hasUsers = await attempt(run, { setting: 'all users, keys and policies' }, () =>
+    importIam(iam, { dryRun: false, sourceRootUser }, report),
+  );
   sorter.settingKind = 'setting';
   const settingsRun = { ...run, options: { ...run.options, concurrency: SETTINGS_CONCURRENCY } };
   const buckets = await prepareBuckets(settingsRun);
@@ -78,7 +87,7 @@ export async function importVolume(deps: VolumeImportDeps, options: VolumeImport
   sorter.finishDeletions();
   // No client sees the cluster before the operator has accepted its gaps, so no setting needs to wait for them.
   await finishBuckets(settingsRun, buckets, names);
-  await reportBucketDenials(iam, { sourceRootUser, policies: run.denials }, report);
+  if (hasUsers) await reportBucketDenials(iam, { sourceRootUser, policies: run.denials }, report);
   for (const warning of report.warnings) deps.onDifference(warning);
 }
 
@@ -106,7 +115,8 @@ class ProblemSorter {
 
   add(problem: Problem, kind: ProblemKind, cause?: unknown): void {
     const { bucket, key, setting, reason } = problem;
-    if (isResponse(cause, 429, 503, 507))
+    // Only a 500 may be about this item. The others would turn an outage into a loss to accept.
+    if (isResponse(cause, 507) || (isTransient(cause) && !isResponse(cause, 500)))
       rejectConversion(
         `${reason} (at ${formatSubject(problem)}). Resolve that, and start again to resume the conversion`,
       );

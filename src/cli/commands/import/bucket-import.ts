@@ -147,7 +147,7 @@ async function copyVersioning(run: ImportRun, bucket: string, document: Buffer):
   await attempt(run, subject, () => applySetting(run, bucket, 'versioning', body));
   const hasExclusions = findElements(parseXml(document), 'ExcludedPrefixes').length > 0;
   if (hasExclusions || hasValue(document, 'ExcludeFolders', 'true') || hasValue(document, 'MfaDelete', 'Enabled'))
-    run.report.addProblem(subject, 'dht supports neither excluded prefixes and folders nor MFA delete');
+    run.report.addProblem(subject, 'dht supports neither excluded prefixes and folders nor MFA delete', 'difference');
 }
 
 async function hasBucket({ target }: ImportRun, name: string): Promise<boolean> {

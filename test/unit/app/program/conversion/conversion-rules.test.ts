@@ -2,6 +2,7 @@ import {
   decideAttempt,
   decideChange,
   decideStart,
+  findEmptiedRefusal,
   type DriveFinding,
   type Observation,
 } from '../../../../../src/app/program/conversion/conversion-rules.ts';
@@ -104,6 +105,12 @@ test.each<[string, ConversionState | null, Fingerprint, string]>([
   ['an interrupted discard', inPhase('discarding'), ORIGINAL, 'discard'],
 ])('an attempt after %s', (_name, state, fingerprint, attempt) => {
   expect(decideAttempt(state, fingerprint)).toBe(attempt);
+});
+
+test('a copy does not follow a volume that has lost all its objects', () => {
+  expect(findEmptiedRefusal(ORIGINAL, withBuckets())).toContain('only copy');
+  expect(findEmptiedRefusal(ORIGINAL, NEW_OBJECT)).toBeNull();
+  expect(findEmptiedRefusal(withBuckets(), withBuckets())).toBeNull();
 });
 
 describe('a converted cluster', () => {
