@@ -76,7 +76,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       [...JEST, 'must-fail/domain-rules.slow', 'swarm/s3.slow', 'storage/checkpoint.slow', 'canary/canary.slow'],
       [...JEST, 'storage/salvage.slow'],
       [...JEST, 'layout/many-drives.slow'],
-      [...JEST, 'minio-conversion.slow'],
+      [...JEST, 'minio-conversion.slow', 'minio-deletion.slow', 'deletion-crashes.slow'],
       [...JEST, 'servers/servers.slow'],
       [...JEST, 'misconfigured-node.release', 'tool-arguments.release'],
       [...JEST, 'object-write-cost.release', 'multipart-availability.release', 'dashboards-on-prometheus.release'],
@@ -260,6 +260,14 @@ const SUITES: Readonly<Record<string, Suite>> = {
       [...JEST, 'minio-volume.release'],
       [...JEST, 'minio-volume/conversion.release'],
     ],
+  },
+  'minio-deletion': {
+    description: 'kills conversions that delete the files of nearly full volumes; needs root and MINIO_RELEASES_DIR',
+    checkPrerequisites: () => {
+      if (process.getuid?.() !== 0 || !existsSync(process.env['MINIO_RELEASES_DIR'] ?? ''))
+        throw new Error('Run as root, and set MINIO_RELEASES_DIR; see docs/internals/minio-format.md.');
+    },
+    commands: [[...JEST, 'minio-volume/deletion.release']],
   },
   'minio-cluster': {
     description: 'dht server on several drives and hosts: formation, wiped hosts, pools and replaced drives',

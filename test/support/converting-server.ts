@@ -7,7 +7,7 @@ import { directory, Program, waitUntil } from './program.ts';
 import { buildSignedHeaders, type SigningKey } from './sign-request.ts';
 
 /** A bearer token cannot have this password. */
-const ROOT = { id: 'admin', secret: 'pass wörd' };
+export const ROOT = { id: 'admin', secret: 'pass wörd' };
 
 export class ConvertingServer {
   readonly program: Program;

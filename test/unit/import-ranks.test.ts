@@ -200,6 +200,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   ],
   'mime-types': ['commands'],
   'p-map': [
+    'program',
     'repair',
     'restore',
     'commands',

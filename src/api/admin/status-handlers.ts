@@ -37,10 +37,11 @@ export interface StatusServices {
   readonly listDriveWarnings?: () => readonly string[];
   /** Absent unless the command is `dht server`. Never rejects. */
   readonly readMinioFiles?: () => Promise<RingJson['minioFiles']>;
+  readonly minioDrives?: RingJson['minioDrives'];
 }
 
 export function implementStatus(services: StatusServices): Implementation[] {
-  const { node, store, clock, listDriveWarnings, readMinioFiles } = services;
+  const { node, store, clock, listDriveWarnings, readMinioFiles, minioDrives } = services;
   const streams = new EventStreams();
   const nameLostItems = createLossWarning(node, clock);
   const listSlashWarnings = createSlashWarning(store, clock);
@@ -62,6 +63,7 @@ export function implementStatus(services: StatusServices): Implementation[] {
         ...ring,
         offsiteCopies,
         ...(minioFiles && { minioFiles }),
+        ...(minioDrives && { minioDrives }),
         warnings: [...lost, ...(listDriveWarnings?.() ?? []), ...warnings, ...ring.warnings, ...slashWarnings],
       };
     }),

@@ -142,6 +142,12 @@ export const settingsSchema = z.object({
       'It can stay set. See docs/reference/minio-conversion.md.',
     isEnvironmentOnly: true,
   }),
+  minioFiles: setting(oneOf('MODE', ['keep', 'delete']), 'keep', {
+    help:
+      'For "dht server" on a volume of MinIO: "delete" deletes the files of each key once it is converted, so that a ' +
+      'nearly full volume fits. There is then no way back to MinIO. See docs/reference/minio-conversion.md.',
+    isEnvironmentOnly: true,
+  }),
   replicas: setting(integer(1, MAX_REPLICATION_FACTOR), 3, {
     help: 'Replication factor. Applies only at bootstrap; change it later with "dht topology replicas".',
   }),

@@ -63,6 +63,7 @@ export async function runCommand(): Promise<void> {
         const log = createLogger((line) => terminal.printToStderr(line), { level: 'info', format: 'text', fields: {} });
         return createOfflineExport({ clock, random, log });
       },
+      deleteMinioFiles: async (request) => (await import('./conversion/delete-command.ts')).deleteMinioFiles(request),
       processes: new NodeChildProcesses(),
       ports: new NodeLocalPorts(),
       clock,

@@ -289,6 +289,7 @@ function createApps(
       platform,
       signInLinks,
       listDriveWarnings,
+      minioDrives: context.options.minioDrives,
       ...(context.options.command === 'server' && { readMinioFiles: createMinioFilesReader(settings.dataDir, clock) }),
     },
     { version },

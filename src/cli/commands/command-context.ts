@@ -4,9 +4,11 @@ import type { HttpClient } from '../../common/ports/http-client.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { LocalPorts } from '../../common/ports/local-ports.ts';
 import type { MetricsServer } from '../../common/ports/metrics-server.ts';
+import type { MinioFilesReport, MinioFilesRequest } from '../../common/ports/minio-files.ts';
 import type { OfflineExport } from '../../common/ports/offline-export.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { Terminal } from '../../common/ports/terminal.ts';
+import type { Endpoint } from './import/endpoint.ts';
 
 export interface CommandDeps {
   readonly terminal: Terminal;
@@ -16,6 +18,8 @@ export interface CommandDeps {
   readonly http: HttpClient;
   /** Loads the storage engine and the object model, which only `dht export` and `dht salvage` need. */
   readonly loadOfflineExport: () => Promise<OfflineExport>;
+  /** @throws DhtError if it is not safe. */
+  readonly deleteMinioFiles: (request: MinioFilesRequest<Endpoint>) => Promise<MinioFilesReport>;
   readonly processes: ChildProcesses;
   readonly ports: LocalPorts;
   readonly clock: Clock;

@@ -21,6 +21,7 @@ import { registerDriveCommand } from './drive-command.ts';
 import { registerImportCommand } from './import-command.ts';
 import { registerKmsCommands } from './kms-command.ts';
 import { registerLsCommand } from './ls-command.ts';
+import { registerMinioFilesCommand } from './minio-files-command.ts';
 import { collectValues } from './option-parsers.ts';
 import { escapeControlCharacters, printResult } from './output.ts';
 import { registerGroupCommands, registerPolicyCommands } from './policy-commands.ts';
@@ -150,6 +151,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   registerTraceCommand(program, context);
   registerFsckCommand(program, context);
   registerLostCommands(program, context);
+  registerMinioFilesCommand(program, context);
   registerCanaryCommand(program, context);
   registerCompletionCommand(program.commandsGroup('Other:'), context);
   program

@@ -629,6 +629,10 @@ export const ringSchema = z.object({
     )
     .optional()
     .describe('Up to 100 replicated buckets, those with gaps first. Only GetCluster returns it.'),
+  minioDrives: z
+    .object({ id: string.describe('Identifies the conversion.'), directories: strings })
+    .optional()
+    .describe("The responding host's drives, if they were converted from MinIO. Only GetCluster returns it."),
   minioFiles: z
     .object({ bytes: int, command: string.describe('The command that deletes them.') })
     .optional()

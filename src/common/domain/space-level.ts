@@ -52,6 +52,12 @@ export function getUnusableBytes(total: number): number {
   return Math.max(getFullThresholdBytes(total), RESERVE_BYTES);
 }
 
+/** Returns the bytes between `full` and `read-only`, which a conversion from MinIO may borrow for keys in flight. */
+export function getLendableBytes(total: number): number {
+  const { freeFraction, freeMax } = WATERMARKS[2];
+  return getUnusableBytes(total) - Math.max(Math.min(freeFraction * total, freeMax.bytes), RESERVE_BYTES);
+}
+
 /** Returns the level for the given usage. A `total` of 0 means unlimited. */
 export function computeSpaceLevel(
   resource: VolumeResource,

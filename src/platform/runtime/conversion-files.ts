@@ -11,6 +11,9 @@ const MODE = 0o640;
 export async function replaceFile(file: string, contents: string | AsyncIterable<string>): Promise<void> {
   await fs.rm(`${file}.part`, { force: true });
   await fs.writeFile(`${file}.part`, contents, { flag: 'wx', mode: MODE, flush: true });
+  // A command that runs as root must not lock the server out.
+  const owner = process.geteuid?.() === 0 ? await fs.stat(path.dirname(file)) : null;
+  if (owner !== null) await fs.lchown(`${file}.part`, owner.uid, owner.gid).catch(() => undefined);
   await fs.rename(`${file}.part`, file);
   await syncDirectory(path.dirname(file));
 }

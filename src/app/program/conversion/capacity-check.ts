@@ -61,19 +61,35 @@ export interface DriveSpace extends DiskSpace {
   readonly device: number;
 }
 
-/** Returns a sentence with the numbers for each file system that is too small. */
-export function findSpaceShortages(demand: Demand, drives: readonly DriveSpace[]): readonly string[] {
+export interface FileSystem extends DiskSpace {
+  readonly directories: readonly string[];
+  /** How many replicas or shards of an object it gets, on average. */
+  readonly share: number;
+  /** What must stay free for the server to accept uploads. */
+  readonly reserveBytes: number;
+}
+
+export function listFileSystems(code: ErasureCode, drives: readonly DriveSpace[]): readonly FileSystem[] {
   const fileSystems = [...Map.groupBy(drives, ({ device }) => device).values()];
   const allBytes = fileSystems.reduce((sum, [drive]) => sum + (drive?.totalBytes ?? 0), 0);
-  const width = getCodeWidth(demand.code);
-  return fileSystems.flatMap((group) => {
-    const { totalBytes, freeBytes, totalInodes, freeInodes } = group[0] as DriveSpace;
-    const names = group.map(({ directory }) => directory).join(', ');
+  const width = getCodeWidth(code);
+  return fileSystems.map((group) => {
+    const space = group[0] as DriveSpace;
+    const { totalBytes } = space;
     // Drives are weighted by their size, but none holds two shards of an object.
     const share = width >= drives.length ? group.length : Math.min(group.length, (width * totalBytes) / allBytes);
-    const dataBytes = share * demand.diskBytes;
     const ballastBytes = Math.min(NODE_TUNING.store.space.ballastBytes, totalBytes / BALLAST_DIVISOR);
     const reserveBytes = getUnusableBytes(totalBytes) + group.length * ballastBytes;
+    return { ...space, directories: group.map(({ directory }) => directory), share, reserveBytes };
+  });
+}
+
+/** Returns a sentence with the numbers for each file system that is too small. */
+export function findSpaceShortages(demand: Demand, drives: readonly DriveSpace[]): readonly string[] {
+  return listFileSystems(demand.code, drives).flatMap((fileSystem) => {
+    const { totalBytes, freeBytes, totalInodes, freeInodes, share, reserveBytes } = fileSystem;
+    const names = fileSystem.directories.join(', ');
+    const dataBytes = share * demand.diskBytes;
     if (dataBytes + reserveBytes > freeBytes)
       return (
         `${names}: the copy needs ${formatBytes(dataBytes)} and a reserve of ${formatBytes(reserveBytes)}, but ` +

@@ -26,6 +26,10 @@ export class ChangeCheck {
     this.#state = state;
   }
 
+  get state(): ConversionState {
+    return this.#state;
+  }
+
   async hasMinioRun(): Promise<boolean> {
     return hasMinioRun(this.#state, await this.#host.readTraces());
   }
@@ -40,10 +44,30 @@ export class ChangeCheck {
 
   /** Scans the volume, and records the result. @throws DhtError DHT_ERR_MINIO_VOLUME if dht must not serve. */
   async run(): Promise<void> {
+    const { files } = this.#host;
+    do {
+      const before = this.#selectState(await files.inspect());
+      const seen = await this.#observe(before);
+      const lock = await files.lock();
+      try {
+        const drives = await files.inspect();
+        const stored = this.#selectState(drives);
+        if (lock !== null && stored.generation === before.generation) return await this.#record(drives, stored, seen);
+      } finally {
+        await lock?.release();
+      }
+      // `dht minio-files delete` has disturbed the scan. It has made its own, and stops if MinIO runs.
+      if (!seen.hasMinioRun) return;
+      await this.#scope.wait(TRACE_POLL_MS);
+    } while (!this.#scope.isStopped);
+  }
+
+  #selectState(drives: readonly DriveFinding[]): ConversionState {
+    return selectState([this.#state, ...drives.map(({ state }) => state)]) ?? this.#state;
+  }
+
+  async #record(drives: readonly DriveFinding[], stored: ConversionState, seen: Observation): Promise<void> {
     const { setup, files, log } = this.#host;
-    const seen = await this.#observe();
-    const drives = await files.inspect();
-    const stored = selectState([this.#state, ...drives.map(({ state }) => state)]) ?? this.#state;
     const decision = decideChange(stored, seen, setup.settings.minioAccept);
     if (decision.kind === 'refuse') {
       // Otherwise the next start would serve while it scans.
@@ -81,11 +105,11 @@ export class ChangeCheck {
     }
   }
 
-  async #observe(): Promise<Observation> {
+  async #observe(state: ConversionState): Promise<Observation> {
     const host = this.#host;
     const traces = await host.readTraces();
     if (traces.length === 0) return { traces, hasMinioRun: false, contents: '' };
-    const contents = await this.#scan().catch((error: unknown) => {
+    const contents = await this.#scan(state).catch((error: unknown) => {
       if (error instanceof DhtError && error.code === 'DHT_ERR_MINIO_VOLUME') return error.message;
       throw error;
     });
@@ -95,16 +119,20 @@ export class ChangeCheck {
     return { traces, hasMinioRun: hasMinioRun(this.#state, [...traces, ...after]), contents };
   }
 
-  async #scan(): Promise<Observation['contents']> {
+  async #scan(state: ConversionState): Promise<Observation['contents']> {
     const { clock, progress } = this.#host;
     let sliceStartMs = clock.monotonicNow();
     progress.begin('checking');
-    const { fingerprint, minioBytes } = await this.#host.scan(await this.#host.openVolume(), async ({ versions }) => {
-      progress.add(versions.length, 0);
-      if (!this.#isThrottled || clock.monotonicNow() - sliceStartMs < WORK_SLICE_MS) return;
-      await this.#scope.wait(PAUSE_FACTOR * WORK_SLICE_MS);
-      sliceStartMs = clock.monotonicNow();
-    });
+    const { fingerprint, minioBytes } = await this.#host.scan(
+      await this.#host.openVolume(),
+      state,
+      async ({ versions }) => {
+        progress.add(versions.length, 0);
+        if (!this.#isThrottled || clock.monotonicNow() - sliceStartMs < WORK_SLICE_MS) return;
+        await this.#scope.wait(PAUSE_FACTOR * WORK_SLICE_MS);
+        sliceStartMs = clock.monotonicNow();
+      },
+    );
     return { fingerprint, minioBytes };
   }
 }

@@ -32,6 +32,7 @@ export type StartDecision =
 
 const MAX_NAMED_CHANGES = 10;
 const MOVE_ASIDE = 'rename .dht to .dht-old on every drive';
+export const ONLY_COPY = "Keep .dht: it has the only copy of the objects whose files were deleted from MinIO's volume";
 
 /** @param accepted - The value of DHT_MINIO_ACCEPT. */
 export function decideStart(drives: readonly DriveFinding[], accepted: string | null): StartDecision {
@@ -39,6 +40,8 @@ export function decideStart(drives: readonly DriveFinding[], accepted: string | 
   const hasNode = drives.some((drive) => drive.hasNode);
   const failed = drives.find(({ failure }) => failure !== null);
   const isRecordLost = state === null && drives.some((drive) => drive.state === 'corrupt');
+  if (!hasNode && failed === undefined && state !== null && state.deletion !== null)
+    return refuse(".dht records that MinIO's files were deleted after their conversion, but holds no data. Restore it");
   if (!hasNode && failed === undefined && (state?.phase === 'converted' || isRecordLost))
     return refuse(
       `.dht records a conversion from MinIO, but holds no data. Restore it, or ${MOVE_ASIDE} to start anew`,
@@ -55,8 +58,8 @@ export function decideStart(drives: readonly DriveFinding[], accepted: string | 
     return { kind: 'check', state: { ...state, phase: 'converted', hasDiverged: true } };
   const serve = state.phase === 'discarding' ? '' : `, or set DHT_MINIO_ACCEPT=${digest} to serve what was copied`;
   return refuse(
-    `the conversion from MinIO is unfinished, and .minio.sys is gone. Restore MinIO's files${serve}. To start anew, ` +
-      MOVE_ASIDE,
+    `the conversion from MinIO is unfinished, and .minio.sys is gone. Restore MinIO's files${serve}. ` +
+      (state.deletion === null ? `To start anew, ${MOVE_ASIDE}` : ONLY_COPY),
   );
 }
 
@@ -69,10 +72,23 @@ export function decideAttempt(
   fingerprint: Fingerprint,
 ): 'start' | 'discard' | 'revise' | 'resume' {
   if (state === null) return 'start';
+  if (state.deletion !== null) return 'resume';
   if (state.phase === 'discarding' || state.fingerprint.identities !== fingerprint.identities) return 'discard';
   const changes = compareBuckets(state.fingerprint, fingerprint);
   if (changes.some(({ kind }) => kind !== 'objects')) return 'discard';
   return changes.length > 0 ? 'revise' : 'resume';
+}
+
+/** Returns why a conversion that has deleted files must not continue, or null. It can never start again instead. */
+export function findResumeRefusal(state: ConversionState, found: Fingerprint, accepted: string | null): string | null {
+  const digest = computeShortDigest(['resume', state.fingerprint, found]);
+  if (isSameFingerprint(state.fingerprint, found) || accepted === digest) return null;
+  return (
+    `MinIO's data has changed since the conversion began to delete its files ` +
+    `(${listChanges(state.fingerprint, found)}). Stop MinIO, and mount any missing drive. Then set ` +
+    `DHT_MINIO_ACCEPT=${digest} to convert what it holds now. ` +
+    `Nothing that dht already has is deleted or replaced, not even a user. ${ONLY_COPY}`
+  );
 }
 
 /** What MinIO's files hold now. */
@@ -115,6 +131,16 @@ export function decideChange(state: ConversionState, seen: Observation, accepted
   const digest = computeShortDigest(['change', state.fingerprint, isReadable ? contents.fingerprint : traces]);
   if (accepted === digest)
     return serve({ ...(isReadable && contents), traces, hasDiverged: true }, "ignoring MinIO's data, as accepted");
+  if (state.deletion !== null)
+    return refuse(
+      `${describeChange(state, contents)}, so dht may have stale data. Stop MinIO, and set ` +
+        `DHT_MINIO_ACCEPT=${digest} to serve dht's data. What MinIO has written stays in its files. ${ONLY_COPY}`,
+    );
+  if (state.fingerprint.identities === '')
+    return refuse(
+      `${describeChange(state, contents)}. To serve dht's data and ignore MinIO's, set DHT_MINIO_ACCEPT=${digest}. ` +
+        `Only if dht has never deleted any of MinIO's files, you can instead ${MOVE_ASIDE} to convert them again`,
+    );
   return refuse(
     `${describeChange(state, contents)}, so dht may have stale data. Stop MinIO, and choose one. ` +
       `(1) To serve dht's data and ignore MinIO's, set DHT_MINIO_ACCEPT=${digest}. ` +

@@ -13,6 +13,10 @@ export const UNCARRIED_KINDS = [
 ] as const;
 export type UncarriedKind = (typeof UNCARRIED_KINDS)[number];
 
+/** A key that is verified in dht, and whose files may be partly deleted. `copies` has the digests of its xl.meta. */
+const journalEntrySchema = z.object({ bucket: z.string(), key: z.string(), copies: z.array(z.string()) });
+export type JournalEntry = z.infer<typeof journalEntrySchema>;
+
 const stateSchema = z.object({
   format: z.literal(1),
   /** Incremented by every change. */
@@ -20,10 +24,11 @@ const stateSchema = z.object({
   /**
    * - `discarding`: an outdated copy is being deleted.
    * - `copying`: the copy is incomplete.
+   * - `checked`: no object is copied yet, but all have been read, and `uncarried` is not accepted.
    * - `blocked`: the copy is complete, but `uncarried` is not accepted.
    * - `converted`: clients may have used the cluster. It is final, and implies that `uncarried` is accepted.
    */
-  phase: z.enum(['discarding', 'copying', 'blocked', 'converted']),
+  phase: z.enum(['discarding', 'copying', 'checked', 'blocked', 'converted']),
   /** What MinIO's files held when they were last compared. */
   fingerprint: fingerprintSchema,
   /** One value for each of MinIO's drives at that time. It changes whenever MinIO runs. */
@@ -43,6 +48,11 @@ const stateSchema = z.object({
     .nullable(),
   /** The disk space of MinIO's objects on all drives. */
   minioBytes: z.number(),
+  /** Set before the first of MinIO's files is deleted, and never unset. From then on, .dht may have the only copy. */
+  deletion: z
+    .object({ journal: z.array(journalEntrySchema).readonly(), isRemovingSystem: z.boolean() })
+    .nullable()
+    .default(null),
 });
 export type ConversionState = Readonly<z.infer<typeof stateSchema>>;
 export type UncarriedSummary = NonNullable<ConversionState['uncarried']>;
@@ -79,6 +89,7 @@ export function createState(fields: Pick<ConversionState, 'phase'> & Partial<Con
     hasDiverged: false,
     uncarried: null,
     minioBytes: 0,
+    deletion: null,
     ...fields,
   };
 }

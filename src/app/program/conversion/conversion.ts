@@ -3,6 +3,7 @@ import { posix } from 'node:path';
 import { CommandFailure } from '../../../cli/commands/exit-code.ts';
 import { isReportable } from '../../../cli/commands/import/run.ts';
 import { formatBytes } from '../../../cli/commands/output.ts';
+import { assert } from '../../../common/domain/assert.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import type { DiskLock } from '../../../common/ports/disk.ts';
 import { CONVERSION_FILE } from '../../../compat/minio/server/server-volume.ts';
@@ -13,14 +14,27 @@ import { isDirectoryLocked, NodeDisk } from '../../../platform/runtime/node-disk
 import { createSettingFiles, loadRootKey } from '../credentials.ts';
 import { Demand } from './capacity-check.ts';
 import { rejectConversion } from './conversion-error.ts';
-import { decideAttempt, findEmptiedRefusal, listChanges } from './conversion-rules.ts';
+import { decideAttempt, findEmptiedRefusal, findResumeRefusal, listChanges } from './conversion-rules.ts';
 import { createState, selectState, type ConversionState, type UncarriedSummary } from './conversion-state.ts';
+import { requireStoppedMinio } from './deletion-guard.ts';
 import { computeDigest, isSameFingerprint } from './fingerprint.ts';
+import { KeyDeletion } from './key-deletion.ts';
 import type { MinioHost } from './minio-host.ts';
-import { checkDrives, checkIndexMemory, checkSingleHost, checkSpace, getInitialCode } from './preflight.ts';
+import {
+  checkDrives,
+  checkIndexMemory,
+  checkSingleHost,
+  checkSpace,
+  checkSpacePlan,
+  getInitialCode,
+  measureDrives,
+} from './preflight.ts';
 import { withPrivateCluster } from './private-cluster.ts';
+import { indexUncarried, listSystemReasons } from './reclaim.ts';
+import { SpacePlan } from './space-plan.ts';
+import { markSystemRemoval } from './system-removal.ts';
 import * as list from './uncarried-list.ts';
-import { importVolume } from './volume-import.ts';
+import { importVolume, type VolumeImportOptions } from './volume-import.ts';
 import type { VolumeScan } from './volume-scan.ts';
 import { findVersionProblem } from './volume-source.ts';
 
@@ -30,7 +44,11 @@ const MAX_LOGGED_DIFFERENCES = 1_000;
 /** What is known before anything is written. */
 interface Survey extends VolumeScan {
   readonly volume: MinioVolume;
+  /** From before the scan. */
+  readonly traces: readonly string[];
   readonly demand: Demand;
+  /** Set if MinIO's files are to be deleted as they are converted. */
+  readonly plan: SpacePlan | null;
   readonly total: { readonly versions: number; readonly bytes: number };
   /** What cannot be carried, apart from objects and what the import finds. */
   readonly findings: readonly list.UncarriedEntry[];
@@ -47,29 +65,66 @@ export async function convertVolume(host: MinioHost, previous: ConversionState |
   const volume = await host.openVolume();
   checkSingleHost(setup);
   await checkDrives(setup, previous === null);
-  const survey = await surveyVolume(host, volume);
+  const survey = await surveyVolume(host, volume, previous);
   checkIndexMemory(setup, survey.demand);
-  if (previous === null) await checkSpace(setup, survey.demand);
+  if (previous === null) await requireSpace(host, survey);
   const lock = await lockDrives(host, previous);
   let state = await prepareState(host, survey, previous);
   if (state.phase === 'copying') state = await copy(host, survey, state);
   // The import cannot insert a healed version below a newer one, or delete a locked one. A new copy has neither.
   if (state.isRevised && state.uncarried?.counts.rejected !== undefined)
     state = await copy(host, survey, await discard(host, survey, state));
-  if (state.uncarried !== null) await requireAcceptance(host, state.uncarried);
-  await files.write({ ...state, phase: 'converted' });
+  await requireAcceptance(host, state);
+  if (survey.plan !== null && state.deletion === null) {
+    const deletion = { journal: [], isRemovingSystem: false };
+    state = await copy(host, survey, { ...state, phase: 'copying', isRevised: false, deletion });
+    await requireAcceptance(host, state);
+  }
+  await files.write({
+    ...(survey.plan === null ? state : await decideSystemRemoval(host, survey, state)),
+    phase: 'converted',
+  });
   await lock.release();
   const { versions, bytes } = survey.total;
   log.info("Converted MinIO's volume", { buckets: survey.buckets.length, versions, size: formatBytes(bytes) });
 }
 
-async function surveyVolume(host: MinioHost, volume: MinioVolume): Promise<Survey> {
+async function requireSpace({ setup }: MinioHost, { plan, demand }: Survey): Promise<void> {
+  if (plan === null) await checkSpace(setup, demand);
+  else checkSpacePlan(plan);
+}
+
+/** The removal itself follows the phase `converted`, because an unfinished conversion needs .minio.sys. */
+async function decideSystemRemoval(
+  host: MinioHost,
+  { volume }: Survey,
+  state: ConversionState,
+): Promise<ConversionState> {
+  const uncarried = await indexUncarried(list.readRecordedList(host.files.dataDirectories, state.uncarried));
+  const reasons = await listSystemReasons(
+    { ...host.createDeletionDeps(), unavailable: [] },
+    { volume, state, uncarried },
+  );
+  if (reasons.length === 0) return markSystemRemoval(state);
+  host.log.warn('Keeping .minio.sys, which holds secret keys', {
+    detail: reasons.join('; '),
+    kept: formatBytes(state.minioBytes),
+  });
+  return state;
+}
+
+async function surveyVolume(host: MinioHost, volume: MinioVolume, previous: ConversionState | null): Promise<Survey> {
   const { setup, progress, log } = host;
+  const traces = await host.readTraces();
+  const deletes = setup.settings.minioFiles === 'delete';
+  const plan = deletes ? new SpacePlan(getInitialCode(setup), await measureDrives(setup)) : null;
   const demand = new Demand(getInitialCode(setup));
   const total = { versions: 0, bytes: 0 };
   for (const detail of volume.warnings) log.warn("MinIO's volume is incomplete", { detail });
   progress.begin('scanning');
-  const scan = await host.scan(volume, ({ key, versions }) => {
+  const scan = await host.scan(volume, previous, (entry) => {
+    const { key, versions } = entry;
+    plan?.addKey(entry);
     const readable = versions.filter(({ problem }) => problem === null);
     demand.addKey(
       key,
@@ -94,7 +149,7 @@ async function surveyVolume(host: MinioHost, volume: MinioVolume): Promise<Surve
   const uploads = await volume.countIncompleteUploads();
   if (uploads > 0)
     log.warn('Differs from MinIO', { detail: `incomplete multipart uploads are not converted (${uploads})` });
-  return { ...scan, volume, demand, total, findings };
+  return { ...scan, volume, traces, demand, plan, total, findings };
 }
 
 /** Keeps a second server from converting, or discarding, at the same time. */
@@ -115,7 +170,7 @@ async function lockDrives({ files }: MinioHost, previous: ConversionState | null
   return { release: async () => void (await Promise.all(locks.map((lock) => lock.release()))) };
 }
 
-/** Returns a `copying` state, or a `blocked` one whose list still holds. */
+/** Returns a `copying` state, or a `checked` or `blocked` one whose list still holds. */
 async function prepareState(
   host: MinioHost,
   survey: Survey,
@@ -123,14 +178,29 @@ async function prepareState(
 ): Promise<ConversionState> {
   const attempt = decideAttempt(previous, survey.fingerprint);
   if (previous === null) return await beginCopy(host, survey, false);
+  if (previous.deletion !== null) return await resumeDeletion(host, survey, previous);
   const emptied = attempt === 'resume' ? null : findEmptiedRefusal(previous.fingerprint, survey.fingerprint);
   if (emptied !== null) rejectConversion(emptied);
-  if (attempt === 'discard') return await discard(host, survey, previous);
-  if (attempt === 'revise') return await beginCopy(host, survey, true);
-  const verdict = previous.phase === 'blocked' ? await recheckList(host, survey, previous.uncarried) : 'unknown';
+  const hasList = previous.phase === 'blocked' || (previous.phase === 'checked' && survey.plan !== null);
+  const verdict = attempt === 'resume' && hasList ? await recheckList(host, survey, previous.uncarried) : 'unknown';
   if (verdict === 'unchanged') return previous;
+  // An unfinished copy may fill the drives, and could hide from the check what a new one cannot carry.
+  if (attempt === 'discard' || survey.plan !== null || previous.phase === 'checked')
+    return await discard(host, survey, previous);
+  if (attempt === 'revise') return await beginCopy(host, survey, true);
   host.log.info('Resuming the conversion');
   return await beginCopy(host, survey, previous.isRevised || verdict === 'healed');
+}
+
+async function resumeDeletion(host: MinioHost, survey: Survey, previous: ConversionState): Promise<ConversionState> {
+  const { fingerprint, minioBytes } = survey;
+  const refusal = findResumeRefusal(previous, fingerprint, host.setup.settings.minioAccept);
+  if (refusal !== null) rejectConversion(refusal);
+  const isDone = previous.phase === 'blocked' && isSameFingerprint(previous.fingerprint, fingerprint);
+  if (isDone && (await recheckList(host, survey, previous.uncarried)) === 'unchanged') return previous;
+  host.log.info('Resuming the conversion');
+  if (survey.plan === null) await checkSpace(host.setup, survey.demand);
+  return await host.files.write({ ...previous, phase: 'copying', fingerprint, minioBytes });
 }
 
 function beginCopy({ files }: MinioHost, { fingerprint }: Survey, isRevised: boolean): Promise<ConversionState> {
@@ -139,11 +209,13 @@ function beginCopy({ files }: MinioHost, { fingerprint }: Survey, isRevised: boo
 
 /** Deletes a copy that no client has used. MinIO's files must still hold everything that it has. */
 async function discard(host: MinioHost, survey: Survey, state: ConversionState): Promise<ConversionState> {
-  const { setup, files, log } = host;
-  log.warn('Converting from the start', { detail: "MinIO's data has changed, and dht has not served yet" });
+  const { files, log } = host;
+  assert(state.deletion === null, "a copy is never discarded once MinIO's files are deleted");
+  log.warn('Converting from the start', { detail: 'the earlier copy does not apply, and dht has not served yet' });
   await files.write({ ...state, phase: 'discarding' });
   for (const directory of files.dataDirectories) await clearDirectory(directory, CONVERSION_FILE);
-  await checkSpace(setup, survey.demand);
+  survey.plan?.update(await measureDrives(host.setup));
+  await requireSpace(host, survey);
   return await beginCopy(host, survey, false);
 }
 
@@ -170,19 +242,35 @@ function digestFindings(findings: Survey['findings']): string {
   return computeDigest(findings.map(({ kind, bucket, setting }) => [kind, bucket, setting]));
 }
 
-/** Returns the durable `blocked` state, whose list may be empty. */
-async function copy(host: MinioHost, survey: Survey, state: ConversionState): Promise<ConversionState> {
-  const { files, progress } = host;
+/** Returns the durable `checked` or `blocked` state, whose list may be empty. */
+async function copy(host: MinioHost, survey: Survey, initial: ConversionState): Promise<ConversionState> {
+  const { files, progress, log } = host;
+  const { plan } = survey;
+  const checksOnly = plan !== null && initial.deletion === null;
+  const deletion = initial.deletion === null ? null : await openDeletion(host, survey, initial);
   const writer = await list.UncarriedWriter.open(files.dataDirectories);
   for (const entry of survey.findings) writer.add(entry);
-  progress.begin('copying', survey.total);
-  await runImport(host, survey, state, writer).catch((error: unknown) => {
+  progress.begin(checksOnly ? 'verifying' : 'copying', survey.total);
+  const reclaim = deletion && { deletion, measure: plan && plan.measure.bind(plan) };
+  const options = { deletesOthers: initial.isRevised, checksOnly, ...(reclaim && { reclaim }) };
+  await runImport(host, survey, options, writer).catch(async (error: unknown) => {
+    // If a drive is full, the next start needs this space.
+    await deletion?.finish().catch(() => undefined);
     if (!(error instanceof CommandFailure || isReportable(error))) throw error;
     rejectConversion(`the copy failed, and the next start resumes it: ${error.message}`);
   });
+  const state = (await deletion?.finish()) ?? initial;
+  if (deletion !== null)
+    log.info("Deleted MinIO's files", {
+      keys: deletion.freed.keys,
+      size: formatBytes(deletion.freed.bytes),
+      failure: deletion.failure,
+    });
   progress.begin('checking');
   const traces = await host.readTraces();
-  const after = await host.scan(await host.openVolume(), ({ versions }) => progress.add(versions.length, 0));
+  const after = await host.scan(await host.openVolume(), state, ({ versions }) => progress.add(versions.length, 0));
+  const refusal = deletion && findResumeRefusal(state, after.fingerprint, null);
+  if (refusal !== null) rejectConversion(refusal);
   if (!isSameFingerprint(state.fingerprint, after.fingerprint)) {
     await files.write({ ...state, isRevised: true });
     rejectConversion(
@@ -193,13 +281,25 @@ async function copy(host: MinioHost, survey: Survey, state: ConversionState): Pr
   }
   const summary = await writer.finish();
   const uncarried = summary && { ...summary, findings: digestFindings(survey.findings) };
-  return await files.write({ ...state, phase: 'blocked', traces, uncarried, minioBytes: after.minioBytes });
+  const phase = checksOnly ? 'checked' : 'blocked';
+  return await files.write({ ...state, phase, traces, uncarried, minioBytes: after.minioBytes });
+}
+
+async function openDeletion(
+  host: MinioHost,
+  { volume, traces, plan }: Survey,
+  state: ConversionState,
+): Promise<KeyDeletion> {
+  const onWait = (detail: string): void => host.log.info("Not deleting MinIO's files yet", { detail });
+  const requireSafety = await requireStoppedMinio(host, traces, onWait);
+  const deps = { ...host.createDeletionDeps(), volume, requireSafety };
+  return await KeyDeletion.open(deps, await host.files.write(state), plan?.getBudgetBytes());
 }
 
 async function runImport(
   { setup, clock, progress, log }: MinioHost,
   survey: Survey,
-  { isRevised }: ConversionState,
+  options: Omit<VolumeImportOptions, 'scan' | 'rootUser'>,
   writer: list.UncarriedWriter,
 ): Promise<void> {
   const { rootAccessKey } = await loadRootKey(setup.settings, createSettingFiles(setup.settings, clock));
@@ -210,14 +310,16 @@ async function runImport(
   await withPrivateCluster(setup, { clock, log }, (target) =>
     importVolume(
       { clock, target, progress, volume: survey.volume, onDifference, onUncarried: (entry) => writer.add(entry) },
-      { scan: survey, rootUser: rootAccessKey ?? '', deletesOthers: isRevised },
+      { scan: survey, rootUser: rootAccessKey ?? '', ...options },
     ),
   );
   if (differences > MAX_LOGGED_DIFFERENCES)
     log.warn('Further differences from MinIO are not logged', { count: differences - MAX_LOGGED_DIFFERENCES });
 }
 
-async function requireAcceptance({ setup, files, log }: MinioHost, summary: UncarriedSummary): Promise<void> {
+async function requireAcceptance({ setup, files, log }: MinioHost, state: ConversionState): Promise<void> {
+  const summary = state.uncarried;
+  if (summary === null) return;
   const file = posix.join(files.dataDirectories[0] ?? '', list.UNCARRIED_FILE);
   const intact = (await list.findUncarriedFile(files.dataDirectories, summary.digest)) ?? file;
   const isAccepted = setup.settings.minioAccept === summary.digest;
@@ -226,6 +328,8 @@ async function requireAcceptance({ setup, files, log }: MinioHost, summary: Unca
     if (count++ === MAX_LOGGED_ENTRIES) break;
     log[isAccepted ? 'warn' : 'error']('Not converted', { kind: entry.kind, item: list.describeEntry(entry) });
   }
-  if (!isAccepted) rejectConversion(list.describeRefusal(summary, intact));
-  log.warn('Serving without what was not converted, as accepted', { list: intact });
+  if (!isAccepted) rejectConversion(list.describeRefusal(summary, intact, state));
+  log.warn(`${state.phase === 'checked' ? 'Continuing' : 'Serving'} without what was not converted, as accepted`, {
+    list: intact,
+  });
 }

@@ -6,40 +6,37 @@ import { readActivityTrace } from '../../../compat/minio/volume/activity-trace.t
 import type { MinioKey, MinioVolume } from '../../../compat/minio/volume/minio-volume.ts';
 import { openMinioVolume } from '../../../compat/minio/volume/open-volume.ts';
 import { NodeClock } from '../../../platform/runtime/node-clock.ts';
+import { NodeFileRemover } from '../../../platform/runtime/node-file-remover.ts';
 import { NodeReadOnlyFiles } from '../../../platform/runtime/node-read-only-files.ts';
 import { rejectConversion } from './conversion-error.ts';
+import type { ConversionState } from './conversion-state.ts';
 import type { ServerSetup } from './private-cluster.ts';
 import { Progress } from './progress.ts';
 import { StateFiles } from './state-files.ts';
+import type { SystemRemovalDeps } from './system-removal.ts';
 import { scanVolume, type VolumeScan } from './volume-scan.ts';
 
 /** Stands in for a hung drive. The reader takes it for a lost one. */
 const NO_DIRECTORY = '/dev/null';
 const UNREADABLE = 'unreadable';
 
-export class MinioHost {
-  readonly setup: ServerSetup;
-  readonly log: Log;
+/** The part that needs no settings, which `dht minio-files` uses too. */
+export class MinioDrives {
   readonly clock = new NodeClock();
-  readonly progress = new Progress(this.clock);
   readonly files: StateFiles;
-  /** MinIO encrypts its users and settings with it. */
-  readonly kmsKey: Buffer | undefined;
   readonly #minioFiles = new NodeReadOnlyFiles();
 
-  constructor(setup: ServerSetup, log: Log) {
-    const { volumes, kmsKey } = setup.options;
-    this.setup = setup;
-    this.log = log;
-    this.files = new StateFiles(volumes, this.clock);
-    this.kmsKey = kmsKey === null ? undefined : Buffer.from(kmsKey.key, 'base64');
+  constructor(directories: readonly string[]) {
+    this.files = new StateFiles(directories, this.clock);
   }
 
   /** Returns one trace for each drive that MinIO could start on. Never rejects. */
   async readTraces(): Promise<readonly string[]> {
-    const read = async (directory: string): Promise<string | null> =>
-      (await this.#minioFiles.stat(directory, `${MINIO_DIRECTORY}/format.json`)) &&
-      (await readActivityTrace(this.#minioFiles, [directory]));
+    const read = async (directory: string): Promise<string | null> => {
+      const trace = await readActivityTrace(this.#minioFiles, [directory]);
+      // format.json is deleted first, so if it is still there, the trace was not one of our own deletions.
+      return (await this.#minioFiles.stat(directory, `${MINIO_DIRECTORY}/format.json`)) && trace;
+    };
     const results = await Promise.all(
       this.files.directories.map((directory) =>
         this.files.access(directory, () => read(directory)).catch(() => UNREADABLE),
@@ -57,9 +54,35 @@ export class MinioHost {
     return openMinioVolume(this.#minioFiles, directories).catch(rethrowRefusal);
   }
 
+  /** @param drives - Those on which the state must be durable before anything is deleted. */
+  createDeletionDeps(drives = this.files.directories): SystemRemovalDeps {
+    const saveState = (state: ConversionState): Promise<ConversionState> => this.files.write(state, drives);
+    return { files: this.#minioFiles, remover: new NodeFileRemover(), drives, saveState };
+  }
+}
+
+export class MinioHost extends MinioDrives {
+  readonly setup: ServerSetup;
+  readonly log: Log;
+  readonly progress = new Progress(this.clock);
+  /** MinIO encrypts its users and settings with it. */
+  readonly kmsKey: Buffer | undefined;
+
+  constructor(setup: ServerSetup, log: Log) {
+    const { volumes, kmsKey } = setup.options;
+    super(volumes);
+    this.setup = setup;
+    this.log = log;
+    this.kmsKey = kmsKey === null ? undefined : Buffer.from(kmsKey.key, 'base64');
+  }
+
   /** @throws DhtError DHT_ERR_MINIO_VOLUME */
-  scan(volume: MinioVolume, visit: (key: MinioKey) => Promise<void> | void): Promise<VolumeScan> {
-    return scanVolume(volume, this.kmsKey, visit).catch(rethrowRefusal);
+  scan(
+    volume: MinioVolume,
+    state: ConversionState | null,
+    visit: (key: MinioKey) => Promise<void> | void,
+  ): Promise<VolumeScan> {
+    return scanVolume(volume, this.kmsKey, visit, state).catch(rethrowRefusal);
   }
 }
 

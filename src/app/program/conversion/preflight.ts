@@ -5,12 +5,13 @@ import { readVolumeDrive, type DriveContents } from '../../../platform/runtime/d
 import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts';
 import { NodeDisk } from '../../../platform/runtime/node-disk.ts';
 import { listFirstStartProblems } from '../drives/drive-plan.ts';
-import { findIndexShortage, findSpaceShortages, type Demand } from './capacity-check.ts';
+import { findIndexShortage, findSpaceShortages, type Demand, type DriveSpace } from './capacity-check.ts';
 import { rejectConversion } from './conversion-error.ts';
 import type { ServerSetup } from './private-cluster.ts';
+import type { SpacePlan } from './space-plan.ts';
 import { getDataDirectory } from './state-files.ts';
 
-const UNCHANGED = "MinIO's files are unchanged";
+export const UNCHANGED = "MinIO's files are unchanged";
 
 /** @throws DhtError unless the settings create a new cluster on this host alone. */
 export function checkSingleHost({ settings, drives }: ServerSetup): void {
@@ -48,19 +49,33 @@ export async function checkDrives({ settings, options, drives }: ServerSetup, is
   if (problems.length > 0) rejectConversion(`the conversion needs all drives. ${problems.join('. ')}`);
 }
 
-/** @throws DhtError with the numbers, if the copy would not fit. */
-export async function checkSpace({ options }: ServerSetup, demand: Demand): Promise<void> {
+export async function measureDrives({ options }: ServerSetup): Promise<readonly DriveSpace[]> {
   const drives = (await inspectDrives(options.volumes)).map(async ({ path, device, volume }) => ({
     ...(await new NodeDisk().getSpace(volume?.existing ?? path)),
     directory: path,
     device,
   }));
-  const shortages = findSpaceShortages(demand, await Promise.all(drives));
+  return await Promise.all(drives);
+}
+
+/** @throws DhtError with the numbers, if the copy would not fit. */
+export async function checkSpace(setup: ServerSetup, demand: Demand): Promise<void> {
+  const shortages = findSpaceShortages(demand, await measureDrives(setup));
   if (shortages.length > 0)
     rejectConversion(
       `there is not enough space for a copy beside MinIO's files. ${shortages.join('. ')}. Enlarge the volume, or ` +
         "set DHT_MINIO_FILES=delete, which deletes MinIO's files as they are converted and gives up the way back. " +
         UNCHANGED,
+    );
+}
+
+/** @throws DhtError with the numbers, if the conversion would not fit although it deletes MinIO's files. */
+export function checkSpacePlan(plan: SpacePlan): void {
+  const shortages = plan.findShortages();
+  if (shortages.length > 0)
+    rejectConversion(
+      `there is not enough space, even if MinIO's files are deleted as they are converted. ${shortages.join('. ')}. ` +
+        `Enlarge the volume, or delete objects in MinIO. ${UNCHANGED}`,
     );
 }
 

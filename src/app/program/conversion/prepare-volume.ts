@@ -1,18 +1,24 @@
 /** The phase of `dht server` that precedes its nodes on a volume of MinIO. Source: docs/internals/conversion.md. */
+import { resolve } from 'node:path';
 import { EXIT } from '../../../cli/commands/exit-code.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
+import { IMPORT_INSTEAD } from '../../../compat/minio/volume/drive-formats.ts';
 import { exitProcess } from '../../../platform/runtime/exit-process.ts';
 import { onStopSignal } from '../../../platform/runtime/process-signals.ts';
 import { ChangeCheck } from './change-check.ts';
 import { convertVolume } from './conversion.ts';
 import { rejectConversion } from './conversion-error.ts';
-import { decideStart } from './conversion-rules.ts';
+import { decideStart, ONLY_COPY, type DriveFinding } from './conversion-rules.ts';
+import { selectState, type ConversionState } from './conversion-state.ts';
 import { MinioHost } from './minio-host.ts';
+import { UNCHANGED } from './preflight.ts';
 import type { ServerSetup } from './private-cluster.ts';
 import { showProgress } from './progress-ports.ts';
+import { DELETE_COMMAND } from './state-files.ts';
+import { isRemovingSystem, removeSystemFiles } from './system-removal.ts';
 
 /** After this time, a scan continues in the background or, if MinIO has run, with the ports open. */
 const QUICK_SCAN_MS = 3_000;
@@ -30,7 +36,9 @@ export async function prepareMinioVolume(setup: ServerSetup, log: Log): Promise<
     exitProcess(EXIT.OK);
   });
   const host = new MinioHost(setup, log);
-  const options = await prepare(host, new TaskScope(host.clock, log));
+  const options = await prepare(host, new TaskScope(host.clock, log)).catch((error: unknown) =>
+    correctAdvice(host, error),
+  );
   removeHandler();
   return options;
 }
@@ -59,12 +67,45 @@ async function prepare(host: MinioHost, scope: TaskScope): Promise<ServerOptions
   const check = new ChangeCheck(host, scope, decision.state);
   await check.seal(drives);
   const isSuspect = await check.hasMinioRun();
+  if (isRemovingSystem(check.state) && !isSuspect) await finishSystemRemoval(host, drives, check.state);
   // A conversion ends with a scan.
   const scanning = isConverting && !isSuspect ? Promise.resolve() : check.run();
   const isDone = (await scope.withTimeout(scanning, isConverting && isSuspect ? 0 : QUICK_SCAN_MS)) !== null;
   if (!isDone && isSuspect) await withPorts(() => scanning);
   void check.watch(scanning).catch((error: unknown) => stopServing(error, log));
-  return isConverting || (!isDone && isSuspect) ? liveOptions : setup.options;
+  if (!isConverting && setup.settings.minioFiles === 'delete' && check.state.minioBytes > 0 && !check.state.deletion)
+    log.warn('DHT_MINIO_FILES applies only during the conversion', { advice: `run "${DELETE_COMMAND}"` });
+  const minioDrives = {
+    id: check.state.fingerprint.identities,
+    directories: files.directories.map((it) => resolve(it)),
+  };
+  return { ...(isConverting || (!isDone && isSuspect) ? liveOptions : setup.options), minioDrives };
+}
+
+/** A failure leaves only files that nothing needs, so it does not keep the server from starting. */
+async function finishSystemRemoval(
+  host: MinioHost,
+  drives: readonly DriveFinding[],
+  state: ConversionState,
+): Promise<void> {
+  const lock = await host.files.lock();
+  if (lock === null) return;
+  const directories = drives.filter(({ hasNode }) => hasNode).map(({ directory }) => directory);
+  await removeSystemFiles(host.createDeletionDeps(directories), state)
+    .then(() => host.log.info("Deleted the rest of MinIO's files"))
+    .catch((error: unknown) => host.log.warn('Cannot delete .minio.sys', { detail: String(error) }))
+    .finally(() => lock.release());
+}
+
+/** The checks of drives and settings know nothing about deletions. */
+async function correctAdvice({ files }: MinioHost, error: unknown): Promise<never> {
+  const state = selectState((await files.inspect()).map((drive) => drive.state));
+  if (!(error instanceof DhtError) || (state?.deletion ?? null) === null) throw error;
+  const message = error.message
+    .replace(UNCHANGED, '')
+    .replace(IMPORT_INSTEAD, '')
+    .replace(/[. ]+$/, '');
+  throw new DhtError(error.code, message.includes(ONLY_COPY) ? message : `${message}. ${ONLY_COPY}`);
 }
 
 /** Does not drain, because every further response could be stale. */

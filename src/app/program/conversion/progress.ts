@@ -5,6 +5,7 @@ import type { Clock } from '../../../common/ports/clock.ts';
 
 const TITLES = {
   scanning: "Scanning MinIO's volume",
+  verifying: "Reading all of MinIO's data before deleting any",
   copying: "Converting MinIO's volume",
   checking: "Checking whether MinIO's data has changed",
 } as const;

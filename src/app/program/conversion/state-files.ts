@@ -1,8 +1,11 @@
 /** Reads and writes the state of a conversion on the drives of this host. */
 import { posix } from 'node:path';
 import { coalesce } from '../../../api/admin/coalesce.ts';
+import { sleep } from '../../../cli/commands/command-context.ts';
 import type { RingJson } from '../../../common/domain/api-types.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
+import type { DiskLock } from '../../../common/ports/disk.ts';
 import { CONVERSION_FILE, DATA_DIRECTORY, MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
 import { replaceFile } from '../../../platform/runtime/conversion-files.ts';
 import { listNodeDirectories } from '../../../platform/runtime/drive-files.ts';
@@ -13,6 +16,9 @@ import { withFileTimeout, withReadTimeout } from '../../../platform/runtime/read
 import type { DriveFinding } from './conversion-rules.ts';
 import { decodeState, encodeState, type ConversionState } from './conversion-state.ts';
 
+/** Once MinIO's files are being deleted, the state cannot be recreated, so even a single drive has two copies. */
+const BACKUP_FILE = `${CONVERSION_FILE}.backup`;
+const LOCK_RETRY_MS = 1_000;
 export const DELETE_COMMAND = 'dht minio-files delete';
 /** Enough for 200,000 buckets. */
 const MAX_STATE_BYTES = 64 * 2 ** 20;
@@ -66,13 +72,32 @@ export class StateFiles {
     const state = { ...fields, generation: ++this.#generation };
     const text = encodeState(state);
     const write = async (directory: string): Promise<void> => {
-      const file = posix.join(getDataDirectory(directory), CONVERSION_FILE);
+      const replace = async (): Promise<void> => {
+        for (const name of state.deletion === null ? [CONVERSION_FILE] : [BACKUP_FILE, CONVERSION_FILE])
+          await replaceFile(posix.join(getDataDirectory(directory), name), text);
+      };
       // A busy drive may take long to sync, and a required one has no alternative.
-      if (required.includes(directory)) await replaceFile(file, text);
-      else await this.access(directory, () => replaceFile(file, text)).catch(() => undefined);
+      if (required.includes(directory)) await replace();
+      else await this.access(directory, replace).catch(() => undefined);
     };
     await Promise.all(this.directories.map(write));
     return state;
+  }
+
+  /** Excludes other writers of the state. Returns null if one has the lock. Skips a drive that cannot be locked. */
+  async lock(attempts = 1): Promise<DiskLock | null> {
+    const locks: DiskLock[] = [];
+    const release = async (): Promise<void> => void (await Promise.all(locks.map((lock) => lock.release())));
+    for (const directory of this.directories) {
+      try {
+        locks.push(await this.access(directory, () => new NodeDisk().lock(getDataDirectory(directory))));
+      } catch (error) {
+        if (!(error instanceof DhtError && error.code === 'DHT_ERR_DATA_DIR_IN_USE')) continue;
+        await release();
+        return attempts > 1 ? await sleep(this.#clock, LOCK_RETRY_MS).then(() => this.lock(attempts - 1)) : null;
+      }
+    }
+    return { release };
   }
 
   isStalled(directory: string): boolean {
@@ -108,9 +133,13 @@ export function createMinioFilesReader(dataDirectory: string, clock: Clock): () 
 }
 
 async function readState(files: Pick<NodeLocalFiles, 'read'>, dataDirectory: string): Promise<DriveFinding['state']> {
-  try {
-    return decodeState((await files.read(posix.join(dataDirectory, CONVERSION_FILE), MAX_STATE_BYTES)).toString());
-  } catch (error) {
-    return getErrnoCode(error) === 'ENOENT' ? null : 'corrupt';
-  }
+  const read = async (name: string): Promise<DriveFinding['state']> => {
+    try {
+      return decodeState((await files.read(posix.join(dataDirectory, name), MAX_STATE_BYTES)).toString());
+    } catch (error) {
+      return getErrnoCode(error) === 'ENOENT' ? null : 'corrupt';
+    }
+  };
+  const state = await read(CONVERSION_FILE);
+  return state === null || state === 'corrupt' ? ((await read(BACKUP_FILE)) ?? state) : state;
 }

@@ -3,7 +3,13 @@ import { posix } from 'node:path';
 import { z } from 'zod';
 import { formatSubject } from '../../../cli/commands/import/report.ts';
 import { appendText, readLines, removeFile, replaceFile } from '../../../platform/runtime/conversion-files.ts';
-import { UNCARRIED_KINDS, type UncarriedKind, type UncarriedSummary } from './conversion-state.ts';
+import { rejectConversion } from './conversion-error.ts';
+import {
+  UNCARRIED_KINDS,
+  type ConversionState,
+  type UncarriedKind,
+  type UncarriedSummary,
+} from './conversion-state.ts';
 import { addToSum, computeShortDigest, EMPTY_SUM } from './fingerprint.ts';
 
 export const UNCARRIED_FILE = 'minio-not-converted.jsonl';
@@ -97,16 +103,34 @@ export async function findUncarriedFile(dataDirectories: readonly string[], dige
   return null;
 }
 
+/** @throws DhtError if no drive has the list that the summary describes. */
+export async function* readRecordedList(
+  dataDirectories: readonly string[],
+  summary: UncarriedSummary | null,
+): AsyncGenerator<UncarriedEntry> {
+  if (summary === null) return;
+  const file = await findUncarriedFile(dataDirectories, summary.digest);
+  yield* readUncarried(file ?? rejectConversion(`${UNCARRIED_FILE} is lost, so it is unknown which files must stay`));
+}
+
 export function describeEntry(entry: UncarriedEntry): string {
   const note = entry.revealsOlderVersion ? '. An older version of this key becomes the current one' : '';
   const scope = entry.key === undefined && entry.setting === undefined ? ' (the bucket, with all its objects)' : '';
   return `${formatSubject(entry)}${scope}: ${entry.reason}${note}`;
 }
 
-export function describeRefusal({ counts, digest }: UncarriedSummary, file: string): string {
+export function describeRefusal({ counts, digest }: UncarriedSummary, file: string, state: ConversionState): string {
   const kinds = UNCARRIED_KINDS.flatMap((kind) => (counts[kind] ? `${counts[kind]} ${kind} (${REMEDIES[kind]})` : []));
+  if (state.deletion !== null) {
+    const numbers = UNCARRIED_KINDS.flatMap((kind) => (counts[kind] ? `${counts[kind]} ${kind}` : []));
+    return (
+      `everything was converted except: ${numbers.join('; ')}. ${file} lists them all, and their files are kept. To ` +
+      `serve without them, set DHT_MINIO_ACCEPT=${digest}`
+    );
+  }
   return (
-    `everything was converted except: ${kinds.join('; ')}. ${file} lists them all. MinIO's files are unchanged, so ` +
+    `everything ${state.phase === 'checked' ? 'can be' : 'was'} converted except: ${kinds.join('; ')}. ` +
+    `${file} lists them all. MinIO's files are unchanged, so ` +
     'you can start MinIO, resolve these, and start dht again. Or, to serve without them, set ' +
     `DHT_MINIO_ACCEPT=${digest}`
   );

@@ -16,10 +16,13 @@ import {
   type ImportRun,
   type KeyResult,
 } from '../../../cli/commands/import/run.ts';
+import { abortUpload } from '../../../cli/commands/import/transfer.ts';
+import { listUploads } from '../../../common/s3-client/listing.ts';
 import { ignoreStatus, isResponse } from '../../../common/s3-client/s3-error.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
-import type { MinioVolume } from '../../../compat/minio/volume/minio-volume.ts';
+import type { MinioKey, MinioVolume } from '../../../compat/minio/volume/minio-volume.ts';
 import { rejectConversion } from './conversion-error.ts';
+import type { KeyDeletion } from './key-deletion.ts';
 import type { Progress } from './progress.ts';
 import type { UncarriedEntry } from './uncarried-list.ts';
 import type { ScannedBucket, VolumeScan } from './volume-scan.ts';
@@ -46,6 +49,14 @@ export interface VolumeImportOptions {
   readonly rootUser: string;
   /** Whether to delete the versions that dht has and the volume lacks. */
   readonly deletesOthers: boolean;
+  /** Carries everything but the objects, which are only read and checked. */
+  readonly checksOnly?: boolean;
+  /** Set once any of MinIO's files may be gone. */
+  readonly reclaim?: {
+    readonly deletion: KeyDeletion;
+    /** Returns what a key takes in dht. Null if no further key is to be deleted. */
+    readonly measure: ((key: MinioKey) => number) | null;
+  };
 }
 
 /**
@@ -55,21 +66,35 @@ export interface VolumeImportOptions {
  */
 export async function importVolume(deps: VolumeImportDeps, options: VolumeImportOptions): Promise<void> {
   const { clock, volume, target, progress } = deps;
-  const { scan, rootUser: sourceRootUser, deletesOthers } = options;
+  const { scan, rootUser: sourceRootUser, deletesOthers, checksOnly = false, reclaim } = options;
+  const verified = new WeakSet<KeyResult['history']>();
   const sorter = new ProblemSorter(deps);
   const report = new ImportReport({ onProblem: (...args) => sorter.add(...args) });
   const run = createRun({
     ...{ clock, target, report },
-    source: createVolumeSource(volume, scan.buckets, (bytes) => progress.add(0, bytes)),
+    source: createVolumeSource(
+      hideJournal(volume, reclaim),
+      scan.buckets,
+      (bytes) => progress.add(0, bytes),
+      checksOnly,
+    ),
     options: {
       ...{ concurrency: CONCURRENCY, lifecycle: true, skipsFailedVersions: true },
-      ...(deletesOthers ? { delete: true } : { ignoresDeletions: true }),
+      ...(deletesOthers && !reclaim ? { delete: true } : { ignoresDeletions: true }),
+      ...(reclaim && { verifyData: true, keepsImported: true }),
+    },
+    wrapKey: (bucket, history, work) => {
+      if (reclaim === undefined || reclaim.measure === null) return work();
+      const { entry } = history as VolumeHistory;
+      return reclaim.deletion.offer(bucket, entry, reclaim.measure(entry), () =>
+        work().then(() => verified.has(history)),
+      );
     },
     onKeyDone: async (result) => {
       const { entry, readBytes } = result.history as VolumeHistory;
       const bytes = entry.versions.reduce((sum, { problem, size }) => sum + (problem === null ? size : 0), 0);
       progress.add(entry.versions.length, bytes - readBytes);
-      await sorter.finishKey(result);
+      if ((await sorter.finishKey(result)) && result.isComplete) verified.add(result.history);
     },
   });
   // Users come first, because bucket policies can name them.
@@ -83,7 +108,8 @@ export async function importVolume(deps: VolumeImportDeps, options: VolumeImport
   const names = new Set(buckets.map(({ name }) => name));
   const existing = scan.buckets.filter(({ name }) => names.has(name) && !run.newBuckets.has(name));
   await forEach(settingsRun, existing.values(), (bucket) => removeLateSettings(run, bucket));
-  await importAllObjects(run, buckets);
+  if (reclaim) await forEach(settingsRun, existing.values(), ({ name }) => abortLeftoverUploads(run, name));
+  await importAllObjects({ ...run, options: { ...run.options, dryRun: checksOnly } }, buckets);
   sorter.finishDeletions();
   // No client sees the cluster before the operator has accepted its gaps, so no setting needs to wait for them.
   await finishBuckets(settingsRun, buckets, names);
@@ -91,11 +117,30 @@ export async function importVolume(deps: VolumeImportDeps, options: VolumeImport
   for (const warning of report.warnings) deps.onDifference(warning);
 }
 
-/** An earlier run may have applied them, and they would reject or encrypt what this one has yet to copy. */
+/** Their parts take space that the plan does not have. All data is compared anyway, so they need not mark any. */
+async function abortLeftoverUploads(run: ImportRun, bucket: string): Promise<void> {
+  for await (const { key, id } of listUploads({ client: run.target, bucket, retry: (step) => retry(run, step) }))
+    await abortUpload(run, `${bucket}/${key}`, id);
+}
+
+/** A deletion needs the files of each key, and has already dealt with the keys of its journal. */
+function hideJournal(volume: MinioVolume, reclaim: VolumeImportOptions['reclaim']): MinioVolume {
+  if (reclaim === undefined) return volume;
+  const isJournaled = reclaim.deletion.createFilter();
+  return {
+    ...volume,
+    async *walk(bucket) {
+      for await (const key of volume.walk(bucket)) if (!isJournaled(bucket, key)) yield key;
+    },
+  };
+}
+
+/** An earlier run may have applied them, and they would reject, expire or encrypt what this one has yet to copy. */
 async function removeLateSettings(run: ImportRun, { name, settings }: ScannedBucket): Promise<void> {
   const messages = [
     settings.policy && { path: name, query: { policy: '' } },
     settings.encryption && { path: name, query: { encryption: '' } },
+    settings.lifecycle && { path: name, query: { lifecycle: '' } },
     settings.quota && { path: `v1/buckets/${name}/quota` },
   ];
   for (const message of messages)
@@ -130,11 +175,14 @@ class ProblemSorter {
     problems.push(problem);
   }
 
-  /** Asks the volume why a version has failed, because the import stops at the first of several possible reasons. */
-  async finishKey({ bucket, history }: KeyResult): Promise<void> {
+  /**
+   * Asks the volume why a version has failed, because the import stops at the first of several possible reasons.
+   * Returns whether the key has no problem.
+   */
+  async finishKey({ bucket, history }: KeyResult): Promise<boolean> {
     const { key, versions, problem: keyProblem } = (history as VolumeHistory).entry;
     const problems = this.#pending.get(`${bucket}/${key}`);
-    if (problems === undefined) return;
+    if (problems === undefined) return true;
     this.#pending.delete(`${bucket}/${key}`);
     const byId = new Map(versions.map((version) => [version.versionId, version]));
     const failedIds = new Set(problems.map(({ versionId }) => versionId));
@@ -150,6 +198,7 @@ class ProblemSorter {
         ...(isReplaced && { revealsOlderVersion: true }),
       });
     }
+    return false;
   }
 
   /** What is left concerns versions that only dht has, and refuses to delete. */

@@ -1,5 +1,6 @@
 /** Reads all metadata of a MinIO volume once. */
 import type { MinioBucket, MinioIdentities, MinioKey, MinioVolume } from '../../../compat/minio/volume/minio-volume.ts';
+import type { ConversionState, JournalEntry } from './conversion-state.ts';
 import { addToSum, computeDigest, EMPTY_SUM, type BucketFingerprint, type Fingerprint } from './fingerprint.ts';
 
 export interface ScannedBucket extends MinioBucket {
@@ -16,12 +17,17 @@ export interface VolumeScan {
   readonly identities: MinioIdentities;
 }
 
-/** @param visit - Receives each key, and can slow the scan down. */
+/**
+ * @param visit - Receives each key, and can slow the scan down.
+ * @param state - The keys of its journal are skipped.
+ */
 export async function scanVolume(
   volume: MinioVolume,
   kmsKey: Buffer | undefined,
   visit: (key: MinioKey) => Promise<void> | void,
+  state: ConversionState | null = null,
 ): Promise<VolumeScan> {
+  const isJournaled = createJournalFilter(state);
   const buckets: ScannedBucket[] = [];
   const summaries: BucketFingerprint[] = [];
   let minioBytes = 0;
@@ -29,6 +35,7 @@ export async function scanVolume(
   for (const bucket of (await volume.listBuckets()).buckets) {
     let [keys, hasVersionIds, hasLocks] = [EMPTY_SUM, false, false];
     for await (const entry of volume.walk(bucket.name)) {
+      if (isJournaled(bucket.name, entry)) continue;
       keys = addToSum(keys, identifyKey(entry));
       hasVersionIds ||= entry.versions.some(({ versionId }) => versionId !== 'null');
       hasLocks ||= entry.versions.some(({ retention, legalHold }) => retention !== null || legalHold === 'ON');
@@ -47,8 +54,25 @@ export function identifyKey({ key, digest }: MinioKey): unknown {
   return [key, digest];
 }
 
-/** Omits the creation time, which MinIO assigns at its next start if the bucket was made with `mkdir`. */
-function digestSettings({ settings, problem }: MinioBucket): string {
+/** Whether no drive has an xl.meta of the key other than those that were verified. */
+export function isSameKey({ copies }: JournalEntry, { files }: MinioKey): boolean {
+  return files.every(({ digest }) => copies.includes(digest));
+}
+
+/** Returns a function that tells whether a key, read with its files, is what an unfinished deletion has left. */
+export function createJournalFilter(state: ConversionState | null): (bucket: string, key: MinioKey) => boolean {
+  const entries = new Map(state?.deletion?.journal.map((entry) => [`${entry.bucket}/${entry.key}`, entry]));
+  return (bucket, key) => {
+    const entry = entries.get(`${bucket}/${key.key}`);
+    return entry !== undefined && isSameKey(entry, key);
+  };
+}
+
+/**
+ * Omits the creation time, which MinIO assigns at its next start if the bucket was made with `mkdir`, and the problem,
+ * which can depend on keys that are deleted later.
+ */
+function digestSettings({ settings }: MinioBucket): string {
   const documents = Object.entries(settings).map(([name, document]) => `${name} ${document.toString('base64')}`);
-  return computeDigest([documents.sort(), problem !== null]);
+  return computeDigest(documents.sort());
 }

@@ -1,8 +1,10 @@
 /** Presents a MinIO volume to the import. */
+import { createHash, hash } from 'node:crypto';
 import { z } from 'zod';
 import { parseJson } from '../../../cli/commands/import/bucket-settings.ts';
 import { ImportError, UnreadableVersionError } from '../../../cli/commands/import/run.ts';
 import type * as source from '../../../cli/commands/import/source.ts';
+import { isCheckedOnWrite } from '../../../cli/commands/import/transfer.ts';
 import type { ListedVersion } from '../../../common/s3-client/listing.ts';
 import {
   MinioDamageError,
@@ -24,21 +26,30 @@ const FIELD_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;
 
 const quotaSchema = z.object({ quota: z.number().default(0), size: z.number().default(0) });
 
-/** @param onRead - Receives the size of each chunk of data. */
+/**
+ * @param onRead - Receives the size of each chunk of data.
+ * @param checksData - Reads and checks the data of each version before it is offered, which a dry run would not.
+ */
 export function createVolumeSource(
   volume: MinioVolume,
   buckets: readonly ScannedBucket[],
   onRead: (bytes: number) => void,
+  checksData = false,
 ): source.ImportSource {
   const byName = new Map(buckets.map((bucket) => [bucket.name, bucket]));
   return {
     listBuckets: () => Promise.resolve([...byName.keys()]),
-    openBucket: (name) => Promise.resolve(openBucket(volume, byName.get(name) as ScannedBucket, onRead)),
+    openBucket: (name) => Promise.resolve(openBucket(volume, byName.get(name) as ScannedBucket, onRead, checksData)),
     isDown: () => Promise.resolve(false),
   };
 }
 
-function openBucket(volume: MinioVolume, bucket: ScannedBucket, onRead: (bytes: number) => void): source.SourceBucket {
+function openBucket(
+  volume: MinioVolume,
+  bucket: ScannedBucket,
+  onRead: (bytes: number) => void,
+  checksData: boolean,
+): source.SourceBucket {
   const { name, hasVersionIds, hasLocks } = bucket;
   // The versions need these settings even if MinIO has lost them.
   const settings = {
@@ -58,7 +69,7 @@ function openBucket(volume: MinioVolume, bucket: ScannedBucket, onRead: (bytes: 
     },
     listHistories: async function* () {
       for await (const entry of volume.walk(name, { isMetadataOnly: true }))
-        yield new VolumeHistory(name, entry, onRead);
+        yield new VolumeHistory(name, entry, onRead, checksData);
     },
     hasVersion: async ({ key, versionId }) =>
       (await volume.readKey(name, key))?.versions.some((version) => version.versionId === versionId) ?? false,
@@ -71,8 +82,10 @@ export class VolumeHistory implements source.KeyHistory {
   readBytes = 0;
   readonly #bucket: string;
   readonly #onRead: (bytes: number) => void;
+  readonly #checksData: boolean;
 
-  constructor(bucket: string, entry: MinioKey, onRead: (bytes: number) => void) {
+  constructor(bucket: string, entry: MinioKey, onRead: (bytes: number) => void, checksData = false) {
+    this.#checksData = checksData;
     this.entry = entry;
     this.#bucket = bucket;
     this.#onRead = onRead;
@@ -89,8 +102,32 @@ export class VolumeHistory implements source.KeyHistory {
       const { versionId, modifiedMs, etag, size, isDeleteMarker: isMarker } = version;
       const listed = { bucket: this.#bucket, key, versionId, modifiedMs, etag, size, isMarker };
       const withRank = { ...listed, isLatest: version === versions[0] };
-      yield { ...withRank, read: () => Promise.try(() => this.#describe(withRank, version)) };
+      const read = async (): Promise<source.SourceObject | null> => {
+        const object = this.#describe(withRank, version);
+        if (object !== null && this.#checksData) await this.#checkData(version);
+        return object;
+      };
+      yield { ...withRank, read };
     }
+  }
+
+  /** Finds what a copy would: a corrupt shard, or data that does not match an ETag that the import compares. */
+  async #checkData(version: MinioVersion): Promise<void> {
+    const { etag, parts, size } = version;
+    const isMultipart = /-\d+$/.test(etag);
+    const digests: Buffer[] = [];
+    for (const range of isMultipart ? parts : [{ offset: 0, size }]) {
+      const { body } = this.#open(version, range);
+      const digest = createHash('md5');
+      for (let chunk = await body.next(); chunk !== null; chunk = await body.next()) digest.update(chunk);
+      digests.push(digest.digest());
+    }
+    const joined = Buffer.concat(digests);
+    const expected = isMultipart ? `${hash('md5', joined)}-${parts.length}` : joined.toString('hex');
+    const isCompared = isMultipart
+      ? parts.length > 1 && size > 0
+      : isCheckedOnWrite({ etag, size, headers: new Map() });
+    if (isCompared && etag !== expected) throw new UnreadableVersionError('its data does not match its ETag');
   }
 
   #describe(listed: ListedVersion, version: MinioVersion): source.SourceObject | null {

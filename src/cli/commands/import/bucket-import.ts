@@ -102,7 +102,8 @@ async function importObjects(run: ImportRun, bucket: SourceBucket): Promise<bool
   const stored = isNewBucket || options.ignoresDeletions === true ? [] : listVersions(target, name);
   await forEach(run, measureListing(run, pairKeys(bucket.listHistories(), stored)), (pair) => {
     report.position = `${name}/${pair.key}`;
-    return importKey({ run, bucket, checks }, pair);
+    const work = (): Promise<void> => importKey({ run, bucket, checks }, pair);
+    return pair.history === null ? work() : (run.wrapKey?.(name, pair.history, work) ?? work());
   });
   report.position = name;
   // dht refuses to abort the uploads of clients this way.

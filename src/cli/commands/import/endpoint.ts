@@ -1,13 +1,19 @@
 /** The source or the destination of an import. Adds streamed bodies and several URLs to the S3 client. */
 import type { BodySource } from '../../../common/domain/object-operation.ts';
+import type { Clock } from '../../../common/ports/clock.ts';
 import {
   NoResponseError,
+  type HttpClient,
   type HttpDownload,
   type HttpRequest,
   type HttpResponse,
 } from '../../../common/ports/http-client.ts';
 import { S3Client, type Message, type S3Credential } from '../../../common/s3-client/s3-client.ts';
-import type { CommandDeps } from '../command-context.ts';
+
+interface EndpointDeps {
+  readonly http: HttpClient;
+  readonly clock: Clock;
+}
 
 /** Replicas sync a large body to disk before the node responds. */
 const IDLE_TIMEOUT_MS = 120_000;
@@ -17,18 +23,13 @@ const UNHEALTHY_MS = 10_000;
 export class Endpoint extends S3Client {
   /** Names the access key, which can come from any of several flags and variables. */
   readonly denialPrefix: string;
-  readonly #deps: Pick<CommandDeps, 'http' | 'clock'>;
+  readonly #deps: EndpointDeps;
   readonly #urls: readonly string[];
   /** When each URL last failed to respond, on the monotonic clock. */
   readonly #failedAt = new Map<string, number>();
   #turn = 0;
 
-  constructor(
-    deps: Pick<CommandDeps, 'http' | 'clock'>,
-    name: string,
-    urls: readonly string[],
-    credential: S3Credential,
-  ) {
+  constructor(deps: EndpointDeps, name: string, urls: readonly string[], credential: S3Credential) {
     const pickEndpoint = (): string => this.#pickUrl();
     const denialPrefix = `${name}: ${describeCredential(credential)}: `;
     super(deps, { pickEndpoint, credential, idleTimeoutMs: IDLE_TIMEOUT_MS, errorPrefix: `${name}: `, denialPrefix });

@@ -196,6 +196,8 @@ class VersionImport {
     if (current?.origin === 'client' || (version !== null && version.origin !== 'imported'))
       throw new ImportError('a client has written to this key in dht, and that is kept');
     if (version !== null && versionId !== 'null') throw new ImportError('dht has a different version with this ID');
+    if (version !== null && this.#run.options.keepsImported === true)
+      throw new ImportError('it would replace a version that only dht has');
     if (isBlocked) throw new ImportError('an older version of this key has to be imported first');
     this.isSuperseded = current !== null && current.modifiedMs > modifiedMs;
     // Only the predecessor's ID can tell that a source's times are out of order, and dht checks that.

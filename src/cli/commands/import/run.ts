@@ -21,6 +21,8 @@ export interface ImportOptions {
   readonly ignoresDeletions?: boolean;
   /** Copies the newer versions of a key even if an older one has failed, which then can no longer be added. */
   readonly skipsFailedVersions?: boolean;
+  /** Never replaces an imported null version, of which dht may have the only copy. */
+  readonly keepsImported?: boolean;
 }
 
 export interface KeyResult {
@@ -37,6 +39,8 @@ export interface ImportSetup {
   readonly target: Endpoint;
   readonly options: ImportOptions;
   readonly report: ImportReport;
+  /** Runs the import of each key, and can delay it. */
+  readonly wrapKey?: (bucket: string, history: KeyHistory, work: () => Promise<void>) => Promise<void>;
   /** Called after the last version of each key is stored and verified, or has failed. */
   readonly onKeyDone?: (result: KeyResult) => Promise<void>;
 }

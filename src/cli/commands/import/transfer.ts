@@ -62,7 +62,7 @@ export function addressCopy({
 }
 
 /** Returns whether dht rejects damaged data of this version before it commits. */
-export function isCheckedOnWrite({ etag, headers, size }: SourceObject): boolean {
+export function isCheckedOnWrite({ etag, headers, size }: Pick<SourceObject, 'etag' | 'headers' | 'size'>): boolean {
   return !isEncrypted(headers) && /^[0-9a-f]{32}$/.test(etag) && size <= MAX_PUT_BYTES;
 }
 

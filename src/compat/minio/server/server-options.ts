@@ -55,6 +55,8 @@ export interface ServerOptions {
    * rules, and makes no buckets of directories.
    */
   readonly conversionKey?: Credential;
+  /** Tells `dht minio-files` where to look. The paths are absolute. */
+  readonly minioDrives?: { readonly id: string; readonly directories: readonly string[] };
   /** Applies without --weight. */
   readonly defaultWeight: Exclude<WeightPolicy, 'auto'>;
 }

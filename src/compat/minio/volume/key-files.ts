@@ -1,6 +1,6 @@
 /** Finds the files that an xl.meta names, and among them the data shards of a version. */
 import type { FileStatus } from '../../../common/ports/read-only-files.ts';
-import { fromByteString } from './codecs.ts';
+import { computeDigest, fromByteString } from './codecs.ts';
 import { catchDamage, describeDamage } from './damage.ts';
 import { METADATA_FILE } from './directory-tree.ts';
 import type { Deployment, Drive } from './drive-formats.ts';
@@ -44,6 +44,7 @@ export function describeFiles(drive: Drive, path: string, meta: XlMeta, inventor
     partFiles: listPaths('file'),
     dataDirectories: listPaths('directory'),
     metadataFile: fromByteString(`${path}/${METADATA_FILE}`),
+    digest: computeDigest([...meta.versions.values()].map(({ version }) => version.digest)),
     allocatedBytes: inventory.values().reduce((sum, status) => sum + status.allocatedBytes, meta.allocatedBytes),
   };
 }

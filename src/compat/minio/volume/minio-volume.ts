@@ -100,6 +100,8 @@ export interface KeyFiles {
   readonly dataDirectories: readonly string[];
   /** The xl.meta. */
   readonly metadataFile: string;
+  /** Identifies the versions in this xl.meta, even if the other drives have none. */
+  readonly digest: string;
   /** Of all the above. */
   readonly allocatedBytes: number;
 }

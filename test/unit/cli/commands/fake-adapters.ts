@@ -162,6 +162,7 @@ export class FakeAdapters {
         onStop: (fn) => void (this.stop = fn),
       },
       input: () => this.input,
+      deleteMinioFiles: () => Promise.reject(new Error('There are no drives.')),
       loadOfflineExport: () => Promise.reject(new Error('There are no data directories.')),
       files: {
         read: (path, bytesMax) => {

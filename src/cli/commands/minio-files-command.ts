@@ -1,0 +1,87 @@
+/** `dht minio-files delete`: frees the space of MinIO's files after `dht server` has converted them. */
+import type { Command } from 'commander';
+import type { RingJson } from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { GetCluster } from '../../common/operations/cluster.ts';
+import type { KeptReason, MinioFilesReport } from '../../common/ports/minio-files.ts';
+import type { CommandContext } from './command-context.ts';
+import { resolveGatewayToken, resolveGatewayUrls } from './connection-settings.ts';
+import { CommandFailure, EXIT, ReportedFailure } from './exit-code.ts';
+import { Endpoint } from './import/endpoint.ts';
+import { NodeClient } from './node-client.ts';
+import { formatBytes, printNotice, printResult } from './output.ts';
+
+const REASONS: Readonly<Record<KeptReason, string>> = {
+  'not-converted': 'with versions that were not converted',
+  changed: 'that MinIO or a client has changed since the conversion',
+  leftover: 'that too few drives have, and that MinIO does not serve either',
+  undeletable: 'that are converted, but have files that cannot be read or deleted',
+};
+
+export function registerMinioFilesCommand(program: Command, context: CommandContext): void {
+  program
+    .command('minio-files')
+    .description('manage the files that remain after "dht server" has converted a volume of MinIO')
+    .command('delete')
+    .description("permanently delete MinIO's files of all that was converted; run it on the server's host")
+    .option('--dry-run', 'check everything and show the result, but delete nothing')
+    .action(({ dryRun = false }: { readonly dryRun?: boolean }) => deleteFiles(context, dryRun));
+}
+
+async function deleteFiles(context: CommandContext, isDryRun: boolean): Promise<void> {
+  const { deps } = context;
+  const client = new NodeClient(context);
+  const readHealthyRing = async (): Promise<RingJson> => {
+    const ring = await client.call(GetCluster, {});
+    const risk = findRisk(ring);
+    if (risk !== null) throw new CommandFailure(EXIT.CONFLICT, `MinIO's files may still be needed. ${risk}`);
+    return ring;
+  };
+  const drives = (await readHealthyRing()).minioDrives;
+  if (drives === undefined) throw new CommandFailure(EXIT.ABSENT, 'this server has not converted a volume of MinIO');
+  const connect = async (): Promise<Endpoint> => {
+    const bearer = await resolveGatewayToken(context);
+    return new Endpoint(deps, 'dht', resolveGatewayUrls(context), bearer === null ? null : { bearer });
+  };
+  const report = await deps
+    .deleteMinioFiles({
+      ...{ drives, isDryRun, connect },
+      requireHealth: async () => void (await readHealthyRing()),
+      onProgress: (text) => printNotice(deps.terminal, text),
+    })
+    .catch((error: unknown) => {
+      throw error instanceof DhtError ? new CommandFailure(EXIT.CONFLICT, error.message, error.code) : error;
+    });
+  printResult(context, report, formatReport(report));
+  if (report.kept.some(({ reason }) => reason === 'undeletable'))
+    throw new ReportedFailure(EXIT.ERROR, 'some files could not be deleted');
+}
+
+/** Returns why dht's copy may not be enough, or null. */
+export function findRisk(
+  ring: Pick<RingJson, 'isSafe' | 'causes' | 'safety' | 'lostItems' | 'recoveries'>,
+): string | null {
+  if (ring.lostItems > 0) return 'The cluster has lost data; see "dht lost".';
+  if (ring.recoveries.some(({ lostShare = 0 }) => lostShare > 0)) return 'The cluster has lost data in a recovery.';
+  // This command is the remedy for a full drive.
+  const isFull = ({ code }: RingJson['causes'][number]): boolean => code === 'node-full' || code === 'writes-rejected';
+  return ring.isSafe || (ring.causes.length > 0 && ring.causes.every(isFull)) ? null : ring.safety;
+}
+
+function formatReport({ isDryRun, deleted, kept, system, systemReasons }: MinioFilesReport): readonly string[] {
+  if (system === 'absent') return ['The drives have no files of MinIO.'];
+  const [deletedVerb, keptVerb] = isDryRun ? ['Would delete', 'Would keep'] : ['Deleted', 'Kept'];
+  const describe = ({ keys, bytes }: MinioFilesReport['deleted']): string =>
+    `the files of ${keys} ${keys === 1 ? 'key' : 'keys'} (${formatBytes(bytes)})`;
+  return [
+    `${deletedVerb} ${describe(deleted)}.`,
+    ...kept.flatMap((group) => [
+      `${keptVerb} ${describe(group)} ${REASONS[group.reason]}:`,
+      ...group.examples.map((name) => `  ${name}`),
+      ...(group.keys > group.examples.length ? [`  and ${group.keys - group.examples.length} more`] : []),
+    ]),
+    ...(system === 'deleted'
+      ? [`${deletedVerb} .minio.sys, with MinIO's users, settings and incomplete multipart uploads.`]
+      : [`${keptVerb} .minio.sys, which holds secret keys, because:`, ...systemReasons.map((text) => `  ${text}`)]),
+  ];
+}

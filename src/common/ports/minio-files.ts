@@ -1,0 +1,35 @@
+/** What `dht minio-files` needs from the program, because commands have no access to drives. */
+export interface MinioFilesRequest<Target> {
+  /** As the server has named them. `id` identifies its conversion. */
+  readonly drives: { readonly id: string; readonly directories: readonly string[] };
+  readonly isDryRun: boolean;
+  /** Called before each batch. Rejects unless the cluster is healthy. */
+  readonly requireHealth: () => Promise<void>;
+  /** Returns a client of the cluster's S3 API. */
+  readonly connect: () => Promise<Target>;
+  /** Receives lines of text, at most one per second. */
+  readonly onProgress: (text: string) => void;
+}
+
+/**
+ * - `not-converted`: a version is in the accepted list.
+ * - `changed`: MinIO's later changes were ignored, and dht does not have the same versions now.
+ * - `leftover`: too few drives have the key for MinIO to serve it, so it was not converted.
+ * - `undeletable`: the key is converted, but some of its files are unreadable or cannot be deleted.
+ */
+export type KeptReason = 'not-converted' | 'changed' | 'leftover' | 'undeletable';
+
+export interface MinioFilesReport {
+  readonly isDryRun: boolean;
+  /** In bytes of disk space on all drives. */
+  readonly deleted: { readonly keys: number; readonly bytes: number };
+  readonly kept: readonly {
+    readonly reason: KeptReason;
+    readonly keys: number;
+    readonly bytes: number;
+    readonly examples: readonly string[];
+  }[];
+  /** What has become of .minio.sys. */
+  readonly system: 'deleted' | 'kept' | 'absent';
+  readonly systemReasons: readonly string[];
+}

@@ -1,0 +1,326 @@
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { describe, expect, test } from '@jest/globals';
+import {
+  decideAttempt,
+  decideChange,
+  decideStart,
+  findResumeRefusal,
+} from '../../../../../src/app/program/conversion/conversion-rules.ts';
+import { createState, type ConversionState } from '../../../../../src/app/program/conversion/conversion-state.ts';
+import { createComparison } from '../../../../../src/app/program/conversion/delete-command.ts';
+import { KeyDeletion } from '../../../../../src/app/program/conversion/key-deletion.ts';
+import { Progress } from '../../../../../src/app/program/conversion/progress.ts';
+import { reclaim, type ReclaimDeps } from '../../../../../src/app/program/conversion/reclaim.ts';
+import { SpacePlan } from '../../../../../src/app/program/conversion/space-plan.ts';
+import { markSystemRemoval } from '../../../../../src/app/program/conversion/system-removal.ts';
+import type { UncarriedEntry } from '../../../../../src/app/program/conversion/uncarried-list.ts';
+import { importVolume } from '../../../../../src/app/program/conversion/volume-import.ts';
+import { scanVolume } from '../../../../../src/app/program/conversion/volume-scan.ts';
+import { Endpoint } from '../../../../../src/cli/commands/import/endpoint.ts';
+import { findRisk } from '../../../../../src/cli/commands/minio-files-command.ts';
+import type { RingJson } from '../../../../../src/common/domain/api-types.ts';
+import type { MinioFilesReport } from '../../../../../src/common/ports/minio-files.ts';
+import type { MinioKey } from '../../../../../src/compat/minio/volume/minio-volume.ts';
+import { openMinioVolume } from '../../../../../src/compat/minio/volume/open-volume.ts';
+import { NodeClock } from '../../../../../src/platform/runtime/node-clock.ts';
+import { NodeFileRemover } from '../../../../../src/platform/runtime/node-file-remover.ts';
+import { NodeHttpClient } from '../../../../../src/platform/runtime/node-http-client.ts';
+import { CrashingDrives } from '../../../../support/crashing-drives.ts';
+import { MinioVolumeBuilder } from '../../../../support/minio-volume-builder.ts';
+import { ROOT_KEY, S3Gateway } from '../../../../support/s3-gateway.ts';
+
+const FOUR = ['/d0', '/d1', '/d2', '/d3'];
+const IN_FILES = { isInline: false };
+
+/** A converted volume with the keys "a" and "b". */
+async function convert(edit: (builder: MinioVolumeBuilder) => unknown = () => undefined, roots = ['/d0']) {
+  const builder = new MinioVolumeBuilder(roots);
+  builder.putBucket('bucket');
+  for (const key of ['a', 'b']) builder.putObject('bucket', key, key, IN_FILES);
+  edit(builder);
+  const drives = new CrashingDrives(createState({ phase: 'converted', traces: ['trace'] }), builder.files);
+  const volume = await openMinioVolume(drives, roots);
+  const scan = await scanVolume(volume, undefined, () => undefined);
+  drives.state = { ...drives.state, fingerprint: scan.fingerprint, minioBytes: scan.minioBytes };
+  const deps = {
+    ...{ volume, files: drives, remover: drives, drives: roots, unavailable: [], saveState: drives.saveState },
+    ...{ requireSafety: () => Promise.resolve(), onProgress: () => undefined, readUncarried: () => [] },
+    openVolume: () => openMinioVolume(drives, roots),
+    readTraces: () => Promise.resolve(['trace']),
+    isStored: (_bucket: string, { key }: MinioKey) => Promise.resolve(key === 'a'),
+  };
+  const run = (
+    overrides: Partial<ReclaimDeps> = {},
+    fields: Partial<ConversionState> = {},
+    isDryRun = false,
+  ): Promise<MinioFilesReport> => reclaim({ ...deps, ...overrides }, { ...drives.state, ...fields }, isDryRun);
+  const listKeys = (): string[] =>
+    drives.listFiles().flatMap((path) => /^\/d0\/bucket\/(.*)\/xl\.meta$/.exec(path)?.[1] ?? []);
+  return { builder, drives, volume, scan, deps, run, listKeys };
+}
+
+const listing = (entry: Partial<UncarriedEntry>): Partial<ReclaimDeps> => ({
+  readUncarried: () => [{ kind: 'rejected', reason: '', ...entry }],
+});
+
+describe('the command', () => {
+  test('a dry run predicts the result, and changes nothing', async () => {
+    const { drives, run } = await convert();
+    const [files, { minioBytes }] = [drives.listFiles(), drives.state];
+    const predicted = await run({}, {}, true);
+    expect(drives.listFiles()).toEqual(files);
+    expect(predicted).toMatchObject({ deleted: { keys: 2, bytes: minioBytes }, system: 'deleted' });
+    expect(await run()).toEqual({ ...predicted, isDryRun: false });
+    expect([...drives.entries.keys()]).toEqual(['/', '/d0']);
+  });
+
+  test.each<[string, Partial<ReclaimDeps>, Partial<ConversionState>]>([
+    ['not complete', {}, { phase: 'blocked' }],
+    ['MinIO has used', { readTraces: () => Promise.resolve(['other']) }, {}],
+    ['differ from what was converted', {}, { fingerprint: { identities: '', buckets: [] } }],
+    ['degraded', { requireSafety: () => Promise.reject(new Error('degraded')) }, {}],
+  ])('refuses: %s', async (message, overrides, fields) => {
+    const { drives, run } = await convert();
+    const files = drives.listFiles();
+    await expect(run(overrides, fields)).rejects.toThrow(message);
+    expect(drives.listFiles()).toEqual(files);
+  });
+
+  test.each<[string, Partial<ReclaimDeps>, Partial<ConversionState>, string[]]>([
+    ['an uncarried key', listing({ bucket: 'bucket', key: 'b' }), {}, ['b']],
+    ['an uncarried bucket', listing({ bucket: 'bucket' }), {}, ['a', 'b']],
+    ['an uncarried policy', listing({ bucket: 'bucket', setting: 'policy' }), {}, []],
+    ['an unavailable drive', { unavailable: ['/d1'] }, {}, []],
+    ['an ignored change of a key', {}, { hasDiverged: true }, ['b']],
+    ['any ignored change', { isStored: () => Promise.resolve(true) }, { hasDiverged: true }, []],
+  ])('%s keeps .minio.sys', async (_name, overrides, fields, keys) => {
+    const { drives, run, listKeys } = await convert();
+    expect((await run(overrides, fields)).system).toBe('kept');
+    expect([listKeys(), drives.entries.has('/d0/.minio.sys/format.json')]).toEqual([keys, true]);
+  });
+
+  test.each(['/d0/bucket/a/notes.txt', '/d0/_other/file', '/d0/.minio.sys/notes.txt'])(
+    '%s stays, and is named',
+    async (path) => {
+      const { drives, run } = await convert((builder) => builder.files.entries.set(path, Buffer.of(1)));
+      expect((await run()).systemReasons).toEqual([expect.stringContaining(`(1, such as ${path})`)]);
+      expect(drives.entries.has(path)).toBe(true);
+    },
+  );
+
+  test('a key on a minority of the drives stays', async () => {
+    const { run, listKeys } = await convert(
+      (builder) => builder.putObject('bucket', 'c', 'c', { drives: ['/d0'] }),
+      FOUR,
+    );
+    expect((await run()).kept).toMatchObject([{ reason: 'leftover', examples: ['bucket/c'] }]);
+    expect(listKeys()).toEqual(['c']);
+  });
+
+  test('corrupt copies of an xl.meta stay with their parts, and do not look like a change', async () => {
+    const corrupt = ({ files }: MinioVolumeBuilder): void =>
+      ['/d2', '/d3'].forEach((root) => files.corrupt(`${root}/bucket/a/xl.meta`, 40));
+    const { drives, run } = await convert(corrupt, FOUR);
+    await run();
+    expect((await run()).kept).toMatchObject([{ reason: 'undeletable', keys: 1 }]);
+    expect(drives.listFiles().filter((path) => /^\/d.\/bucket/.test(path))).toHaveLength(4);
+  });
+
+  test('a part that cannot be deleted keeps its xl.meta until a later run', async () => {
+    const { drives, run, listKeys } = await convert();
+    drives.immutable.add(drives.listFiles().find((path) => path.endsWith('part.1')) ?? '');
+    expect([(await run()).system, listKeys()]).toEqual(['kept', ['a']]);
+    drives.immutable.clear();
+    expect((await run()).system).toBe('deleted');
+  });
+
+  test('a key that is rewritten after its verification stays', async () => {
+    const { builder, drives, run, listKeys } = await convert();
+    const rewrite = (): void => {
+      builder.putObject('bucket', 'a', 'new');
+      drives.load(builder.files);
+    };
+    await run({ requireSafety: () => Promise.try(rewrite) });
+    expect(listKeys()).toEqual(['a']);
+  });
+
+  test('an unfinished removal of .minio.sys does not continue after an accepted change', async () => {
+    const { drives, run } = await convert();
+    await run({}, { ...markSystemRemoval(drives.state), hasDiverged: true });
+    expect(drives.entries.has('/d0/.minio.sys/format.json')).toBe(true);
+  });
+
+  test.each<[string[], object, boolean]>([
+    [[], {}, true],
+    [['writes-rejected', 'node-full'], {}, true],
+    [['node-full', 'node-down'], {}, false],
+    [[], { lostItems: 1 }, false],
+    [[], { recoveries: [{ lostShare: 0.1 }] }, false],
+  ])('a cluster with the causes %j and %j permits it: %s', (codes, fields, isPermitted) => {
+    const health = { isSafe: codes.length === 0, causes: codes.map((code) => ({ code })), safety: 'Degraded' };
+    expect(findRisk({ ...health, lostItems: 0, recoveries: [], ...fields } as unknown as RingJson) === null).toBe(
+      isPermitted,
+    );
+  });
+});
+
+test('no symbolic link is followed', async () => {
+  const root = fs.mkdtempSync(`${tmpdir()}/dht-remover-`);
+  try {
+    fs.mkdirSync(`${root}/other/key/empty`, { recursive: true });
+    fs.writeFileSync(`${root}/other/key/xl.meta`, '');
+    fs.symlinkSync('other', `${root}/bucket`);
+    const remover = new NodeFileRemover();
+    await expect(remover.removeFile(root, 'bucket/key/xl.meta')).rejects.toThrow('symbolic link');
+    await expect(remover.removeEmptyDirectory(root, 'bucket/key/empty')).rejects.toThrow('symbolic link');
+    expect(await remover.removeEmptyDirectory(root, 'bucket')).toBe(false);
+    await remover.removeFile(root, 'bucket');
+    expect(fs.readdirSync(root, { recursive: true })).toHaveLength(4);
+  } finally {
+    fs.rmSync(root, { recursive: true });
+  }
+});
+
+describe('once files are deleted', () => {
+  const fingerprint = { identities: 'i', buckets: [] };
+  const changed = { identities: 'other', buckets: [] };
+  const state = createState({ phase: 'copying', fingerprint, deletion: { journal: [], isRemovingSystem: false } });
+  const converted = { ...state, phase: 'converted' } as const;
+  const drive = { directory: '/d0', failure: null, hasMinioFiles: true, hasNode: true, state };
+
+  test('the copy is never discarded', () => expect(decideAttempt(state, changed)).toBe('resume'));
+
+  test('a change blocks the conversion until it is accepted', () => {
+    const digest = /ACCEPT=(\w+)/.exec(findResumeRefusal(state, changed, null) ?? '')?.[1];
+    expect([digest?.length, findResumeRefusal(state, changed, digest ?? '')]).toEqual([12, null]);
+  });
+
+  test.each([
+    decideStart([{ ...drive, hasNode: false }], null),
+    decideStart([{ ...drive, hasNode: false, state: converted }], null),
+    decideStart([{ ...drive, hasMinioFiles: false }], null),
+    decideChange(
+      converted,
+      { traces: ['t'], hasMinioRun: true, contents: { fingerprint: changed, minioBytes: 0 } },
+      null,
+    ),
+  ])('refusal %# offers no way back', (decision) => {
+    expect(decision).toEqual({ kind: 'refuse', message: expect.not.stringMatching(/dht-old|back to MinIO|anew/) });
+  });
+});
+
+describe('space', () => {
+  const GIB = 2 ** 30;
+  const plan = (freeGib: number, keys: readonly (readonly [gib: number, isKept?: boolean])[]): SpacePlan => {
+    const space = { totalBytes: 1000 * GIB, freeBytes: freeGib * GIB, totalInodes: 0, freeInodes: 0 };
+    const result = new SpacePlan({ dataShards: 1, parityShards: 0 }, [{ ...space, directory: '/d0', device: 1 }]);
+    for (const [gib, isKept] of keys) {
+      const versions = [{ problem: null, parts: [{ size: gib * GIB }] }, ...(isKept ? [{ problem: {} }] : [])];
+      result.addKey({
+        key: 'k',
+        versions,
+        files: [{ drive: '/d0', allocatedBytes: gib * GIB }],
+      } as unknown as MinioKey);
+    }
+    return result;
+  };
+
+  test('a volume that is 90% full fits', () =>
+    expect(
+      plan(
+        100,
+        Array.from({ length: 18 }, () => [50]),
+      ).findShortages(),
+    ).toEqual([]));
+
+  test('a key that is too large does not', () =>
+    expect(plan(100, [[80]]).findShortages()).toEqual([expect.stringContaining('80.0 GiB for its largest key')]));
+
+  test('keys that keep their files are growth', () =>
+    expect(plan(100, [[25, true]]).findShortages()).toEqual([expect.stringContaining('25.0 GiB for growth')]));
+
+  test('a key is not copied until the deletions have made room', async () => {
+    const { deps, drives, volume, listKeys } = await convert();
+    const deletion = await KeyDeletion.open(deps, drives.state, 3);
+    const seen: string[][] = [];
+    const verify = (): Promise<boolean> => Promise.resolve(seen.push(listKeys()) > 0);
+    await Promise.all(
+      (await Array.fromAsync(volume.walk('bucket'))).map((key) => deletion.offer('bucket', key, 2, verify)),
+    );
+    expect(seen).toEqual([['a', 'b'], ['b']]);
+  });
+});
+
+describe('with the import', () => {
+  const clock = new NodeClock();
+  const withGateway = async (use: (target: Endpoint) => Promise<void>): Promise<void> => {
+    const gateway = await S3Gateway.start();
+    const deps = { clock, http: new NodeHttpClient({ bytesMax: 2 ** 20 }) };
+    const target = new Endpoint(deps, 'dht', [`http://${gateway.host}`], {
+      bearer: `${ROOT_KEY.id}:${ROOT_KEY.secret}`,
+    });
+    // This gateway cannot import identities.
+    const send = target.send.bind(target);
+    const noIdentities = {
+      status: 200,
+      headers: new Map(),
+      body: Buffer.from('{"entries":[],"total":0,"offset":null}'),
+    };
+    target.send = (method, message) =>
+      message.path.includes('iam') ? Promise.resolve(noIdentities) : send(method, message);
+    await use(target).finally(() => gateway.stop());
+  };
+  const run = async (
+    target: Endpoint,
+    { deps, drives, volume, scan }: Awaited<ReturnType<typeof convert>>,
+    mode: 'check' | 'keep' | 'delete',
+  ): Promise<string[]> => {
+    const entries: string[] = [];
+    const deletion = await KeyDeletion.open(deps, drives.state);
+    const onUncarried = ({ kind, key }: UncarriedEntry): void => void entries.push(`${kind} ${key ?? ''}`);
+    await importVolume(
+      { clock, volume, target, progress: new Progress(clock), onDifference: () => undefined, onUncarried },
+      {
+        scan,
+        rootUser: '',
+        deletesOthers: false,
+        checksOnly: mode === 'check',
+        ...(mode === 'delete' && { reclaim: { deletion, measure: () => 1 } }),
+      },
+    );
+    await deletion.finish();
+    return entries.sort();
+  };
+
+  test('the check finds what the copy cannot carry, and those keys keep their files', () =>
+    withGateway(async (target) => {
+      const volume = await convert((builder) => {
+        builder.putObject('bucket', 'wrong-etag', 'x', { metadata: { etag: '0'.repeat(32) } });
+        builder.files.corrupt(builder.files.entries.keys().find((path) => path.endsWith('part.1')) ?? '', -1);
+      });
+      expect(await run(target, volume, 'check')).toEqual(['damaged a', 'rejected wrong-etag']);
+      expect(await run(target, volume, 'delete')).toEqual(['damaged a', 'rejected wrong-etag']);
+      expect(volume.listKeys()).toEqual(['a', 'wrong-etag']);
+    }));
+
+  test('an earlier copy is read back before its files are deleted', () =>
+    withGateway(async (target) => {
+      const volume = await convert();
+      await run(target, volume, 'keep');
+      const download = target.download.bind(target);
+      target.download = (message) => download({ ...message, path: 'bucket/b' });
+      await run(target, volume, 'delete');
+      expect(volume.listKeys()).toEqual(['a']);
+    }));
+
+  test('what MinIO has overwritten replaces nothing, and does not count as stored', () =>
+    withGateway(async (target) => {
+      await run(target, await convert(), 'delete');
+      const changed = await convert((builder) => builder.putObject('bucket', 'a', 'new'));
+      const isStored = createComparison(clock, () => Promise.resolve(target));
+      const keys = await Array.fromAsync(changed.volume.walk('bucket'));
+      expect(await Promise.all(keys.map((key) => isStored('bucket', key)))).toEqual([false, true]);
+      expect(await run(target, changed, 'delete')).toEqual(['rejected a']);
+    }));
+});
