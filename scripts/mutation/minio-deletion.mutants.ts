@@ -10,7 +10,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['an unverified key is deleted', '(await verify()) &&', '((await verify()) || true) &&'],
     ['a batch is not journaled', '[...this.#stuck, ...entries]', 'this.#stuck'],
     ['a batch stays in the fingerprint', 'subtractBatch(this.#state, batch)', 'this.#state'],
-    ['a journal is replayed before it is durable', 'await deletion.#save(state, journal);', ''],
     ['a journal is not replayed', 'await deletion.#remove(journal, true)', '[]'],
     ['parts are not synced', 'dataDirectories.length > 0 || isReplay', 'false'],
     ["a killed run's deletions are not synced", ' || isReplay', ''],
@@ -18,6 +17,7 @@ export const MUTANTS: readonly Mutant[] = [
     ["a bucket's directory goes with its last key", "path.includes('/')", "path !== '.'"],
   ]),
   ...createMutants(`${DIRECTORY}/key-deletion.ts`, UNIT, [
+    ['a journal is replayed before it is durable', 'await deletion.#save(state, journal);', ''],
     ['a rewritten key is deleted', 'if (!isSameKey(entry, key)) return false;', ''],
     ['a batch is deleted although it is unsafe', 'await this.#deps.requireSafety();', ''],
     ['the budget is ignored', ' || this.#admittedBytes + bytes > this.#budgetBytes', ''],

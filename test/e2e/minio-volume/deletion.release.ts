@@ -66,8 +66,8 @@ async function fill(drives: readonly string[], fraction: number): Promise<Readon
   const versions = new Map<string, string>();
   const isFull = ({ bavail, blocks }: fs.StatsFs): boolean => 1 - bavail / blocks >= fraction;
   while (!isFull(fs.statfsSync(drives[0] ?? ''))) {
-    const key = `bucket/${randomInt(20)}${randomInt(2) === 0 ? '' : '.d'}/${randomInt(10)}`;
-    const body = randomBytes(randomInt([1000, 200_000, 3 * MIB][versions.size % 3] ?? 1));
+    const key = `bucket/${randomInt(40)}${randomInt(2) === 0 ? '' : '.d'}/${randomInt(10)}`;
+    const body = randomBytes(randomInt([1000, 200_000, 8 * MIB][versions.size % 3] ?? 1));
     const { headers } = await minio.send('PUT', key, { body });
     versions.set(`/${key}?versionId=${String(headers['x-amz-version-id'])}`, hash('md5', body));
   }

@@ -26,7 +26,7 @@ import { openMinioVolume } from '../../../../../src/compat/minio/volume/open-vol
 import { NodeClock } from '../../../../../src/platform/runtime/node-clock.ts';
 import { NodeFileRemover } from '../../../../../src/platform/runtime/node-file-remover.ts';
 import { NodeHttpClient } from '../../../../../src/platform/runtime/node-http-client.ts';
-import { CrashingDrives } from '../../../../support/crashing-drives.ts';
+import { CrashingDrives, KilledError } from '../../../../support/crashing-drives.ts';
 import { MinioVolumeBuilder } from '../../../../support/minio-volume-builder.ts';
 import { ROOT_KEY, S3Gateway } from '../../../../support/s3-gateway.ts';
 
@@ -133,6 +133,16 @@ describe('the command', () => {
     expect([(await run()).system, listKeys()]).toEqual(['kept', ['a']]);
     drives.immutable.clear();
     expect((await run()).system).toBe('deleted');
+  });
+
+  test('a journal that was never synced is made durable before it is replayed', async () => {
+    const { drives, run } = await convert();
+    for (const steps of [1, 3]) {
+      drives.stepsLeft = steps;
+      await expect(run()).rejects.toThrow(KilledError);
+    }
+    drives.cutPower(() => true);
+    expect(drives.state.deletion?.journal).toHaveLength(2);
   });
 
   test('a key that is rewritten after its verification stays', async () => {
