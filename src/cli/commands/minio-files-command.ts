@@ -83,5 +83,6 @@ function formatReport({ isDryRun, deleted, kept, system, systemReasons }: MinioF
     ...(system === 'deleted'
       ? [`${deletedVerb} .minio.sys, with MinIO's users, settings and incomplete multipart uploads.`]
       : [`${keptVerb} .minio.sys, which holds secret keys, because:`, ...systemReasons.map((text) => `  ${text}`)]),
+    ...(isDryRun ? [`The deletion does not read dht's copy again. Run "dht fsck --deep" first.`] : []),
   ];
 }

@@ -41,7 +41,10 @@ export function decideStart(drives: readonly DriveFinding[], accepted: string | 
   const failed = drives.find(({ failure }) => failure !== null);
   const isRecordLost = state === null && drives.some((drive) => drive.state === 'corrupt');
   if (!hasNode && failed === undefined && state !== null && state.deletion !== null)
-    return refuse(".dht records that MinIO's files were deleted after their conversion, but holds no data. Restore it");
+    return refuse(
+      ".dht records that MinIO's files were deleted after their conversion, but holds no data. Restore it. If the " +
+        'cluster has grown and other hosts have the data, start this host on empty drives instead',
+    );
   if (!hasNode && failed === undefined && (state?.phase === 'converted' || isRecordLost))
     return refuse(
       `.dht records a conversion from MinIO, but holds no data. Restore it, or ${MOVE_ASIDE} to start anew`,

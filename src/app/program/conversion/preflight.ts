@@ -18,7 +18,8 @@ export function checkSingleHost({ settings, drives }: ServerSetup): void {
   if ((drives?.hostList?.hosts.length ?? 1) > 1)
     rejectConversion(
       "the URLs name several hosts, but a drive holds MinIO's data that is not converted yet. Start this host alone " +
-        `with the arguments that MinIO had, and add the other hosts once it serves. ${UNCHANGED}`,
+        'with the arguments that MinIO had, and add the other hosts once it serves. But if it was converted before ' +
+        `and has lost .dht, that data is stale: move it off the drives, and keep the URLs. ${UNCHANGED}`,
     );
   const isJoining = settings.explicitKeys?.includes('join') === true || settings.noJoin;
   if (isJoining || settings.restore !== null)

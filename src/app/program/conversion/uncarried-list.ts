@@ -121,13 +121,12 @@ export function describeEntry(entry: UncarriedEntry): string {
 
 export function describeRefusal({ counts, digest }: UncarriedSummary, file: string, state: ConversionState): string {
   const kinds = UNCARRIED_KINDS.flatMap((kind) => (counts[kind] ? `${counts[kind]} ${kind} (${REMEDIES[kind]})` : []));
-  if (state.deletion !== null) {
-    const numbers = UNCARRIED_KINDS.flatMap((kind) => (counts[kind] ? `${counts[kind]} ${kind}` : []));
+  if (state.deletion !== null)
     return (
-      `everything was converted except: ${numbers.join('; ')}. ${file} lists them all, and their files are kept. To ` +
-      `serve without them, set DHT_MINIO_ACCEPT=${digest}`
+      `everything was converted except: ${kinds.join('; ')}. ${file} lists them all, and their files are kept. MinIO ` +
+      'has only these objects now, but you can start it without its clients, resolve these, and start dht again. ' +
+      `Or, to serve without them and never convert them, set DHT_MINIO_ACCEPT=${digest}`
     );
-  }
   return (
     `everything ${state.phase === 'checked' ? 'can be' : 'was'} converted except: ${kinds.join('; ')}. ` +
     `${file} lists them all. MinIO's files are unchanged, so ` +

@@ -81,7 +81,7 @@ export async function importVolume(deps: VolumeImportDeps, options: VolumeImport
     options: {
       ...{ concurrency: CONCURRENCY, lifecycle: true, skipsFailedVersions: true },
       ...(deletesOthers && !reclaim ? { delete: true } : { ignoresDeletions: true }),
-      ...(reclaim && { verifyData: true, keepsImported: true }),
+      ...(reclaim && { verifyData: true, keepsImported: true, waitsForSpace: true }),
     },
     wrapKey: (bucket, history, work) => {
       if (reclaim === undefined || reclaim.measure === null) return work();

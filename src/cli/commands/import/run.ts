@@ -23,6 +23,8 @@ export interface ImportOptions {
   readonly skipsFailedVersions?: boolean;
   /** Never replaces an imported null version, of which dht may have the only copy. */
   readonly keepsImported?: boolean;
+  /** Repeats a write that dht has no space for, because it may be about to free some. */
+  readonly waitsForSpace?: boolean;
 }
 
 export interface KeyResult {
@@ -84,7 +86,7 @@ export function isTransient(error: unknown): boolean {
 }
 
 /** The servers that a step uses. */
-export type RetryScope = Pick<ImportRun, 'clock'> & Partial<Pick<ImportRun, 'source' | 'target'>>;
+export type RetryScope = Pick<ImportRun, 'clock'> & Partial<Pick<ImportRun, 'source' | 'target' | 'options'>>;
 
 export function isDown(endpoint: Endpoint): Promise<boolean> {
   return endpoint.send('GET', { path: '' }).then(() => false, isTransient);
@@ -92,6 +94,8 @@ export function isDown(endpoint: Endpoint): Promise<boolean> {
 
 /** About 30 seconds in total, which outlasts the restart of a node. */
 const RETRY_DELAYS_MS = [100, 500, 1000, 2000, 4000, 8000, 15_000];
+/** Two minutes in total, which outlasts the collection of an aborted upload and the hold of a space level. */
+const SPACE_RETRY = { delayMs: 5_000, count: 24 };
 
 /**
  * Repeats an idempotent step after transient errors.
@@ -99,12 +103,20 @@ const RETRY_DELAYS_MS = [100, 500, 1000, 2000, 4000, 8000, 15_000];
  * @throws CommandFailure if a server stays unreachable, because every other step would fail as well.
  */
 export async function retry<T>(run: RetryScope, step: () => Promise<T>): Promise<T> {
-  for (let attempt = 0; ; attempt++) {
+  let attempt = 0;
+  let spaceRetries = 0;
+  while (true) {
     try {
       return await step();
     } catch (error) {
+      if (run.options?.waitsForSpace === true && isResponse(error, 507)) {
+        // As an S3Error, it would make an enclosing step wait again.
+        if (spaceRetries++ === SPACE_RETRY.count) throw new ImportError(error.message, { cause: error });
+        await sleep(run.clock, SPACE_RETRY.delayMs);
+        continue;
+      }
       if (!(error instanceof S3Error) || !isTransient(error)) throw error;
-      const delayMs = RETRY_DELAYS_MS[attempt];
+      const delayMs = RETRY_DELAYS_MS[attempt++];
       if (delayMs === undefined) throw await toFinalError(run, error);
       await sleep(run.clock, delayMs);
     }

@@ -14,13 +14,14 @@ import { Progress } from '../../../../../src/app/program/conversion/progress.ts'
 import { reclaim, type ReclaimDeps } from '../../../../../src/app/program/conversion/reclaim.ts';
 import { SpacePlan } from '../../../../../src/app/program/conversion/space-plan.ts';
 import { markSystemRemoval } from '../../../../../src/app/program/conversion/system-removal.ts';
-import type { UncarriedEntry } from '../../../../../src/app/program/conversion/uncarried-list.ts';
+import { describeRefusal, type UncarriedEntry } from '../../../../../src/app/program/conversion/uncarried-list.ts';
 import { importVolume } from '../../../../../src/app/program/conversion/volume-import.ts';
 import { scanVolume } from '../../../../../src/app/program/conversion/volume-scan.ts';
 import { Endpoint } from '../../../../../src/cli/commands/import/endpoint.ts';
 import { findRisk } from '../../../../../src/cli/commands/minio-files-command.ts';
 import type { RingJson } from '../../../../../src/common/domain/api-types.ts';
 import type { MinioFilesReport } from '../../../../../src/common/ports/minio-files.ts';
+import { S3Error } from '../../../../../src/common/s3-client/s3-error.ts';
 import type { MinioKey } from '../../../../../src/compat/minio/volume/minio-volume.ts';
 import { openMinioVolume } from '../../../../../src/compat/minio/volume/open-volume.ts';
 import { NodeClock } from '../../../../../src/platform/runtime/node-clock.ts';
@@ -201,6 +202,11 @@ describe('once files are deleted', () => {
 
   test('the copy is never discarded', () => expect(decideAttempt(state, changed)).toBe('resume'));
 
+  test('objects that a lost drive has damaged can still be healed', () =>
+    expect(describeRefusal({ digest: 'd', counts: { damaged: 9 }, findings: '' }, 'list', state)).toMatch(
+      /heal it in MinIO.*start dht again/,
+    ));
+
   test('a change blocks the conversion until it is accepted', () => {
     const digest = /ACCEPT=(\w+)/.exec(findResumeRefusal(state, changed, null) ?? '')?.[1];
     expect([digest?.length, findResumeRefusal(state, changed, digest ?? '')]).toEqual([12, null]);
@@ -264,6 +270,9 @@ describe('space', () => {
 
 describe('with the import', () => {
   const clock = new NodeClock();
+  /** Shortens the pauses between retries. */
+  const fastClock = new NodeClock();
+  fastClock.after = (_delayMs, callback) => clock.after(0, callback);
   const withGateway = async (use: (target: Endpoint) => Promise<void>): Promise<void> => {
     const gateway = await S3Gateway.start();
     const deps = { clock, http: new NodeHttpClient({ bytesMax: 2 ** 20 }) };
@@ -290,7 +299,7 @@ describe('with the import', () => {
     const deletion = await KeyDeletion.open(deps, drives.state);
     const onUncarried = ({ kind, key }: UncarriedEntry): void => void entries.push(`${kind} ${key ?? ''}`);
     await importVolume(
-      { clock, volume, target, progress: new Progress(clock), onDifference: () => undefined, onUncarried },
+      { clock: fastClock, volume, target, progress: new Progress(clock), onDifference: () => undefined, onUncarried },
       {
         scan,
         rootUser: '',
@@ -312,6 +321,27 @@ describe('with the import', () => {
       expect(await run(target, volume, 'check')).toEqual(['damaged a', 'rejected wrong-etag']);
       expect(await run(target, volume, 'delete')).toEqual(['damaged a', 'rejected wrong-etag']);
       expect(volume.listKeys()).toEqual(['a', 'wrong-etag']);
+    }));
+
+  const rejectUploads = (target: Endpoint, count: number): void => {
+    const upload = target.upload.bind(target);
+    let remaining = count;
+    target.upload = (...args) =>
+      remaining-- > 0 ? Promise.reject(new S3Error('full', { status: 507 })) : upload(...args);
+  };
+
+  test('the copy waits for the space that an interrupted run still takes', () =>
+    withGateway(async (target) => {
+      const volume = await convert();
+      rejectUploads(target, 20);
+      await run(target, volume, 'delete');
+      expect(volume.listKeys()).toEqual([]);
+    }));
+
+  test('a drive that stays full ends the copy, and puts nothing on the list', () =>
+    withGateway(async (target) => {
+      rejectUploads(target, Infinity);
+      await expect(run(target, await convert(), 'delete')).rejects.toThrow('start again to resume');
     }));
 
   test('an earlier copy is read back before its files are deleted', () =>
