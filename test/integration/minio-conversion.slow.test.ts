@@ -4,7 +4,7 @@ import * as fs from 'node:fs';
 import * as path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, test } from '@jest/globals';
-import { ConvertingServer, snapshotMinioFiles } from '../support/converting-server.ts';
+import { ConvertingServer, ROOT, snapshotMinioFiles } from '../support/converting-server.ts';
 import { IS_LONG_RUN } from '../support/long-run.ts';
 import { MinioVolumeBuilder } from '../support/minio-volume-builder.ts';
 import { directory, Program } from '../support/program.ts';
@@ -148,6 +148,25 @@ test(
   TIMEOUT_MS,
 );
 
+test.each(['.dht', '.dht/cluster-secret'])(
+  'nothing is written through a symbolic link at %s',
+  async (name) => {
+    createVolume(1);
+    put('a', 'x');
+    builder.files.writeToDisk();
+    const drive = path.join(directory, 'd0');
+    const link = path.join(drive, name);
+    fs.mkdirSync(path.dirname(link), { recursive: true });
+    fs.symlinkSync(path.join(drive, name === '.dht' ? 'photos' : 'photos/new'), link);
+    const before = snapshotMinioFiles([drive]);
+    const server = start();
+    expect(await server.program.exit).toBe(1);
+    expect(server.program.stderr).toContain(`${link} is a symbolic link`);
+    expect(snapshotMinioFiles([drive])).toEqual(before);
+  },
+  60_000,
+);
+
 test('nothing is written if the copy would not fit, or if the URLs name other hosts', async () => {
   createVolume(1);
   for (let i = 0; i < 20; i++) builder.putObject('photos', `sparse${i}`, LARGE, { fields: declareSize(2 ** 40) });
@@ -168,6 +187,26 @@ function declareSize(size: number): Record<string, unknown> {
 }
 
 if (IS_LONG_RUN) {
+  test(
+    "root's service account is converted once the root user is MinIO's",
+    async () => {
+      createVolume(1);
+      put('a', 'x');
+      const sessionToken = `e30.${Buffer.from('{"sa-policy":"inherited-policy"}').toString('base64url')}.`;
+      const credentials = { secretKey: 'app-secret', parentUser: ROOT.id, sessionToken };
+      builder.putSystemFile('config/iam/service-accounts/app/identity.json', { credentials });
+      builder.files.writeToDisk();
+      const mistaken = start({ MINIO_ROOT_USER: 'other' });
+      expect(await mistaken.program.exit).toBe(1);
+      expect(mistaken.listUncarried()).toEqual([expect.stringContaining('MINIO_ROOT_USER')]);
+      const server = start();
+      await server.waitUntilReady();
+      expect(await server.read('/photos/a', { id: 'app', secret: 'app-secret' })).toBe('x');
+      await server.stop('SIGTERM');
+    },
+    TIMEOUT_MS,
+  );
+
   test.each([1, 4])(
     'kills at random times lose nothing on %i drives',
     async (driveCount) => {

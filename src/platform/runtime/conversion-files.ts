@@ -3,6 +3,7 @@ import { appendFileSync, createReadStream } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import { createInterface } from 'node:readline';
+import { getErrnoCode } from './error-code.ts';
 import { LOCK_NAME } from './node-disk.ts';
 
 const MODE = 0o640;
@@ -34,6 +35,18 @@ export async function* readLines(file: string): AsyncGenerator<string> {
     for await (const line of createInterface({ input, crlfDelay: Infinity })) yield `${line}\n`;
   } finally {
     input.destroy();
+  }
+}
+
+/** Returns the directory or one of its entries if that is a symbolic link, and otherwise null. */
+export async function findLink(directory: string): Promise<string | null> {
+  try {
+    if ((await fs.lstat(directory)).isSymbolicLink()) return directory;
+    const link = (await fs.readdir(directory, { withFileTypes: true })).find((entry) => entry.isSymbolicLink());
+    return link === undefined ? null : path.join(directory, link.name);
+  } catch (error) {
+    if (getErrnoCode(error) === 'ENOENT') return null;
+    throw error;
   }
 }
 

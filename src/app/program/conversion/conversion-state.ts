@@ -42,7 +42,7 @@ const stateSchema = z.object({
     .object({
       digest: z.string(),
       counts: z.partialRecord(z.enum(UNCARRIED_KINDS), z.number()),
-      /** The digest of the entries that concern the volume as a whole, which the fingerprint does not cover. */
+      /** The digest of the root user and of the entries about the whole volume, which the fingerprint omits. */
       findings: z.string(),
     })
     .nullable(),

@@ -52,6 +52,8 @@ interface Survey extends VolumeScan {
   readonly total: { readonly versions: number; readonly bytes: number };
   /** What cannot be carried, apart from objects and what the import finds. */
   readonly findings: readonly list.UncarriedEntry[];
+  /** The volume does not name it, and its service accounts are carried only if this is right. */
+  readonly rootUser: string;
 }
 
 /**
@@ -149,7 +151,8 @@ async function surveyVolume(host: MinioHost, volume: MinioVolume, previous: Conv
   const uploads = await volume.countIncompleteUploads();
   if (uploads > 0)
     log.warn('Differs from MinIO', { detail: `incomplete multipart uploads are not converted (${uploads})` });
-  return { ...scan, volume, traces, demand, plan, total, findings };
+  const { rootAccessKey } = await loadRootKey(setup.settings, createSettingFiles(setup.settings, host.clock));
+  return { ...scan, volume, traces, demand, plan, total, findings, rootUser: rootAccessKey ?? '' };
 }
 
 /** Keeps a second server from converting, or discarding, at the same time. */
@@ -222,7 +225,7 @@ async function discard(host: MinioHost, survey: Survey, state: ConversionState):
 /** Reads only the damaged versions, because a heal of data does not change the fingerprint. */
 async function recheckList(
   { setup, files }: MinioHost,
-  { volume, findings }: Survey,
+  { volume, findings, rootUser }: Survey,
   summary: UncarriedSummary | null,
 ): Promise<'unchanged' | 'healed' | 'unknown'> {
   if (summary === null) return 'unknown';
@@ -235,11 +238,11 @@ async function recheckList(
   }
   // A rejection may have been transient.
   const mayPass = summary.counts.rejected !== undefined && setup.settings.minioAccept !== summary.digest;
-  return mayPass || summary.findings !== digestFindings(findings) ? 'unknown' : 'unchanged';
+  return mayPass || summary.findings !== digestFindings({ findings, rootUser }) ? 'unknown' : 'unchanged';
 }
 
-function digestFindings(findings: Survey['findings']): string {
-  return computeDigest(findings.map(({ kind, bucket, setting }) => [kind, bucket, setting]));
+function digestFindings({ findings, rootUser }: Pick<Survey, 'findings' | 'rootUser'>): string {
+  return computeDigest([rootUser, findings.map(({ kind, bucket, setting }) => [kind, bucket, setting])]);
 }
 
 /** Returns the durable `checked` or `blocked` state, whose list may be empty. */
@@ -280,7 +283,7 @@ async function copy(host: MinioHost, survey: Survey, initial: ConversionState): 
     );
   }
   const summary = await writer.finish();
-  const uncarried = summary && { ...summary, findings: digestFindings(survey.findings) };
+  const uncarried = summary && { ...summary, findings: digestFindings(survey) };
   const phase = checksOnly ? 'checked' : 'blocked';
   return await files.write({ ...state, phase, traces, uncarried, minioBytes: after.minioBytes });
 }
@@ -302,7 +305,6 @@ async function runImport(
   options: Omit<VolumeImportOptions, 'scan' | 'rootUser'>,
   writer: list.UncarriedWriter,
 ): Promise<void> {
-  const { rootAccessKey } = await loadRootKey(setup.settings, createSettingFiles(setup.settings, clock));
   let differences = 0;
   const onDifference = (detail: string): void => {
     if (differences++ < MAX_LOGGED_DIFFERENCES) log.warn('Differs from MinIO', { detail });
@@ -310,7 +312,7 @@ async function runImport(
   await withPrivateCluster(setup, { clock, log }, (target) =>
     importVolume(
       { clock, target, progress, volume: survey.volume, onDifference, onUncarried: (entry) => writer.add(entry) },
-      { scan: survey, rootUser: rootAccessKey ?? '', ...options },
+      { scan: survey, rootUser: survey.rootUser, ...options },
     ),
   );
   if (differences > MAX_LOGGED_DIFFERENCES)

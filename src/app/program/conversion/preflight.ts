@@ -1,6 +1,7 @@
 /** The checks that precede the first write of a conversion. */
 import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
 import { IMPORT_COMMAND } from '../../../compat/minio/server/server-error.ts';
+import { findLink } from '../../../platform/runtime/conversion-files.ts';
 import { readVolumeDrive, type DriveContents } from '../../../platform/runtime/drive-files.ts';
 import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts';
 import { NodeDisk } from '../../../platform/runtime/node-disk.ts';
@@ -37,8 +38,17 @@ export function getInitialCode({ settings, options }: ServerSetup): ErasureCode 
   return { dataShards: 1, parityShards: Math.min(replicas, driveCount) - 1 };
 }
 
-/** @throws DhtError if a drive is read-only or, for a new cluster, looks unmounted. */
+/** @throws DhtError if a drive is read-only, has a link for its data or, for a new cluster, looks unmounted. */
 export async function checkDrives({ settings, options, drives }: ServerSetup, isNew: boolean): Promise<void> {
+  for (const volume of options.volumes) {
+    // It could lead to MinIO's files or to those of others, and a conversion that starts over empties the directory.
+    const link = await findLink(getDataDirectory(volume));
+    if (link !== null)
+      rejectConversion(
+        `${link} is a symbolic link, which the conversion does not follow. Replace it with what it points to, or ` +
+          `mount that there. ${UNCHANGED}`,
+      );
+  }
   const inspections = await inspectDrives(options.volumes);
   const readOnly = inspections.filter(({ isWritable }) => !isWritable).map(({ path }) => path);
   if (readOnly.length > 0)

@@ -351,7 +351,7 @@ export class IamImport {
         ? name
         : skip(`Its user ${name} was not imported.`);
     if (name === this.#options.sourceRootUser || (await identities.isRootKeyId(name))) return ROOT_STAND_IN;
-    const advice = "If that is MinIO's root user, name it with --iam-root-user.";
+    const advice = "If that is MinIO's root user, name it with --iam-root-user (in a conversion, MINIO_ROOT_USER).";
     return skip(`Its user ${name} is not in the export. ${advice} ${EXTERNAL_IDENTITY}`);
   }
 
