@@ -308,7 +308,8 @@ function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): st
 
 function formatMinioFiles(files: RingJson['minioFiles']): string[] {
   if (files === undefined) return [];
-  return [`MinIO's files still take ${formatBytes(files.bytes)} on this host. To delete them, run "${files.command}".`];
+  const advice = `If you will not go back to MinIO, run "${files.command}".`;
+  return [`MinIO's files still take ${formatBytes(files.bytes)} on this host. ${advice}`];
 }
 
 function formatTolerance(tolerance: RingJson['tolerance']): string[] {
