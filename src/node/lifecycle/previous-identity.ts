@@ -37,7 +37,7 @@ export async function rejectChangedHostName(disk: Disk, options: BootstrapOption
       `${directory} holds the data of node ${name}, but this node is named ${formatAddress(address)} and would ` +
         `bootstrap a new, empty cluster. To serve that data, start with --host ${host}. To give that node a new ` +
         `address, add --advertise ${options.advertise ?? formatAddress(address)}; with the Helm chart, set ` +
-        'fullnameOverride to the previous StatefulSet name instead. To create a new cluster, use a different ' +
+        'fullnameOverride to the previous StatefulSet name instead. To create a new cluster, change ' +
         '--data-dir. Nothing was changed',
     );
   }

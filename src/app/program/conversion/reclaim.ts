@@ -49,7 +49,8 @@ export async function reclaim(deps: ReclaimDeps, state: ConversionState, isDryRu
   const stuck = deletion === null ? [] : (latest.deletion?.journal ?? []);
   for (const { bucket, key } of stuck) tally.keep('undeletable', `${bucket}/${key}`, []);
   const systemReasons = await listSystemReasons(deps, { volume, state: latest, uncarried, tally });
-  if (deletion?.failure != null) systemReasons.push(`a deletion failed: ${deletion.failure}`);
+  const failure = deletion?.failure ?? null;
+  if (failure !== null) systemReasons.push(`a deletion failed: ${failure}`);
   if (systemReasons.length === 0 && !isDryRun) {
     await deps.requireSafety();
     await removeSystemFiles(deps, markSystemRemoval(latest));

@@ -31,7 +31,7 @@ export async function* pairKeys(
       yield group.value;
     const match = group.done !== true && group.value.key === history.key ? group.value : null;
     if (match !== null) group = await groups.next();
-    yield { key: history.key, history, stored: match?.stored ?? new Map() };
+    yield { key: history.key, history, stored: match?.stored ?? new Map<string, DetailedVersion>() };
   }
   for (; group.done !== true; group = await groups.next()) yield group.value;
 }

@@ -78,7 +78,7 @@ describe('a start', () => {
     const seen = { traces: ['t1'], hasMinioRun: true, contents: { fingerprint: ORIGINAL, minioBytes: 1 } };
     expect(decision.kind === 'check' && decideChange(decision.state, seen, null)).toEqual({
       kind: 'refuse',
-      message: expect.stringContaining('no readable record'),
+      message: expect.stringContaining('no readable record') as unknown,
     });
   });
 
