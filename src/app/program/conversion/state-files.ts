@@ -18,6 +18,7 @@ import { decodeState, encodeState, type ConversionState } from './conversion-sta
 
 /** Once MinIO's files are being deleted, the state cannot be recreated, so even a single drive has two copies. */
 const BACKUP_FILE = `${CONVERSION_FILE}.backup`;
+const NODE_STATE = /^(?:node\.json|log)/;
 const LOCK_RETRY_MS = 1_000;
 export const DELETE_COMMAND = 'dht minio-files delete';
 /** Enough for 200,000 buckets. */
@@ -46,7 +47,7 @@ export class StateFiles {
     const inspect = async (directory: string): Promise<DriveFinding> => {
       const disk = new NodeDisk();
       const hasMinioFiles = (await disk.list(directory)).includes(MINIO_DIRECTORY);
-      const hasNode = listNodeDirectories(await disk.list(getDataDirectory(directory))).length > 0;
+      const hasNode = await hasUsedNode(disk, getDataDirectory(directory));
       const state = await readState(new NodeLocalFiles(), getDataDirectory(directory));
       if (state !== null && state !== 'corrupt') this.#generation = Math.max(this.#generation, state.generation);
       return { directory, failure: null, hasMinioFiles, hasNode, state };
@@ -130,6 +131,18 @@ export function createMinioFilesReader(dataDirectory: string, clock: Clock): () 
     const bytes = state === null || state === 'corrupt' ? 0 : state.minioBytes;
     return bytes === 0 ? undefined : { bytes, command: DELETE_COMMAND };
   });
+}
+
+/**
+ * In an emptied node directory, a new cluster would start and pass for the converted one. A damaged or unreadable one
+ * counts, because its node says what to do.
+ */
+async function hasUsedNode(disk: NodeDisk, dataDirectory: string): Promise<boolean> {
+  for (const name of listNodeDirectories(await disk.list(dataDirectory))) {
+    const entries = await disk.list(posix.join(dataDirectory, name)).catch(() => null);
+    if (entries?.some((entry) => NODE_STATE.test(entry)) ?? true) return true;
+  }
+  return false;
 }
 
 async function readState(files: Pick<NodeLocalFiles, 'read'>, dataDirectory: string): Promise<DriveFinding['state']> {

@@ -13,6 +13,7 @@ import { KeyDeletion } from '../../../../../src/app/program/conversion/key-delet
 import { Progress } from '../../../../../src/app/program/conversion/progress.ts';
 import { reclaim, type ReclaimDeps } from '../../../../../src/app/program/conversion/reclaim.ts';
 import { SpacePlan } from '../../../../../src/app/program/conversion/space-plan.ts';
+import { StateFiles } from '../../../../../src/app/program/conversion/state-files.ts';
 import { markSystemRemoval } from '../../../../../src/app/program/conversion/system-removal.ts';
 import { describeRefusal, type UncarriedEntry } from '../../../../../src/app/program/conversion/uncarried-list.ts';
 import { importVolume } from '../../../../../src/app/program/conversion/volume-import.ts';
@@ -188,6 +189,18 @@ test('no symbolic link is followed', async () => {
     expect(await remover.removeEmptyDirectory(root, 'bucket')).toBe(false);
     await remover.removeFile(root, 'bucket');
     expect(fs.readdirSync(root, { recursive: true })).toHaveLength(4);
+  } finally {
+    fs.rmSync(root, { recursive: true });
+  }
+});
+
+test('an emptied node directory does not pass for the converted cluster', async () => {
+  const root = fs.mkdtempSync(`${tmpdir()}/dht-emptied-`);
+  try {
+    fs.mkdirSync(`${root}/.dht/localhost_9000`, { recursive: true });
+    const files = new StateFiles([root], new NodeClock());
+    await files.write(createState({ phase: 'converted' }));
+    expect(decideStart(await files.inspect(), null)).toMatchObject({ message: expect.stringContaining('no data') });
   } finally {
     fs.rmSync(root, { recursive: true });
   }
