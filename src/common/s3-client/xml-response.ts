@@ -1,6 +1,9 @@
 /** Parses the XML responses of an S3 server. */
 import sax from 'sax';
 
+/** Far more than any S3 document has, and few enough for recursive functions. */
+const MAX_DEPTH = 64;
+
 export interface XmlElement {
   readonly name: string;
   readonly children: XmlElement[];
@@ -22,12 +25,13 @@ export function formatXml({ name, children, text }: XmlElement): string {
   return `<${name}>${children.length === 0 ? escaped : children.map(formatXml).join('')}</${name}>`;
 }
 
-/** Returns the root element, or null if the body is not XML. */
+/** Returns the root element, or null if the body is not XML or is nested too deeply. */
 export function parseXml(body: Buffer): XmlElement | null {
   const document: XmlElement = { name: '', children: [], text: '' };
   const openElements = [document];
   const parser = sax.parser(true);
   parser.onopentag = ({ name }) => {
+    if (openElements.length > MAX_DEPTH) throw new RangeError('The document is nested too deeply.');
     const element = { name, children: [], text: '' };
     openElements.at(-1)?.children.push(element);
     openElements.push(element);

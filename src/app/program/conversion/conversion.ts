@@ -26,6 +26,7 @@ import {
   checkSingleHost,
   checkSpace,
   checkSpacePlan,
+  checkWholeVolume,
   getInitialCode,
   measureDrives,
 } from './preflight.ts';
@@ -66,6 +67,7 @@ export async function convertVolume(host: MinioHost, previous: ConversionState |
   const { setup, files, log } = host;
   const volume = await host.openVolume();
   checkSingleHost(setup);
+  if (previous === null) checkWholeVolume(volume, setup.options.volumes.length);
   await checkDrives(setup, previous === null);
   const survey = await surveyVolume(host, volume, previous);
   checkIndexMemory(setup, survey.demand);

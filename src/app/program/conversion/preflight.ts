@@ -1,6 +1,8 @@
 /** The checks that precede the first write of a conversion. */
 import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
 import { IMPORT_COMMAND } from '../../../compat/minio/server/server-error.ts';
+import { IMPORT_INSTEAD } from '../../../compat/minio/volume/drive-formats.ts';
+import type { MinioVolume } from '../../../compat/minio/volume/minio-volume.ts';
 import { findLink } from '../../../platform/runtime/conversion-files.ts';
 import { readVolumeDrive, type DriveContents } from '../../../platform/runtime/drive-files.ts';
 import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts';
@@ -27,6 +29,21 @@ export function checkSingleHost({ settings, drives }: ServerSetup): void {
     rejectConversion(
       "MinIO's volume is converted only into a new cluster. Remove DHT_JOIN, DHT_NO_JOIN and DHT_RESTORE, or copy " +
         `into an existing cluster with "${IMPORT_COMMAND}". ${UNCHANGED}`,
+    );
+}
+
+/**
+ * Only the list of pools tells lost drives from those of another host, and half of the drives make a quorum.
+ *
+ * @param driveCount - Includes the empty directories.
+ * @throws DhtError if the volume may be the share of one of two hosts.
+ */
+export function checkWholeVolume(volume: Pick<MinioVolume, 'drives' | 'problems'>, driveCount: number): void {
+  if (volume.problems.length > 0 && volume.drives.length <= driveCount / 2)
+    rejectConversion(
+      `only ${volume.drives.length} of the ${driveCount} drives have MinIO's data, and its list of pools is unreadable, ` +
+        `so they may be one host's share of a distributed MinIO. Mount the others if this host has them. ` +
+        `${IMPORT_INSTEAD} ${UNCHANGED}`,
     );
 }
 

@@ -147,6 +147,13 @@ async function removeLateSettings(run: ImportRun, { name, settings }: ScannedBuc
     if (message !== undefined) await retry(run, () => run.target.send('DELETE', message)).catch(ignoreStatus(404));
 }
 
+/** dht rejects such a version, and the operator should not accept its loss if only the clock is wrong. */
+function describeFutureTime(modifiedMs: number, clock: Clock): string {
+  if (modifiedMs <= clock.wallNow()) return '';
+  const time = new Date(modifiedMs).toISOString();
+  return ` (its time, ${time}, is ahead of this host's clock; correct the clock or wait, and start again)`;
+}
+
 class ProblemSorter {
   /** The kind of a problem that names no bucket or object. */
   settingKind: 'identity' | 'setting' = 'identity';
@@ -194,6 +201,7 @@ class ProblemSorter {
       this.#deps.onUncarried({
         kind: 'rejected',
         ...problem,
+        reason: problem.reason + describeFutureTime(version?.modifiedMs ?? 0, this.#deps.clock),
         ...cause,
         ...(isReplaced && { revealsOlderVersion: true }),
       });

@@ -61,7 +61,8 @@ const uuid = bytesSchema
   .transform((bytes) => bytes.toString('hex').replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-'));
 const isInteger = (value: unknown): boolean => Number.isInteger(value) || typeof value === 'bigint';
 const integer = z.custom<number | bigint>(isInteger);
-const time = integer.transform(BigInt);
+/** A float could exceed the range of a Date. */
+const time = integer.transform(BigInt).refine((ns) => ns === BigInt.asIntN(64, ns));
 const count = integer.transform(Number);
 /** Unlike z.array, yields one issue however many elements are invalid. */
 const counts = z

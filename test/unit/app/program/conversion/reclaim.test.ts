@@ -307,10 +307,11 @@ describe('with the import', () => {
     target: Endpoint,
     { deps, drives, volume, scan }: Awaited<ReturnType<typeof convert>>,
     mode: 'check' | 'keep' | 'delete',
+    format = ({ kind, key }: UncarriedEntry): string => `${kind} ${key ?? ''}`,
   ): Promise<string[]> => {
     const entries: string[] = [];
     const deletion = await KeyDeletion.open(deps, drives.state);
-    const onUncarried = ({ kind, key }: UncarriedEntry): void => void entries.push(`${kind} ${key ?? ''}`);
+    const onUncarried = (entry: UncarriedEntry): void => void entries.push(format(entry));
     await importVolume(
       { clock: fastClock, volume, target, progress: new Progress(clock), onDifference: () => undefined, onUncarried },
       {
@@ -334,6 +335,16 @@ describe('with the import', () => {
       expect(await run(target, volume, 'check')).toEqual(['damaged a', 'rejected wrong-etag']);
       expect(await run(target, volume, 'delete')).toEqual(['damaged a', 'rejected wrong-etag']);
       expect(volume.listKeys()).toEqual(['a', 'wrong-etag']);
+    }));
+
+  test('a version from the future points to the clock', () =>
+    withGateway(async (target) => {
+      const volume = await convert((builder) =>
+        builder.putObject('bucket', 'c', 'c', { modifiedMs: Date.UTC(2200, 0) }),
+      );
+      expect(await run(target, volume, 'keep', ({ reason }) => reason)).toEqual([
+        expect.stringContaining("2200-01-01T00:00:00.000Z, is ahead of this host's clock"),
+      ]);
     }));
 
   const rejectUploads = (target: Endpoint, count: number): void => {

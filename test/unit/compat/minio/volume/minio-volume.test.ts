@@ -341,6 +341,8 @@ describe('hostile metadata', () => {
     { Size: 2n ** 62n, PartSizes: [2n ** 62n] },
     { Size: 2n ** 40n, PartSizes: [2n ** 40n] },
     { Size: 3 },
+    { MTime: 1e300 },
+    { MTime: -1e300 },
     { PartNums: [-1] },
     { PartNums: ['../..'] },
     { DDir: '../../../etc' },
@@ -407,6 +409,10 @@ describe('bucket settings', () => {
     ['corrupt', ({ files }) => files.corrupt(`${SETTINGS}/xl.meta`, -1)],
     ['unreadable', ({ files }) => files.entries.set(SETTINGS, new UnreadableFileError('EIO'))],
     ['malformed', (builder) => builder.putBucket('bkt', { PolicyConfigJSON: '{' })],
+    [
+      'nested too deeply',
+      (builder) => builder.putBucket('bkt', { TaggingConfigXML: '<a>'.repeat(30_000) + '</a>'.repeat(30_000) }),
+    ],
     [
       'gone from their directory',
       ({ files }) => files.entries.set(SETTINGS, 'directory').delete(`${SETTINGS}/xl.meta`),
