@@ -48,7 +48,11 @@ const SECONDARY_CHECKS: Readonly<Record<string, Readonly<Record<string, string>>
   'delete-objects.ts': { [NO_LOSS]: 'DeleteObject', 'deleting by version ID': 'DeleteObjectVersion' },
   'import.ts': { [NO_LOSS]: 'PutObjectLegalHold PutObjectRetention DeleteObjectVersion' },
   'listen-bucket-notification.ts': { 'watching a bucket': 'ListBucket' },
-  'listing-request.ts': { [NO_LOSS]: 'GetObject GetObjectTagging' },
+  'listing-request.ts': {
+    [NO_LOSS]:
+      'GetObject GetObjectTagging ImportObject GetObjectVersionTagging GetObjectVersionAcl GetObjectRetention ' +
+      'GetObjectLegalHold',
+  },
   'object-headers.ts': { [NO_LOSS]: 'ImportObject GetObjectTagging GetObjectRetention GetObjectLegalHold' },
   'object-retention.ts': { 'sending x-amz-bypass': 'BypassGovernanceRetention' },
   'object-tagging.ts': { 'setting an empty tag set': 'DeleteObjectTagging DeleteObjectVersionTagging' },
