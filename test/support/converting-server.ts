@@ -46,16 +46,17 @@ export class ConvertingServer {
   }
 
   /** @throws Error with the log, if the server exits first. */
-  waitFor(condition: () => Promise<boolean>): Promise<void> {
+  waitFor(condition: () => Promise<boolean>, timeoutMs?: number): Promise<void> {
     const { program } = this;
     return waitUntil(
       () => (program.hasExited ? Promise.reject(new Error(program.stderr)) : condition()),
       () => program.stderr,
+      timeoutMs,
     );
   }
 
-  waitUntilReady(): Promise<void> {
-    return this.waitFor(async () => (await this.check('cluster')) === 200);
+  waitUntilReady(timeoutMs?: number): Promise<void> {
+    return this.waitFor(async () => (await this.check('cluster')) === 200, timeoutMs);
   }
 
   async waitForProgress(condition: (progress: ProgressJson) => boolean, signal?: NodeJS.Signals): Promise<void> {

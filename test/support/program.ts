@@ -76,10 +76,11 @@ export class Program {
 export async function waitUntil(
   condition: () => boolean | Promise<boolean>,
   describeFailure: () => string,
+  timeoutMs = WAIT_TIMEOUT_MS,
 ): Promise<void> {
-  const deadline = performance.now() + WAIT_TIMEOUT_MS;
+  const deadline = performance.now() + timeoutMs;
   while (!(await condition())) {
-    if (performance.now() > deadline) throw new Error(`Timed out after ${WAIT_TIMEOUT_MS} ms: ${describeFailure()}`);
+    if (performance.now() > deadline) throw new Error(`Timed out after ${timeoutMs} ms: ${describeFailure()}`);
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
 }

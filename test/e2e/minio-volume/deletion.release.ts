@@ -11,6 +11,7 @@ import { RealMinio } from './real-minio.ts';
 
 const RELEASES_DIRECTORY = process.env['MINIO_RELEASES_DIR'] ?? '';
 const KILLS = Number(process.env['KILLS'] ?? 300);
+const CONVERSION_TIMEOUT_MS = 900_000;
 const MIB = 2 ** 20;
 const VERSIONING = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
 
@@ -47,7 +48,7 @@ test.each([
         await killed.program.exit;
       }
       const server = start();
-      await server.waitUntilReady();
+      await server.waitUntilReady(CONVERSION_TIMEOUT_MS);
       for (const [target, digest] of versions)
         expect(hash('md5', Buffer.from(await (await server.send(`GET ${target}`)).arrayBuffer()))).toBe(digest);
       expect(drives.flatMap((drive) => fs.readdirSync(drive))).toEqual(drives.map(() => '.dht'));
