@@ -54,7 +54,6 @@ export class Progress {
     this.#done = { versions: 0, bytes: 0 };
     this.#total = total;
     this.#samples = [];
-    this.sample();
   }
 
   add(versions: number, bytes: number): void {
@@ -63,6 +62,8 @@ export class Progress {
   }
 
   sample(): void {
+    // The nodes start, and the buckets are created, before the first version.
+    if (getWork(this.#done) === 0) return;
     this.#samples = [...this.#samples.slice(1 - MAX_SAMPLES), { ...this.#done, atMs: this.#clock.monotonicNow() }];
   }
 
