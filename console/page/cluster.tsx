@@ -140,8 +140,14 @@ function Health({ ring }: { readonly ring: RingView }): JSX.Element {
       ))}
       {ring.minioFiles !== undefined && (
         <p>
-          MinIO's files still take {formatBytes(ring.minioFiles.bytes)} on this host. If you will not go back to MinIO,
-          run <code>{ring.minioFiles.command}</code>.
+          MinIO's files still take {formatBytes(ring.minioFiles.bytes)} on this host.{' '}
+          {ring.minioFiles.command === undefined ? (
+            'They were kept because dht may lack their data.'
+          ) : (
+            <>
+              If you will not go back to MinIO, run <code>{ring.minioFiles.command}</code>.
+            </>
+          )}
         </p>
       )}
       <ul>

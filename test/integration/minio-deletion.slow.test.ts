@@ -3,6 +3,15 @@ import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
 import * as path from 'node:path';
 import { beforeEach, expect, test } from '@jest/globals';
+import {
+  createState,
+  decodeState,
+  encodeState,
+  type ConversionState,
+} from '../../src/app/program/conversion/conversion-state.ts';
+import { scanVolume } from '../../src/app/program/conversion/volume-scan.ts';
+import { openMinioVolume } from '../../src/compat/minio/volume/open-volume.ts';
+import { NodeReadOnlyFiles } from '../../src/platform/runtime/node-read-only-files.ts';
 import { ConvertingServer, ROOT, snapshotMinioFiles } from '../support/converting-server.ts';
 import { IS_LONG_RUN } from '../support/long-run.ts';
 import { MinioVolumeBuilder } from '../support/minio-volume-builder.ts';
@@ -31,9 +40,35 @@ const start = (variables = {}): ConvertingServer => new ConvertingServer(port, b
 const list = (name = ''): string[] => fs.readdirSync(path.join(directory, 'd0', name)).sort();
 
 async function runCommand({ adminUrl }: ConvertingServer, ...flags: string[]): Promise<string> {
-  const variables = { DHT_ADMIN_URL: adminUrl, DHT_URL: `http://127.0.0.1:${port}`, DHT_TOKEN: 'anna:anna-secret' };
+  const root = { MINIO_ROOT_USER: ROOT.id, MINIO_ROOT_PASSWORD: ROOT.secret };
+  const variables = { DHT_ADMIN_URL: adminUrl, DHT_URL: `http://127.0.0.1:${port}`, ...root };
   const program = new Program(['minio-files', 'delete', ...flags], variables);
   return `${await program.exit} ${program.stdout}${program.stderr}`;
+}
+
+function editState(fields: Partial<ConversionState>): void {
+  const file = path.join(directory, 'd0/.dht/minio-conversion.json');
+  const state = decodeState(fs.readFileSync(file, 'utf8')) as ConversionState;
+  fs.writeFileSync(file, encodeState({ ...state, ...fields }));
+}
+
+/** Returns a function that brings the converted cluster back. */
+async function replaceCluster(): Promise<() => void> {
+  const empty = new MinioVolumeBuilder([path.join(directory, 'other')]);
+  empty.files.writeToDisk();
+  const other = new ConvertingServer(port, empty.drives);
+  await other.waitUntilReady();
+  await other.stop('SIGTERM');
+  const [own, foreign] = [path.join(directory, 'd0/.dht'), path.join(directory, 'other/.dht')];
+  const aside = path.join(directory, 'aside');
+  fs.copyFileSync(path.join(own, 'minio-conversion.json'), path.join(foreign, 'minio-conversion.json'));
+  const swap = (): void => {
+    fs.renameSync(own, aside);
+    fs.renameSync(foreign, own);
+    fs.renameSync(aside, foreign);
+  };
+  swap();
+  return swap;
 }
 
 function runMinio(key: string): void {
@@ -66,7 +101,60 @@ test(
   TIMEOUT_MS,
 );
 
+test(
+  'a resumed copy deletes nothing for another cluster, not even the keys of its journal',
+  async () => {
+    createVolume(1, true);
+    expect(await start().program.exit).toBe(1);
+    const volume = await openMinioVolume(new NodeReadOnlyFiles(), builder.drives);
+    const copies = (await volume.readKey('photos', 'a'))?.files.map(({ digest }) => digest) ?? [];
+    const deletion = { journal: [{ bucket: 'photos', key: 'a', copies }], isRemovingSystem: false };
+    const { fingerprint } = await scanVolume(
+      volume,
+      undefined,
+      () => undefined,
+      createState({ phase: 'copying', deletion }),
+    );
+    editState({ phase: 'copying', deletion, fingerprint });
+    await replaceCluster();
+    const before = snapshotMinioFiles(builder.drives);
+    const refused = start(DELETE);
+    expect(await refused.program.exit).toBe(1);
+    expect(snapshotMinioFiles(builder.drives)).toEqual(before);
+    expect(refused.program.stderr).toMatch(/converted into cluster .*Keep \.dht/);
+  },
+  TIMEOUT_MS,
+);
+
 if (IS_LONG_RUN) {
+  test(
+    "the command keeps MinIO's files if dht's copy is in another cluster, or damaged",
+    async () => {
+      createVolume(1, false);
+      const first = start();
+      await first.waitUntilReady();
+      await first.stop('SIGTERM');
+      const restoreCluster = await replaceCluster();
+      const foreign = start();
+      await foreign.waitUntilReady();
+      expect(await foreign.readStatus()).toMatchObject({
+        warnings: expect.arrayContaining([expect.stringContaining('converted into cluster')]),
+      });
+      expect(await runCommand(foreign)).toMatch(/^3 .*converted into cluster/);
+      await foreign.stop('SIGTERM');
+
+      restoreCluster();
+      const server = start();
+      await server.waitUntilReady();
+      const bodies = fs.globSync(path.join(directory, 'd0/.dht/*/bodies/**'));
+      const body = bodies.find((file) => fs.statSync(file).isFile()) ?? '';
+      fs.writeFileSync(body, fs.readFileSync(body).fill(0, 200_000, 200_100));
+      const key = /cannot read photos\/([^,]+)/.exec(await runCommand(server))?.[1];
+      expect(list(`photos/${key ?? 'none'}`)).toContain('xl.meta');
+    },
+    TIMEOUT_MS,
+  );
+
   test.each([1, 4])(
     'the command frees %i drives beside the running server',
     async (driveCount) => {

@@ -40,6 +40,13 @@ export interface StatusServices {
   readonly minioDrives?: RingJson['minioDrives'];
 }
 
+function listConversionWarnings(drives: RingJson['minioDrives'], { clusterId }: Pick<RingJson, 'clusterId'>): string[] {
+  const converted = drives?.clusterId ?? clusterId;
+  return clusterId === null || converted === clusterId
+    ? []
+    : [`MinIO's data was converted into cluster ${converted ?? ''}, so this cluster may lack it. Keep MinIO's files.`];
+}
+
 export function implementStatus(services: StatusServices): Implementation[] {
   const { node, store, clock, listDriveWarnings, readMinioFiles, minioDrives } = services;
   const streams = new EventStreams();
@@ -64,7 +71,14 @@ export function implementStatus(services: StatusServices): Implementation[] {
         offsiteCopies,
         ...(minioFiles && { minioFiles }),
         ...(minioDrives && { minioDrives }),
-        warnings: [...lost, ...(listDriveWarnings?.() ?? []), ...warnings, ...ring.warnings, ...slashWarnings],
+        warnings: [
+          ...lost,
+          ...(minioFiles ? listConversionWarnings(minioDrives, ring) : []),
+          ...(listDriveWarnings?.() ?? []),
+          ...warnings,
+          ...ring.warnings,
+          ...slashWarnings,
+        ],
       };
     }),
     implement(operations.GetCapacity, () => node().capacity()),

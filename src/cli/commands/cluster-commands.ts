@@ -308,7 +308,10 @@ function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): st
 
 function formatMinioFiles(files: RingJson['minioFiles']): string[] {
   if (files === undefined) return [];
-  const advice = `If you will not go back to MinIO, run "${files.command}".`;
+  const advice =
+    files.command === undefined
+      ? 'They were kept because dht may lack their data.'
+      : `If you will not go back to MinIO, run "${files.command}".`;
   return [`MinIO's files still take ${formatBytes(files.bytes)} on this host. ${advice}`];
 }
 

@@ -1,20 +1,25 @@
 /** `dht minio-files delete`: frees the space of MinIO's files after `dht server` has converted them. */
+import { isDeepStrictEqual } from 'node:util';
 import type { Command } from 'commander';
 import type { RingJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { SALVAGE_AUTHOR } from '../../common/domain/restore.ts';
 import { GetCluster } from '../../common/operations/cluster.ts';
-import type { KeptReason, MinioFilesReport } from '../../common/ports/minio-files.ts';
+import type { KeptReason, MinioFilesReport, ServingCluster } from '../../common/ports/minio-files.ts';
 import type { CommandContext } from './command-context.ts';
-import { resolveGatewayToken, resolveGatewayUrls } from './connection-settings.ts';
-import { CommandFailure, EXIT, ReportedFailure } from './exit-code.ts';
+import { resolveGatewayCredentials, resolveGatewayUrls } from './connection-settings.ts';
+import { CommandFailure, createUsageError, EXIT, ReportedFailure } from './exit-code.ts';
+import { readClusterId } from './import/cluster-id.ts';
 import { Endpoint } from './import/endpoint.ts';
+import { isReportable } from './import/run.ts';
 import { NodeClient } from './node-client.ts';
 import { formatBytes, printNotice, printResult } from './output.ts';
 
 const REASONS: Readonly<Record<KeptReason, string>> = {
   'not-converted': 'with versions that were not converted',
-  changed: 'that MinIO or a client has changed since the conversion',
+  changed: 'that dht lacks, or that MinIO or a client has changed since the conversion',
   leftover: 'that too few drives have, and that MinIO does not serve either',
+  unreadable: 'whose copy in dht cannot be read',
   undeletable: 'that are converted, but have files that cannot be read or deleted',
 };
 
@@ -37,16 +42,18 @@ async function deleteFiles(context: CommandContext, isDryRun: boolean): Promise<
     if (risk !== null) throw new CommandFailure(EXIT.CONFLICT, `MinIO's files may still be needed. ${risk}`);
     return ring;
   };
-  const drives = (await readHealthyRing()).minioDrives;
+  const ring = await readHealthyRing();
+  const drives = ring.minioDrives;
   if (drives === undefined) throw new CommandFailure(EXIT.ABSENT, 'this server has not converted a volume of MinIO');
-  const connect = async (): Promise<Endpoint> => {
-    const bearer = await resolveGatewayToken(context);
-    return new Endpoint(deps, 'dht', resolveGatewayUrls(context), bearer === null ? null : { bearer });
+  const cluster = describeCluster(ring);
+  const target = await connect(context, cluster.id);
+  const requireHealth = async (): Promise<void> => {
+    if (!isDeepStrictEqual(describeCluster(await readHealthyRing()), cluster))
+      throw new CommandFailure(EXIT.CONFLICT, 'the cluster was replaced or salvaged meanwhile; run the command again');
   };
   const report = await deps
     .deleteMinioFiles({
-      ...{ drives, isDryRun, connect },
-      requireHealth: async () => void (await readHealthyRing()),
+      ...{ drives, cluster, isDryRun, target, requireHealth },
       onProgress: (text) => printNotice(deps.terminal, text),
     })
     .catch((error: unknown) => {
@@ -55,6 +62,37 @@ async function deleteFiles(context: CommandContext, isDryRun: boolean): Promise<
   printResult(context, report, formatReport(report));
   if (report.kept.some(({ reason }) => reason === 'undeletable'))
     throw new ReportedFailure(EXIT.ERROR, 'some files could not be deleted');
+  if (report.kept.some(({ reason }) => reason === 'unreadable'))
+    throw new ReportedFailure(EXIT.ERROR, "some of dht's copies could not be read");
+}
+
+function describeCluster({ clusterId, recoveries }: RingJson): ServingCluster {
+  return { id: clusterId ?? '', isSalvaged: recoveries.some(({ by }) => by === SALVAGE_AUTHOR) };
+}
+
+/** In another cluster, every version would look as if a client had deleted it. */
+async function connect(context: CommandContext, clusterId: string): Promise<Endpoint> {
+  const { deps } = context;
+  const credentials = await resolveGatewayCredentials(context);
+  const [, id, secret] = /^([^:]+):(.+)$/s.exec(credentials?.token ?? '') ?? [];
+  if (id === undefined || secret === undefined || credentials?.sessionToken !== undefined)
+    throw createUsageError("this command needs an administrator's permanent access key; set DHT_TOKEN");
+  // MinIO allows characters in the root key that a bearer token cannot have.
+  const credential = { key: { id, secret }, region: 'us-east-1' };
+  const urls = resolveGatewayUrls(context);
+  for (const url of urls) {
+    const found = await readClusterId(deps, url, credential).catch((error: unknown) => {
+      throw isReportable(error)
+        ? new CommandFailure(EXIT.ERROR, `${error.message}; check DHT_URL and DHT_TOKEN`)
+        : error;
+    });
+    if (found !== clusterId)
+      throw new CommandFailure(
+        EXIT.CONFLICT,
+        `${url} belongs to another cluster; set DHT_URL to this server's S3 port`,
+      );
+  }
+  return new Endpoint(deps, 'dht', urls, credential);
 }
 
 /** Returns why dht's copy may not be enough, or null. */
@@ -83,6 +121,5 @@ function formatReport({ isDryRun, deleted, kept, system, systemReasons }: MinioF
     ...(system === 'deleted'
       ? [`${deletedVerb} .minio.sys, with MinIO's users, settings and incomplete multipart uploads.`]
       : [`${keptVerb} .minio.sys, which holds secret keys, because:`, ...systemReasons.map((text) => `  ${text}`)]),
-    ...(isDryRun ? [`The deletion does not read dht's copy again. Run "dht fsck --deep" first.`] : []),
   ];
 }

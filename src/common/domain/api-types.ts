@@ -630,11 +630,18 @@ export const ringSchema = z.object({
     .optional()
     .describe('Up to 100 replicated buckets, those with gaps first. Only GetCluster returns it.'),
   minioDrives: z
-    .object({ id: string.describe('Identifies the conversion.'), directories: strings })
+    .object({
+      id: string.describe('Identifies the conversion.'),
+      clusterId: string.nullable().describe('The cluster that they were converted into.'),
+      directories: strings,
+    })
     .optional()
     .describe("The responding host's drives, if they were converted from MinIO. Only GetCluster returns it."),
   minioFiles: z
-    .object({ bytes: int, command: string.describe('The command that deletes them.') })
+    .object({
+      bytes: int,
+      command: string.optional().describe('The command that deletes them, unless it has kept them all.'),
+    })
     .optional()
     .describe("What MinIO's files still take on the responding host after a conversion. Only GetCluster returns it."),
   warnings: strings,

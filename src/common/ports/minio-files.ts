@@ -1,23 +1,31 @@
+export interface ServingCluster {
+  readonly id: string;
+  /** Whether `dht salvage` has found a gap in the log of its only node. */
+  readonly isSalvaged: boolean;
+}
+
 /** What `dht minio-files` needs from the program, because commands have no access to drives. */
 export interface MinioFilesRequest<Target> {
   /** As the server has named them. `id` identifies its conversion. */
   readonly drives: { readonly id: string; readonly directories: readonly string[] };
+  readonly cluster: ServingCluster;
   readonly isDryRun: boolean;
-  /** Called before each batch. Rejects unless the cluster is healthy. */
+  /** Called before each batch. Rejects unless the cluster is healthy, and still the same. */
   readonly requireHealth: () => Promise<void>;
-  /** Returns a client of the cluster's S3 API. */
-  readonly connect: () => Promise<Target>;
-  /** Receives lines of text, at most one per second. */
+  /** A client of that cluster's S3 API. */
+  readonly target: Target;
+  /** Receives lines of text. */
   readonly onProgress: (text: string) => void;
 }
 
 /**
  * - `not-converted`: a version is in the accepted list.
- * - `changed`: MinIO's later changes were ignored, and dht does not have the same versions now.
+ * - `changed`: MinIO's later changes were ignored or the cluster was salvaged, and dht lacks some version now.
  * - `leftover`: too few drives have the key for MinIO to serve it, so it was not converted.
+ * - `unreadable`: dht has a version of the key, but reading it has failed.
  * - `undeletable`: the key is converted, but some of its files are unreadable or cannot be deleted.
  */
-export type KeptReason = 'not-converted' | 'changed' | 'leftover' | 'undeletable';
+export type KeptReason = 'not-converted' | 'changed' | 'leftover' | 'unreadable' | 'undeletable';
 
 export interface MinioFilesReport {
   readonly isDryRun: boolean;

@@ -55,7 +55,7 @@ export function decideStart(drives: readonly DriveFinding[], accepted: string | 
   if (failed !== undefined)
     return refuse(`the conversion from MinIO needs all drives. ${failed.directory}: ${failed.failure ?? ''}`);
   if (state === null || drives.some(({ hasMinioFiles }) => hasMinioFiles))
-    return { kind: 'convert', state: state?.phase === 'blocked' && !hasNode ? { ...state, phase: 'copying' } : state };
+    return { kind: 'convert', state: state === null || hasNode ? state : forgetCopy(state) };
   const digest = computeShortDigest(['incomplete', state.fingerprint]);
   if (accepted === digest && state.phase !== 'discarding')
     return { kind: 'check', state: { ...state, phase: 'converted', hasDiverged: true } };
@@ -63,6 +63,24 @@ export function decideStart(drives: readonly DriveFinding[], accepted: string | 
   return refuse(
     `the conversion from MinIO is unfinished, and .minio.sys is gone. Restore MinIO's files${serve}. ` +
       (state.deletion === null ? `To start anew, ${MOVE_ASIDE}` : ONLY_COPY),
+  );
+}
+
+function forgetCopy(state: ConversionState): ConversionState {
+  return { ...state, clusterId: null, phase: state.phase === 'blocked' ? 'copying' : state.phase };
+}
+
+/** Returns why the cluster with this ID must not stand in for the one that has the copy, or null. */
+export function findClusterRefusal({ clusterId, phase, deletion }: ConversionState, id: string): string | null {
+  if (clusterId === null || clusterId === id) return null;
+  const again =
+    phase === 'converted'
+      ? `To convert MinIO's data again, without what clients wrote to dht, stop dht and ${MOVE_ASIDE}`
+      : `To start anew, ${MOVE_ASIDE}`;
+  return (
+    `MinIO's data was converted into cluster ${clusterId}, but this is cluster ${id}. Keep MinIO's files. Mount the ` +
+    `original drives, or move this cluster's node directories out of .dht and restore the original ones. ` +
+    (deletion === null ? again : ONLY_COPY)
   );
 }
 

@@ -29,6 +29,8 @@ const stateSchema = z.object({
    * - `converted`: clients may have used the cluster. It is final, and implies that `uncarried` is accepted.
    */
   phase: z.enum(['discarding', 'copying', 'checked', 'blocked', 'converted']),
+  /** The cluster that has the copy. Set before anything is written to it. */
+  clusterId: z.string().nullable().default(null),
   /** What MinIO's files held when they were last compared. */
   fingerprint: fingerprintSchema,
   /** One value for each of MinIO's drives at that time. It changes whenever MinIO runs. */
@@ -48,6 +50,8 @@ const stateSchema = z.object({
     .nullable(),
   /** The disk space of MinIO's objects on all drives. */
   minioBytes: z.number(),
+  /** The part of `minioBytes` that a complete deletion has left, and that another one would keep too. */
+  keptBytes: z.number().default(0),
   /** Set before the first of MinIO's files is deleted, and never unset. From then on, .dht may have the only copy. */
   deletion: z
     .object({ journal: z.array(journalEntrySchema).readonly(), isRemovingSystem: z.boolean() })
@@ -83,12 +87,14 @@ export function createState(fields: Pick<ConversionState, 'phase'> & Partial<Con
   return {
     format: 1,
     generation: 0,
+    clusterId: null,
     fingerprint: { identities: '', buckets: [] },
     traces: [],
     isRevised: false,
     hasDiverged: false,
     uncarried: null,
     minioBytes: 0,
+    keptBytes: 0,
     deletion: null,
     ...fields,
   };

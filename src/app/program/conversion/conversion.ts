@@ -1,6 +1,7 @@
 /** Copies a MinIO volume into a new cluster on the same drives. Source: docs/internals/conversion.md. */
 import { posix } from 'node:path';
 import { CommandFailure } from '../../../cli/commands/exit-code.ts';
+import type { Endpoint } from '../../../cli/commands/import/endpoint.ts';
 import { isReportable } from '../../../cli/commands/import/run.ts';
 import { formatBytes } from '../../../cli/commands/output.ts';
 import { assert } from '../../../common/domain/assert.ts';
@@ -14,7 +15,13 @@ import { isDirectoryLocked, NodeDisk } from '../../../platform/runtime/node-disk
 import { createSettingFiles, loadRootKey } from '../credentials.ts';
 import { Demand } from './capacity-check.ts';
 import { rejectConversion } from './conversion-error.ts';
-import { decideAttempt, findEmptiedRefusal, findResumeRefusal, listChanges } from './conversion-rules.ts';
+import {
+  decideAttempt,
+  findClusterRefusal,
+  findEmptiedRefusal,
+  findResumeRefusal,
+  listChanges,
+} from './conversion-rules.ts';
 import { createState, selectState, type ConversionState, type UncarriedSummary } from './conversion-state.ts';
 import { requireStoppedMinio } from './deletion-guard.ts';
 import { computeDigest, isSameFingerprint } from './fingerprint.ts';
@@ -31,7 +38,7 @@ import {
   measureDrives,
 } from './preflight.ts';
 import { withPrivateCluster } from './private-cluster.ts';
-import { indexUncarried, listSystemReasons } from './reclaim.ts';
+import { indexUncarried, listSystemReasons, markKept } from './reclaim.ts';
 import { SpacePlan } from './space-plan.ts';
 import { markSystemRemoval } from './system-removal.ts';
 import * as list from './uncarried-list.ts';
@@ -114,7 +121,7 @@ async function decideSystemRemoval(
     detail: reasons.join('; '),
     kept: formatBytes(state.minioBytes),
   });
-  return state;
+  return markKept(state);
 }
 
 async function surveyVolume(host: MinioHost, volume: MinioVolume, previous: ConversionState | null): Promise<Survey> {
@@ -182,8 +189,9 @@ async function prepareState(
   previous: ConversionState | null,
 ): Promise<ConversionState> {
   const attempt = decideAttempt(previous, survey.fingerprint);
-  if (previous === null) return await beginCopy(host, survey, false);
+  if (previous === null) return await beginCopy(host, survey);
   if (previous.deletion !== null) return await resumeDeletion(host, survey, previous);
+  const { clusterId } = previous;
   const emptied = attempt === 'resume' ? null : findEmptiedRefusal(previous.fingerprint, survey.fingerprint);
   if (emptied !== null) rejectConversion(emptied);
   const hasList = previous.phase === 'blocked' || (previous.phase === 'checked' && survey.plan !== null);
@@ -192,9 +200,9 @@ async function prepareState(
   // An unfinished copy may fill the drives, and could hide from the check what a new one cannot carry.
   if (attempt === 'discard' || survey.plan !== null || previous.phase === 'checked')
     return await discard(host, survey, previous);
-  if (attempt === 'revise') return await beginCopy(host, survey, true);
+  if (attempt === 'revise') return await beginCopy(host, survey, { clusterId, isRevised: true });
   host.log.info('Resuming the conversion');
-  return await beginCopy(host, survey, previous.isRevised || verdict === 'healed');
+  return await beginCopy(host, survey, { clusterId, isRevised: previous.isRevised || verdict === 'healed' });
 }
 
 async function resumeDeletion(host: MinioHost, survey: Survey, previous: ConversionState): Promise<ConversionState> {
@@ -208,8 +216,12 @@ async function resumeDeletion(host: MinioHost, survey: Survey, previous: Convers
   return await host.files.write({ ...previous, phase: 'copying', fingerprint, minioBytes });
 }
 
-function beginCopy({ files }: MinioHost, { fingerprint }: Survey, isRevised: boolean): Promise<ConversionState> {
-  return files.write(createState({ phase: 'copying', fingerprint, isRevised }));
+function beginCopy(
+  { files }: MinioHost,
+  { fingerprint }: Survey,
+  earlier?: Pick<ConversionState, 'clusterId' | 'isRevised'>,
+): Promise<ConversionState> {
+  return files.write(createState({ phase: 'copying', fingerprint, ...earlier }));
 }
 
 /** Deletes a copy that no client has used. MinIO's files must still hold everything that it has. */
@@ -221,7 +233,7 @@ async function discard(host: MinioHost, survey: Survey, state: ConversionState):
   for (const directory of files.dataDirectories) await clearDirectory(directory, CONVERSION_FILE);
   survey.plan?.update(await measureDrives(host.setup));
   await requireSpace(host, survey);
-  return await beginCopy(host, survey, false);
+  return await beginCopy(host, survey);
 }
 
 /** Reads only the damaged versions, because a heal of data does not change the fingerprint. */
@@ -252,19 +264,27 @@ async function copy(host: MinioHost, survey: Survey, initial: ConversionState): 
   const { files, progress, log } = host;
   const { plan } = survey;
   const checksOnly = plan !== null && initial.deletion === null;
-  const deletion = initial.deletion === null ? null : await openDeletion(host, survey, initial);
   const writer = await list.UncarriedWriter.open(files.dataDirectories);
   for (const entry of survey.findings) writer.add(entry);
   progress.begin(checksOnly ? 'verifying' : 'copying', survey.total);
-  const reclaim = deletion && { deletion, measure: plan && plan.measure.bind(plan) };
-  const options = { deletesOthers: initial.isRevised, checksOnly, ...(reclaim && { reclaim }) };
-  await runImport(host, survey, options, writer).catch(async (error: unknown) => {
+  let bound = initial;
+  let deletion = null as KeyDeletion | null;
+  const prepare = async (clusterId: string): Promise<void> => {
+    bound = await bindCluster(host, initial, clusterId);
+    if (bound.deletion !== null) deletion = await openDeletion(host, survey, bound);
+  };
+  const write = (target: Endpoint): Promise<void> => {
+    const reclaim = deletion && { deletion, measure: plan && plan.measure.bind(plan) };
+    const options = { deletesOthers: initial.isRevised, checksOnly, ...(reclaim && { reclaim }) };
+    return runImport({ host, target, writer }, survey, options);
+  };
+  await withPrivateCluster(host.setup, host, { prepare, write }).catch(async (error: unknown) => {
     // If a drive is full, the next start needs this space.
     await deletion?.finish().catch(() => undefined);
     if (!(error instanceof CommandFailure || isReportable(error))) throw error;
     rejectConversion(`the copy failed, and the next start resumes it: ${error.message}`);
   });
-  const state = (await deletion?.finish()) ?? initial;
+  const state = (await deletion?.finish()) ?? bound;
   if (deletion !== null)
     log.info("Deleted MinIO's files", {
       keys: deletion.freed.keys,
@@ -290,6 +310,13 @@ async function copy(host: MinioHost, survey: Survey, initial: ConversionState): 
   return await files.write({ ...state, phase, traces, uncarried, minioBytes: after.minioBytes });
 }
 
+/** Precedes the replay of the journal, whose keys only the recorded cluster has. */
+async function bindCluster({ files }: MinioHost, state: ConversionState, clusterId: string): Promise<ConversionState> {
+  const refusal = findClusterRefusal(state, clusterId);
+  if (refusal !== null) rejectConversion(refusal);
+  return state.clusterId === null ? await files.write({ ...state, clusterId }) : state;
+}
+
 async function openDeletion(
   host: MinioHost,
   { volume, traces, plan }: Survey,
@@ -302,20 +329,22 @@ async function openDeletion(
 }
 
 async function runImport(
-  { setup, clock, progress, log }: MinioHost,
+  {
+    host,
+    target,
+    writer,
+  }: { readonly host: MinioHost; readonly target: Endpoint; readonly writer: list.UncarriedWriter },
   survey: Survey,
   options: Omit<VolumeImportOptions, 'scan' | 'rootUser'>,
-  writer: list.UncarriedWriter,
 ): Promise<void> {
+  const { clock, progress, log } = host;
   let differences = 0;
   const onDifference = (detail: string): void => {
     if (differences++ < MAX_LOGGED_DIFFERENCES) log.warn('Differs from MinIO', { detail });
   };
-  await withPrivateCluster(setup, { clock, log }, (target) =>
-    importVolume(
-      { clock, target, progress, volume: survey.volume, onDifference, onUncarried: (entry) => writer.add(entry) },
-      { scan: survey, rootUser: survey.rootUser, ...options },
-    ),
+  await importVolume(
+    { clock, target, progress, volume: survey.volume, onDifference, onUncarried: (entry) => writer.add(entry) },
+    { scan: survey, rootUser: survey.rootUser, ...options },
   );
   if (differences > MAX_LOGGED_DIFFERENCES)
     log.warn('Further differences from MinIO are not logged', { count: differences - MAX_LOGGED_DIFFERENCES });

@@ -1,10 +1,11 @@
 /** Connects `dht minio-files delete` to the drives of this host. */
 import type { Endpoint } from '../../../cli/commands/import/endpoint.ts';
-import { importKey } from '../../../cli/commands/import/key-import.ts';
+import { importKey, readState } from '../../../cli/commands/import/key-import.ts';
 import { PendingChecks } from '../../../cli/commands/import/pending-checks.ts';
 import { ImportReport } from '../../../cli/commands/import/report.ts';
-import { createRun } from '../../../cli/commands/import/run.ts';
+import { createRun, isReportable, retry } from '../../../cli/commands/import/run.ts';
 import type { SourceBucket } from '../../../cli/commands/import/source.ts';
+import { digestDownload } from '../../../cli/commands/import/transfer.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { MinioFilesReport, MinioFilesRequest } from '../../../common/ports/minio-files.ts';
 import type { MinioKey } from '../../../compat/minio/volume/minio-volume.ts';
@@ -18,6 +19,7 @@ import { VolumeHistory } from './volume-source.ts';
 
 const PROGRESS_INTERVAL_MS = 2_000;
 const LOCK_ATTEMPTS = 3;
+const DRY_RUN = { concurrency: 1, lifecycle: false, dryRun: true };
 
 /** @throws DhtError, which says how to continue. */
 export async function deleteMinioFiles(request: MinioFilesRequest<Endpoint>): Promise<MinioFilesReport> {
@@ -44,7 +46,9 @@ export async function deleteMinioFiles(request: MinioFilesRequest<Endpoint>): Pr
       readTraces: () => host.readTraces(),
       readUncarried: () => readRecordedList(files.dataDirectories, state.uncarried),
       requireSafety: () => request.requireHealth().then(requireSameTraces),
-      isStored: createComparison(host.clock, request.connect),
+      cluster: request.cluster,
+      isStored: createComparison(host.clock, request.target),
+      isReadable: createReadBack(host.clock, request.target, request.onProgress),
       onProgress: createProgress(host, request),
     };
     return await reclaim(deps, state, isDryRun);
@@ -54,17 +58,14 @@ export async function deleteMinioFiles(request: MinioFilesRequest<Endpoint>): Pr
 }
 
 /** A key is stored if a dry run of its import has nothing to do. */
-export function createComparison(clock: Clock, connect: () => Promise<Endpoint>): ReclaimDeps['isStored'] {
-  let target: Endpoint | undefined;
+export function createComparison(clock: Clock, target: Endpoint): ReclaimDeps['isStored'] {
   const unused = (): Promise<never> => Promise.reject(new Error('Only keys are compared.'));
   const source = { listBuckets: unused, openBucket: unused, isDown: () => Promise.resolve(false) };
-  const options = { concurrency: 1, lifecycle: false, dryRun: true };
   return async (name: string, key: MinioKey) => {
-    target ??= await connect();
     let differs = false;
     const onDifference = (): void => void (differs = true);
     const report = new ImportReport({ onProblem: onDifference, onChange: onDifference });
-    const run = createRun({ clock, source, target, report, options });
+    const run = createRun({ clock, source, target, report, options: DRY_RUN });
     const bucket = { name } as SourceBucket;
     const history = new VolumeHistory(name, key, () => undefined);
     await importKey(
@@ -72,6 +73,31 @@ export function createComparison(clock: Clock, connect: () => Promise<Endpoint>)
       { key: key.key, history, stored: new Map() },
     );
     return !differs && report.totals.unchanged === key.versions.length;
+  };
+}
+
+/** dht verifies its checksums as it reads. @param onFailure - Receives a line of text for each key that fails. */
+export function createReadBack(
+  clock: Clock,
+  target: Endpoint,
+  onFailure: (text: string) => void,
+): ReclaimDeps['isReadable'] {
+  const scope = { clock, target, options: DRY_RUN };
+  const readIfImported = async (bucket: string, key: string, versionId: string): Promise<void> => {
+    const { version } = await readState(scope, { bucket, key, versionId });
+    if (version === null || version.origin === 'client') return;
+    await digestDownload(target.download({ path: `${bucket}/${key}`, query: { versionId } }));
+  };
+  return async (bucket, { key, versions }) => {
+    try {
+      for (const { versionId, isDeleteMarker } of versions)
+        if (!isDeleteMarker) await retry(scope, () => readIfImported(bucket, key, versionId));
+      return true;
+    } catch (error) {
+      if (!isReportable(error)) throw error;
+      onFailure(`cannot read ${bucket}/${key}, so its files are kept: ${error.message}`);
+      return false;
+    }
   };
 }
 
@@ -85,7 +111,7 @@ function createProgress({ clock }: MinioDrives, request: MinioFilesRequest<Endpo
     request.onProgress(
       step === 'checking'
         ? `checking that MinIO's files are unchanged: ${keys} keys so far`
-        : `${request.isDryRun ? 'counting' : 'deleting'}: ${Math.min(keys, total)} of ${total} keys`,
+        : `${request.isDryRun ? 'reading back' : 'reading back and deleting'}: ${Math.min(keys, total)} of ${total} keys`,
     );
   };
 }

@@ -77,6 +77,7 @@ async function prepare(host: MinioHost, scope: TaskScope): Promise<ServerOptions
     log.warn('DHT_MINIO_FILES applies only during the conversion', { advice: `run "${DELETE_COMMAND}"` });
   const minioDrives = {
     id: check.state.fingerprint.identities,
+    clusterId: check.state.clusterId,
     directories: files.directories.map((it) => resolve(it)),
   };
   return { ...(isConverting || (!isDone && isSuspect) ? liveOptions : setup.options), minioDrives };

@@ -1,4 +1,5 @@
 /** Runs the cluster for a conversion in a child process, where only the import reaches it. */
+import { readClusterId } from '../../../cli/commands/import/cluster-id.ts';
 import { Endpoint } from '../../../cli/commands/import/endpoint.ts';
 import { formatAddress } from '../../../common/domain/node-address.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
@@ -26,16 +27,22 @@ export interface ServerSetup extends Pick<ServerPlan, 'environment' | 'options' 
   readonly settings: NodeSettings;
 }
 
+export interface PrivateWork {
+  /** Runs once the cluster can be read. It may be full until this has freed space. */
+  readonly prepare: (clusterId: string) => Promise<void>;
+  readonly write: (target: Endpoint) => Promise<void>;
+}
+
 /**
  * Starts the cluster, runs `work` on it, and stops it. The cluster also ends with this process.
  *
  * @throws DhtError if the cluster exits by itself.
  */
-export async function withPrivateCluster<T>(
+export async function withPrivateCluster(
   setup: ServerSetup,
   { clock, log }: { readonly clock: Clock; readonly log: Log },
-  work: (target: Endpoint) => Promise<T>,
-): Promise<T> {
+  work: PrivateWork,
+): Promise<void> {
   const { promise: listening, resolve } = Promise.withResolvers<{ readonly httpPort: number }>();
   const child = new SupervisedProcess<ServerSetup, Awaited<typeof listening>>([CONVERSION_COMMAND], resolve);
   const http = new NodeHttpClient({ bytesMax: MAX_RESPONSE_BYTES });
@@ -43,21 +50,30 @@ export async function withPrivateCluster<T>(
   // Not the root key, because MinIO allows characters in it that a bearer token cannot have.
   const key = { id: 'conversion', secret: new NodeRandom().hex(SECRET_BYTES) };
   child.send(toPrivateSetup(setup, key));
-  const slowStart = clock.after(SLOW_START_MS, () =>
-    log.warn('The nodes for the conversion are not ready yet', { advice: 'DHT_LOG_LEVEL=debug shows their log' }),
-  );
-  const run = async (): Promise<T> => {
-    const url = `http://${formatAddress({ host: LOOPBACK, port: (await listening).httpPort })}`;
-    const request = { url: `${url}/minio/health/cluster`, headers: {}, body: null, idleTimeoutMs: REQUEST_TIMEOUT_MS };
+  const warnIfSlow = (): ReturnType<Clock['after']> =>
+    clock.after(SLOW_START_MS, () =>
+      log.warn('The nodes for the conversion are not ready yet', { advice: 'DHT_LOG_LEVEL=debug shows their log' }),
+    );
+  let slowStart = warnIfSlow();
+  const waitFor = async (url: string): Promise<void> => {
+    const request = { url, headers: {}, body: null, idleTimeoutMs: REQUEST_TIMEOUT_MS };
     while ((await http.send({ method: 'GET', ...request }).catch(() => null))?.status !== 200) {
       if (sleeper.isStopped) rejectConversion('the nodes have stopped');
       await sleeper.wait(POLL_MS);
     }
     slowStart.cancel();
-    return await work(new Endpoint({ clock, http }, 'dht', [url], { bearer: `${key.id}:${key.secret}` }));
+  };
+  const run = async (): Promise<void> => {
+    const url = `http://${formatAddress({ host: LOOPBACK, port: (await listening).httpPort })}`;
+    const target = new Endpoint({ clock, http }, 'dht', [url], { bearer: `${key.id}:${key.secret}` });
+    await waitFor(`${url}/minio/health/cluster/read`);
+    await work.prepare(await readClusterId({ clock, http }, url, { key, region: 'us-east-1' }));
+    slowStart = warnIfSlow();
+    await waitFor(`${url}/minio/health/cluster`);
+    await work.write(target);
   };
   try {
-    return await Promise.race([run(), child.exited.then(rejectExit)]);
+    await Promise.race([run(), child.exited.then(rejectExit)]);
   } finally {
     slowStart.cancel();
     child.kill('SIGTERM');

@@ -1,10 +1,11 @@
 /** Deletes what MinIO's files duplicate after a conversion. Source: docs/internals/conversion.md. */
 import { hash } from 'node:crypto';
+import { pMapIterable } from 'p-map';
 import type { ReadOnlyFiles } from '../../../common/ports/read-only-files.ts';
-import type { KeptReason, MinioFilesReport } from '../../../common/ports/minio-files.ts';
+import type { KeptReason, MinioFilesReport, ServingCluster } from '../../../common/ports/minio-files.ts';
 import type { MinioKey, MinioVolume } from '../../../compat/minio/volume/minio-volume.ts';
 import { rejectConversion } from './conversion-error.ts';
-import { hasMinioRun, listChanges } from './conversion-rules.ts';
+import { findClusterRefusal, hasMinioRun, listChanges } from './conversion-rules.ts';
 import type { ConversionState } from './conversion-state.ts';
 import { compareBuckets } from './fingerprint.ts';
 import { KeyDeletion, type KeyDeletionDeps } from './key-deletion.ts';
@@ -13,8 +14,10 @@ import type { UncarriedEntry } from './uncarried-list.ts';
 import { createJournalFilter, scanVolume } from './volume-scan.ts';
 
 const MAX_EXAMPLES = 10;
+const READ_CONCURRENCY = 8;
 
 export interface ReclaimDeps extends Omit<KeyDeletionDeps, 'volume'> {
+  readonly cluster: ServingCluster;
   readonly files: ReadOnlyFiles;
   /** The directories of the host, apart from those in `unavailable`. */
   readonly drives: readonly string[];
@@ -25,12 +28,17 @@ export interface ReclaimDeps extends Omit<KeyDeletionDeps, 'volume'> {
   readonly readUncarried: () => AsyncIterable<UncarriedEntry> | Iterable<UncarriedEntry>;
   /** Whether dht has every version of the key now, with its tags and lock. */
   readonly isStored: (bucket: string, key: MinioKey) => Promise<boolean>;
+  /** Whether dht returns the data of every version of the key that it still has. */
+  readonly isReadable: (bucket: string, key: MinioKey) => Promise<boolean>;
   readonly onProgress: (step: 'checking' | 'deleting', keys: number) => void;
 }
 
 /** @throws DhtError DHT_ERR_MINIO_VOLUME if it is not safe. Can be interrupted and repeated. */
 export async function reclaim(deps: ReclaimDeps, state: ConversionState, isDryRun: boolean): Promise<MinioFilesReport> {
   if (state.phase !== 'converted') rejectConversion('the conversion is not complete');
+  // A salvage can change the ID, and `mayLackKeys` covers it.
+  const refusal = deps.cluster.isSalvaged ? null : findClusterRefusal(state, deps.cluster.id);
+  if (refusal !== null) rejectConversion(refusal);
   const traces = await deps.readTraces();
   if (hasMinioRun(state, traces))
     rejectConversion('MinIO has used this volume since the server checked it. Stop MinIO, and try again');
@@ -49,14 +57,35 @@ export async function reclaim(deps: ReclaimDeps, state: ConversionState, isDryRu
   const stuck = deletion === null ? [] : (latest.deletion?.journal ?? []);
   for (const { bucket, key } of stuck) tally.keep('undeletable', `${bucket}/${key}`, []);
   const systemReasons = await listSystemReasons(deps, { volume, state: latest, uncarried, tally });
+  if (mayLackKeys(deps, state))
+    systemReasons.push('the cluster was salvaged or is unknown, and may lack users or settings');
   const failure = deletion?.failure ?? null;
   if (failure !== null) systemReasons.push(`a deletion failed: ${failure}`);
-  if (systemReasons.length === 0 && !isDryRun) {
-    await deps.requireSafety();
-    await removeSystemFiles(deps, markSystemRemoval(latest));
-  }
   const system = systemReasons.length === 0 ? 'deleted' : 'kept';
-  return { isDryRun, deleted: deletion?.freed ?? tally.deletable, kept: tally.listKept(), system, systemReasons };
+  const report = { deleted: deletion?.freed ?? tally.deletable, kept: tally.listKept(), system } as const;
+  if (!isDryRun) await finish(deps, latest, report);
+  return { isDryRun, ...report, systemReasons };
+}
+
+async function finish(
+  deps: ReclaimDeps,
+  state: ConversionState,
+  { system, kept }: Pick<MinioFilesReport, 'system' | 'kept'>,
+): Promise<void> {
+  if (system === 'deleted') {
+    await deps.requireSafety();
+    await removeSystemFiles(deps, markSystemRemoval(state));
+  } else if (!kept.some(({ reason }) => reason === 'unreadable')) await deps.saveState(markKept(state));
+}
+
+/** Returns the state after a complete deletion, for which the status no longer advises another. */
+export function markKept(state: ConversionState): ConversionState {
+  return { ...state, keptBytes: (state.deletion?.journal.length ?? 0) > 0 ? 0 : state.minioBytes };
+}
+
+/** Whether a version can be missing although no client has deleted it. A salvage cannot name all that it has lost. */
+function mayLackKeys({ cluster }: ReclaimDeps, { clusterId }: ConversionState): boolean {
+  return cluster.isSalvaged || clusterId === null;
 }
 
 /** Identities change only if MinIO runs, and reading them may need its key, so they are not compared. */
@@ -130,27 +159,33 @@ async function visitKeys(pass: Pass, state: ConversionState): Promise<Tally> {
   const tally = new Tally();
   const isJournaled = createJournalFilter(state);
   let count = 0;
-  for (const { name: bucket } of state.fingerprint.buckets)
-    for await (const key of volume.walk(bucket, { includesLeftovers: true })) {
+  for (const { name: bucket } of state.fingerprint.buckets) {
+    const check = async (key: MinioKey): Promise<readonly [MinioKey, KeptReason | null]> => [
+      key,
+      isJournaled(bucket, key) ? null : await findReasonToKeep(pass, state, bucket, key),
+    ];
+    const keys = volume.walk(bucket, { includesLeftovers: true });
+    for await (const [key, reason] of pMapIterable(keys, check, { concurrency: READ_CONCURRENCY })) {
       deps.onProgress('deleting', ++count);
-      const reason = isJournaled(bucket, key) ? null : await findReasonToKeep(pass, state, bucket, key);
       if (reason !== null) tally.keep(reason, `${bucket}/${key.key}`, key.files);
       else if (deletion === null) tally.count(tally.deletable, key.files);
       else if (!isJournaled(bucket, key)) await deletion.offer(bucket, key, 0, () => Promise.resolve(true));
     }
+  }
   return tally;
 }
 
 async function findReasonToKeep(
   { deps, uncarried }: Pass,
-  { hasDiverged }: ConversionState,
+  state: ConversionState,
   bucket: string,
   key: MinioKey,
 ): Promise<KeptReason | null> {
   if (key.problem !== null || uncarried.has(bucket, key.key)) return 'not-converted';
   if (key.versions.length === 0) return 'leftover';
-  // The fingerprint then describes what the operator has ignored, and not what was converted.
-  return hasDiverged && !(await deps.isStored(bucket, key)) ? 'changed' : null;
+  // After a divergence, the fingerprint describes what the operator has ignored, and not what was converted.
+  if ((state.hasDiverged || mayLackKeys(deps, state)) && !(await deps.isStored(bucket, key))) return 'changed';
+  return (await deps.isReadable(bucket, key)) ? null : 'unreadable';
 }
 
 export interface SystemFacts {

@@ -128,8 +128,8 @@ export function createMinioFilesReader(dataDirectory: string, clock: Clock): () 
   const files = withReadTimeout(new NodeLocalFiles(), clock, STATUS_TIMEOUT_MS);
   return coalesce(clock, async () => {
     const state = await readState(files, dataDirectory);
-    const bytes = state === null || state === 'corrupt' ? 0 : state.minioBytes;
-    return bytes === 0 ? undefined : { bytes, command: DELETE_COMMAND };
+    if (state === null || state === 'corrupt' || state.minioBytes === 0) return undefined;
+    return { bytes: state.minioBytes, ...(state.minioBytes > state.keptBytes && { command: DELETE_COMMAND }) };
   });
 }
 

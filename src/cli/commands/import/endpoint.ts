@@ -10,7 +10,7 @@ import {
 } from '../../../common/ports/http-client.ts';
 import { S3Client, type Message, type S3Credential } from '../../../common/s3-client/s3-client.ts';
 
-interface EndpointDeps {
+export interface EndpointDeps {
   readonly http: HttpClient;
   readonly clock: Clock;
 }

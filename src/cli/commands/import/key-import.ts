@@ -286,11 +286,17 @@ function hasSameProtection({ protection }: SourceObject, { object }: StoredVersi
   );
 }
 
-function addressImport({ bucket, key, versionId }: ListedVersion, subresource = 'dht-import'): Message {
+type VersionAddress = Pick<ListedVersion, 'bucket' | 'key' | 'versionId'>;
+
+function addressImport({ bucket, key, versionId }: VersionAddress, subresource = 'dht-import'): Message {
   return { path: `${bucket}/${key}`, query: { [subresource]: '', versionId } };
 }
 
-async function readState({ target, options }: ImportRun, listed: ListedVersion): Promise<ImportStateJson> {
+/** In a dry run, a missing bucket counts as an empty one. */
+export async function readState(
+  { target, options }: Pick<ImportRun, 'target' | 'options'>,
+  listed: VersionAddress,
+): Promise<ImportStateJson> {
   try {
     return importStateSchema.parse(JSON.parse((await target.send('GET', addressImport(listed))).body.toString()));
   } catch (error) {

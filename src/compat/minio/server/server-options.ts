@@ -56,7 +56,11 @@ export interface ServerOptions {
    */
   readonly conversionKey?: Credential;
   /** Tells `dht minio-files` where to look. The paths are absolute. */
-  readonly minioDrives?: { readonly id: string; readonly directories: readonly string[] };
+  readonly minioDrives?: {
+    readonly id: string;
+    readonly clusterId: string | null;
+    readonly directories: readonly string[];
+  };
   /** Applies without --weight. */
   readonly defaultWeight: Exclude<WeightPolicy, 'auto'>;
 }

@@ -87,6 +87,14 @@ describe('a start', () => {
     expect(decideStart(drives, null)).toMatchObject({ kind: 'convert', state: { phase: 'copying' } });
   });
 
+  test.each([
+    [true, 'own'],
+    [false, null],
+  ])('forgets the cluster only if its nodes are gone (%s)', (hasNode, clusterId) => {
+    const drives = [drive({ state: { ...inPhase('copying'), clusterId: 'own' }, hasNode })];
+    expect(decideStart(drives, null)).toMatchObject({ kind: 'convert', state: { clusterId } });
+  });
+
   test("serves an unfinished copy without MinIO's files only if that is accepted", () => {
     const drives = [drive({ state: inPhase('copying'), hasMinioFiles: false })];
     const refusal = decideStart(drives, '000000000000');

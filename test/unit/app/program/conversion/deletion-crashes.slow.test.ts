@@ -84,8 +84,10 @@ class Trial {
       readTraces: () => Promise.resolve(hasFormat ? ['trace'] : []),
       readUncarried: () => [{ kind: 'rejected', bucket: 'bucket', key: REJECTED, reason: '' } as const],
       isStored: () => Promise.resolve(false),
+      isReadable: () => Promise.resolve(true),
+      cluster: { id: 'own', isSalvaged: false },
     };
-    await reclaim(commandDeps, drives.state, false);
+    await reclaim(commandDeps, { ...drives.state, clusterId: 'own' }, false);
   }
 
   async #copy({ key, versions }: MinioKey): Promise<boolean> {

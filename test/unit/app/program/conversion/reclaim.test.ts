@@ -5,15 +5,16 @@ import {
   decideAttempt,
   decideChange,
   decideStart,
+  findClusterRefusal,
   findResumeRefusal,
 } from '../../../../../src/app/program/conversion/conversion-rules.ts';
 import { createState, type ConversionState } from '../../../../../src/app/program/conversion/conversion-state.ts';
-import { createComparison } from '../../../../../src/app/program/conversion/delete-command.ts';
+import { createComparison, createReadBack } from '../../../../../src/app/program/conversion/delete-command.ts';
 import { KeyDeletion } from '../../../../../src/app/program/conversion/key-deletion.ts';
 import { Progress } from '../../../../../src/app/program/conversion/progress.ts';
 import { reclaim, type ReclaimDeps } from '../../../../../src/app/program/conversion/reclaim.ts';
 import { SpacePlan } from '../../../../../src/app/program/conversion/space-plan.ts';
-import { StateFiles } from '../../../../../src/app/program/conversion/state-files.ts';
+import { createMinioFilesReader, StateFiles } from '../../../../../src/app/program/conversion/state-files.ts';
 import { markSystemRemoval } from '../../../../../src/app/program/conversion/system-removal.ts';
 import { describeRefusal, type UncarriedEntry } from '../../../../../src/app/program/conversion/uncarried-list.ts';
 import { importVolume } from '../../../../../src/app/program/conversion/volume-import.ts';
@@ -22,6 +23,7 @@ import { Endpoint } from '../../../../../src/cli/commands/import/endpoint.ts';
 import { findRisk } from '../../../../../src/cli/commands/minio-files-command.ts';
 import type { RingJson } from '../../../../../src/common/domain/api-types.ts';
 import type { MinioFilesReport } from '../../../../../src/common/ports/minio-files.ts';
+import type { Message } from '../../../../../src/common/s3-client/s3-client.ts';
 import { S3Error } from '../../../../../src/common/s3-client/s3-error.ts';
 import type { MinioKey } from '../../../../../src/compat/minio/volume/minio-volume.ts';
 import { openMinioVolume } from '../../../../../src/compat/minio/volume/open-volume.ts';
@@ -41,7 +43,8 @@ async function convert(edit: (builder: MinioVolumeBuilder) => unknown = () => un
   builder.putBucket('bucket');
   for (const key of ['a', 'b']) builder.putObject('bucket', key, key, IN_FILES);
   edit(builder);
-  const drives = new CrashingDrives(createState({ phase: 'converted', traces: ['trace'] }), builder.files);
+  const state = createState({ phase: 'converted', traces: ['trace'], clusterId: 'own' });
+  const drives = new CrashingDrives(state, builder.files);
   const volume = await openMinioVolume(drives, roots);
   const scan = await scanVolume(volume, undefined, () => undefined);
   drives.state = { ...drives.state, fingerprint: scan.fingerprint, minioBytes: scan.minioBytes };
@@ -51,6 +54,8 @@ async function convert(edit: (builder: MinioVolumeBuilder) => unknown = () => un
     openVolume: () => openMinioVolume(drives, roots),
     readTraces: () => Promise.resolve(['trace']),
     isStored: (_bucket: string, { key }: MinioKey) => Promise.resolve(key === 'a'),
+    isReadable: () => Promise.resolve(true),
+    cluster: { id: 'own', isSalvaged: false },
   };
   const run = (
     overrides: Partial<ReclaimDeps> = {},
@@ -81,6 +86,7 @@ describe('the command', () => {
     ['not complete', {}, { phase: 'blocked' }],
     ['MinIO has used', { readTraces: () => Promise.resolve(['other']) }, {}],
     ['differ from what was converted', {}, { fingerprint: { identities: '', buckets: [] } }],
+    ['into cluster own', { cluster: { id: 'other', isSalvaged: false } }, {}],
     ['degraded', { requireSafety: () => Promise.reject(new Error('degraded')) }, {}],
   ])('refuses: %s', async (message, overrides, fields) => {
     const { drives, run } = await convert();
@@ -95,6 +101,11 @@ describe('the command', () => {
     ['an uncarried policy', listing({ bucket: 'bucket', setting: 'policy' }), {}, []],
     ['an unavailable drive', { unavailable: ['/d1'] }, {}, []],
     ['an ignored change of a key', {}, { hasDiverged: true }, ['b']],
+    ['an unreadable copy', { isReadable: (_bucket, { key }) => Promise.resolve(key === 'a') }, {}, ['b']],
+    ['a key that a salvage has lost', { cluster: { id: 'own', isSalvaged: true } }, {}, ['b']],
+    ['a salvage that has changed the ID', { cluster: { id: 'other', isSalvaged: true } }, {}, ['b']],
+    ['any salvage', { cluster: { id: 'own', isSalvaged: true }, isStored: () => Promise.resolve(true) }, {}, []],
+    ['an unknown cluster', {}, { clusterId: null }, ['b']],
     ['any ignored change', { isStored: () => Promise.resolve(true) }, { hasDiverged: true }, []],
   ])('%s keeps .minio.sys', async (_name, overrides, fields, keys) => {
     const { drives, run, listKeys } = await convert();
@@ -110,6 +121,31 @@ describe('the command', () => {
       expect(drives.entries.has(path)).toBe(true);
     },
   );
+
+  test('the report names a key that cannot be read back, and a later run deletes it', async () => {
+    const { drives, run } = await convert();
+    const { kept } = await run({ isReadable: (_bucket, { key }) => Promise.resolve(key === 'a') });
+    expect(kept).toMatchObject([{ reason: 'unreadable', examples: ['bucket/b'] }]);
+    expect(drives.state.keptBytes).toBe(0);
+    expect((await run()).system).toBe('deleted');
+  });
+
+  test('the status stops advising it once only files that it keeps are left', async () => {
+    const { drives, run } = await convert();
+    const root = fs.mkdtempSync(`${tmpdir()}/dht-status-`);
+    const readStatus = async (): Promise<RingJson['minioFiles']> => {
+      await new StateFiles([root], new NodeClock()).write(drives.state);
+      return await createMinioFilesReader(`${root}/.dht`, new NodeClock())();
+    };
+    try {
+      fs.mkdirSync(`${root}/.dht`);
+      expect(await readStatus()).toHaveProperty('command');
+      const { kept } = await run(listing({ bucket: 'bucket', key: 'b' }));
+      expect(await readStatus()).toEqual({ bytes: kept[0]?.bytes });
+    } finally {
+      fs.rmSync(root, { recursive: true });
+    }
+  });
 
   test('a key on a minority of the drives stays', async () => {
     const { run, listKeys } = await convert(
@@ -229,6 +265,7 @@ describe('once files are deleted', () => {
     decideStart([{ ...drive, hasNode: false }], null),
     decideStart([{ ...drive, hasNode: false, state: converted }], null),
     decideStart([{ ...drive, hasMinioFiles: false }], null),
+    { kind: 'refuse', message: findClusterRefusal({ ...state, clusterId: 'own' }, 'other') },
     decideChange(
       converted,
       { traces: ['t'], hasMinioRun: true, contents: { fingerprint: changed, minioBytes: 0 } },
@@ -237,6 +274,20 @@ describe('once files are deleted', () => {
   ])('refusal %# offers no way back', (decision) => {
     expect(decision).toEqual({ kind: 'refuse', message: expect.not.stringMatching(/dht-old|back to MinIO|anew/) });
   });
+});
+
+test('the time that the nodes take to start does not count toward the estimate', () => {
+  let nowMs = 0;
+  const progress = new Progress({ monotonicNow: () => nowMs as ReturnType<NodeClock['monotonicNow']> });
+  progress.begin('copying', { versions: 1001, bytes: 0 });
+  const estimates = [0, 1, 500].map((versions) => {
+    nowMs += 5000;
+    progress.add(versions, 0);
+    const { secondsLeft } = progress.toJson();
+    progress.sample();
+    return secondsLeft;
+  });
+  expect(estimates).toEqual([null, null, 5]);
 });
 
 describe('space', () => {
@@ -378,11 +429,58 @@ describe('with the import', () => {
       expect(volume.listKeys()).toEqual(['a']);
     }));
 
+  describe('reading back', () => {
+    const readBack = async (target: Endpoint, { volume }: Awaited<ReturnType<typeof convert>>): Promise<boolean[]> => {
+      const isReadable = createReadBack(fastClock, target, () => undefined);
+      return await Promise.all((await Array.fromAsync(volume.walk('bucket'))).map((key) => isReadable('bucket', key)));
+    };
+    const cutOff = (target: Endpoint, isDamaged: (message: Message) => boolean): void => {
+      const download = target.download.bind(target);
+      const body = { next: () => Promise.reject(new S3Error('cut off', { status: 500 })), cancel: () => undefined };
+      target.download = (message) =>
+        isDamaged(message) ? Promise.resolve({ status: 200, headers: new Map(), body }) : download(message);
+    };
+
+    test('finds damage in a noncurrent version that a client has tagged', () =>
+      withGateway(async (target) => {
+        let versionId = '';
+        const volume = await convert((builder) => {
+          versionId = builder.putObject('bucket', 'c', 'old', { versionId: 'new' });
+          builder.putObject('bucket', 'c', 'new', { versionId: 'new' });
+          builder.putDeleteMarker('bucket', 'c');
+        });
+        await run(target, volume, 'keep');
+        expect(await readBack(target, volume)).toEqual([true, true, true]);
+        const body = Buffer.from('<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>');
+        await target.send('PUT', { path: 'bucket/c', query: { tagging: '', versionId }, body });
+        cutOff(target, ({ query }) => query?.['versionId'] === versionId);
+        expect(await readBack(target, volume)).toEqual([true, true, false]);
+      }));
+
+    test('needs nothing of what clients have deleted or replaced', () =>
+      withGateway(async (target) => {
+        const volume = await convert();
+        await run(target, volume, 'keep');
+        await target.send('DELETE', { path: 'bucket/a' });
+        await target.send('PUT', { path: 'bucket/b', body: Buffer.from('new') });
+        cutOff(target, ({ path }) => path === 'bucket/b');
+        expect(await readBack(target, volume)).toEqual([true, true]);
+        for (const path of ['bucket/b', 'bucket']) await target.send('DELETE', { path });
+        expect(await readBack(target, volume)).toEqual([true, true]);
+      }));
+
+    test('does not take a denial for a deletion', () =>
+      withGateway(async (target) => {
+        target.send = () => Promise.reject(new S3Error('denied', { status: 403 }));
+        expect(await readBack(target, await convert())).toEqual([false, false]);
+      }));
+  });
+
   test('what MinIO has overwritten replaces nothing, and does not count as stored', () =>
     withGateway(async (target) => {
       await run(target, await convert(), 'delete');
       const changed = await convert((builder) => builder.putObject('bucket', 'a', 'new'));
-      const isStored = createComparison(clock, () => Promise.resolve(target));
+      const isStored = createComparison(clock, target);
       const keys = await Array.fromAsync(changed.volume.walk('bucket'));
       expect(await Promise.all(keys.map((key) => isStored('bucket', key)))).toEqual([false, true]);
       expect(await run(target, changed, 'delete')).toEqual(['rejected a']);
