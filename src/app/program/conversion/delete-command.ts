@@ -111,7 +111,7 @@ function createProgress({ clock }: MinioDrives, request: MinioFilesRequest<Endpo
     request.onProgress(
       step === 'checking'
         ? `checking that MinIO's files are unchanged: ${keys} keys so far`
-        : `${request.isDryRun ? 'reading back' : 'reading back and deleting'}: ${Math.min(keys, total)} of ${total} keys`,
+        : `${request.isDryRun ? 'reading back' : 'deleting'}: ${Math.min(keys, total)} of ${total} keys`,
     );
   };
 }
