@@ -3,7 +3,6 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const DIRECTORY = 'src/app/program/conversion';
 const RULES = ['test/unit/app/program/conversion/conversion-rules.test.ts'];
-const PROCESSES = ['test/integration/minio-conversion.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${DIRECTORY}/conversion-rules.ts`, RULES, [
@@ -11,6 +10,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a conversion starts without a drive that may hold a cluster', 'if (failed !== undefined)', 'if (false)'],
     ['a converted cluster is converted again', "if (state?.phase === 'converted') return", 'if (false) return'],
     ['any digest accepts a change', 'if (accepted === digest)', 'if (accepted !== null)'],
+    ['any digest accepts a list', 'digest === accepted', 'accepted !== null'],
     ['a change by MinIO passes for one by hand', 'if (!seen.hasMinioRun)', 'if (true)'],
     ['the only copy is discarded', '!hasObjects(before) || hasObjects(after)', 'true'],
     ['a deleted user stays in the copy', ' || state.fingerprint.identities !== fingerprint.identities', ''],
@@ -18,8 +18,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${DIRECTORY}/conversion-state.ts`, RULES, [
     ['an outdated copy of the state resumes the conversion', 'getRank(b) - getRank(a) || ', ''],
     ['a corrupt state is used', 'computeDigest(state) === sha256', 'true'],
-  ]),
-  ...createMutants(`${DIRECTORY}/conversion.ts`, PROCESSES, [
-    ['any digest accepts a list', 'minioAccept === summary.digest', 'minioAccept !== null'],
   ]),
 ];

@@ -50,11 +50,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${DIRECTORY}/delete-command.ts`, UNIT, [
     ['a tagged version is not read back', "version.origin === 'client'", "version.origin !== 'imported'"],
   ]),
-  ...createMutants(
-    `${DIRECTORY}/conversion.ts`,
-    ['test/integration/minio-deletion.slow.test.ts'],
-    [['a copy resumes in another cluster', 'findClusterRefusal(state, clusterId)', 'null']],
-  ),
   ...createMutants(`${DIRECTORY}/volume-import.ts`, UNIT, [
     ['a failed key counts as verified', 'verified.has(history)', 'true'],
     ['an earlier copy is trusted', 'verifyData: true, ', ''],

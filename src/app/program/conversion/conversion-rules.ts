@@ -1,5 +1,5 @@
 /** Decides whether to convert, resume, serve or refuse. Does no I/O. Source: docs/internals/conversion.md. */
-import { createState, selectState, type ConversionState } from './conversion-state.ts';
+import { createState, selectState, type ConversionState, type UncarriedSummary } from './conversion-state.ts';
 import {
   compareBuckets,
   computeShortDigest,
@@ -110,6 +110,11 @@ export function findResumeRefusal(state: ConversionState, found: Fingerprint, ac
     `DHT_MINIO_ACCEPT=${digest} to convert what it holds now. ` +
     `Nothing that dht already has is deleted or replaced, not even a user. ${ONLY_COPY}`
   );
+}
+
+/** @param accepted - The value of DHT_MINIO_ACCEPT, which can stay set from an earlier list. */
+export function isListAccepted({ digest }: UncarriedSummary, accepted: string | null): boolean {
+  return digest === accepted;
 }
 
 /** What MinIO's files hold now. */

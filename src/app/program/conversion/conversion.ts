@@ -20,6 +20,7 @@ import {
   findClusterRefusal,
   findEmptiedRefusal,
   findResumeRefusal,
+  isListAccepted,
   listChanges,
 } from './conversion-rules.ts';
 import { createState, selectState, type ConversionState, type UncarriedSummary } from './conversion-state.ts';
@@ -251,7 +252,7 @@ async function recheckList(
     if (version !== undefined && (await findVersionProblem(version)) === null) return 'healed';
   }
   // A rejection may have been transient.
-  const mayPass = summary.counts.rejected !== undefined && setup.settings.minioAccept !== summary.digest;
+  const mayPass = summary.counts.rejected !== undefined && !isListAccepted(summary, setup.settings.minioAccept);
   return mayPass || summary.findings !== digestFindings({ findings, rootUser }) ? 'unknown' : 'unchanged';
 }
 
@@ -355,7 +356,7 @@ async function requireAcceptance({ setup, files, log }: MinioHost, state: Conver
   if (summary === null) return;
   const file = posix.join(files.dataDirectories[0] ?? '', list.UNCARRIED_FILE);
   const intact = (await list.findUncarriedFile(files.dataDirectories, summary.digest)) ?? file;
-  const isAccepted = setup.settings.minioAccept === summary.digest;
+  const isAccepted = isListAccepted(summary, setup.settings.minioAccept);
   let count = 0;
   for await (const entry of list.readUncarried(intact)) {
     if (count++ === MAX_LOGGED_ENTRIES) break;

@@ -2,6 +2,7 @@ import {
   decideAttempt,
   decideChange,
   decideStart,
+  isListAccepted,
   findEmptiedRefusal,
   type DriveFinding,
   type Observation,
@@ -55,6 +56,11 @@ describe('the state', () => {
   test('never goes back from converted', () => {
     expect(selectState([inPhase('copying', 9), CONVERTED])).toBe(CONVERTED);
   });
+});
+
+test('only its own digest accepts a list', () => {
+  const summary = { digest: 'own', counts: {}, findings: '' };
+  expect(['own', 'earlier', null].map((accepted) => isListAccepted(summary, accepted))).toEqual([true, false, false]);
 });
 
 describe('a start', () => {
