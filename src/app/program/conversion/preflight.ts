@@ -41,8 +41,8 @@ export function checkSingleHost({ settings, drives }: ServerSetup): void {
 export function checkWholeVolume(volume: Pick<MinioVolume, 'drives' | 'problems'>, driveCount: number): void {
   if (volume.problems.length > 0 && volume.drives.length <= driveCount / 2)
     rejectConversion(
-      `only ${volume.drives.length} of the ${driveCount} drives have MinIO's data, and its list of pools is unreadable, ` +
-        `so they may be one host's share of a distributed MinIO. Mount the others if this host has them. ` +
+      `only ${volume.drives.length} of the ${driveCount} drives have MinIO's data, and its list of pools is ` +
+        `unreadable, so they may be one host's share of a distributed MinIO. Mount the others if this host has them. ` +
         `${IMPORT_INSTEAD} ${UNCHANGED}`,
     );
 }
