@@ -197,6 +197,8 @@ describeWithBrowser('console', () => {
     await writeFile(path.join(directory, 'trip/plan.txt'), 'in a folder');
     await writeFile(path.join(directory, 'trip/day 1/sea.txt'), 'in a subfolder');
     const files = ['note.txt', 'trip'].map((name) => path.join(directory, name));
+    // The page ignores a drop until it has loaded the user's permissions.
+    await page.getByRole('button', { name: 'Upload', exact: true }).waitFor();
     const cdp = await page.context().newCDPSession(page);
     for (const type of ['dragEnter', 'dragOver', 'drop'] as const)
       await cdp.send('Input.dispatchDragEvent', {
