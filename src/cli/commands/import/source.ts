@@ -79,7 +79,7 @@ export interface SourceObject extends ListedVersion {
   readonly customerKey?: Fields;
   /** Returns the number of parts of a multipart object, or null if the source does not reveal them. */
   countParts(): Promise<number | null>;
-  /** Opens the data, or the selected piece of it. The caller reads or cancels the body. */
+  /** Opens the data, or the selected part or range. The caller reads or cancels the body. */
   open(selector?: DataSelector): Promise<SourceData>;
   /** Returns the number of ACL grants other than the owner's. Absent if the source has no object ACLs. */
   countGrants?(): Promise<number>;
