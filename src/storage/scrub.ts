@@ -85,6 +85,8 @@ const MIN_SAMPLE_FRACTION = 0.001;
 const SAMPLE_WINDOW_FRACTION = 0.05;
 /** Polling interval while the store is empty. */
 const EMPTY_POLL_MS = 60_000;
+/** A longer sleep is divided, because the store may grow and the process may restart in the meantime. */
+const MAX_SLEEP_MS = 10 * 60_000;
 const MAX_PROGRESS_FILE_BYTES = 4096;
 
 export class Scrub {
@@ -135,8 +137,8 @@ export class Scrub {
     await this.#loadProgress().catch(() => undefined);
     while (!this.#isStopped) {
       const key = this.#deps.store.findNextKey(this.#cursor);
-      const { registers, bodyBytes } = this.#deps.store.totals();
       if (key === null) {
+        const { registers } = this.#deps.store.totals();
         if (this.#cursor !== null) {
           await this.#verifyCheckpoints();
           if (this.#isStopped) return;
@@ -147,17 +149,23 @@ export class Scrub {
         await this.#sleep(registers === 0 ? EMPTY_POLL_MS : this.#options.chunkDelayMs);
         continue;
       }
-      await this.#visit(key, this.#options.passDurationMs / (bodyBytes + RECORD_BYTES * Math.max(1, registers)));
+      await this.#visit(key);
     }
   }
 
+  #getMsPerByte(): number {
+    const { registers, bodyBytes } = this.#deps.store.totals();
+    return this.#options.passDurationMs / (bodyBytes + RECORD_BYTES * Math.max(1, registers));
+  }
+
   /** Verifies a key, and sleeps for the rest of its allotted time. */
-  async #visit(key: ObjectKey, msPerByte: number): Promise<void> {
+  async #visit(key: ObjectKey): Promise<void> {
     const { clock } = this.#deps;
     const { passDurationMs, chunkDelayMs, saveIntervalMs } = this.#options;
     const since = (at: MonotonicMs): number => elapsedMs(at, clock.monotonicNow());
     const startedAt = clock.monotonicNow();
     let wokeAt = startedAt;
+    const msPerByte = this.#getMsPerByte();
     const rest = async (delayMs: number): Promise<void> => {
       // The upper limit keeps an oversized record or a long stall from overflowing the timer.
       await this.#sleep(Math.min(passDurationMs, Math.max(1, since(wokeAt), delayMs)));
@@ -169,10 +177,19 @@ export class Scrub {
     this.#cursor = key;
     if (since(this.#savedAt) >= saveIntervalMs) await this.#saveProgress().catch(() => undefined);
 
-    const allottedMs = Math.min(passDurationMs, (bytes + RECORD_BYTES) * msPerByte);
-    const shortestMs = allottedMs / MAX_CATCH_UP_FACTOR;
-    this.#recordSample(allottedMs, Math.max(shortestMs, since(startedAt) + Math.max(1, since(wokeAt))));
-    await rest(Math.max(shortestMs, allottedMs - this.#lagMs) - since(startedAt));
+    let allottedMs = Math.min(passDurationMs, (bytes + RECORD_BYTES) * msPerByte);
+    const getShortestMs = (): number => allottedMs / MAX_CATCH_UP_FACTOR;
+    const getLeftMs = (): number => Math.max(getShortestMs(), allottedMs - this.#lagMs) - since(startedAt);
+    this.#recordSample(allottedMs, Math.max(getShortestMs(), since(startedAt) + Math.max(1, since(wokeAt))));
+    if (getLeftMs() > MAX_SLEEP_MS) await this.#saveProgress().catch(() => undefined);
+    while (getLeftMs() > MAX_SLEEP_MS && !this.#isStopped) {
+      await rest(MAX_SLEEP_MS);
+      const currentMs = (bytes + RECORD_BYTES) * this.#getMsPerByte();
+      // The samples of a nearly empty store would dominate the projection for days.
+      if (currentMs < allottedMs / 2) this.#sample = { allottedMs: 0, neededMs: 0 };
+      allottedMs = Math.min(allottedMs, currentMs);
+    }
+    await rest(getLeftMs());
     this.#lagMs = Math.min(passDurationMs * MAX_LAG_FRACTION, this.#lagMs + since(startedAt) - allottedMs);
   }
 

@@ -2,9 +2,9 @@ import { describe, expect, test } from '@jest/globals';
 import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
 import type { Timer } from '../../../src/common/ports/clock.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
-import { Scrub } from '../../../src/storage/scrub.ts';
+import { Scrub, type ScrubTarget } from '../../../src/storage/scrub.ts';
 import { buildKeyAt } from './store-fixture.ts';
-import { createTestClock, createTestDisk } from './test-disk.ts';
+import { createTestClock, createTestDisk, tick } from './test-disk.ts';
 
 const DAY_MS = 24 * 3600 * 1000;
 const PASS_DURATION_MS = 14 * DAY_MS;
@@ -17,18 +17,17 @@ test.each([
   'the delay between keys never exceeds the duration of a full scrub pass: %s',
   async (_, keyCount, bodyBytes, bytes) => {
     const clock = createTestClock();
-    const delays: number[] = [];
-    const after = (delayMs: number, fn: () => void): Timer => {
-      delays.push(delayMs);
-      return clock.after(delayMs, fn);
-    };
+    const visitTimes: number[] = [];
     const scrub = new Scrub(
       {
         disk: createTestDisk('1').boot(),
-        clock: { wallNow: () => clock.wallNow(), monotonicNow: () => clock.monotonicNow(), after },
+        clock,
         store: {
           findNextKey: () => buildKeyAt(1),
-          verify: () => Promise.resolve({ bytes, isIntact: true }),
+          verify: () => {
+            visitTimes.push(clock.monotonicNow());
+            return Promise.resolve({ bytes, isIntact: true });
+          },
           verifyCheckpoints: () => Promise.resolve(true),
           totals: () => ({ registers: keyCount, bodyBytes }),
         },
@@ -38,9 +37,9 @@ test.each([
       { directory: '/data', passDurationMs: PASS_DURATION_MS, chunkDelayMs: 1000, saveIntervalMs: DAY_MS },
     );
     scrub.start();
-    while (delays.length === 0) await new Promise((resolve) => setImmediate(resolve));
-    expect(delays[0]).toBeGreaterThan(PASS_DURATION_MS / keyCount / 100);
-    expect(delays[0]).toBeLessThanOrEqual(PASS_DURATION_MS);
+    for (await tick(); visitTimes.length < 2; await tick()) clock.advance(10 * 60_000);
+    expect(visitTimes[1]).toBeGreaterThan(PASS_DURATION_MS / keyCount / 100);
+    expect(visitTimes[1]).toBeLessThanOrEqual(PASS_DURATION_MS);
     await scrub.stop();
   },
 );
@@ -75,6 +74,62 @@ test('a scrub pass ends by verifying the checkpoints, and reports a corrupt chec
   }
   expect(results.slice(0, 2)).toEqual(['ok', 'corrupt']);
   await scrub.stop();
+});
+
+describe('on a drive with three keys', () => {
+  const keys = [1, 2, 3].map((position) => buildKeyAt(position));
+
+  function setUp() {
+    const clock = createTestClock();
+    const volume = createTestDisk('4');
+    const disk = volume.boot();
+    const totals = { registers: keys.length, bodyBytes: 0 };
+    const verified: number[] = [];
+    const advance = async (ms: number): Promise<void> => {
+      for (let left = ms; left > 0; left -= 60_000) {
+        await tick();
+        clock.advance(60_000);
+      }
+    };
+    const store: ScrubTarget = {
+      findNextKey: (after) => keys.find((key) => after === null || key > after) ?? null,
+      totals: () => totals,
+      verify: (key) => {
+        verified.push(keys.indexOf(key));
+        return Promise.resolve({ bytes: 0, isIntact: true });
+      },
+      verifyCheckpoints: () => Promise.resolve(true),
+    };
+    const start = async (): Promise<Scrub> => {
+      await disk.makeDirectory('/data');
+      const deps = { disk, clock, store, onVerified: () => undefined, onCorrupt: () => undefined };
+      const scrub = new Scrub(deps, { ...NODE_TUNING.scrub, directory: '/data' });
+      scrub.start();
+      return scrub;
+    };
+    return { totals, verified, advance, start };
+  }
+
+  test('hourly restarts do not keep the scrub at the first key', async () => {
+    const { verified, advance, start } = setUp();
+    for (let i = 0; i < 3; i++) {
+      const scrub = await start();
+      await advance(DAY_MS / 24);
+      await scrub.stop();
+    }
+    expect(verified).toEqual([0, 1, 2]);
+  });
+
+  test('the scrub notices that the drive has filled, and withdraws its projection', async () => {
+    const { totals, verified, advance, start } = setUp();
+    const scrub = await start();
+    await advance(DAY_MS / 24);
+    expect([verified, scrub.view().projectedSeconds]).toEqual([[0], PASS_DURATION_MS / 1000]);
+    totals.registers = 1e6;
+    await advance(DAY_MS / 48);
+    expect([verified.slice(0, 3), scrub.view().projectedSeconds]).toEqual([[0, 1, 2], null]);
+    await scrub.stop();
+  });
 });
 
 describe('on a hard disk with 8 ms per seek and 200 MB/s', () => {
