@@ -208,7 +208,8 @@ function TokenRing({ ring, node }: { readonly ring: RingView; readonly node: Nod
   );
 }
 
-function RepairStatus({ ring: { moves, repair } }: { readonly ring: RingView }): JSX.Element {
+function RepairStatus({ ring: { moves, repair, hosts } }: { readonly ring: RingView }): JSX.Element {
+  const scrubSeconds = Math.max(0, ...hosts.flatMap(({ drives }) => drives.map((drive) => drive.scrubSeconds ?? 0)));
   const rows: FigureRows = [
     ['Token ranges in catch-up', String(moves.ranges)],
     ['Data remaining', moves.ranges > 0 && moves.bytesLeft === 0 ? '–' : formatBytes(moves.bytesLeft)],
@@ -216,6 +217,7 @@ function RepairStatus({ ring: { moves, repair } }: { readonly ring: RingView }):
     ['Under-replicated objects', String(repair.underReplicatedObjects)],
     ['Queued hints', String(repair.hintsQueued)],
     ['Transfer rate limit', `${formatBytes(repair.bytesPerSecond)}/s`],
+    ['Scrub of the slowest drive', scrubSeconds === 0 ? '–' : `about ${formatDuration(scrubSeconds)}`],
   ];
   return (
     <section class="card" aria-labelledby="repair">
