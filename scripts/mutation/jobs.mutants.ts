@@ -76,6 +76,38 @@ export const MUTANTS: readonly Mutant[] = [
       ['the uploads of an unknown bucket are aborted', "if (state === 'deleted') await", "if (state !== 'live') await"],
       ['the uploads of a deleted bucket are kept', "if (state === 'deleted') await", 'if (false) await'],
       ['the objects of a deleted bucket are kept', "state === 'deleted' && head.current !== null", 'false'],
+      ['a changed bucket is skipped', 'last?.fingerprint === fingerprint', 'last !== undefined'],
+      ['an unchanged bucket is read again', 'isExact ? result : undefined', 'undefined'],
+      ['a skipped bucket counts as empty', 'if (last.amount !== null)', 'if (false)'],
+      ['a new version row goes unnoticed', 'const other of otherPrefixes', 'const other of []'],
+      ['a due rule does not end the skipping', '&& lifecycle.getTime().nowMs < last.dueMs', ''],
+      ['a failed action is not retried', 'this.#result.dueMs = -Infinity;', ''],
+    ],
+  ),
+  ...createMutants(
+    'src/model/jobs/local-source.ts',
+    ['test/unit/model/jobs/scanner.slow.test.ts'],
+    [
+      ['a count with an unreadable record is reused', '!this.#hasFailed &&', ''],
+      ['a count of other records is reused', '&& this.#fingerprints.get(prefix) === fingerprint', ''],
+      ['an overwrite goes unnoticed', '${version.hlc}', ''],
+    ],
+  ),
+  ...createMutants(
+    'src/model/jobs/lifecycle.ts',
+    ['test/unit/model/jobs/scanner.slow.test.ts'],
+    [
+      ['the end of a retention does not end the skipping', '[unlockMs, ...', '[...'],
+      ['a past due time prevents skipping', 'atMs > nowMs', 'true'],
+    ],
+  ),
+  ...createMutants(
+    'src/storage/log/record-batch.ts',
+    ['test/simulation/cluster/scan-seeks.slow.test.ts'],
+    [
+      ['a hard disk seeks for every record', 'if (isSlow) await', 'if (false) await'],
+      ['a fast drive reads through the gaps', 'if (isSlow) await', 'await'],
+      ['a batch is read in name order', 'b.position - a.position', '0'],
     ],
   ),
   ...createMutants(

@@ -41,6 +41,7 @@ import { isOutOfSpace, toBodyWriteError } from './bodies/disk-errors.ts';
 import { getBodyPath, getStagedPath } from './bodies/body-format.ts';
 import { findReferences, isFullyStored, listPartitionBodies, type BodyReference } from './bodies/body-references.ts';
 import { LogCache } from './log/log-cache.ts';
+import { RecordBatch } from './log/record-batch.ts';
 import { LocalBodies } from './bodies/local-bodies.ts';
 import { raiseFormat, type DirectoryFormat, writeIdentity, type Identity } from './volume/identity-file.ts';
 import { IndexBudget, type IndexMemory } from './index/index-budget.ts';
@@ -423,6 +424,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     }
     this.#recordCache.put(position, stored);
     return loaded;
+  }
+
+  createRecordBatch(): RecordBatch {
+    const { clock } = this.#deps;
+    return new RecordBatch({ clock, index: this.#state.index, log: this.#log, cache: this.#recordCache });
   }
 
   /** Returns the next key after `after` (the first key if null), or null if there is none. */

@@ -60,6 +60,10 @@ export class MemoryReplica implements LocalReplica {
     return Promise.resolve(record?.kind === 'object' ? record : null);
   }
 
+  createBatch(): null {
+    return null;
+  }
+
   readState(file: StateFile): Promise<string | null> {
     return Promise.resolve(this.files.get(file) ?? null);
   }

@@ -357,6 +357,7 @@ function createLazyReplica(node: () => DhtNode | null, startedNode: () => DhtNod
     subscribeToWork: (listener) => startedNode()?.localReplica.subscribeToWork(listener) ?? (() => undefined),
     scanNames: (prefix, after, limit) => node()?.localReplica.scanNames(prefix, after, limit) ?? emptyPage,
     load: async (name) => (await node()?.localReplica.load(name)) ?? null,
+    createBatch: () => node()?.localReplica.createBatch() ?? null,
     readState: async (file) => (await startedNode()?.localReplica.readState(file)) ?? null,
     writeState: async (file, text) => await startedNode()?.localReplica.writeState(file, text),
   };

@@ -31,6 +31,16 @@ export interface LocalPage {
   readonly next: string | null;
 }
 
+/** Reads many local records with few seeks, in bounded memory. */
+export interface LocalBatch {
+  isFull(): boolean;
+  add(name: string): void;
+  /** Call once, after the last `add`. Never rejects. */
+  read(isStopped: () => boolean): Promise<void>;
+  /** Returns the record that was added as number `index`, from 0. If it returns null, use `LocalReplica.load`. */
+  get(index: number): LiveRecord | null;
+}
+
 export type StateFile =
   | 'scan-cursor'
   | 'scan-counts'
@@ -61,6 +71,8 @@ export interface LocalReplica {
    * @throws DhtError DHT_ERR_DATA_DAMAGED if the record is corrupt.
    */
   load(name: string): Promise<LiveRecord | null>;
+  /** Returns null if the records must be loaded one by one. */
+  createBatch(): LocalBatch | null;
   /**
    * Returns the text that was last saved, or null if there is none.
    *

@@ -109,6 +109,18 @@ export function newerVersionsRequired(
   return Math.min(...counts);
 }
 
+/** Returns the times, in Unix milliseconds, at which `newerVersionsRequired` can change for a noncurrent version. */
+export function listNoncurrentDueTimes(
+  rules: readonly LifecycleRule[],
+  object: LifecycleObject,
+  sinceMs: number,
+  dayMs: number,
+): number[] {
+  return rules.flatMap((rule) =>
+    rule.noncurrent && matchesRule(rule, object) ? addLifecycleDays(sinceMs, rule.noncurrent.days, dayMs) : [],
+  );
+}
+
 /** Whether a rule aborts an incomplete multipart upload. An upload has no tags or size for a filter to match. */
 export function isUploadDue(rules: readonly LifecycleRule[], upload: LifecycleUpload, time: LifecycleTime): boolean {
   return (findUploadAbort(rules, upload, time.dayMs)?.atMs ?? Infinity) <= time.nowMs;

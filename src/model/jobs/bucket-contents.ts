@@ -1,8 +1,7 @@
 /** Reads a bucket's keys with their versions, and its open uploads, from this node's replicas or from the cluster. */
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import { describeUnreadableRecord, isLostRecord } from '../../common/domain/lost-record.ts';
+import { isLostRecord } from '../../common/domain/lost-record.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
-import type { LocalEntry, LocalReplica, Span } from '../../common/ports/local-replica.ts';
 import { describeLostHead } from '../records/lost-versions.ts';
 import type { Version } from '../records/object-version.ts';
 import { decodeHead, decodeVersionRow } from '../records/record-codec.ts';
@@ -10,8 +9,7 @@ import { overlayPending, type Head } from '../records/records.ts';
 import { formatRowName, getTablePrefix, toVersionRow } from '../records/row-names.ts';
 import { scanRecords, type NamedRecord } from '../records/scan.ts';
 import { decodeOpenUpload, type Upload } from '../uploads/upload-records.ts';
-import type { JobMetrics } from './job-metrics.ts';
-import { NAME_COST, type Throttle } from './throttle.ts';
+import type { Throttle } from './throttle.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 
 /** Yields the records under a prefix whose names follow `after`, in order, including hidden and lost ones. */
@@ -25,40 +23,13 @@ export interface KeyContents {
   readonly versions: AsyncIterable<Version>;
 }
 
-const LOCAL_PAGE_SIZE = 256;
-const LOAD_CONCURRENCY = 16;
-/** The cost of finding where a prefix starts. */
-const SEEK_COST = 1 / 8;
+/** Returns the prefixes of the records that `readKeys` reads: the heads, and the version rows. */
+export function getKeyPrefixes(bucket: string): [string, string] {
+  return [`${bucket}/`, `${getTablePrefix('version')}${bucket}/`];
+}
 
-/** Reads the local records in these spans. One that cannot be read is yielded as lost. */
-export function createLocalSource(
-  { localReplica, metrics }: { readonly localReplica: LocalReplica; readonly metrics: JobMetrics },
-  getSpans: () => readonly Span[],
-  throttle: Throttle,
-): RecordSource {
-  const load = async ({ name, version }: LocalEntry): Promise<NamedRecord | null> => {
-    const record = await localReplica.load(name).catch((error: unknown) => {
-      metrics.recordFailure('usage', null, error);
-      return describeUnreadableRecord(version);
-    });
-    return record ? { name, record } : null;
-  };
-  return async function* (prefix, first) {
-    let after = first;
-    do {
-      const { entries, next } = localReplica.scanNames(prefix, after, LOCAL_PAGE_SIZE);
-      const spans = getSpans();
-      const owned = entries.filter(({ position }) => spans.some(([start, end]) => position >= start && position < end));
-      for (let at = 0; at < owned.length; at += LOAD_CONCURRENCY)
-        for (const loaded of await Promise.all(owned.slice(at, at + LOAD_CONCURRENCY).map(load)))
-          if (loaded !== null) yield loaded;
-      metrics.recordScanned(owned.length);
-      await throttle(
-        owned.length + (next === null ? SEEK_COST + entries.length * NAME_COST : LOCAL_PAGE_SIZE * NAME_COST),
-      );
-      after = next;
-    } while (after !== null);
-  };
+export function getUploadPrefix(bucket: string): string {
+  return `${getTablePrefix('upload')}${bucket}/`;
 }
 
 /** Reads all chosen records. The source throws DhtError if a token range lacks a quorum. */
@@ -87,8 +58,9 @@ export async function* readKeys(
   bucket: string,
   after: string | null,
 ): AsyncGenerator<KeyContents> {
-  const rows = new VersionRows(source, bucket);
-  for await (const { name, record } of source(`${bucket}/`, after)) {
+  const [headPrefix, rowPrefix] = getKeyPrefixes(bucket);
+  const rows = new VersionRows(source, rowPrefix);
+  for await (const { name, record } of source(headPrefix, after)) {
     // A record without a value was written directly to the registers, and is not an object of the model.
     if (record.value === undefined) continue;
     const head = isLostRecord(record) ? describeLostHead({ ...record, isHidden: false }, true) : decodeHead(record);
@@ -102,20 +74,20 @@ export async function* readUploads(
   bucket: string,
   after: string | null,
 ): AsyncGenerator<{ readonly name: string; readonly upload: Upload | null }> {
-  for await (const { name, record } of source(`${getTablePrefix('upload')}${bucket}/`, after))
+  for await (const { name, record } of source(getUploadPrefix(bucket), after))
     yield { name, upload: isLostRecord(record) ? null : decodeOpenUpload(name, record) };
 }
 
 /** One pass over a bucket's version rows. They are ordered like the heads, so this is a merge join. */
 class VersionRows {
   readonly #source: RecordSource;
-  readonly #bucket: string;
+  readonly #prefix: string;
   #rows: AsyncGenerator<NamedRecord, void> | null = null;
   #next: NamedRecord | null = null;
 
-  constructor(source: RecordSource, bucket: string) {
+  constructor(source: RecordSource, prefix: string) {
     this.#source = source;
-    this.#bucket = bucket;
+    this.#prefix = prefix;
   }
 
   async *readVersions(name: string, head: Head): AsyncGenerator<Version> {
@@ -136,7 +108,7 @@ class VersionRows {
   }
 
   async #advance(start: string): Promise<void> {
-    this.#rows ??= this.#source(`${getTablePrefix('version')}${this.#bucket}/`, start);
+    this.#rows ??= this.#source(this.#prefix, start);
     this.#next = (await this.#rows.next()).value ?? null;
   }
 }

@@ -10,8 +10,10 @@ import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import {
+  findExpiration,
   isCurrentVersionDue,
   isUploadDue,
+  listNoncurrentDueTimes,
   newerVersionsRequired,
   type LifecycleObject,
   type LifecycleRule,
@@ -76,6 +78,7 @@ export class CandidateFinder {
   #successor: Version | null = null;
   #newerNoncurrent = 0;
   #isOnlyVersion = true;
+  #nextDueMs = Infinity;
 
   constructor(rules: readonly LifecycleRule[], name: string, time: LifecycleTime) {
     this.#rules = rules;
@@ -83,10 +86,16 @@ export class CandidateFinder {
     this.#time = time;
   }
 
+  /** If there was no candidate, these versions and rules have none before this time, in Unix milliseconds. */
+  get nextDueMs(): number {
+    return this.#nextDueMs;
+  }
+
   /** Call for each version, newest first. */
   visit(version: Version): Candidate | null {
     const successor = this.#successor;
     const object = describeVersion(this.#name, version);
+    this.#updateNextDue(version, object);
     if (successor === null) {
       this.#successor = version;
       const isDue =
@@ -112,6 +121,16 @@ export class CandidateFinder {
     if (version?.kind !== 'delete-marker' || !this.#isOnlyVersion) return null;
     const isDue = isCurrentVersionDue(this.#rules, describeVersion(this.#name, version), true, this.#time);
     return isDue ? { version, successor: null } : null;
+  }
+
+  #updateNextDue(version: Version, object: LifecycleObject): void {
+    const { nowMs, dayMs } = this.#time;
+    const unlockMs = (version.kind === 'object' ? version.protection.retention?.untilMs : null) ?? Infinity;
+    const times =
+      this.#successor === null
+        ? [findExpiration(this.#rules, object, dayMs)?.atMs ?? Infinity]
+        : [unlockMs, ...listNoncurrentDueTimes(this.#rules, object, this.#successor.modifiedMs, dayMs)];
+    this.#nextDueMs = Math.min(this.#nextDueMs, ...times.filter((atMs) => atMs > nowMs));
   }
 }
 

@@ -1,6 +1,7 @@
 /**
  * One scan of the token ranges that this node owns, shared by lifecycle rules, usage and the orphan check. It reads
- * local records, bucket by bucket, and needs a quorum only to act. Source: protocol#objects.
+ * local records, bucket by bucket, and needs a quorum only to act. It skips records that are unchanged since a scan
+ * that found nothing to do for them, until a rule is due. Source: protocol#objects.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { ignoreLost, isDataLost } from '../../common/domain/lost-record.ts';
@@ -16,10 +17,11 @@ import { measureStoredVersion } from '../transaction/commit-results.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import type { Upload } from '../uploads/upload-records.ts';
 import type { Uploads } from '../uploads/uploads.ts';
-import { createLocalSource, readKeys, readUploads, type KeyContents, type RecordSource } from './bucket-contents.ts';
+import { getKeyPrefixes, getUploadPrefix, readKeys, readUploads, type KeyContents } from './bucket-contents.ts';
 import { classifyBucketId, type BucketDirectory, type BucketSummary, type ListedBucket } from './bucket-directory.ts';
 import type { JobMetrics, ScanJob } from './job-metrics.ts';
 import { CandidateFinder, type Candidate, type Lifecycle } from './lifecycle.ts';
+import { LocalSource } from './local-source.ts';
 import { saveScanState, type ScanCounts, type ScanCursor, type ScanPosition, type ScanState } from './scan-state.ts';
 import type { StaleUploads } from './stale-uploads.ts';
 import type { Throttle } from './throttle.ts';
@@ -37,7 +39,21 @@ export interface ScanPassDeps {
   readonly log: Log;
 }
 
+/** What one phase of a scan found in a bucket. */
+interface PhaseResult {
+  /** Of the records that it read. */
+  fingerprint: string;
+  /** Null if nothing was counted. */
+  amount: StorageAmount | null;
+  /** When the same records next need a visit, in Unix milliseconds of the confirmed time. */
+  dueMs: number;
+}
+
+/** Any change to a bucket's settings replaces its summary, and the cache of the summaries bounds this one. */
+export type ScanResults = WeakMap<BucketSummary, Partial<Record<ScanPosition['phase'], PhaseResult>>>;
+
 export interface ScanPassOptions {
+  readonly results: ScanResults;
   readonly throttle: Throttle;
   readonly saveIntervalMs: number;
 }
@@ -50,13 +66,14 @@ export class ScanPass {
   readonly #deps: ScanPassDeps;
   readonly #options: ScanPassOptions;
   readonly #cursor: ScanCursor;
-  readonly #source: RecordSource;
   readonly #actions = new Set<Promise<void>>();
   readonly #failures: Record<ScanJob, number> = { lifecycle: 0, orphans: 0, usage: 0 };
   #position: ScanPosition;
   /** Null once the count is known to be incomplete. */
   #counts: ScanCounts | null;
   #savedAt: MonotonicMs;
+  /** Of the running phase. */
+  #result: PhaseResult = { fingerprint: '', amount: null, dueMs: Infinity };
   /** Decided once per scan, because that can take seconds. */
   #mayAbortStale: boolean | null = null;
   #report = { deleted: 0, aborted: 0, failed: 0, lastError: '' };
@@ -68,7 +85,6 @@ export class ScanPass {
     this.#position = cursor.position ?? { bucket: '', phase: 'keys', after: null };
     this.#counts = counts;
     this.#savedAt = deps.clock.monotonicNow();
-    this.#source = createLocalSource(deps, () => this.#getSpans(), options.throttle);
   }
 
   /** Whether the cluster has ever had a bucket. Valid after `run`. */
@@ -107,19 +123,50 @@ export class ScanPass {
   }
 
   async #scanBucket(listed: ListedBucket): Promise<void> {
-    // Most buckets are small, so a node of a large cluster has no records of them and need not read their settings.
-    let bucket: BucketSummary | null = null;
     if (this.#position.phase === 'keys') {
-      for await (const key of readKeys(this.#source, listed.name, this.#position.after)) {
-        await this.#visitKey((bucket ??= await this.#deps.directory.describe(listed)), key);
-        if (!(await this.#advance(key.name))) return;
-      }
+      await this.#scanPhase(listed, getKeyPrefixes(listed.name), async (source, bucket) => {
+        for await (const key of readKeys(source.read, listed.name, this.#position.after)) {
+          await this.#visitKey(bucket, key);
+          if (!(await this.#advance(key.name))) return;
+        }
+      });
+      if (this.#deps.scope.isStopped) return;
       this.#position = { bucket: listed.name, phase: 'uploads', after: null };
     }
-    for await (const { name, upload } of readUploads(this.#source, listed.name, this.#position.after)) {
-      if (upload !== null) await this.#visitUpload((bucket ??= await this.#deps.directory.describe(listed)), upload);
-      if (!(await this.#advance(name))) return;
+    await this.#scanPhase(listed, [getUploadPrefix(listed.name)], async (source, bucket) => {
+      for await (const { name, upload } of readUploads(source.read, listed.name, this.#position.after)) {
+        if (upload !== null) await this.#visitUpload(bucket, upload);
+        if (!(await this.#advance(name))) return;
+      }
+    });
+  }
+
+  /** Runs `scan`, unless its last result still holds. It must read all of the first prefix, and may read the others. */
+  async #scanPhase(
+    listed: ListedBucket,
+    [prefix, ...otherPrefixes]: readonly [string, ...string[]],
+    scan: (source: LocalSource, bucket: BucketSummary) => Promise<void>,
+  ): Promise<void> {
+    const { directory, lifecycle, scope } = this.#deps;
+    const { results, throttle } = this.#options;
+    const { phase, after } = this.#position;
+    const source = new LocalSource(this.#deps, () => this.#getSpans(), throttle);
+    const first = await source.computeFingerprint(prefix);
+    // Most buckets are small, so a node of a large cluster has no records of them and need not read their settings.
+    if (first === null || scope.isStopped) return;
+    let fingerprint = first;
+    for (const other of otherPrefixes) fingerprint += (await source.computeFingerprint(other)) ?? '-';
+    const bucket = await directory.describe(listed);
+    const last = results.get(bucket)?.[phase];
+    if (after === null && last?.fingerprint === fingerprint && lifecycle.getTime().nowMs < last.dueMs) {
+      if (last.amount !== null) this.#count(bucket, last.amount);
+      return;
     }
+    const result = (this.#result = { fingerprint, amount: null, dueMs: Infinity });
+    await scan(source, bucket);
+    // A key that was written after the fingerprint and is deleted later would otherwise stay counted.
+    const isExact = source.hasRead(prefix, first) && this.#counts !== null && !scope.isStopped;
+    results.set(bucket, { ...results.get(bucket), [phase]: isExact ? result : undefined });
   }
 
   /** Moves the cursor past a register. Returns false if the scan must stop. */
@@ -145,12 +192,15 @@ export class ScanPass {
     const finder = bucket.rules.length > 0 ? new CandidateFinder(bucket.rules, name, lifecycle.getTime()) : null;
     for await (const version of versions) {
       if (scope.isStopped) return;
-      this.#count(bucket, measureStoredVersion(name, version));
+      const amount = measureStoredVersion(name, version);
+      this.#count(bucket, amount);
+      this.#result.amount = addAmounts(this.#result.amount ?? NO_STORAGE, amount);
       const candidate = finder?.visit(version);
       if (candidate) await this.#expire(bucket, name, candidate);
     }
     const marker = finder?.finish();
     if (marker) await this.#expire(bucket, name, marker);
+    this.#result.dueMs = Math.min(this.#result.dueMs, finder?.nextDueMs ?? Infinity);
   }
 
   #expire(bucket: BucketSummary, name: string, candidate: Candidate): Promise<void> {
@@ -195,6 +245,8 @@ export class ScanPass {
 
   /** Starts an action that never rejects. Resolves when there is room for another. */
   async #enqueue(action: () => Promise<void>): Promise<void> {
+    // The action may fail, or depend on more than the local records.
+    this.#result.dueMs = -Infinity;
     const running: Promise<void> = action().finally(() => this.#actions.delete(running));
     this.#actions.add(running);
     if (this.#actions.size >= ACTION_CONCURRENCY) await Promise.race(this.#actions);

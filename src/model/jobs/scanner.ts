@@ -1,7 +1,7 @@
 /** Schedules the scans of this node's token ranges, resumes one after a restart, and reports the usage it counts. */
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { JobsOptions } from './jobs-options.ts';
-import { ScanPass, type ScanPassDeps } from './scan-pass.ts';
+import { ScanPass, type ScanPassDeps, type ScanResults } from './scan-pass.ts';
 import { loadScanState, saveScanState, type ScanCounts, type ScanCursor, type ScanState } from './scan-state.ts';
 import { createThrottle, UNTHROTTLED } from './throttle.ts';
 import type { UsageReports } from './usage-reports.ts';
@@ -21,6 +21,7 @@ const CLOCK_CHECK_INTERVAL_MS = 10_000;
 export class Scanner {
   readonly #deps: ScannerDeps;
   readonly #options: JobsOptions;
+  readonly #results: ScanResults = new WeakMap();
   #finishedMs: number | null = null;
 
   constructor(deps: ScannerDeps, options: JobsOptions) {
@@ -71,7 +72,8 @@ export class Scanner {
   /** Runs one whole scan without throttling, and publishes the usage. @throws DhtError without a system quorum. */
   async runOnce(): Promise<void> {
     const state = this.#createState();
-    const pass = new ScanPass(this.#deps, { throttle: UNTHROTTLED, saveIntervalMs: Infinity }, state);
+    const options = { results: this.#results, throttle: UNTHROTTLED, saveIntervalMs: Infinity };
+    const pass = new ScanPass(this.#deps, options, state);
     const counts = await pass.run();
     if (counts === null || !pass.hasBuckets) return;
     await this.#deps.reports.submit(counts, state.cursor.startMs);
@@ -89,7 +91,7 @@ export class Scanner {
   async #scan(state: ScanState): Promise<boolean> {
     const { scope, metrics, reports } = this.#deps;
     const throttle = createThrottle(scope, THROTTLE_RECORDS, THROTTLE_PAUSE_MS);
-    const pass = new ScanPass(this.#deps, { ...this.#options, throttle }, state);
+    const pass = new ScanPass(this.#deps, { ...this.#options, results: this.#results, throttle }, state);
     let counts: ScanCounts | null | undefined;
     while (counts === undefined && !scope.isStopped)
       counts = await pass.run().catch(async (error: unknown) => {

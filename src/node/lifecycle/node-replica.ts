@@ -10,13 +10,24 @@ import { isLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
 import { getKeyPosition, getRingSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import type { LocalPage, LocalReplica, Ownership, Span, StateFile } from '../../common/ports/local-replica.ts';
+import type {
+  LocalBatch,
+  LocalPage,
+  LocalReplica,
+  Ownership,
+  Span,
+  StateFile,
+} from '../../common/ports/local-replica.ts';
 import { openIfExists } from '../../storage/bodies/disk-errors.ts';
-import type { NamedPage, RegisterStore } from '../../storage/register-store.ts';
+import type { LocalStore } from '../../storage/local-store.ts';
+import type { NamedPage } from '../../storage/register-store.ts';
 import { isUnreadable } from '../../storage/unreadable.ts';
 
 export interface NodeReplicaDeps {
-  readonly store: Pick<RegisterStore, 'scanWork' | 'subscribeToWork' | 'scanNames' | 'getSummary' | 'load'>;
+  readonly store: Pick<
+    LocalStore,
+    'scanWork' | 'subscribeToWork' | 'scanNames' | 'getSummary' | 'load' | 'createRecordBatch'
+  >;
   /** Returns null before the node has joined a cluster, and after it has terminated. */
   readonly getView: () => ClusterView | null;
   readonly disk: Disk;
@@ -78,6 +89,21 @@ export class NodeReplica implements LocalReplica {
     const record = summary?.kind === 'object' ? (await store.load(key, summary))?.record : null;
     if (isLostRecord(record)) throw new DhtError('DHT_ERR_DATA_DAMAGED', RECORD_LOST.detail);
     return record?.kind === 'object' ? record : null;
+  }
+
+  createBatch(): LocalBatch | null {
+    const layout = this.#deps.getView()?.layout;
+    if (layout === undefined) return null;
+    const batch = this.#deps.store.createRecordBatch();
+    return {
+      isFull: () => batch.isFull,
+      add: (name) => batch.add(computeObjectKey(name, layout.keyBits)),
+      read: (isStopped) => batch.read(isStopped),
+      get: (index) => {
+        const record = batch.get(index)?.record;
+        return record?.kind === 'object' && !isLostRecord(record) ? record : null;
+      },
+    };
   }
 
   async readState(name: StateFile): Promise<string | null> {

@@ -7,6 +7,7 @@ import type { Authorization } from '../../../../src/iam/access/decision.ts';
 import { createAdminUser } from '../../../../src/iam/access/principal.ts';
 import type { Usage } from '../../../../src/model/buckets/bucket.ts';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
+import { getTablePrefix } from '../../../../src/model/records/row-names.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { MemoryReplica, RING_SIZE } from '../../../support/memory-replica.ts';
 import { authorizeOwner, createTestObjectStore } from '../../../support/object-model-factory.ts';
@@ -166,6 +167,101 @@ describe('usage', () => {
     new JobNode(fixture).start();
     await fixture.advance(6 * MINUTE_MS);
     expect(fixture.registers.costs).toMatchObject({ reads: 0, rounds: 0, listings: 1 });
+  });
+});
+
+describe('a bucket', () => {
+  /** Scans, and returns the number of records read and the bucket's usage. */
+  async function scan(fixture: StoreFixture, node: JobNode): Promise<[number, number | undefined]> {
+    node.replica.loads = 0;
+    await fixture.advance(1_000);
+    await node.jobs.runScan();
+    return [node.replica.loads, (await getUsage(fixture))?.bytes];
+  }
+
+  test('is read again only if it has changed', async () => {
+    const fixture = await StoreFixture.create();
+    const node = new JobNode(fixture);
+    await fill(fixture, 10);
+    await fixture.complete(await fixture.startUpload('4444', 'completed'));
+    await fixture.node.jobs.runDueWork();
+    expect(await scan(fixture, node)).toEqual([12, 14]);
+    expect(await scan(fixture, node)).toEqual([0, 14]);
+    await fixture.put('22', {}, '0000');
+    expect(await scan(fixture, node)).toEqual([11, 15]);
+    node.replica.spans = quarters(0, 2);
+    await scan(fixture, node);
+    node.replica.spans = quarters(0, 4);
+    expect((await scan(fixture, node))[1]).toBe(15);
+  });
+
+  test('is read again when a version row reaches the replica after its head', async () => {
+    const fixture = await StoreFixture.create({ versioning: 'enabled' });
+    const node = new JobNode(fixture);
+    for (const body of ['1', '22', '4444']) await fixture.put(body);
+    await fixture.node.jobs.runDueWork();
+    const { entries } = fixture.registers;
+    node.replica.entries = new Map([...entries].filter(([name]) => !name.startsWith(getTablePrefix('version'))));
+    expect((await scan(fixture, node))[1]).toBe(4);
+    node.replica.entries = entries;
+    expect((await scan(fixture, node))[1]).toBe(7);
+  });
+
+  test('is read again after a record was unreadable', async () => {
+    const fixture = await StoreFixture.create({ versioning: 'enabled' });
+    const node = new JobNode(fixture);
+    for (const body of ['1', '22']) await fixture.put(body);
+    await fixture.node.jobs.runDueWork();
+    const load = node.replica.load.bind(node.replica);
+    const spy = jest
+      .spyOn(node.replica, 'load')
+      .mockImplementation((name) => (name === `${BUCKET}/a` ? load(name) : Promise.reject(new Error('EIO'))));
+    expect((await scan(fixture, node))[1]).toBe(2);
+    spy.mockRestore();
+    expect((await scan(fixture, node))[1]).toBe(3);
+  });
+
+  test('does not keep the size of a key that existed only during a scan', async () => {
+    const fixture = await StoreFixture.create();
+    const node = new JobNode(fixture);
+    await fill(fixture, 1);
+    fixture.runBefore(
+      (_, name) => name === BUCKET_PREFIX + BUCKET,
+      () => fixture.put('22'),
+    );
+    expect((await scan(fixture, node))[1]).toBe(3);
+    node.replica.entries.delete(`${BUCKET}/a`);
+    expect((await scan(fixture, node))[1]).toBe(1);
+  });
+
+  test.each([
+    ['an expiration', { expiration: { days: 3 } }, 'off', null],
+    ['a noncurrent expiration', { noncurrent: { days: 3, kept: 0 } }, 'enabled', null],
+    ['the end of a retention', { noncurrent: { days: 1, kept: 0 } }, 'enabled', 4],
+  ] as const)('is skipped until %s is due', async (_, rule, versioning, lockDays) => {
+    const fixture = await StoreFixture.create({ versioning, lifecycle: [buildLifecycleRule(rule)] });
+    const node = new JobNode(fixture);
+    const untilMs = fixture.clock.wallNow() + (lockDays ?? 0) * DAY_MS;
+    await fixture.put('1', lockDays === null ? {} : { retention: { mode: 'COMPLIANCE', untilMs } });
+    if (versioning === 'enabled') await fixture.put('');
+    await fixture.node.jobs.runDueWork();
+    await fixture.advance(2 * DAY_MS);
+    await scan(fixture, node);
+    expect(await scan(fixture, node)).toEqual([0, 1]);
+    await fixture.advance(2 * DAY_MS);
+    expect((await scan(fixture, node))[1]).toBe(0);
+  });
+
+  test('is read again after its rules have changed, and after an action has failed', async () => {
+    const fixture = await StoreFixture.create();
+    const node = new JobNode(fixture);
+    await fixture.put('1');
+    await scan(fixture, node);
+    await fixture.configure({ lifecycle: [buildLifecycleRule({ expiration: { atMs: 0 } })] });
+    const recover = fixture.failReads((name) => name === `${BUCKET}/a`);
+    expect(await scan(fixture, node)).toEqual([1, 1]);
+    recover();
+    expect(await scan(fixture, node)).toEqual([1, 0]);
   });
 });
 
