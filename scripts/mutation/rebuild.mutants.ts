@@ -23,7 +23,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a file with other data is linked', '!hasContent(source, content)', 'false'],
   ]),
   ...createMutants('src/storage/bodies/stored-files.ts', STORE, [
-    ['a link with other data is read', 'metadata?.sha256 === links.sha256', 'true'],
+    ['a link with other data is read', 'metadata?.digest === links.digest', 'true'],
   ]),
   ...createMutants('src/storage/bodies/body-files.ts', STORE, [
     ['a link is logged before it is durable', 'await this.syncDirectory(getRepairDirectory(directory));', ''],
@@ -38,6 +38,6 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/kv/bodies/download.ts', SIMULATION, [
     ['repair expands hard links', '(await store.linkIdenticalBody(key, body, origin))', 'false'],
-    ['copies are downloaded concurrently', 'getLinkPrefix(bodyId) + task.body.sha256', 'bodyId'],
+    ['copies are downloaded concurrently', 'getLinkPrefix(bodyId) + task.body.digest', 'bodyId'],
   ]),
 ];

@@ -3,7 +3,7 @@ import { getBallotWallMs } from '../common/domain/ballot.ts';
 import { DhtError } from '../common/domain/error-catalog.ts';
 import { CORRUPT_COPY_VALUE } from '../common/domain/lost-record.ts';
 import type { ObjectKey } from '../common/domain/ring-position.ts';
-import { describeEmptyBody, UNKNOWN_SHA256, type ObjectRecord } from '../common/domain/stored-object.ts';
+import { describeEmptyBody, UNKNOWN_DIGEST, type ObjectRecord } from '../common/domain/stored-object.ts';
 import type { LoadedRecord, RegisterStore, RegisterSummary } from './register-store.ts';
 import { catchUnreadable, readWithRetry } from './unreadable.ts';
 
@@ -41,7 +41,7 @@ export async function describeCorruptRecord(
   const body = bodyId === null ? null : await catchUnreadable(store.describeBody(key, bodyId));
   const empty = describeEmptyBody(version);
   // A damaged body stays referenced, or storing the placeholder would delete what remains of it.
-  const unreadable = size === 0 ? empty : ({ ...empty, size, sha256: UNKNOWN_SHA256, where: 'file' } as const);
+  const unreadable = size === 0 ? empty : ({ ...empty, size, digest: UNKNOWN_DIGEST, where: 'file' } as const);
   return {
     kind: 'object',
     ...base,

@@ -188,7 +188,7 @@ export class ReadOnlyStore {
   /** Yields each place where this node may have the body, first the one that its log names. */
   async *listCopies(key: ObjectKey, body: RecordBody): AsyncGenerator<OpenCopy, void, void> {
     const { disk, directory } = this;
-    const { bodyId, size, sha256 } = body;
+    const { bodyId, size, digest } = body;
     const location = this.state.locateBody(key, bodyId, this.#deps.clock.monotonicNow());
     if (location !== null && location.at !== BODY_IN_FILE) {
       const label = `the body at log position ${location.at}`;
@@ -207,7 +207,7 @@ export class ReadOnlyStore {
       bodyId,
       shard: location?.shard,
       displaced: (await this.#displacedFiles).get(bodyId) ?? [],
-      findLinks: async () => ({ linkIds: await listLinkIds(disk, directory, bodyId), sha256 }),
+      findLinks: async () => ({ linkIds: await listLinkIds(disk, directory, bodyId), digest }),
     });
     for await (const file of files)
       yield async () => {
@@ -265,8 +265,8 @@ export class ReadOnlyStore {
   }
 }
 
-function describesBody(metadata: BodyFileMetadata, { size, sha256 }: BodyIdentity): boolean {
-  return getWholeSize(metadata) === size && metadata.sha256 === sha256;
+function describesBody(metadata: BodyFileMetadata, { size, digest }: BodyIdentity): boolean {
+  return getWholeSize(metadata) === size && metadata.digest === digest;
 }
 
 function createDamageError(detail: string): DhtError {

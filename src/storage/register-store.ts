@@ -61,12 +61,12 @@ export interface LoadedRecord {
  * SHA-256 says nothing about one shard. `single-chunk` is like `size`, but saves a disk operation if `finish` is called
  * right after the only `append`.
  */
-export type BodyCheck = 'size' | 'single-chunk' | 'sha256' | 'partial' | 'shard';
+export type BodyCheck = 'size' | 'single-chunk' | 'digest' | 'partial' | 'shard';
 
-/** Describes a complete file. `size` and `sha256` are those of the whole body, even for a shard. */
+/** Describes a complete file. `size` and `digest` are those of the whole body, even for a shard. */
 export interface BodyContent {
   readonly size: number;
-  readonly sha256: string;
+  readonly digest: string;
   readonly shard?: ShardId | undefined;
 }
 
@@ -91,7 +91,7 @@ export interface DamagedChunk {
   readonly shard?: ShardId | undefined;
 }
 
-export type BodyIdentity = Pick<RecordBody, 'bodyId' | 'size' | 'sha256' | 'dataShards'>;
+export type BodyIdentity = Pick<RecordBody, 'bodyId' | 'size' | 'digest' | 'dataShards'>;
 
 /** Writes one large body. Unusable after `finish` or `abort`. */
 export interface BodyWriter {

@@ -58,7 +58,7 @@ export function makeRecord(n: number, size: number): LiveRecord {
     version: makeBallot(n),
     historyWatermark: ZERO_BALLOT,
     ops: [],
-    body: { bodyId: makeBodyId(n), size, sha256: '0'.repeat(64), where: 'inline', chunkCrcs: [] },
+    body: { bodyId: makeBodyId(n), size, digest: '0'.repeat(64), where: 'inline', chunkCrcs: [] },
     contentType: 'application/octet-stream',
     meta: [],
     createdMs: 1_700_000_000_000,

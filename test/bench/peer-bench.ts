@@ -38,7 +38,7 @@ const PREPARE: PrepareRequest = {
   name: 'bench/12345',
   origin: 'client',
   ballot: ZERO_BALLOT,
-  staged: { bodyId: '1'.repeat(32) as BodyId, sha256: '2'.repeat(64) },
+  staged: { bodyId: '1'.repeat(32) as BodyId, digest: '2'.repeat(64) },
   body: Buffer.alloc(BODY_BYTES, 5),
 };
 const REJECTING_HANDLER: RequestHandler = {

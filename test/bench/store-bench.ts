@@ -121,7 +121,7 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
   const chunks = BODY_FILE_BYTES / chunk.length;
   const sha256 = createHash('sha256');
   for (let n = 0; n < chunks; n++) sha256.update(chunk);
-  const expected = { size: BODY_FILE_BYTES, sha256: sha256.digest('hex') };
+  const expected = { size: BODY_FILE_BYTES, digest: sha256.digest('hex') };
   const megabytes = BODY_FILE_BYTES / 1e6;
   const baselineRate =
     megabytes *
@@ -139,7 +139,7 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
     megabytes *
     (await measureAsyncRate(1, async () => {
       const bodyId = makeBodyId(++count);
-      const writer = await store.openBody(key, bodyId, 'sha256');
+      const writer = await store.openBody(key, bodyId, 'digest');
       if (typeof writer === 'string') throw new Error(writer);
       for (let n = 0; n < chunks; n++) await writer.append(chunk);
       if ((await writer.finish(expected)) !== 'stored') throw new Error('Failed to store the body');

@@ -238,7 +238,7 @@ export class FakeNode implements NodeService {
 
   checkReplicas(...[, record]: Parameters<NodeService['checkReplicas']>): ReturnType<NodeService['checkReplicas']> {
     return Promise.resolve([
-      { node: 'localhost:7400', isReachable: true, hasRecord: true, sha256: record.body.sha256 },
+      { node: 'localhost:7400', isReachable: true, hasRecord: true, digest: record.body.digest },
     ]);
   }
 

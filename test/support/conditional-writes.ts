@@ -126,10 +126,10 @@ export async function putStream(registers: Updater, request: PutStreamRequest): 
   const staged = await registers.stage(request.name, request.source);
   if (staged.kind !== 'staged') return staged;
   const { expectedSize } = request;
-  const { size, sha256 } = staged.body.descriptor;
+  const { size, digest } = staged.body.descriptor;
   const rejection =
     expectedSize === null || expectedSize === size
-      ? request.verify(() => sha256)
+      ? request.verify(() => digest)
       : ({ code: 'DHT_ERR_REQUEST_INVALID', detail: `expected ${expectedSize} bytes but received ${size}` } as const);
   if (rejection === null) return await commitPut(registers, request, staged.body);
   registers.discardBody(staged.body);
@@ -157,7 +157,7 @@ export async function commitPut(
   const { condition, contentType, meta } = request;
   let current = null as ObjectRecord | null;
   const outcome = await registers.update({
-    ...toUpdateFields(request, ['put', condition, body.descriptor.sha256, contentType, meta]),
+    ...toUpdateFields(request, ['put', condition, body.descriptor.digest, contentType, meta]),
     body,
     change: ({ record }) => decidePut(request, (current = record)),
   });

@@ -107,7 +107,7 @@ export class FaultyStore extends MemoryStore {
   override openBody(
     key: ObjectKey,
     bodyId: BodyId,
-    check: BodyCheck = 'sha256',
+    check: BodyCheck = 'digest',
     origin?: WriteOrigin,
   ): Promise<BodyWriter | 'busy'> {
     if (this.isFull && origin !== 'frees-space')
@@ -129,12 +129,12 @@ export class FaultyStore extends MemoryStore {
         });
         return lastAppend;
       },
-      finish: async ({ size, sha256 }) => {
+      finish: async ({ size, digest }) => {
         close();
         await lastAppend;
         this.staging.delete(bodyId);
         const bytes = Buffer.concat(chunks);
-        if (bytes.length !== size || (check === 'sha256' && hash('sha256', bytes, 'hex') !== sha256)) return 'mismatch';
+        if (bytes.length !== size || (check === 'digest' && hash('sha256', bytes, 'hex') !== digest)) return 'mismatch';
         await this.stage(key, bodyId, bytes);
         return 'stored';
       },

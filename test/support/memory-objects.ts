@@ -292,7 +292,7 @@ export class MemoryObjects implements Registers {
       return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'The upload was aborted.' };
     this.costs.bytesStaged += bytes.length;
     const where = bytes.length > MAX_INLINE_BODY_BYTES ? 'file' : 'inline';
-    return this.#addBody(name, bytes, { size: bytes.length, sha256: hash('sha256', bytes), where, chunkCrcs: [] });
+    return this.#addBody(name, bytes, { size: bytes.length, digest: hash('sha256', bytes), where, chunkCrcs: [] });
   }
 
   #addBody(name: string, bytes: Buffer, content: Omit<RecordBody, 'bodyId'>): StageOutcome {
@@ -412,7 +412,7 @@ async function readSource(source: BodySource): Promise<Buffer> {
 /** Builds the PUT response. `key` is the API's field name for the ring position. */
 export function buildReceipt(
   name: string,
-  { size, sha256 }: Pick<RecordBody, 'size' | 'sha256'>,
+  { size, digest }: Pick<RecordBody, 'size' | 'digest'>,
   ballot: LiveRecord['version'],
 ) {
   const version = formatBallot(ballot);
@@ -420,7 +420,7 @@ export function buildReceipt(
     name,
     key: 1,
     size,
-    sha256,
+    sha256: digest,
     etag: `"${version}"`,
     version,
     owner: 'localhost:7400',

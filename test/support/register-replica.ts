@@ -27,7 +27,7 @@ export const createLiveRecord = (version: Ballot, ops: readonly OpId[] = []): Ob
   body: {
     bodyId: version.hlc.toString(16).padStart(32, '0') as never,
     size: 1,
-    sha256: '0'.repeat(64),
+    digest: '0'.repeat(64),
     where: 'inline',
     chunkCrcs: [],
   },
@@ -45,7 +45,7 @@ export const buildPutIntent = (
   kind: 'update',
   opId: id,
   change: ({ record }) => decidePut({ condition, contentType: '', meta: [] }, record),
-  body: { bodyId: content as BodyId, size: 1, sha256: content, where: 'inline', chunkCrcs: [] },
+  body: { bodyId: content as BodyId, size: 1, digest: content, where: 'inline', chunkCrcs: [] },
   above: ZERO_BALLOT,
 });
 

@@ -42,7 +42,7 @@ export interface BodySource {
   /** Total size declared by the sender, if known. */
   readonly size?: number | null;
   /** Returns the hex SHA-256 of the body once `next` has returned null. If omitted, the consumer computes it. */
-  readonly getSha256?: () => string;
+  readonly getDigest?: () => string;
 }
 
 /** A pull-based sequential reader of a stored body. The consumer must read until null, or cancel. */

@@ -23,7 +23,7 @@ export interface RecordBody {
   /** In bytes. */
   readonly size: number;
   /** Lowercase hex digest of the whole body. */
-  readonly sha256: string;
+  readonly digest: string;
   readonly where: BodyStorage;
   /** CRC32 of each 256 KiB chunk. Empty for inline bodies, which the log record's checksum covers. */
   readonly chunkCrcs: readonly number[];
@@ -74,8 +74,8 @@ const EMPTY_SHA256 = hash('sha256', '', 'hex');
 /** Describes the body of a record that has none. An empty body is never staged or fetched. */
 export function describeEmptyBody({ hlc, nodeId }: Ballot): RecordBody {
   const bodyId = (hlc.toString(16) + nodeId).slice(0, ID_HEX_LENGTH) as BodyId;
-  return { bodyId, size: 0, sha256: EMPTY_SHA256, where: 'inline', chunkCrcs: [] };
+  return { bodyId, size: 0, digest: EMPTY_SHA256, where: 'inline', chunkCrcs: [] };
 }
 
 /** Stands in for the digest of a damaged body when neither its record nor its file can state it. */
-export const UNKNOWN_SHA256 = '0'.repeat(64);
+export const UNKNOWN_DIGEST = '0'.repeat(64);

@@ -21,7 +21,7 @@ export function buildAuthRequiredRecord({ keyBits }: Layout): SystemRecord {
       version: FALLBACK_BALLOT,
       ops: [],
       historyWatermark: ZERO_BALLOT,
-      body: { ...describeEmptyBody(FALLBACK_BALLOT), size: body.length, sha256: hash('sha256', body, 'hex') },
+      body: { ...describeEmptyBody(FALLBACK_BALLOT), size: body.length, digest: hash('sha256', body, 'hex') },
       contentType: 'application/json',
       meta: [],
       createdMs: 0,

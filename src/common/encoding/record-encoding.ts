@@ -37,7 +37,7 @@ export function writeRecord(writer: BinaryWriter, record: ObjectRecord): void {
   if (record.kind === 'tombstone') return;
   writer.hex(record.body.bodyId, 16);
   writer.u64(record.body.size);
-  writer.hex(record.body.sha256, 32);
+  writer.hex(record.body.digest, 32);
   writer.u8(record.body.where === 'inline' ? 0 : (record.body.dataShards ?? 1));
   writer.list(record.body.chunkCrcs, (w, crc) => {
     w.u32(crc);
@@ -97,13 +97,13 @@ function readBody(reader: BinaryReader): RecordBody {
   const bodyId = reader.hex(16) as BodyId;
   const size = reader.u64();
   if (size > MAX_OBJECT_BYTES) throw new DecodeError(`invalid body size ${size}`);
-  const sha256 = reader.hex(32);
+  const digest = reader.hex(32);
   // 0 for an inline body, and otherwise its number of data shards.
   const location = reader.u8();
   if (location >= MAX_CODE_WIDTH) throw new DecodeError(`invalid body location ${location}`);
   const chunkCrcs = reader.list(MAX_RECORD_CHUNK_CRCS, 4, (r) => r.u32());
-  if (location > 1) return { bodyId, size, sha256, where: 'file', chunkCrcs, dataShards: location };
-  return { bodyId, size, sha256, where: location === 0 ? 'inline' : 'file', chunkCrcs };
+  if (location > 1) return { bodyId, size, digest, where: 'file', chunkCrcs, dataShards: location };
+  return { bodyId, size, digest, where: location === 0 ? 'inline' : 'file', chunkCrcs };
 }
 
 /** Encoded size of one operation history entry. */

@@ -119,9 +119,9 @@ function extendAudit<Holder>(
 /** Returns the wrong cells of each holder after the last stripe, or null if no decoding has the body's SHA-256. */
 export function finishAudit<Holder>(
   audit: ShardAudit<Holder>,
-  sha256: string,
+  expected: string,
 ): ReadonlyMap<Holder, readonly WrongCell[]> | null {
-  const found = audit.find(({ digest }) => digest.copy().digest('hex') === sha256);
+  const found = audit.find(({ digest }) => digest.copy().digest('hex') === expected);
   if (found === undefined) return null;
   const listCells = (last: Blame): WrongCell[] => {
     const cells: WrongCell[] = [];
@@ -138,7 +138,7 @@ export function finishAudit<Holder>(
  * @param readCells - Returns every cell of a stripe. It is told how many decodings will hash them.
  */
 export async function auditBody<Holder>(
-  { size, sha256, dataShards }: { readonly size: number; readonly sha256: string; readonly dataShards: number },
+  { size, digest, dataShards }: { readonly size: number; readonly digest: string; readonly dataShards: number },
   chunkBytes: number,
   readCells: (stripe: Stripe, decodingCount: number) => Promise<readonly HeldCell<Holder>[]>,
 ): Promise<ReturnType<typeof finishAudit<Holder>>> {
@@ -164,7 +164,7 @@ export async function auditBody<Holder>(
       return next;
     };
     const audit = await scan([step]);
-    const wrong = finishAudit(audit, sha256);
+    const wrong = finishAudit(audit, digest);
     if (wrong !== null || audit.length === 0) return wrong;
     if (audit.length < maxDecodings) break;
   }
@@ -182,7 +182,7 @@ export async function auditBody<Holder>(
     .toArray();
   while (steps.length > 0) {
     const audit = await scan(steps.splice(0, MAX_DECODINGS));
-    const wrong = finishAudit(audit, sha256);
+    const wrong = finishAudit(audit, digest);
     if (wrong !== null || audit.length === 0) return wrong;
   }
   return null;

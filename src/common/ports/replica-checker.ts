@@ -9,9 +9,9 @@ export interface ReplicaReport {
   /** Whether the replica stores exactly this version of the record. */
   readonly hasRecord: boolean;
   /** Hex SHA-256 of the requested bytes of the body. Null if they are missing or fail their stored checksums. */
-  readonly sha256: string | null;
+  readonly digest: string | null;
   /** Set if no replica has those bytes, but repair would find each of their chunks on some member. Their SHA-256. */
-  readonly rebuiltSha256?: string;
+  readonly rebuiltDigest?: string;
 }
 
 export interface ShardReport extends Pick<ReplicaReport, 'node' | 'isReachable' | 'hasRecord'> {

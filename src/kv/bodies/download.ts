@@ -21,7 +21,7 @@ import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
+import { UNKNOWN_DIGEST } from '../../common/domain/stored-object.ts';
 import type { WrongCellTest } from '../../common/encoding/shard-audit.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
@@ -168,7 +168,7 @@ export class BodyDownloads {
     }
     if (this.#deps.sleeper.isStopped || this.#downloads.size - this.#activeCount >= this.#options.maxQueuedDownloads)
       return Promise.resolve('failed');
-    const groupId = getLinkPrefix(bodyId) + task.body.sha256;
+    const groupId = getLinkPrefix(bodyId) + task.body.digest;
     const group = this.#groups.get(groupId) ?? [];
     const slot = group.at(-1)?.completion.then(() => this.#acquireSlot()) ?? this.#acquireSlot();
     const download: Download = {
@@ -223,7 +223,7 @@ export class BodyDownloads {
     const failure = await this.#probeLostChunk(task, download);
     if (failure !== null) return failure;
     // An I/O error fails only this attempt. The store decides whether the disk itself has failed.
-    const writer = await store.openBody(key, body.bodyId, 'sha256', origin).catch(() => 'busy' as const);
+    const writer = await store.openBody(key, body.bodyId, 'digest', origin).catch(() => 'busy' as const);
     if (writer === 'busy') return 'failed';
     const offset = writer.length;
     download.bytes = offset;
@@ -235,7 +235,7 @@ export class BodyDownloads {
       await writer.abort(download.isLostOnMismatch === null ? 'keep' : 'drop');
       return outcome;
     }
-    const result = await writer.finish({ size: body.size, sha256: body.sha256 }).catch(() => 'failed' as const);
+    const result = await writer.finish({ size: body.size, digest: body.digest }).catch(() => 'failed' as const);
     if (result === 'stored') this.#mismatchCounts.delete(body.bodyId);
     if (result === 'mismatch') this.#mismatchCounts.set(body.bodyId, (this.#mismatchCounts.get(body.bodyId) ?? 0) + 1);
     if (result !== 'mismatch' || download.isLostOnMismatch === null || offset > 0) return result;
@@ -304,7 +304,7 @@ export class BodyDownloads {
     transfer: Transfer,
   ): Promise<RebuildOutcome> {
     const { store } = this.#deps;
-    const { bodyId, size, sha256 } = task.body;
+    const { bodyId, size, digest } = task.body;
     const writer = await store.openBody(task.key, bodyId, 'shard', getOrigin(task)).catch(() => 'busy' as const);
     if (writer === 'busy') return 'failed';
     download.bytes = 0;
@@ -315,7 +315,7 @@ export class BodyDownloads {
       download.bytes = length;
       return outcome;
     }
-    const result = await writer.finish({ size, sha256, shard }).catch(() => 'failed');
+    const result = await writer.finish({ size, digest, shard }).catch(() => 'failed');
     // This node's slot may have changed meanwhile.
     return result === 'stored' && store.hasBody(task.key, bodyId) ? 'stored' : 'failed';
   }
@@ -330,7 +330,7 @@ export class BodyDownloads {
     const fetcher = new CellFetcher(this.#deps, { key, body, isWrong });
     const source = new StripeSource(fetcher, {
       ...this.#options,
-      acceptsUnverified: body.sha256 !== UNKNOWN_SHA256,
+      acceptsUnverified: body.digest !== UNKNOWN_DIGEST,
       shouldWaitFor: (nodeId) => this.#shouldWaitFor(download, nodeId),
     });
     return { stream: this.#openSource(source, getPaddedSize(body), range), fetcher };
@@ -385,7 +385,7 @@ export class BodyDownloads {
       readLocal: mismatchCount === 0 ? readLocal : undefined,
       readUnverified: async (offset, length, isMissingEverywhere) => {
         const local = mismatchCount === 0 ? null : await readLocal(offset, length);
-        if (local !== null || body.sha256 === UNKNOWN_SHA256) return local;
+        if (local !== null || body.digest === UNKNOWN_DIGEST) return local;
         const chunk = await store.readDamagedChunk(key, bodyId, offset, length);
         if (chunk?.checksum !== null || chunk.bytes.length !== length) return null;
         download.isLostOnMismatch = isMissingEverywhere && download.isLostOnMismatch !== false;

@@ -32,7 +32,7 @@ export async function readInline(source: BodySource, inlineBytesMax: number): Pr
         return chunk === undefined ? source.next() : Promise.resolve(chunk);
       },
       free: (chunk) => source.free?.(chunk),
-      ...(source.getSha256 && { getSha256: source.getSha256 }),
+      ...(source.getDigest && { getDigest: source.getDigest }),
     },
   };
 }

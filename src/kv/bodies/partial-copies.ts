@@ -85,7 +85,7 @@ export class PartialCopies {
   /** Makes the local copy at least as complete as every source's. Resolves once that is durable. Never rejects. */
   async merge(task: MergeTask): Promise<MergeResult> {
     if (this.#queuedCount >= MAX_QUEUED_MERGES) return 'failed';
-    const lane = Number.parseInt(task.body.sha256.slice(0, 2), 16) % LANE_COUNT;
+    const lane = Number.parseInt(task.body.digest.slice(0, 2), 16) % LANE_COUNT;
     this.#queuedCount++;
     const result = (this.#lanes.get(lane) ?? Promise.resolve())
       .then(() =>

@@ -12,7 +12,7 @@ import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyReader } from '../../common/domain/object-operation.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
+import { UNKNOWN_DIGEST } from '../../common/domain/stored-object.ts';
 import type { Cell } from '../../common/encoding/reed-solomon.ts';
 import {
   auditBody,
@@ -76,7 +76,7 @@ export class ShardEncoder implements BodyReader {
   readonly #cells: BodyReader;
   readonly #body: BodyIdentity;
   readonly #shard: ShardId;
-  readonly #digest = createHash('sha256');
+  readonly #hasher = createHash('sha256');
   #offset = 0;
 
   constructor(cells: BodyReader, body: BodyIdentity, shard: ShardId) {
@@ -96,7 +96,7 @@ export class ShardEncoder implements BodyReader {
         if (bytes === null) return this.#verify();
         stripe.push({ index: stripe.length, bytes });
         const dataBytes = Math.max(0, this.#body.size - this.#offset);
-        this.#digest.update(bytes.subarray(0, dataBytes));
+        this.#hasher.update(bytes.subarray(0, dataBytes));
         this.#offset += bytes.length;
         if (bytes.subarray(dataBytes).some((byte) => byte !== 0)) throw createMismatchError();
       }
@@ -111,8 +111,8 @@ export class ShardEncoder implements BodyReader {
   }
 
   #verify(): null {
-    const { sha256 } = this.#body;
-    if (sha256 !== UNKNOWN_SHA256 && this.#digest.digest('hex') !== sha256) throw createMismatchError();
+    const { digest } = this.#body;
+    if (digest !== UNKNOWN_DIGEST && this.#hasher.digest('hex') !== digest) throw createMismatchError();
     return null;
   }
 }

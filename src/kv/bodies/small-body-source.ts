@@ -25,7 +25,7 @@ export interface BodySourceDeps {
 
 /** Returns whether the bytes match the record's size and SHA-256. */
 export function matchesBody(body: RecordBody, bytes: Buffer): boolean {
-  return bytes.length === body.size && hash('sha256', bytes, 'hex') === body.sha256;
+  return bytes.length === body.size && hash('sha256', bytes, 'hex') === body.digest;
 }
 
 /** Fetches a body of up to CHUNK_BYTES. Resolves to null if the body is larger or no replica returns it. */

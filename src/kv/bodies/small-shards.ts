@@ -38,19 +38,19 @@ export class SmallShards {
     timeoutMs: number,
   ): Promise<CallOutcome<'prepare'>> {
     const { epoch, name, ballot, origin } = request;
-    const { bodyId, size, sha256 } = this.#body;
+    const { bodyId, size, digest } = this.#body;
     const data = this.#data;
     const shard = { dataShards: data.length, index: slot };
     const body = data[slot]?.bytes ?? computeCell(data, slot, Buffer.allocUnsafe(getShardSize(size, data.length)));
     const outcome = await caller.call<'prepare-shard'>(
       target,
-      { kind: 'prepare-shard', epoch, ballot, origin, name, bodyId, size, sha256, shard, body },
+      { kind: 'prepare-shard', epoch, ballot, origin, name, bodyId, size, digest, shard, body },
       timeoutMs,
     );
     if (!isUnsupported(outcome)) return outcome;
     // Release 0.4.0 needs an upload first. The promise reports whether that has succeeded.
     void caller.call<'stage'>(target, { kind: 'stage', name, bodyId, offset: 0, body }, timeoutMs);
-    const end = { kind: 'shard-end', name, bodyId, size, sha256, shard } as const;
+    const end = { kind: 'shard-end', name, bodyId, size, digest, shard } as const;
     const upload = await caller.call<'shard-end'>(target, end, timeoutMs);
     if (upload.kind !== 'reply') return upload;
     return upload.reply.kind === 'fault'

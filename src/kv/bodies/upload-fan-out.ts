@@ -157,7 +157,7 @@ export class UploadFanOut {
   async run(source: BodySource): Promise<FanOutResult> {
     const { bodyId, dataShards } = this.#task;
     const splitter = new StripeSplitter(this.#options.chunkBytes, dataShards);
-    const digest = source.getSha256 === undefined ? createHash('sha256') : null;
+    const hasher = source.getDigest === undefined ? createHash('sha256') : null;
     let size = 0;
     for (const { nodeId, sender } of this.#replicas) if (this.#task.omitted.includes(nodeId)) sender.drop();
     for (;;) {
@@ -165,7 +165,7 @@ export class UploadFanOut {
       if (buffer === 'aborted')
         return this.#reject({ code: 'DHT_ERR_REQUEST_INVALID', detail: 'the client aborted the upload' });
       if (buffer === null) break;
-      digest?.update(buffer);
+      hasher?.update(buffer);
       size += buffer.length;
       for (const stripe of splitter.split(buffer)) {
         if (!this.#push(stripe)) return this.#reject(PARITY_MISMATCH);
@@ -175,13 +175,13 @@ export class UploadFanOut {
     }
     const lastStripe = splitter.flush();
     if (lastStripe !== null && !this.#push(lastStripe)) return this.#reject(PARITY_MISMATCH);
-    const sha256 = source.getSha256?.() ?? digest?.digest('hex');
-    assert(sha256 !== undefined, 'the body was not hashed');
-    for (const { sender } of this.#replicas) sender.end(size, sha256);
+    const digest = source.getDigest?.() ?? hasher?.digest('hex');
+    assert(digest !== undefined, 'the body was not hashed');
+    for (const { sender } of this.#replicas) sender.end(size, digest);
     if (!(await this.#waitForQuorum(isStored))) return this.#rejectWithoutQuorum();
     return {
       kind: 'staged',
-      body: { bodyId, size, sha256, where: 'file', chunkCrcs: [], ...(dataShards > 1 && { dataShards }) },
+      body: { bodyId, size, digest, where: 'file', chunkCrcs: [], ...(dataShards > 1 && { dataShards }) },
       holders: this.#holders,
       hasSpareShard: dataShards === 1 || this.#tallyShards(isStored).isReached,
     };

@@ -51,7 +51,7 @@ interface Chunk {
 
 interface Trailer {
   readonly size: number;
-  readonly sha256: string;
+  readonly digest: string;
 }
 
 export class UploadSender {
@@ -112,8 +112,8 @@ export class UploadSender {
   }
 
   /** Marks the body complete, so that the replica verifies it and makes it durable. */
-  end(size: number, sha256: string): void {
-    this.#trailer = { size, sha256 };
+  end(size: number, digest: string): void {
+    this.#trailer = { size, digest };
     if (this.#state === 'sending' && this.#flowState === 'open') this.#sendEnd(this.#trailer);
   }
 
@@ -198,10 +198,10 @@ export class UploadSender {
     return true;
   }
 
-  #sendEnd({ size, sha256 }: Trailer): void {
+  #sendEnd({ size, digest }: Trailer): void {
     this.#inFlight++;
     const { target, name, bodyId, shard } = this.#task;
-    const fields = { name, bodyId, size, sha256 };
+    const fields = { name, bodyId, size, digest };
     const request: RequestOf<EndKind> =
       shard === null ? { kind: 'stage-end', ...fields } : { kind: 'shard-end', ...fields, shard };
     void this.#deps.caller.call<EndKind>(target, request, this.#options.callTimeoutMs).then((outcome) => {

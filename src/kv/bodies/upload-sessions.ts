@@ -123,7 +123,7 @@ export class UploadSessions {
    * log record of a small shard becomes durable with its pin instead, before which the shard does not count (C1).
    */
   stageEnd(request: StageEndRequest): Promise<StageEndReply | FaultReply> {
-    const { bodyId, size, sha256 } = request;
+    const { bodyId, size, digest } = request;
     const shard = request.kind === 'shard-end' ? request.shard : undefined;
     const rejection: StageEndReply | FaultReply = { kind: 'stage-end-reply', state: 'rejected' };
     return this.#enqueue(request, rejection, 'exclusive', async (session) => {
@@ -135,7 +135,7 @@ export class UploadSessions {
       if (writer instanceof DhtError) return toFaultReply(writer);
       if (writer === 'busy' || session.length !== getShardSize(size, shard?.dataShards)) return rejection;
       session.writer = 'busy';
-      const finish = (): ReturnType<BodyWriter['finish']> => writer.finish({ size, sha256, ...(shard && { shard }) });
+      const finish = (): ReturnType<BodyWriter['finish']> => writer.finish({ size, digest, ...(shard && { shard }) });
       const state = await (size <= this.#options.chunkBytes ? this.#smallCommits.run('', 1, finish) : finish());
       this.#removeSession(bodyId, session);
       return { kind: 'stage-end-reply', state };
@@ -157,7 +157,7 @@ export class UploadSessions {
     await this.#trackSingleStep(bodyId, writing);
   }
 
-  async #writeShard({ name, bodyId, size, sha256, shard, body }: RequestOf<'prepare-shard'>): Promise<void> {
+  async #writeShard({ name, bodyId, size, digest, shard, body }: RequestOf<'prepare-shard'>): Promise<void> {
     const { store, views, sleeper } = this.#deps;
     const keyBits = views.current()?.layout.keyBits;
     if (keyBits === undefined || sleeper.isStopped) return;
@@ -169,7 +169,7 @@ export class UploadSessions {
     if (writer === 'busy') return;
     // `finish` reports a failed write, once the writer is closed.
     writer.append(body).catch(() => undefined);
-    await writer.finish({ size, sha256, shard });
+    await writer.finish({ size, digest, shard });
   }
 
   #trackSingleStep<T>(bodyId: BodyId, step: Promise<T>): Promise<T> {

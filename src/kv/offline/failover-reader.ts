@@ -74,17 +74,17 @@ export class FailoverReader implements BodyReader {
     try {
       await this.#selectFiles();
       // A read error may change the choice of files, so the SHA-256 is verified again, before the last bytes leave.
-      const digest = createHash('sha256');
+      const hasher = createHash('sha256');
       let start = 0;
       for await (const bytes of this.#decodeStripes()) {
-        digest.update(bytes);
+        hasher.update(bytes);
         if (start < end && start + bytes.length > offset) {
           if (last !== undefined) yield last;
           last = bytes.subarray(Math.max(0, offset - start), end - start);
         }
         start += bytes.length;
       }
-      if (digest.digest('hex') !== this.#body.sha256) throw createDamageError(MISMATCH);
+      if (hasher.digest('hex') !== this.#body.digest) throw createDamageError(MISMATCH);
     } finally {
       for (const copy of this.#copies) await copy.close?.().catch(() => undefined);
     }
@@ -109,9 +109,9 @@ export class FailoverReader implements BodyReader {
   }
 
   async #matchesDigest(): Promise<boolean> {
-    const digest = createHash('sha256');
-    for await (const bytes of this.#decodeStripes()) digest.update(bytes);
-    return digest.digest('hex') === this.#body.sha256;
+    const hasher = createHash('sha256');
+    for await (const bytes of this.#decodeStripes()) hasher.update(bytes);
+    return hasher.digest('hex') === this.#body.digest;
   }
 
   async *#decodeStripes(): AsyncGenerator<Buffer, void, void> {

@@ -14,7 +14,7 @@ import { compareBallots, equalBallots, type Ballot } from '../../common/domain/b
 import type { NodeId } from '../../common/domain/ids.ts';
 import { isCorruptCopy, isLostRecord, toLostRecord } from '../../common/domain/lost-record.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { UNKNOWN_SHA256, type LiveRecord, type ObjectRecord } from '../../common/domain/stored-object.ts';
+import { UNKNOWN_DIGEST, type LiveRecord, type ObjectRecord } from '../../common/domain/stored-object.ts';
 import { listAllReplicas, type ReplicaSets } from './joint-quorum.ts';
 import type { AcceptedValue } from './read-decision.ts';
 
@@ -93,7 +93,7 @@ export class CorruptCopies {
   #releaseRemaining(): readonly CopyReport[] {
     if (!this.#replicas.every((id) => this.#reports.some(({ nodeId }) => nodeId === id))) return [];
     // The first of the highest ballot is used, so prefer a replica that can describe the body.
-    const rate = ({ record }: CorruptReport): number => Number(record.body.sha256 !== UNKNOWN_SHA256);
+    const rate = ({ record }: CorruptReport): number => Number(record.body.digest !== UNKNOWN_DIGEST);
     const remaining = this.#withheld.toSorted((a, b) => compareBallots(b.ballot, a.ballot) || rate(b) - rate(a));
     this.#withheld = [];
     const mayExist = this.#reports.some(({ nodeId, accepted }) => accepted === 'failed' && !this.#isRemoved(nodeId));

@@ -265,17 +265,17 @@ export class Recoder {
     const found = await this.#deps.registers.get({ name: source.name, consistency: 'linearizable', wantBody: true });
     if (found.kind !== 'found' || found.isDamaged === true) return null;
     const { body } = found.record;
-    if (body.sha256 !== wanted.sha256 || (body.dataShards ?? 1) !== wanted.dataShards) return null;
+    if (body.digest !== wanted.digest || (body.dataShards ?? 1) !== wanted.dataShards) return null;
     if (source.verified?.bodyId === body.bodyId) return found.record;
-    const digest = createHash('sha256');
+    const hasher = createHash('sha256');
     const reader = found.open({ offset: 0, length: body.size });
     for (let chunk = await reader.next(); chunk !== null; chunk = await reader.next()) {
       const { length } = chunk;
-      digest.update(chunk);
+      hasher.update(chunk);
       reader.free?.(chunk);
       await this.#deps.throttle(length);
     }
-    if (digest.digest('hex') !== body.sha256) return null;
+    if (hasher.digest('hex') !== body.digest) return null;
     source.verified = body;
     return found.record;
   }
@@ -311,8 +311,8 @@ async function replaceBody(
 }
 
 /** Equal for the registers of one object key that have the same bytes. */
-function getContentId(name: string, { sha256 }: RecordBody): string {
-  return sha256 + (findPartitionKey(name) ?? name);
+function getContentId(name: string, { digest }: RecordBody): string {
+  return digest + (findPartitionKey(name) ?? name);
 }
 
 function ignoreDhtError(error: unknown): null {

@@ -297,7 +297,7 @@ export class SnapshotMerge {
     }
     if (body.where === 'file')
       return (await this.#download({ key, name, body, holders: [holder.nodeId] })) === 'stored';
-    if (hash('sha256', bytes, 'hex') !== body.sha256) return false;
+    if (hash('sha256', bytes, 'hex') !== body.digest) return false;
     await store.stage(key, body.bodyId, bytes);
     return true;
   }
@@ -320,10 +320,10 @@ export class SnapshotMerge {
   }
 
   /** Counts accepted, pinned, staged and displaced shards on all members. True for a body that is not coded. */
-  async #hasEnoughShards(key: ObjectKey, { bodyId, size, sha256, dataShards }: RecordBody): Promise<boolean> {
+  async #hasEnoughShards(key: ObjectKey, { bodyId, size, digest, dataShards }: RecordBody): Promise<boolean> {
     if (dataShards === undefined) return true;
     const { caller, layout } = this.#deps;
-    const request = { kind: 'restore-shard', key, bodyId, size, sha256, dataShards } as const;
+    const request = { kind: 'restore-shard', key, bodyId, size, digest, dataShards } as const;
     const findShard = async (member: LayoutMember): Promise<number[]> => {
       const outcome = await caller.call<'restore-shard'>(member, request, this.#options.callTimeoutMs);
       if (outcome.kind !== 'reply') throw createNoReplyError(member);
@@ -382,7 +382,7 @@ export class SnapshotMerge {
       version,
       ops: [],
       historyWatermark: ZERO_BALLOT,
-      body: { bodyId, size: 0, sha256: EMPTY_SHA256, where: 'inline', chunkCrcs: [] },
+      body: { bodyId, size: 0, digest: EMPTY_SHA256, where: 'inline', chunkCrcs: [] },
       contentType: '',
       meta: [],
       createdMs: 0,

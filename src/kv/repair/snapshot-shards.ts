@@ -132,12 +132,12 @@ export class SnapshotSource {
     key,
     bodyId,
     size,
-    sha256,
+    digest,
     dataShards,
   }: RequestOf<'restore-shard'>): Promise<ReplyOf<'restore-shard'>> {
     const { store } = this.#deps;
     if (!store.hasBody(key, bodyId) && !this.#links.has(bodyId)) {
-      const link = store.linkIdenticalBody(key, { bodyId, size, sha256, dataShards }, 'frees-space');
+      const link = store.linkIdenticalBody(key, { bodyId, size, digest, dataShards }, 'frees-space');
       this.#links.set(
         bodyId,
         link.finally(() => this.#links.delete(bodyId)),

@@ -112,7 +112,7 @@ export class BodyStager {
     const collected = await readInline(data, inlineBytesMax);
     if (collected.kind === 'aborted')
       return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'the client aborted the upload' };
-    if (collected.kind === 'small') return await this.#stageSmall(name, collected.bytes, data.getSha256?.());
+    if (collected.kind === 'small') return await this.#stageSmall(name, collected.bytes, data.getDigest?.());
     return await this.#stageFile(name, collected.source);
   }
 
@@ -130,7 +130,7 @@ export class BodyStager {
     const { callTimeoutMs } = this.#context.options;
     const bytes =
       request.bytes ?? (await fetchBody(deps, view.layout, sourceName, body, rankReplicas(view, sets), callTimeoutMs));
-    if (bytes !== null) return this.#stageInline(name, bytes, body.sha256);
+    if (bytes !== null) return this.#stageInline(name, bytes, body.digest);
     // The replicas accept a link without data only once they have established that its source is lost.
     if (missCount > 0) return await this.#link(request, view, sets);
     return { kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: 'no replica returned the data to be copied' };
@@ -154,7 +154,7 @@ export class BodyStager {
   }
 
   /** Stages a body of at most `inlineBytesMax`, which is already in memory. */
-  #stageSmall(name: string, bytes: Buffer, sha256?: string): StageOutcome | Promise<StageOutcome> {
+  #stageSmall(name: string, bytes: Buffer, digest?: string): StageOutcome | Promise<StageOutcome> {
     const { views, options } = this.#context;
     const layout = views.current()?.layout;
     const isCoded =
@@ -163,15 +163,15 @@ export class BodyStager {
       layout.code.dataShards > 1 &&
       getNamePosition(name, layout.keyBits) !== SYSTEM_POSITION;
     // The update checks the capacity for an inline body, because only it knows whether the write frees space.
-    if (!isCoded) return this.#stageInline(name, bytes, sha256);
-    return checkCapacity(this.#context, name) ?? this.#stageSmallShards(name, bytes, sha256, layout.replicas);
+    if (!isCoded) return this.#stageInline(name, bytes, digest);
+    return checkCapacity(this.#context, name) ?? this.#stageSmallShards(name, bytes, digest, layout.replicas);
   }
 
   /** Small uploads hold no upload slot, so a burst of them is queued instead of rejected. */
   #stageSmallShards(
     name: string,
     bytes: Buffer,
-    sha256: string | undefined,
+    digest: string | undefined,
     shardCount: number,
   ): Promise<StageOutcome> {
     const { largeBodies, options } = this.#context;
@@ -185,7 +185,7 @@ export class BodyStager {
           dataShards === null
             ? this.#stageFile(name, bytes).then(resolve, reject)
             : new Promise<void>((onSettled) => {
-                resolve(this.#stageInMemory(name, bytes, dataShards, onSettled, sha256));
+                resolve(this.#stageInMemory(name, bytes, dataShards, onSettled, digest));
               });
         // An upload that waits for unresponsive replicas must not block those to other replica sets.
         await largeBodies.sleeper.withTimeout(staging, options.callTimeoutMs);
@@ -212,11 +212,11 @@ export class BodyStager {
     bytes: Buffer,
     dataShards: number,
     onSettled: () => void,
-    sha256 = hash('sha256', bytes, 'hex'),
+    digest = hash('sha256', bytes, 'hex'),
   ): StageOutcome {
     const { clock, random } = this.#context;
     const bodyId = createFileBodyId(clock.wallNow(), random.hex(16));
-    const body = { bodyId, size: bytes.length, sha256, where: 'file', chunkCrcs: [], dataShards } as const;
+    const body = { bodyId, size: bytes.length, digest, where: 'file', chunkCrcs: [], dataShards } as const;
     const shards = new SmallShards(body, bytes, onSettled);
     const discard = (): void => {
       onSettled();
@@ -226,9 +226,9 @@ export class BodyStager {
     return toStaged(name, new StagedFile(this.#fileDeps, upload));
   }
 
-  #stageInline(name: string, bytes: Buffer, sha256 = hash('sha256', bytes, 'hex')): StageOutcome {
+  #stageInline(name: string, bytes: Buffer, digest = hash('sha256', bytes, 'hex')): StageOutcome {
     const bodyId = this.#context.random.hex(16) as BodyId;
-    const descriptor = { bodyId, size: bytes.length, sha256, where: 'inline', chunkCrcs: [] } as const;
+    const descriptor = { bodyId, size: bytes.length, digest, where: 'inline', chunkCrcs: [] } as const;
     const location: BodyLocation = { kind: 'inline', bytes, isSent: false };
     return { kind: 'staged', body: { name, descriptor, location } };
   }

@@ -27,7 +27,7 @@ import type {
   UpdateRequest,
 } from '../../common/domain/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { UNKNOWN_SHA256, type RecordBody } from '../../common/domain/stored-object.ts';
+import { UNKNOWN_DIGEST, type RecordBody } from '../../common/domain/stored-object.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -256,10 +256,10 @@ export class Coordinator implements Registers {
     new QuorumRead(this.#context, name, options, deadline, writeBack, done).begin();
   }
 
-  async #findRecoded(name: string, { bodyId, size, sha256 }: RecordBody): Promise<RecordBody | null> {
+  async #findRecoded(name: string, { bodyId, size, digest }: RecordBody): Promise<RecordBody | null> {
     const outcome = await this.get({ name, consistency: 'linearizable', wantBody: false });
     const body = outcome.kind === 'found' ? outcome.record.body : null;
-    const isSameData = body?.size === size && body.sha256 === sha256 && sha256 !== UNKNOWN_SHA256;
+    const isSameData = body?.size === size && body.digest === digest && digest !== UNKNOWN_DIGEST;
     return isSameData && body.where === 'file' && body.bodyId !== bodyId ? body : null;
   }
 

@@ -205,7 +205,7 @@ export class QuorumWrite {
     const { intent } = this.#operation;
     const body = Buffer.isBuffer(this.#body) && this.#body.length > 0 ? this.#body : null;
     const descriptor = intent.kind === 'update' && body !== null ? intent.body : null;
-    const staged = descriptor && { bodyId: descriptor.bodyId, sha256: descriptor.sha256 };
+    const staged = descriptor && { bodyId: descriptor.bodyId, digest: descriptor.digest };
     const request: PrepareRequest = { kind: 'prepare', epoch: layout.epoch, name, ballot, origin, staged, body };
     const coded = intent.kind === 'update' && intent.body?.dataShards !== undefined ? intent.body : null;
     const sent = coded === null ? request : { ...request, codedBodyId: coded.bodyId };

@@ -273,7 +273,7 @@ function buildReceipt(name: string, body: RecordBody, ballot: Ballot, round: Fin
     name,
     key: position,
     size: body.size,
-    sha256: body.sha256,
+    sha256: body.digest,
     etag: `"${version}"`,
     version,
     owner: owner === undefined ? '' : getNodeName(owner),

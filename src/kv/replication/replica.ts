@@ -417,7 +417,7 @@ export class Replica {
       epoch: layout.epoch,
       promised: summary?.promised ?? ZERO_BALLOT,
       accepted,
-      sha256: body === null ? null : await this.#computeDigest(key, body, remainingMs),
+      digest: body === null ? null : await this.#computeDigest(key, body, remainingMs),
       isDurable: accepted !== null,
     };
   }
@@ -442,15 +442,15 @@ export class Replica {
       sleeper: { clock },
     } = this.#deps;
     const startedAt = clock.monotonicNow();
-    const digest = createHash('sha256');
+    const hasher = createHash('sha256');
     for (let offset = 0; offset < size; offset += MAX_FRAME_BODY_BYTES) {
       const stored = await store
         .readBody(key, bodyId, offset, Math.min(MAX_FRAME_BODY_BYTES, size - offset))
         .catch(() => null);
       if (stored === null || elapsedMs(startedAt, clock.monotonicNow()) > remainingMs) return null;
-      digest.update(stored.bytes);
+      hasher.update(stored.bytes);
     }
-    return digest.digest('hex');
+    return hasher.digest('hex');
   }
 
   /**

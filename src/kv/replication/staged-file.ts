@@ -228,7 +228,7 @@ export async function stageAgain(
   const result = await upload(plan, { next, free: (chunk) => reader.free?.(chunk) });
   reader.cancel();
   if ('code' in result) return readFailure ?? result;
-  if (result.body.sha256 === body.sha256) return result;
+  if (result.body.digest === body.digest) return result;
   holds.release(result.body.bodyId);
   result.discard();
   return { code: 'DHT_ERR_DATA_DAMAGED', detail: 'the stored data does not match its SHA-256' };

@@ -123,7 +123,7 @@ class Adoption {
     this.restoredBytes ??= plaintext.size;
     if (this.#request.isDryRun) return;
     const source = await registers.get({ name: holder, consistency: 'linearizable', wantBody: true });
-    if (source.kind !== 'found' || source.record.body.sha256 !== spare.found.record.body.sha256)
+    if (source.kind !== 'found' || source.record.body.digest !== spare.found.record.body.digest)
       throw createChangedError();
     const staged = await new KeyRegisters(registers, this.#request.name).copyBody(holder, source, row);
     await replaceBody(registers, spare.found.record.body, staged);
@@ -148,7 +148,7 @@ class Adoption {
     if (!this.#request.isDryRun) await replaceBody(registers, body, await stage(registers, name, verified));
     else if (!Buffer.isBuffer(verified)) {
       await skip(verified);
-      if (this.#cipher !== null) this.#deps.checkedCopies.set(body.sha256, verified.prefixDigests);
+      if (this.#cipher !== null) this.#deps.checkedCopies.set(body.digest, verified.prefixDigests);
     }
     this.restoredBytes = (this.restoredBytes ?? 0) + size;
   }
@@ -157,9 +157,9 @@ class Adoption {
    * A wrong chunk that is encrypted with the version's nonces must never leave this node: with the stored chunk, it
    * would reveal the plaintext and the authentication key. Returns null if the final SHA-256 is check enough.
    */
-  #getCheckedDigests({ sha256, size }: RecordBody): readonly number[] | null {
+  #getCheckedDigests({ digest, size }: RecordBody): readonly number[] | null {
     if (this.#cipher === null || this.#request.isDryRun || size <= CHUNK_BYTES) return null;
-    const digests = this.#deps.checkedCopies.get(sha256);
+    const digests = this.#deps.checkedCopies.get(digest);
     if (digests !== undefined) return digests;
     throw new DhtError('DHT_ERR_CONFLICT', 'The version is encrypted. Send the copy to this node as a dry run first.');
   }
@@ -175,9 +175,9 @@ async function openCipher(
   return await ciphers.open(name, encryption, null);
 }
 
-async function readInline(stored: ByteReader, { size, sha256 }: RecordBody): Promise<Buffer> {
+async function readInline(stored: ByteReader, { size, digest }: RecordBody): Promise<Buffer> {
   const bytes = await stored.read(size);
-  if (hash('sha256', bytes, 'hex') !== sha256) throw createMismatchError('its SHA-256 differs');
+  if (hash('sha256', bytes, 'hex') !== digest) throw createMismatchError('its SHA-256 differs');
   return bytes;
 }
 
@@ -211,7 +211,7 @@ class VerifiedSource implements BodySource {
   readonly #stored: ByteReader;
   readonly #body: RecordBody;
   readonly #checkedDigests: readonly number[] | null;
-  readonly #digest = createHash('sha256');
+  readonly #hasher = createHash('sha256');
   #offset = 0;
 
   /** @param checkedDigests - The `prefixDigests` of a matching copy. Any chunk that differs is withheld too. */
@@ -232,13 +232,13 @@ class VerifiedSource implements BodySource {
   async #readChunk(): Promise<Buffer | null> {
     if (this.#offset === this.size) return null;
     const chunk = await this.#stored.read(Math.min(CHUNK_BYTES, this.size - this.#offset));
-    this.#digest.update(chunk);
+    this.#hasher.update(chunk);
     this.#offset += chunk.length;
-    const prefixDigest = this.#digest.copy().digest().readUIntBE(0, PREFIX_DIGEST_BYTES);
+    const prefixDigest = this.#hasher.copy().digest().readUIntBE(0, PREFIX_DIGEST_BYTES);
     if (this.#checkedDigests !== null && this.#checkedDigests[this.prefixDigests.length] !== prefixDigest)
       throw createMismatchError('it differs from the copy of the dry run');
     this.prefixDigests.push(prefixDigest);
-    if (this.#offset === this.size && this.#digest.digest('hex') !== this.#body.sha256)
+    if (this.#offset === this.size && this.#hasher.digest('hex') !== this.#body.digest)
       throw createMismatchError('its SHA-256 differs');
     return chunk;
   }

@@ -8,7 +8,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { SYSTEM_PREFIX } from '../../common/domain/partition.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
-import { UNKNOWN_SHA256, type LiveRecord } from '../../common/domain/stored-object.ts';
+import { UNKNOWN_DIGEST, type LiveRecord } from '../../common/domain/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { DOCUMENT_RECORD } from '../../documents/documents.ts';
 import { PLACEHOLDER_POLICIES } from '../../common/domain/placeholder-policy.ts';
@@ -59,7 +59,7 @@ export async function discardSystemRecord(
   if (health.kind === 'intact') throw new DhtError('DHT_ERR_CONFLICT', 'The system record is not lost.');
   const lost = health.kind === 'record-lost' ? health.record : health.found.record;
   // A document is entirely in its body, which has a checksum of its own.
-  if (health.kind === 'record-lost' && lost.body.size > 0 && lost.body.sha256 !== UNKNOWN_SHA256) {
+  if (health.kind === 'record-lost' && lost.body.size > 0 && lost.body.digest !== UNKNOWN_DIGEST) {
     const restored = { ...DOCUMENT_RECORD, body: 'current', isHidden: lost.isHidden === true } as const;
     if (!isDryRun) await replaceLost(registers, name, lost, () => restored);
     return { record, action: 'restored', effect: 'Its content is intact, so nothing is lost.', isDryRun };

@@ -65,9 +65,9 @@ export async function probeForAdoption(
   const health = await probeRegister(registers, name, assumesLost);
   if (health.kind !== 'intact' || health.found.record.body.dataShards === undefined) return health;
   const { record, open } = health.found;
-  const digest = createHash('sha256');
-  await drain(open({ offset: 0, length: record.body.size }), (chunk) => digest.update(chunk));
-  return digest.digest('hex') === record.body.sha256 ? health : { ...health, kind: 'body-lost' };
+  const hasher = createHash('sha256');
+  await drain(open({ offset: 0, length: record.body.size }), (chunk) => hasher.update(chunk));
+  return hasher.digest('hex') === record.body.digest ? health : { ...health, kind: 'body-lost' };
 }
 
 async function readBody(registers: Registers, name: string, { body }: LiveRecord): Promise<null> {

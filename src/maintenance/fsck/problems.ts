@@ -63,22 +63,22 @@ export function toProblem(error: unknown, damage: Cause = 'record-invalid'): Pro
 
 /**
  * @param label - Names the register in the detail, such as "part 3".
- * @param sha256 - The digest that the replicas must report, or null if they must only agree.
+ * @param digest - The digest that the replicas must report, or null if they must only agree.
  */
-export function judgeReplicas(label: string, reports: readonly ReplicaReport[], sha256: string | null): Problem | null {
-  const intact = reports.filter((report) => report.sha256 !== null && report.sha256 === (sha256 ?? report.sha256));
+export function judgeReplicas(label: string, reports: readonly ReplicaReport[], digest: string | null): Problem | null {
+  const intact = reports.filter((report) => report.digest !== null && report.digest === (digest ?? report.digest));
   const unreachable = reports.filter(({ isReachable }) => !isReachable);
   const lacking = reports.filter((report) => report.isReachable && !(report.hasRecord && intact.includes(report)));
   const isLost =
     intact.length === 0 &&
-    !reports.some(({ rebuiltSha256: found }) => found !== undefined && found === (sha256 ?? found));
+    !reports.some(({ rebuiltDigest: found }) => found !== undefined && found === (digest ?? found));
   if (isLost && unreachable.length > 0)
     return { cause: 'no-quorum', detail: `No reachable replica has ${label}. No reply from ${list(unreachable)}.` };
   if (isLost)
-    return reports.some((report) => report.sha256 !== null)
+    return reports.some((report) => report.digest !== null)
       ? { cause: 'data-corrupt', detail: `No replica of ${label} matches its SHA-256.` }
       : { cause: 'data-missing', detail: `No replica has a readable copy of ${label}.` };
-  if (intact.some((report) => report.sha256 !== intact[0]?.sha256))
+  if (intact.some((report) => report.digest !== intact[0]?.digest))
     return { cause: 'data-corrupt', detail: `The replicas of ${label} differ.` };
   if (lacking.length > 0)
     return { cause: 'replica-missing', detail: `No intact replica of ${label} on ${list(lacking)}.` };

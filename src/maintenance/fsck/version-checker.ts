@@ -232,10 +232,10 @@ export class VersionChecker {
     const { replicas } = this.#deps;
     const { isDeep } = this.#options;
     const { record } = found;
-    const { size, sha256, dataShards } = record.body;
+    const { size, digest, dataShards } = record.body;
     const offset = isDeep ? from : Math.max(0, size - 1);
     const range = { offset, length: Math.min(to, size) - offset };
-    const expected = size > 0 && range.length === size ? sha256 : null;
+    const expected = size > 0 && range.length === size ? digest : null;
     const problem =
       dataShards === undefined
         ? judgeReplicas(label, await replicas.checkReplicas(name, record, range), expected)

@@ -132,7 +132,7 @@ export class ObjectReader {
         this.#diagnoseMissingParts(this.#deps.uploadData.open(name, data, range, cipher), name, data.uploadId);
       return { sha256: null, body: null, open };
     }
-    if (cipher === null) return { sha256: register.record.body.sha256, body: register.body, open: register.open };
+    if (cipher === null) return { sha256: register.record.body.digest, body: register.body, open: register.open };
     const { salt = '' } = data;
     const body = register.body && cipher.decryptBytes(register.body, salt);
     return { sha256: null, body, open: (range) => cipher.decryptRange(register.open, size, salt, range) };

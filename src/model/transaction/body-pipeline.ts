@@ -133,7 +133,7 @@ async function stageBytes(
   const outcome = await registers.stage(name, encryption?.cipher.encryptBytes(bytes, encryption.salt) ?? bytes);
   if (outcome.kind !== 'staged') throw new DhtError(outcome.code, outcome.detail);
   const staged = outcome.body;
-  return { staged, size: bytes.length, sums: encryption ? sums : { SHA256: staged.descriptor.sha256, ...sums } };
+  return { staged, size: bytes.length, sums: encryption ? sums : { SHA256: staged.descriptor.digest, ...sums } };
 }
 
 async function stageStream(
@@ -162,7 +162,7 @@ async function stageStream(
       next: () => stored.next(),
       free: (chunk) => stored.free(chunk),
       size: stored.size,
-      getSha256: () => getDigest(stored.digests, 'SHA256'),
+      getDigest: () => getDigest(stored.digests, 'SHA256'),
     });
     if (outcome.kind !== 'staged') throw stored.error ?? new DhtError(outcome.code, outcome.detail);
     return { staged: outcome.body, size: plaintext.byteCount, sums: plaintext.digests };

@@ -7,7 +7,7 @@ import { equalBallots } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { RecordLostError } from '../../common/domain/lost-record.ts';
 import { KEEP, type RegisterChange, type RegisterState } from '../../common/domain/register-update.ts';
-import { UNKNOWN_SHA256, type LiveRecord } from '../../common/domain/stored-object.ts';
+import { UNKNOWN_DIGEST, type LiveRecord } from '../../common/domain/stored-object.ts';
 import { describeLostHead } from '../records/lost-versions.ts';
 import type { Version } from '../records/object-version.ts';
 import { decodeVersionRow, encodeVersionRow } from '../records/record-codec.ts';
@@ -71,8 +71,8 @@ export function createLostHeadError(name: string): DhtError {
 /** A promoted version keeps its row, which is then the newest one, but changes only in the head. */
 async function mayBeCurrent(key: KeyRegisters, lost: LiveRecord, version: Version, row: LiveRecord): Promise<boolean> {
   const isMarker = version.kind !== 'object';
-  const { size, sha256 } = lost.body;
-  const hasOtherBody = sha256 === UNKNOWN_SHA256 ? size !== row.body.size : size > 0 && sha256 !== row.body.sha256;
+  const { size, digest } = lost.body;
+  const hasOtherBody = digest === UNKNOWN_DIGEST ? size !== row.body.size : size > 0 && digest !== row.body.digest;
   if (isMarker !== (lost.isHidden === true) || hasOtherBody) return false;
   const newest = await key.readNewestVersion(toSeq(lost.version));
   return newest === null || newest.seq <= version.seq;

@@ -33,12 +33,12 @@ export async function checkReplicas(deps: ReplicaCheckDeps, query: ReplicaQuery)
     const target = toTarget(layout, nodeId);
     const hasRecord = unreachable.has(nodeId) ? null : await checkRecord(deps.caller, target, query.name, query.record);
     const found = hasRecord === null ? 'silent' : await hashRange(deps, [target], query);
-    if (found === 'silent') return [{ node, isReachable: false, hasRecord: false, sha256: null }];
-    const sha256 = found === 'missing' || found.isMisplaced ? null : found.sha256;
-    if (sha256 !== null) digests.set(target, sha256);
+    if (found === 'silent') return [{ node, isReachable: false, hasRecord: false, digest: null }];
+    const digest = found === 'missing' || found.isMisplaced ? null : found.digest;
+    if (digest !== null) digests.set(target, digest);
     const isExpected = sets.old.includes(nodeId);
-    if (!isExpected && sha256 === null) return [];
-    return [{ node, isReachable: true, hasRecord: hasRecord === true || !isExpected, sha256 }];
+    if (!isExpected && digest === null) return [];
+    return [{ node, isReachable: true, hasRecord: hasRecord === true || !isExpected, digest }];
   });
   const reports = (await Promise.all(checks)).flat();
   await reportWrongCopies(deps, query, digests);
@@ -47,7 +47,7 @@ export async function checkReplicas(deps: ReplicaCheckDeps, query: ReplicaQuery)
   const rebuilt = await hashRange(deps, members, query);
   return typeof rebuilt === 'string'
     ? reports
-    : reports.map((report) => ({ ...report, rebuiltSha256: rebuilt.sha256 }));
+    : reports.map((report) => ({ ...report, rebuiltDigest: rebuilt.digest }));
 }
 
 /**
@@ -61,11 +61,17 @@ async function reportWrongCopies(
 ): Promise<void> {
   const all = [...digests.values()];
   const right = all.find((digest) =>
-    range.length === body.size ? digest === body.sha256 : 2 * all.filter((d) => d === digest).length > all.length,
+    range.length === body.size ? digest === body.digest : 2 * all.filter((d) => d === digest).length > all.length,
   );
-  for (const [target, sha256] of digests) {
-    if (right === undefined || sha256 === right) continue;
-    const fields = { key: objectKey(name, view.layout.keyBits), bodyId: body.bodyId, offset: 0, length: 0, sha256 };
+  for (const [target, digest] of digests) {
+    if (right === undefined || digest === right) continue;
+    const fields = {
+      key: objectKey(name, view.layout.keyBits),
+      bodyId: body.bodyId,
+      offset: 0,
+      length: 0,
+      sha256: digest,
+    };
     await caller.call<'shard-mismatch'>(target, { kind: 'shard-mismatch', ...fields }, CALL_TIMEOUT_MS);
   }
 }
@@ -88,10 +94,10 @@ async function hashRange(
   { caller, view, chunkBytes }: ReplicaCheckDeps,
   targets: readonly PeerTarget[],
   { name, record, range }: ReplicaQuery,
-): Promise<{ readonly sha256: string; readonly isMisplaced: boolean } | 'missing' | 'silent'> {
+): Promise<{ readonly digest: string; readonly isMisplaced: boolean } | 'missing' | 'silent'> {
   const { bodyId, size, where } = record.body;
   const key = objectKey(name, view.layout.keyBits);
-  const digest = createHash('sha256');
+  const hasher = createHash('sha256');
   const end = range.offset + range.length;
   let isMisplaced = false;
   const candidates = [...targets];
@@ -107,11 +113,11 @@ async function hashRange(
       continue;
     }
     isMisplaced ||= reply.isMisplaced;
-    digest.update(reply.body);
+    hasher.update(reply.body);
     // An inline body may be shared with a cache.
     if (where === 'file') freeBody(reply.body);
     offset += length;
     failures = 0;
   }
-  return { sha256: digest.digest('hex'), isMisplaced };
+  return { digest: hasher.digest('hex'), isMisplaced };
 }

@@ -209,7 +209,7 @@ class ShardChecker {
 
   /** Has each wrong shard rebuilt. That makes its whole file unreadable, so k other files must be complete. */
   async #finish({ bodyId, audit, incomplete, isDecodable }: Scan): Promise<boolean> {
-    const wrong = finishAudit(audit, this.#query.record.body.sha256);
+    const wrong = finishAudit(audit, this.#query.record.body.digest);
     // An earlier range has reported the missing cells.
     if (wrong === null) return !isDecodable;
     const others = this.#replicas.filter(({ nodeId }) => !wrong.has(nodeId) && !incomplete.has(nodeId));

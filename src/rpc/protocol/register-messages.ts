@@ -17,7 +17,7 @@ import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 /** Identifies a small body that is sent with PREPARE, so that the replica has stored it before the ACCEPT arrives. */
 export interface StagedBody {
   readonly bodyId: BodyId;
-  readonly sha256: string;
+  readonly digest: string;
 }
 
 export interface PrepareRequest {
@@ -116,7 +116,7 @@ export const REGISTER_MESSAGES = defineMessages({
       prepareBody.write(writer, message.staged === null ? 'none' : 'inline');
       if (message.staged === null) return field.NO_BODY;
       writer.hex(message.staged.bodyId, 16);
-      writer.hex(message.staged.sha256, 32);
+      writer.hex(message.staged.digest, 32);
       return message.body ?? field.NO_BODY;
     },
     read: (reader, body): PrepareRequest => {
@@ -132,7 +132,7 @@ export const REGISTER_MESSAGES = defineMessages({
           name,
           ballot,
           origin,
-          staged: { bodyId: reader.hex(16) as BodyId, sha256: reader.hex(32) },
+          staged: { bodyId: reader.hex(16) as BodyId, digest: reader.hex(32) },
           body,
         };
       if (body.length > 0) throw new DecodeError('PREPARE has a body but no staging information');

@@ -38,6 +38,6 @@ export const RESTORE_MESSAGES = defineMessages({
     type: 0x97,
     channel: 'body',
     replies: ['shard-fetch-reply'],
-    fields: { key: field.key, bodyId: field.bodyId, size: field.u64, sha256: field.sha256, dataShards: field.u8 },
+    fields: { key: field.key, bodyId: field.bodyId, size: field.u64, digest: field.sha256, dataShards: field.u8 },
   },
 });

@@ -15,7 +15,7 @@ const CHUNK = {
   fields: { name: field.name, bodyId: field.bodyId, offset: field.u64, body: field.rawBody },
 } as const;
 
-const END_FIELDS = { name: field.name, bodyId: field.bodyId, size: field.u64, sha256: field.sha256 };
+const END_FIELDS = { name: field.name, bodyId: field.bodyId, size: field.u64, digest: field.sha256 };
 
 const shard = field.struct({
   dataShards: field.checked(field.u8, 'number of data shards', (k) => k >= 2 && k < MAX_CODE_WIDTH),
@@ -60,7 +60,7 @@ export const STAGE_MESSAGES = defineMessages({
     replies: ['stage-end-reply'],
     fields: END_FIELDS,
   },
-  /** Like `stage-end`, if the chunks were one shard. `size` and `sha256` are those of the whole body. */
+  /** Like `stage-end`, if the chunks were one shard. `size` and `digest` are those of the whole body. */
   'shard-end': {
     type: 0x6c,
     ...ORDERED_BY_BODY,

@@ -65,7 +65,7 @@ export interface BodyChecksums {
 
 export interface BodyFileMetadata extends BodyChecksums {
   readonly bodyId: BodyId;
-  readonly sha256: string;
+  readonly digest: string;
   /** The zeros that make a coded body a multiple of k bytes long. */
   readonly paddingBytes?: number;
 }
@@ -170,7 +170,7 @@ export function encodeBodyTrailer(metadata: BodyFileMetadata): Buffer {
   writer.u32(metadata.chunkBytes);
   writer.u32(metadata.blockBytes);
   writer.hex(metadata.bodyId, 16);
-  writer.hex(metadata.sha256, 32);
+  writer.hex(metadata.digest, 32);
   writer.patchU32(
     metadata.table.length + CRC_OFFSET,
     crc32(writer.view(metadata.table.length + CRC_DATA_OFFSET), crc32(metadata.table)),
@@ -292,7 +292,7 @@ function parseFooter(footer: Buffer, bodyId: BodyId): Omit<BodyFileMetadata, 'ta
   const blockBytes = reader.u32();
   const isSameBody = getLinkPrefix(reader.hex(16) as BodyId) === getLinkPrefix(bodyId);
   if (!isSameBody || chunkBytes === 0 || version !== getFormatVersion(blockBytes)) return null;
-  const fields = { bodyId, size, sha256: reader.hex(32), chunkBytes, blockBytes };
+  const fields = { bodyId, size, digest: reader.hex(32), chunkBytes, blockBytes };
   if (dataShards > 1 && paddingBytes < dataShards) return { ...fields, shard: { dataShards, index }, paddingBytes };
   return paddingBytes + dataShards + index === 0 ? fields : null;
 }

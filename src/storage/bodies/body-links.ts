@@ -9,7 +9,7 @@ import { getShardSize, isSameShard } from '../../common/domain/erasure-code.ts';
 import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
+import { UNKNOWN_DIGEST } from '../../common/domain/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
@@ -66,11 +66,11 @@ export class BodyLinks {
   }
 
   /** Returns what this node's file of the body must hold, or null if it is coded and this node has no slot. */
-  #getExpectedContent(key: ObjectKey, { bodyId, size, sha256, dataShards }: BodyIdentity): BodyContent | null {
-    if (dataShards === undefined) return { size, sha256 };
+  #getExpectedContent(key: ObjectKey, { bodyId, size, digest, dataShards }: BodyIdentity): BodyContent | null {
+    if (dataShards === undefined) return { size, digest };
     const index =
       this.#deps.state.findSlot(this.#deps.self, key) ?? this.#deps.bodies.locate(key, bodyId)?.shard?.index;
-    return index === undefined ? null : { size, sha256, shard: { dataShards, index } };
+    return index === undefined ? null : { size, digest, shard: { dataShards, index } };
   }
 
   /** Call it when a file of this data turns out to be corrupt. */
@@ -232,38 +232,38 @@ export class BodyLinks {
     const { size, shard } = location;
     const sourceMark = this.#deps.marks.get(sourceId);
     const metadata = await readWithRetry(() => this.#deps.files.readMetadata(sourceId));
-    const sha256 = isSameShard(metadata?.shard, shard) ? metadata?.sha256 : undefined;
+    const digest = isSameShard(metadata?.shard, shard) ? metadata?.digest : undefined;
     // A download may have finished meanwhile, and its file must not be replaced.
     if (this.#deps.bodies.locate(key, bodyId) !== null) return 'stored';
     const linking = this.#deps.files.link(sourceId, bodyId, { key, shard }, () => {
       if (isSourceStored()) this.#deps.sharedFiles.add(sourceId, bodyId, size);
       // A corrupt file is linked too, because its intact chunks must outlive the source.
-      const mark = this.#deps.marks.get(sourceId) ?? sourceMark ?? (sha256 === undefined ? CORRUPT : null);
+      const mark = this.#deps.marks.get(sourceId) ?? sourceMark ?? (digest === undefined ? CORRUPT : null);
       if (mark === null) this.#deps.marks.delete(bodyId);
       else this.#deps.marks.add(bodyId, mark);
       // The log needs only the size of the file, so the padding does not matter.
       return this.#deps.logFile(key, bodyId, {
         size: size * (shard?.dataShards ?? 1),
-        sha256: sha256 ?? UNKNOWN_SHA256,
+        digest: digest ?? UNKNOWN_DIGEST,
         shard,
       });
     });
     // A file that cannot be opened may not be linkable either.
-    const outcome = sha256 === undefined ? ((await catchUnreadable(linking)) ?? 'missing') : await linking;
-    if (outcome === 'missing' || sha256 === undefined) {
+    const outcome = digest === undefined ? ((await catchUnreadable(linking)) ?? 'missing') : await linking;
+    if (outcome === 'missing' || digest === undefined) {
       // A read records the damage of the source, without which no replica would accept the link.
       this.#deps.files.invalidateHandle(sourceId);
       await readWithRetry(() => this.#deps.bodies.read(sourceKey, sourceId, 0, 1));
     }
     if (outcome !== 'unsupported') return outcome;
-    return metadata === null || sha256 === undefined ? 'missing' : this.#copy(key, sourceKey, metadata, bodyId);
+    return metadata === null || digest === undefined ? 'missing' : this.#copy(key, sourceKey, metadata, bodyId);
   }
 
   /** The bytes of a corrupt inline body must outlive its record too. An intact one is copied by the coordinator. */
   async #copyCorruptInline(
     key: ObjectKey,
     sourceKey: ObjectKey,
-    { bodyId: sourceId, size }: Omit<BodyIdentity, 'sha256'>,
+    { bodyId: sourceId, size }: Omit<BodyIdentity, 'digest'>,
     bodyId: BodyId,
   ): Promise<LinkOutcome> {
     const chunk = this.#deps.bodies.hasPartial(sourceKey, sourceId)
@@ -274,7 +274,7 @@ export class BodyLinks {
     if (writer === 'busy') return writer;
     try {
       await writer.append(chunk.bytes, chunk);
-      return (await writer.finish({ size, sha256: UNKNOWN_SHA256 })) === 'stored' ? 'stored' : 'missing';
+      return (await writer.finish({ size, digest: UNKNOWN_DIGEST })) === 'stored' ? 'stored' : 'missing';
     } finally {
       await writer.abort('drop');
     }
@@ -307,6 +307,6 @@ export class BodyLinks {
   }
 }
 
-function hasContent(metadata: BodyFileMetadata | null, { size, sha256, shard }: BodyContent): boolean {
-  return metadata?.sha256 === sha256 && getWholeSize(metadata) === size && isSameShard(metadata.shard, shard);
+function hasContent(metadata: BodyFileMetadata | null, { size, digest, shard }: BodyContent): boolean {
+  return metadata?.digest === digest && getWholeSize(metadata) === size && isSameShard(metadata.shard, shard);
 }

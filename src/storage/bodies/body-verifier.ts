@@ -94,14 +94,14 @@ export class BodyVerifier {
   async check(): Promise<'intact' | 'corrupt' | 'mismatch'> {
     const { metadata } = await this.readTrailer();
     if (metadata === null) return 'corrupt';
-    const { size, chunkBytes, sha256 } = metadata;
-    const digest = metadata.shard === undefined ? createHash('sha256') : null;
+    const { size, chunkBytes, digest } = metadata;
+    const hasher = metadata.shard === undefined ? createHash('sha256') : null;
     for (let offset = 0; offset < size; offset += chunkBytes) {
       const chunk = await this.read(offset, chunkBytes);
       if (chunk === null) return 'corrupt';
-      digest?.update(chunk.bytes);
+      hasher?.update(chunk.bytes);
       freeBody(chunk.bytes);
     }
-    return digest === null || digest.digest('hex') === sha256 ? 'intact' : 'mismatch';
+    return hasher === null || hasher.digest('hex') === digest ? 'intact' : 'mismatch';
   }
 }

@@ -23,7 +23,7 @@ import { crc32 } from '../../common/encoding/crc32.ts';
 import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
-import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
+import { UNKNOWN_DIGEST } from '../../common/domain/stored-object.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { checksum, getRunningChecksums } from '../../common/encoding/checksum.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
@@ -159,7 +159,7 @@ export class BodyFileWriter implements BodyWriter {
     this.#deps = deps;
     this.#options = options;
     this.#file = file;
-    this.#hash = options.check === 'sha256' ? createHash('sha256') : null;
+    this.#hash = options.check === 'digest' ? createHash('sha256') : null;
   }
 
   get length(): number {
@@ -235,10 +235,10 @@ export class BodyFileWriter implements BodyWriter {
   }
 
   /** Returns what the file holds, or null if that is not what was expected. */
-  #verify({ size, sha256: expectedSha256, shard }: BodyContent): BodyContent | null {
-    const sha256 = this.#hash?.digest('hex') ?? expectedSha256;
-    const isSameData = sha256 === expectedSha256 || expectedSha256 === UNKNOWN_SHA256;
-    return isSameData && this.#length === getShardSize(size, shard?.dataShards) ? { size, sha256, shard } : null;
+  #verify({ size, digest: expectedDigest, shard }: BodyContent): BodyContent | null {
+    const digest = this.#hash?.digest('hex') ?? expectedDigest;
+    const isSameData = digest === expectedDigest || expectedDigest === UNKNOWN_DIGEST;
+    return isSameData && this.#length === getShardSize(size, shard?.dataShards) ? { size, digest, shard } : null;
   }
 
   /**
@@ -359,12 +359,12 @@ export class BodyFileWriter implements BodyWriter {
     }
   }
 
-  #writeTrailer({ size, sha256, shard }: BodyContent): Promise<void> {
+  #writeTrailer({ size, digest, shard }: BodyContent): Promise<void> {
     const { bodyId, chunkBytes } = this.#options;
     const trailer = encodeBodyTrailer({
       bodyId,
       size: this.#length,
-      sha256,
+      digest,
       shard,
       paddingBytes: this.#length * (shard?.dataShards ?? 1) - size,
       chunkBytes,

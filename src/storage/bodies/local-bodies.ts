@@ -174,10 +174,10 @@ export class LocalBodies {
       this.#corruptShards.set(bodyId, key);
   }
 
-  #logFile(key: ObjectKey, bodyId: BodyId, { size, sha256, shard }: BodyContent, isDeferred = false): Promise<void> {
+  #logFile(key: ObjectKey, bodyId: BodyId, { size, digest, shard }: BodyContent, isDeferred = false): Promise<void> {
     const fileSize = getShardSize(size, shard?.dataShards);
     const commit = this.#deps.logBodyFile(
-      { kind: 'body-file', key, bodyId, size: fileSize, sha256, shard },
+      { kind: 'body-file', key, bodyId, size: fileSize, digest, shard },
       isDeferred,
     );
     this.#trackIfCorruptShard(key, bodyId);
@@ -202,12 +202,12 @@ export class LocalBodies {
       const metadata = await this.#files.readMetadata(bodyId);
       if (metadata === null || !isSameShard(metadata.shard, shard)) return null;
       const coding = shard && { size: getWholeSize(metadata), dataShards: shard.dataShards };
-      return { bodyId, size, sha256: metadata.sha256, where: 'file', chunkCrcs: [], ...coding };
+      return { bodyId, size, digest: metadata.digest, where: 'file', chunkCrcs: [], ...coding };
     }
     const stored = await this.read(key, bodyId, 0, size);
     if (stored === null) return null;
-    const sha256 = createHash('sha256').update(stored.bytes).digest('hex');
-    return { bodyId, size, sha256, where: 'inline', chunkCrcs: [] };
+    const digest = createHash('sha256').update(stored.bytes).digest('hex');
+    return { bodyId, size, digest, where: 'inline', chunkCrcs: [] };
   }
 
   /** Caches a newly written inline body, which is likely to be read soon. */
@@ -328,7 +328,7 @@ export class LocalBodies {
     const { recordAt = 0, recordBytes = 0 } = state.index.find(key) ?? {};
     const stored = recordBytes === 0 ? null : await readWithRetry(() => readLog(recordAt, recordBytes));
     const record = stored && parseAcceptedRecord(stored, recordBytes)?.record;
-    return record?.kind === 'object' && record.body.bodyId === bodyId ? { linkIds, sha256: record.body.sha256 } : null;
+    return record?.kind === 'object' && record.body.bodyId === bodyId ? { linkIds, digest: record.body.digest } : null;
   }
 
   /** See `RegisterStore.readDisplacedShard`. */
@@ -373,7 +373,7 @@ export class LocalBodies {
         const mayReplaceLinks = isSameShard(shard, this.locate(key, bodyId)?.shard ?? shard);
         this.#sharedFiles.remove(bodyId);
         this.#marks.reset(bodyId, check === 'partial');
-        if (check === 'sha256' || check === 'shard') this.links.setVerified(bodyId);
+        if (check === 'digest' || check === 'shard') this.links.setVerified(bodyId);
         // After a crash, a partial copy without its mark would count as a replica.
         if (check === 'partial') await this.#marks.flush();
         // An uploaded shard counts only once its pin is durable (C1), and that commit covers this record.
@@ -517,7 +517,7 @@ export class LocalBodies {
 
   /** Reads the whole body from disk and checks its SHA-256, or a shard's CRCs. Decides whether it counts as stored. */
   async verify(key: ObjectKey, recordBody: RecordBody, throttle: (bytes?: number) => Promise<void>): Promise<boolean> {
-    const { bodyId, size, sha256 } = recordBody;
+    const { bodyId, size, digest } = recordBody;
     const location = this.locate(key, bodyId);
     if (location === null) return size === 0;
     const { at } = location;
@@ -525,7 +525,7 @@ export class LocalBodies {
       const stored = await readWithRetry(() => this.#deps.readLog(at, BODY_PREFIX_BYTES + size), throttle);
       const body = stored === null ? null : verifyInlineBody(stored, size);
       if (this.locate(key, bodyId)?.at !== at) return true;
-      if (body !== null && hash('sha256', body, 'hex') === sha256) {
+      if (body !== null && hash('sha256', body, 'hex') === digest) {
         this.#marks.delete(bodyId);
         return true;
       }
@@ -541,7 +541,7 @@ export class LocalBodies {
   }
 
   async #verifyFile(key: ObjectKey, body: BodyIdentity, throttle: (bytes?: number) => Promise<void>): Promise<boolean> {
-    const { bodyId, sha256 } = body;
+    const { bodyId, digest } = body;
     const shard = this.locate(key, bodyId)?.shard;
     if (this.#deps.state.isForeignShard(this.#deps.self, key, shard)) return false;
     const size = getShardSize(body.size, shard?.dataShards);
@@ -557,14 +557,14 @@ export class LocalBodies {
     this.#files.invalidateHandle(bodyId);
     // Repair verifies a corrupt file before every attempt, so start where it failed.
     if (mark !== undefined && (await readIntact(mark.offset)) === null) return this.#deps.state.isReplaced(key, bodyId);
-    const digest = shard === undefined ? createHash('sha256') : null;
+    const hasher = shard === undefined ? createHash('sha256') : null;
     for (let offset = 0; offset < size; offset += VERIFY_CHUNK_BYTES) {
       const bytes = await readIntact(offset);
       if (bytes === null) return this.#deps.state.isReplaced(key, bodyId);
-      digest?.update(bytes);
+      hasher?.update(bytes);
       await throttle(bytes.length);
     }
-    if (size > 0 && digest !== null && digest.digest('hex') !== sha256) {
+    if (size > 0 && hasher !== null && hasher.digest('hex') !== digest) {
       this.#markCorrupt(key, bodyId, { kind: 'mismatch', offset: 0 }, 'has a SHA-256 mismatch');
       return false;
     }

@@ -31,7 +31,7 @@ export interface BodyFilesQuery {
    * Returns the other bodies with the same link prefix, and the SHA-256 that their footers must have, because a prefix
    * does not prove equal data. It lists a directory, and so is called only after all other files have been tried.
    */
-  readonly findLinks: () => Promise<{ readonly linkIds: readonly BodyId[]; readonly sha256: string } | null>;
+  readonly findLinks: () => Promise<{ readonly linkIds: readonly BodyId[]; readonly digest: string } | null>;
 }
 
 /** Yields the body's own file first. Disk errors propagate. @param directory - The node's data directory. */
@@ -55,7 +55,7 @@ export async function* listBodyFiles(
     if (fileIds.has(fileId)) continue;
     fileIds.add(fileId);
     const metadata = await readWithRetry(() => withFile(disk, path, (file) => readBodyMetadata(file, bodyId)));
-    if (metadata?.sha256 === links.sha256) yield { place: 'link', path };
+    if (metadata?.digest === links.digest) yield { place: 'link', path };
   }
 }
 

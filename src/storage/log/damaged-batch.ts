@@ -44,7 +44,7 @@ export interface ParsedBatch {
   readonly records: ParsedRecord[];
   readonly corrections: Correction[];
   /** Each is valid only if a record has a body with this digest. */
-  readonly bodyCorrections: (Correction & { readonly sha256: string })[];
+  readonly bodyCorrections: (Correction & { readonly digest: string })[];
   /** The first record or body with a checksum mismatch. */
   firstDamage: { readonly start: number; readonly end: number } | null;
   /** The offset from which the payload cannot be parsed, or null if it was parsed to its end. */
@@ -110,7 +110,7 @@ export function hasDamagedLength(payload: Buffer, start: number): boolean {
 
 /** Returns the digest of the record's body, if it has one. */
 export function findBodyDigest(record: LogRecord): string | null {
-  return 'record' in record && record.record.kind === 'object' ? record.record.body.sha256 : null;
+  return 'record' in record && record.record.kind === 'object' ? record.record.body.digest : null;
 }
 
 /**
@@ -142,7 +142,7 @@ export async function isTornWrite(source: WindowedReader, offset: number, salt: 
   const { start, end } = batch.firstDamage;
   // An object of zeros has blank sectors too. A correction shows that they are not the cause.
   const digests = new Set(batch.records.map(({ record }) => findBodyDigest(record)));
-  const correction = [...batch.corrections, ...batch.bodyCorrections.filter(({ sha256 }) => digests.has(sha256))].find(
+  const correction = [...batch.corrections, ...batch.bodyCorrections.filter(({ digest }) => digests.has(digest))].find(
     (candidate) => candidate.offset >= start && candidate.offset < end,
   );
   return correction === undefined
@@ -161,7 +161,7 @@ function checkBody(batch: ParsedBatch, payload: Buffer, start: number): boolean 
   const dataAt = start + BODY_PREFIX_BYTES;
   const data = payload.subarray(dataAt, getFrameEnd(payload, start, BODY_PREFIX_BYTES) ?? dataAt);
   if (correction.offset < dataAt) batch.corrections.push(correction);
-  else batch.bodyCorrections.push({ ...correction, sha256: hash('sha256', data, 'hex') });
+  else batch.bodyCorrections.push({ ...correction, digest: hash('sha256', data, 'hex') });
   return true;
 }
 

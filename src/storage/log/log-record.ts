@@ -130,7 +130,7 @@ export type LogRecord =
       readonly key: ObjectKey;
       readonly bodyId: BodyId;
       readonly size: number;
-      readonly sha256: string;
+      readonly digest: string;
       readonly shard?: ShardId | undefined;
     };
 
@@ -185,7 +185,7 @@ function appendShard<T extends object>(fields: Codec<T>): Codec<T & { readonly s
   };
 }
 
-const bodyFile = appendShard(struct({ key, bodyId, size: u64, sha256: hex(32) }));
+const bodyFile = appendShard(struct({ key, bodyId, size: u64, digest: hex(32) }));
 const pin = appendShard(
   struct({ key, name, bodyId, size: u64, at: u64, wasAccepted: bool, ballot, recordAt: u64, recordBytes: u64 }),
 );

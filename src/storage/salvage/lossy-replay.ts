@@ -85,7 +85,7 @@ export function buildLostRecord(
     body: {
       bodyId,
       size,
-      sha256: '0'.repeat(64),
+      digest: '0'.repeat(64),
       where: 'inline',
       chunkCrcs: [],
       ...(dataShards > 1 && { where: 'file', dataShards }),

@@ -133,7 +133,7 @@ export class BuggyCluster implements ChaosCluster {
               version: '1',
               kind: 'object' as const,
               size: body.size,
-              sha256: body.sha256,
+              sha256: body.digest,
               durable: true,
             },
       };

@@ -185,12 +185,12 @@ async function applyToStore(store: LocalStore, change: Change): Promise<void> {
       return store.stage(makeKey(change.keyNumber), bodyId(change.step), makeBody(change.step));
     case 'stage-large': {
       const bytes = makeBody(change.step);
-      const writer = await store.openBody(makeKey(change.keyNumber), bodyId(change.step), 'sha256');
+      const writer = await store.openBody(makeKey(change.keyNumber), bodyId(change.step), 'digest');
       if (typeof writer === 'string') throw new Error(writer);
       try {
         for (let offset = writer.length; offset < bytes.length; offset += CHUNK_BYTES)
           await writer.append(bytes.subarray(offset, offset + CHUNK_BYTES));
-        await writer.finish({ size: bytes.length, sha256: sha256(bytes) });
+        await writer.finish({ size: bytes.length, digest: sha256(bytes) });
       } catch (error) {
         await writer.abort('drop');
         throw error;
@@ -202,7 +202,7 @@ async function applyToStore(store: LocalStore, change: Change): Promise<void> {
       const record = buildLiveRecord(ballot(change.step), bodyId(change.body), bytes.length);
       return store.accept(makeKey(change.keyNumber), `key ${change.keyNumber}`, ballot(change.step), {
         ...record,
-        body: { ...record.body, where: isLarge(change.body) ? 'file' : 'inline', sha256: sha256(bytes) },
+        body: { ...record.body, where: isLarge(change.body) ? 'file' : 'inline', digest: sha256(bytes) },
       });
     }
     case 'remove': {

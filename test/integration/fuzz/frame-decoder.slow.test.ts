@@ -180,7 +180,7 @@ describe('storage format limits', () => {
       version,
       historyWatermark: maxBallot,
       ops: [],
-      body: { bodyId: 'b'.repeat(32) as BodyId, size, sha256: 'c'.repeat(64), where: 'file', chunkCrcs: [] },
+      body: { bodyId: 'b'.repeat(32) as BodyId, size, digest: 'c'.repeat(64), where: 'file', chunkCrcs: [] },
       contentType: '',
       meta: [],
       createdMs: 1,

@@ -102,11 +102,11 @@ function createModel(scenario: CodedScenario, node: SimNode) {
     (await checkPage(deps, { prefix, isDeep: true, cursor: null }, FSCK_LIMITS)).findings[0]?.status;
   /** The verdict of a deep check on a known record. Reading the record would wait for the repair's write-back. */
   const judge = async (name: string, record: LiveRecord): Promise<string | undefined> => {
-    const { size, sha256, dataShards } = record.body;
+    const { size, digest, dataShards } = record.body;
     const range = { offset: 0, length: size };
     const problem =
       dataShards === undefined
-        ? judgeReplicas(name, await service.checkReplicas(name, record, range), sha256)
+        ? judgeReplicas(name, await service.checkReplicas(name, record, range), digest)
         : judgeShards(name, dataShards, await service.checkShards(name, record, range));
     return problem === null ? undefined : getStatus(problem);
   };
@@ -204,7 +204,7 @@ test.each([
       await scenario.sleep(6_000);
       const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
       const record = assertDefined(found.kind === 'found' ? found.record : null, 'a record');
-      const { bodyId, sha256 } = record.body;
+      const { bodyId, digest } = record.body;
       for (const [i, node] of scenario.listReplicas(name).entries())
         if (wrong.includes(i)) forgeShard(node, { path: getBodyPath(node.disk.findNodeDirectory(), bodyId) }, SCARCE);
       const { service } = scenario.getInstance(coordinator as SimNode);
@@ -213,7 +213,7 @@ test.each([
       await scenario.sleep(20_000);
 
       const reports = await service.checkReplicas(name, record, { offset: 0, length: BODY.length });
-      const states = reports.map((report) => report.sha256 && (report.sha256 === sha256 ? 'right' : 'wrong'));
+      const states = reports.map((report) => report.digest && (report.digest === digest ? 'right' : 'wrong'));
       expect(states).toEqual(Array(3).fill(isRepaired ? 'right' : 'wrong'));
     });
     expect(violations).toEqual([]);

@@ -41,8 +41,8 @@ export class History {
   }
 
   /** Records the body digest of the put with this write ID. */
-  recordDigest(writeId: string, sha256: string): void {
-    this.#digestByWriteId.set(writeId, sha256);
+  recordDigest(writeId: string, digest: string): void {
+    this.#digestByWriteId.set(writeId, digest);
   }
 
   /** Returns the SHA-256 of the put's body, or undefined if no put has this write ID. */

@@ -41,7 +41,7 @@ const HIDDEN_FIELDS: ReadonlySet<string> = new Set([
   'historyWatermark',
   'ops',
   'createdMs',
-  'sha256',
+  'digest',
 ]);
 const ID_CHARS = 4;
 

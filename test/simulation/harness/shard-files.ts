@@ -14,7 +14,7 @@ export interface ShardFile extends ShardId {
   readonly length: number;
   readonly chunkBytes: number;
   /** Of the whole body. */
-  readonly sha256: string;
+  readonly digest: string;
 }
 
 /** Returns null if the body's file is missing, unfinished, corrupt or a full copy. */
@@ -27,7 +27,7 @@ export function findShardFile(disk: SimDisk, bodyId: BodyId): ShardFile | null {
   const [dataShards = 0, index = 0] = footer.subarray(13);
   if (dataShards < 2) return null;
   const [length, chunkBytes] = [footer.readUInt32BE(20), footer.readUInt32BE(24)];
-  return { bodyId, path, file, dataShards, index, length, chunkBytes, sha256: footer.toString('hex', 48) };
+  return { bodyId, path, file, dataShards, index, length, chunkBytes, digest: footer.toString('hex', 48) };
 }
 
 /** Returns the numbers of the body's intact displaced shards (C8). */

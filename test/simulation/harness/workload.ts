@@ -552,8 +552,8 @@ export class Workload {
     this.#lastRead.set(name, { version: record.version, writeId });
     const expected = this.#deps.history.getDigest(writeId);
     if (expected === undefined) this.#deps.fail(`"${name}" holds a value that was never written: ${writeId}`);
-    const isBodyValid = body === null ? record.body.where === 'file' : hash('sha256', body) === record.body.sha256;
-    if (!isBodyValid || record.body.sha256 !== expected) {
+    const isBodyValid = body === null ? record.body.where === 'file' : hash('sha256', body) === record.body.digest;
+    if (!isBodyValid || record.body.digest !== expected) {
       this.#deps.fail(
         `"${name}" returned different bytes than ${writeId.slice(0, 8)} wrote ` +
           `(body ${formatBodyId(record.body.bodyId)})`,

@@ -266,7 +266,7 @@ export class FakeCluster {
       ...(stored?.ops ?? []),
       { opId, version, kind: isCreated ? ('created' as const) : ('replaced' as const) },
     ];
-    const sha256 = hash('sha256', body);
+    const digest = hash('sha256', body);
     const record: LiveRecord = {
       kind: 'object',
       version,
@@ -278,7 +278,7 @@ export class FakeCluster {
       body: {
         bodyId: opId as string as BodyId,
         size: body.length,
-        sha256,
+        digest,
         where: body.length > MAX_INLINE_BYTES ? 'file' : 'inline',
         chunkCrcs: [],
       },

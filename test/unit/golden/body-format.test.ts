@@ -26,17 +26,17 @@ const OPTIONS = {
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
 };
-const sha256 = createHash('sha256').update(BODY).digest('hex');
+const digest = createHash('sha256').update(BODY).digest('hex');
 const baseRecord = buildLiveRecord(ballot(10), bodyId(0xabcd), BODY.length);
-const record: LiveRecord = { ...baseRecord, body: { ...baseRecord.body, where: 'file', sha256 } };
+const record: LiveRecord = { ...baseRecord, body: { ...baseRecord.body, where: 'file', digest } };
 
 async function writeBodyFile(store: LocalStore, byteCount: number): Promise<void> {
-  const writer = await store.openBody(buildKeyAt(1), bodyId(byteCount === BODY.length ? 0xabcd : 0xef), 'sha256');
+  const writer = await store.openBody(buildKeyAt(1), bodyId(byteCount === BODY.length ? 0xabcd : 0xef), 'digest');
   if (typeof writer === 'string') throw new Error(writer);
   for (let offset = 0; offset < byteCount; offset += CHUNK_BYTES)
     await writer.append(BODY.subarray(offset, Math.min(offset + CHUNK_BYTES, byteCount)));
   if (byteCount < BODY.length) await writer.abort('keep');
-  else await writer.finish({ size: BODY.length, sha256 });
+  else await writer.finish({ size: BODY.length, digest });
 }
 
 describe('body file format version 1', () => {
@@ -54,7 +54,7 @@ describe('body file format version 1', () => {
     expect(await store.readBody(buildKeyAt(1), bodyId(0xabcd), 0, 100)).toEqual({ bytes: BODY, size: BODY.length });
     const summary = store.getSummary(buildKeyAt(1));
     expect(summary === null ? null : await store.load(buildKeyAt(1), summary)).toEqual({ name: 'käse.bin', record });
-    const writer = await store.openBody(buildKeyAt(1), bodyId(0xef), 'sha256');
+    const writer = await store.openBody(buildKeyAt(1), bodyId(0xef), 'digest');
     expect(writer).toMatchObject({ length: CHUNK_BYTES });
   });
 

@@ -163,16 +163,16 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
     }
     case 'accept large': {
       const bytes = createBytes(sequence, 513 + 5 * size);
-      const sha256 = createHash('sha256').update(bytes).digest('hex');
+      const digest = createHash('sha256').update(bytes).digest('hex');
       const inlineRecord = buildLiveRecord(b, id, bytes.length);
-      const record: ObjectRecord = { ...inlineRecord, body: { ...inlineRecord.body, sha256, where: 'file' } };
+      const record: ObjectRecord = { ...inlineRecord, body: { ...inlineRecord.body, digest, where: 'file' } };
       return {
         begin: async (store) => {
-          const writer = await store.openBody(key, id, 'sha256');
+          const writer = await store.openBody(key, id, 'digest');
           if (typeof writer === 'string') throw new Error(writer);
           for (let offset = 0; offset < bytes.length; offset += CHUNK_BYTES)
             await writer.append(bytes.subarray(offset, offset + CHUNK_BYTES));
-          expect(await writer.finish({ size: bytes.length, sha256 })).toBe('stored');
+          expect(await writer.finish({ size: bytes.length, digest })).toBe('stored');
           await store.accept(key, name, b, record);
         },
         apply: (state) => {

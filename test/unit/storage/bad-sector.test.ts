@@ -64,7 +64,7 @@ async function put(store: LocalStore, n: number, keyNumber = n): Promise<void> {
   const record = buildLiveRecord(ballot(n), bodyId(n), BODY_BYTES);
   await store.accept(buildKeyAt(keyNumber), `name ${keyNumber}`, ballot(n), {
     ...record,
-    body: { ...record.body, sha256: hash('sha256', bytes, 'hex') },
+    body: { ...record.body, digest: hash('sha256', bytes, 'hex') },
   });
 }
 

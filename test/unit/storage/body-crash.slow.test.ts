@@ -43,7 +43,7 @@ const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).dig
 
 function makeRecord(n: number): ObjectRecord {
   const record = buildLiveRecord(ballot(n), bodyId(n), makeBody(n).length);
-  return { ...record, body: { ...record.body, where: isInline(n) ? 'inline' : 'file', sha256: sha256(makeBody(n)) } };
+  return { ...record, body: { ...record.body, where: isInline(n) ? 'inline' : 'file', digest: sha256(makeBody(n)) } };
 }
 
 /** Acknowledged state: the latest accepted write of each key, and the staged bodies that no record references. */
@@ -56,7 +56,7 @@ class Model {
 async function stage(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
   const bytes = makeBody(n);
   if (isInline(n)) return store.stage(key, bodyId(n), bytes);
-  const check = n % 2 === 0 ? 'size' : 'sha256';
+  const check = n % 2 === 0 ? 'size' : 'digest';
   const writer = await store.openBody(key, bodyId(n), check);
   if (typeof writer === 'string') throw new Error(writer);
   for (let offset = writer.length; offset < bytes.length; offset += CHUNK_BYTES) {
@@ -67,7 +67,7 @@ async function stage(store: LocalStore, key: ObjectKey, n: number): Promise<void
       return stage(store, key, n);
     }
   }
-  if ((await writer.finish({ size: bytes.length, sha256: sha256(bytes) })) !== 'stored') throw new Error('mismatch');
+  if ((await writer.finish({ size: bytes.length, digest: sha256(bytes) })) !== 'stored') throw new Error('mismatch');
 }
 
 async function runStep(store: LocalStore, model: Model, n: number, random: Random): Promise<void> {

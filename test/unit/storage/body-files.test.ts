@@ -46,7 +46,7 @@ const getBodyPath = (id: BodyId): string => `${DIRECTORY}/bodies/${id.slice(0, 2
 
 function buildLargeRecord(n: number, bytes: Buffer, version = n): LiveRecord {
   const record = buildLiveRecord(ballot(version), bodyId(n), bytes.length);
-  return { ...record, body: { ...record.body, sha256: sha256(bytes), where: 'file' } };
+  return { ...record, body: { ...record.body, digest: sha256(bytes), where: 'file' } };
 }
 
 async function createStore(): Promise<{ disk: SimDisk; clock: TestClock; store: LocalStore }> {
@@ -55,7 +55,7 @@ async function createStore(): Promise<{ disk: SimDisk; clock: TestClock; store: 
 }
 
 async function openWriter(store: LocalStore, n: number, targetKey: ObjectKey = key): Promise<BodyWriter> {
-  const writer = await store.openBody(targetKey, bodyId(n), 'sha256');
+  const writer = await store.openBody(targetKey, bodyId(n), 'digest');
   if (typeof writer === 'string') throw new Error(writer);
   return writer;
 }
@@ -69,7 +69,7 @@ async function appendFrom(writer: BodyWriter, bytes: Buffer, end = bytes.length)
 async function stageFile(store: LocalStore, n: number, bytes: Buffer, targetKey: ObjectKey = key): Promise<void> {
   const writer = await openWriter(store, n, targetKey);
   await appendFrom(writer, bytes);
-  expect(await writer.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('stored');
+  expect(await writer.finish({ size: bytes.length, digest: sha256(bytes) })).toBe('stored');
 }
 
 async function putFile(store: LocalStore, n: number, bytes: Buffer, targetKey: ObjectKey = key): Promise<void> {
@@ -165,7 +165,7 @@ describe('a large body', () => {
       await appendFrom(writer, bytes);
       expect(store.hasBody(key, bodyId(1))).toBe(false);
       expect(await store.readBody(key, bodyId(1), 0, size)).toBeNull();
-      expect(await writer.finish({ size, sha256: sha256(bytes) })).toBe('stored');
+      expect(await writer.finish({ size, digest: sha256(bytes) })).toBe('stored');
       for (const isAccepted of [false, true]) {
         if (isAccepted) await store.accept(key, 'n', ballot(1), buildLargeRecord(1, bytes));
         for (const isRestarted of [false, true]) {
@@ -211,7 +211,7 @@ describe('a large body', () => {
     for (let at = 0; at < bytes.length; at += CHUNK_BYTES)
       appends.push(writer.append(bytes.subarray(at, at + CHUNK_BYTES)));
     await Promise.all(appends);
-    expect(await writer.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('stored');
+    expect(await writer.finish({ size: bytes.length, digest: sha256(bytes) })).toBe('stored');
     expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes.equals(bytes)).toBe(true);
   });
 });
@@ -219,8 +219,8 @@ describe('a large body', () => {
 describe('a body writer', () => {
   test('discards a body whose size or SHA-256 does not match', async () => {
     for (const expected of [
-      { size: 3000, sha256: sha256(makeBody(2, 3000)) },
-      { size: 3001, sha256: sha256(makeBody(1, 3000)) },
+      { size: 3000, digest: sha256(makeBody(2, 3000)) },
+      { size: 3001, digest: sha256(makeBody(1, 3000)) },
     ]) {
       const { disk, store } = await createStore();
       const writer = await openWriter(store, 1);
@@ -235,11 +235,11 @@ describe('a body writer', () => {
   test('has exclusive access to its body until it is released', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
     const [first, second] = await Promise.all([
-      store.openBody(key, bodyId(1), 'sha256'),
-      store.openBody(key, bodyId(1), 'sha256'),
+      store.openBody(key, bodyId(1), 'digest'),
+      store.openBody(key, bodyId(1), 'digest'),
     ]);
     expect(second).toBe('busy');
-    expect(typeof (await store.openBody(key, bodyId(2), 'sha256'))).toBe('object');
+    expect(typeof (await store.openBody(key, bodyId(2), 'digest'))).toBe('object');
     if (typeof first === 'string') throw new Error(first);
     await first.abort('drop');
     await first.abort('drop');
@@ -264,7 +264,7 @@ describe('a body writer', () => {
     const last = await openWriter(store, 1);
     expect(last.length).toBe(8 * CHUNK_BYTES);
     await appendFrom(last, bytes);
-    expect(await last.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('stored');
+    expect(await last.finish({ size: bytes.length, digest: sha256(bytes) })).toBe('stored');
     expect((await store.readBody(key, bodyId(1), 0, 1e6))?.bytes.equals(bytes)).toBe(true);
     expect(listFiles(disk, 'staging')).toEqual([]);
   });
@@ -279,7 +279,7 @@ describe('a body writer', () => {
     const reopened = await openWriter(store, 1);
     expect(reopened.length).toBe(5 * CHUNK_BYTES);
     await appendFrom(reopened, bytes);
-    expect(await reopened.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('stored');
+    expect(await reopened.finish({ size: bytes.length, digest: sha256(bytes) })).toBe('stored');
   });
 
   test('resumes from the last background fsync after a process kill', async () => {
@@ -292,7 +292,7 @@ describe('a body writer', () => {
     expect(reopened.length).toBeGreaterThanOrEqual(192 * CHUNK_BYTES);
     expect(reopened.length).toBeLessThan(200 * CHUNK_BYTES);
     await appendFrom(reopened, bytes);
-    expect(await reopened.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('stored');
+    expect(await reopened.finish({ size: bytes.length, digest: sha256(bytes) })).toBe('stored');
   });
 
   test('writes each checksum only once', async () => {
@@ -344,7 +344,7 @@ describe('a body writer', () => {
       const reopened = await openWriter(store, 1);
       expect(reopened.length).toBe(length);
       await appendFrom(reopened, bytes);
-      expect(await reopened.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('stored');
+      expect(await reopened.finish({ size: bytes.length, digest: sha256(bytes) })).toBe('stored');
     },
   );
 
@@ -352,10 +352,10 @@ describe('a body writer', () => {
     const { disk, store } = await createStore();
     const writer = await openWriter(store, 1);
     disk.setCapacity(64 * 2 ** 20);
-    await expect(store.openBody(key, bodyId(2), 'sha256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    await expect(store.openBody(key, bodyId(2), 'digest')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     const bytes = makeBody(1, 100 * CHUNK_BYTES);
     await expect(appendFrom(writer, bytes)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
-    await expect(writer.finish({ size: bytes.length, sha256: sha256(bytes) })).rejects.toMatchObject({
+    await expect(writer.finish({ size: bytes.length, digest: sha256(bytes) })).rejects.toMatchObject({
       code: 'DHT_ERR_DISK_FULL',
     });
     await writer.abort('drop');
@@ -376,7 +376,7 @@ describe('a body writer', () => {
       'rejected',
       'rejected',
     ]);
-    await expect(writer.finish({ size: bytes.length, sha256: sha256(bytes) })).rejects.toThrow();
+    await expect(writer.finish({ size: bytes.length, digest: sha256(bytes) })).rejects.toThrow();
     expect(listFiles(disk, 'staging')).toEqual([]);
     await stageFile(store, 1, bytes);
   });
@@ -387,7 +387,7 @@ describe('a body writer', () => {
     await appendFrom(writer, makeBody(1, 10 * CHUNK_BYTES));
     await writer.abort('keep');
     disk.setCapacity(64 * 2 ** 20 + 9 * CHUNK_BYTES);
-    const next = await store.openBody(key, bodyId(2), 'sha256');
+    const next = await store.openBody(key, bodyId(2), 'digest');
     expect(typeof next).toBe('object');
     expect(listFiles(disk, 'staging')).toEqual([`staging/${bodyId(2)}`]);
   });
@@ -428,10 +428,10 @@ describe('a body writer', () => {
     const { store } = await createStore();
     const writer = await openWriter(store, 1);
     await writer.append(makeBody(1, CHUNK_BYTES));
-    const opening = store.openBody(key, bodyId(2), 'sha256');
+    const opening = store.openBody(key, bodyId(2), 'digest');
     await store.close();
     await expect(opening).rejects.toMatchObject({ code: 'DHT_ERR_NOT_READY' });
-    await expect(store.openBody(key, bodyId(3), 'sha256')).rejects.toMatchObject({ code: 'DHT_ERR_NOT_READY' });
+    await expect(store.openBody(key, bodyId(3), 'digest')).rejects.toMatchObject({ code: 'DHT_ERR_NOT_READY' });
     await expect(writer.append(makeBody(1, CHUNK_BYTES))).rejects.toMatchObject({ code: 'DHT_ERR_CONFLICT' });
   });
 });
@@ -453,7 +453,7 @@ describe('a body file', () => {
       const done = replace();
       expect(store.hasBody(key, bodyId(1))).toBe(false);
       expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(true);
-      expect(await store.openBody(key, bodyId(1), 'sha256')).toBe('busy');
+      expect(await store.openBody(key, bodyId(1), 'digest')).toBe('busy');
       await done;
       await waitForBackgroundWork();
       expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(false);
@@ -491,12 +491,12 @@ describe('a body file', () => {
     await writer.abort('drop');
     // Leave too little space for another body, which triggers orphan collection.
     disk.setCapacity(disk.usedBytes() + 1024 * 1024);
-    await expect(store.openBody(key, bodyId(2), 'sha256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    await expect(store.openBody(key, bodyId(2), 'digest')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(true);
     log.resume();
     await done;
     await waitForBackgroundWork();
-    await expect(store.openBody(key, bodyId(2), 'sha256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    await expect(store.openBody(key, bodyId(2), 'digest')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(false);
     await store.close();
   });
@@ -522,14 +522,14 @@ describe('a body file', () => {
     await appendFrom(writer, bytes);
     log.pause();
     const done = store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
-    const staged = writer.finish({ size: bytes.length, sha256: sha256(bytes) });
+    const staged = writer.finish({ size: bytes.length, digest: sha256(bytes) });
     await waitForBackgroundWork();
     log.resume();
     await done;
     expect(await staged).toBe('stored');
     await waitForBackgroundWork();
     disk.setCapacity(disk.usedBytes() + 1024 * 1024);
-    await expect(store.openBody(key, bodyId(2), 'sha256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    await expect(store.openBody(key, bodyId(2), 'digest')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
     await store.close();
   });

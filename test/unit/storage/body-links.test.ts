@@ -43,15 +43,15 @@ const remove = (store: LocalStore, key: ObjectKey): Promise<void> =>
 
 function accept(store: LocalStore, key: ObjectKey, id: BodyId, origin?: WriteOrigin): Promise<void> {
   const record = buildLiveRecord(ballot(1), id, DATA.length);
-  const body = { ...record.body, sha256: SHA256, where: 'file' } as const;
+  const body = { ...record.body, digest: SHA256, where: 'file' } as const;
   return store.accept(key, key, ballot(1), { ...record, body }, origin);
 }
 
-async function putFile(store: LocalStore, key: ObjectKey, id: BodyId, check: BodyCheck = 'sha256'): Promise<void> {
+async function putFile(store: LocalStore, key: ObjectKey, id: BodyId, check: BodyCheck = 'digest'): Promise<void> {
   const writer = await store.openBody(key, id, check);
   if (writer === 'busy') throw new Error(writer);
   for (let at = 0; at < DATA.length; at += CHUNK_BYTES) await writer.append(DATA.subarray(at, at + CHUNK_BYTES));
-  await writer.finish({ size: DATA.length, sha256: SHA256 });
+  await writer.finish({ size: DATA.length, digest: SHA256 });
   await accept(store, key, id);
 }
 
@@ -168,7 +168,7 @@ describe('a partial copy', () => {
     if (writer === 'busy') throw new Error(writer);
     await putFile(store, HEAD, SOURCE);
     for (const length of [1024, 1024, 952]) await writer.append(Buffer.alloc(length), { checksum: 0 });
-    await writer.finish({ size: DATA.length, sha256: SHA256 });
+    await writer.finish({ size: DATA.length, digest: SHA256 });
     expect([store.hasBody(HEAD, SOURCE), await canRead(store, HEAD, SOURCE)]).toEqual([true, true]);
   });
 });
@@ -193,7 +193,7 @@ describe('a file that the log does not name', () => {
     await renewIdentity({ disk: disk.boot(), random: createTestRandom('renewal') }, DIRECTORY, []);
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     disk.setUsedFraction(0.5);
-    await expect(store.openBody(ROW, bodyId(1), 'sha256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    await expect(store.openBody(ROW, bodyId(1), 'digest')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect(listFiles(disk)).toEqual([SOURCE]);
   });
 
@@ -206,7 +206,7 @@ describe('a file that the log does not name', () => {
       const writer = await store.openBody(HEAD, SOURCE, 'size');
       if (writer === 'busy') throw new Error(writer);
       for (let at = 0; at < size; at += chunkBytes) await writer.append(data.subarray(at, at + chunkBytes));
-      await writer.finish({ size, sha256: hash('sha256', data) });
+      await writer.finish({ size, digest: hash('sha256', data) });
       await store.close();
       await renewIdentity({ disk: disk.boot(), random: createTestRandom('renewal') }, DIRECTORY, []);
       store = await openStoreOrThrow(disk.boot(), options);
@@ -222,7 +222,7 @@ describe('a file that the log does not name', () => {
 });
 
 describe('linkIdenticalBody', () => {
-  const BODY = { bodyId: LINK, size: DATA.length, sha256: SHA256 };
+  const BODY = { bodyId: LINK, size: DATA.length, digest: SHA256 };
 
   test.each(['1', '2', '3', '4', '5', '6'])('durably links the file of another version (crash %s)', async (seed) => {
     const disk = createTestDisk(seed);
@@ -238,7 +238,7 @@ describe('linkIdenticalBody', () => {
     const disk = createTestDisk('1');
     await createStore(disk);
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect(await store.linkIdenticalBody(ROW, { ...BODY, sha256: hash('sha256', 'other') })).toBe(false);
+    expect(await store.linkIdenticalBody(ROW, { ...BODY, digest: hash('sha256', 'other') })).toBe(false);
     disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
     expect(await store.linkIdenticalBody(ROW, BODY)).toBe(false);
     expect(disk.files().filter(([path]) => path.includes(LINK))).toEqual([]);
@@ -268,7 +268,7 @@ describe('linkIdenticalBody', () => {
     if (writer === 'busy') throw new Error(writer);
     const other = Buffer.alloc(DATA.length);
     for (let at = 0; at < other.length; at += CHUNK_BYTES) await writer.append(other.subarray(at, at + CHUNK_BYTES));
-    await writer.finish({ size: other.length, sha256: hash('sha256', other) });
+    await writer.finish({ size: other.length, digest: hash('sha256', other) });
     disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
     expect(await store.readBody(HEAD, SOURCE, 2000, 1)).toBeNull();
   });
@@ -361,7 +361,7 @@ describe('a corrupt file', () => {
     const writer = await store.openBody(HEAD, SOURCE, 'size');
     if (writer === 'busy') throw new Error(writer);
     for (const length of [1024, 1024, 952]) await writer.append(Buffer.alloc(length));
-    await writer.finish({ size: DATA.length, sha256: SHA256 });
+    await writer.finish({ size: DATA.length, digest: SHA256 });
     await accept(store, HEAD, SOURCE);
     expect((await store.verify(HEAD, tick)).isIntact).toBe(false);
     await store.close();

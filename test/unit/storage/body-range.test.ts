@@ -16,14 +16,14 @@ const CHUNK = 3 * BLOCK;
 const BODY = generateBytes(2 * CHUNK + BLOCK + 5).map((byte, i) => byte ^ (i >> 13)) as Buffer;
 const BLOCK_TABLE_BYTES = 8 * 4;
 const ID = bodyId(1);
-const EXPECTED = { size: BODY.length, sha256: hash('sha256', BODY, 'hex') };
+const EXPECTED = { size: BODY.length, digest: hash('sha256', BODY, 'hex') };
 
 /** Returns the file that a store writes for BODY, in a transfer that is interrupted and resumed. */
 async function writeFile(): Promise<Buffer> {
   const disk = createTestDisk('range');
   const store = await openStoreOrThrow(disk.boot(), { bodies: { ...BODY_LIMITS, chunkBytes: CHUNK } });
   for (const end of [CHUNK, BODY.length]) {
-    const writer = await store.openBody(buildKeyAt(1), ID, 'sha256');
+    const writer = await store.openBody(buildKeyAt(1), ID, 'digest');
     if (typeof writer === 'string') throw new Error(writer);
     while (writer.length < end) await writer.append(BODY.subarray(writer.length, writer.length + CHUNK));
     await (end === CHUNK ? writer.abort('keep') : writer.finish(EXPECTED));

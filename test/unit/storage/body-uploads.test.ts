@@ -39,14 +39,14 @@ async function startUpload(store: LocalStore, n: number, size: number, targetKey
 
 async function upload(store: LocalStore, n: number, size = 250): Promise<void> {
   const writer = await startUpload(store, n, size);
-  expect(await writer.finish({ size, sha256: '0'.repeat(64) })).toBe('stored');
+  expect(await writer.finish({ size, digest: '0'.repeat(64) })).toBe('stored');
 }
 
 async function uploadSingleChunk(store: LocalStore, n: number, size = CHUNK_BYTES): Promise<void> {
   const writer = await store.openBody(key, bodyId(n), 'single-chunk');
   if (writer === 'busy') throw new Error(writer);
   writer.append(makeBody(n, size)).catch(() => undefined);
-  expect(await writer.finish({ size, sha256: '0'.repeat(64) })).toBe('stored');
+  expect(await writer.finish({ size, digest: '0'.repeat(64) })).toBe('stored');
 }
 
 function accept(store: LocalStore, n: number): Promise<void> {

@@ -83,7 +83,7 @@ describe('a full volume', () => {
     const writer = await store.openBody(key, bodyId(2), 'size', 'frees-space');
     if (writer === 'busy') throw new Error('Expected a writer.');
     await writer.append(Buffer.alloc(100));
-    expect(await writer.finish({ size: 100, sha256: '0'.repeat(64) })).toBe('stored');
+    expect(await writer.finish({ size: 100, digest: '0'.repeat(64) })).toBe('stored');
   });
 
   test('above 97% usage, rejects object data but allows deletes and Paxos promises until space is freed', async () => {
@@ -98,7 +98,7 @@ describe('a full volume', () => {
     expect(store.spaceView().level).toBe('read-only');
     await expect(put(store, 2, 1000)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect(store.getSummary(buildKeyAt(2000))).toBeNull();
-    await expect(store.openBody(buildKeyAt(2000), bodyId(2), 'sha256')).rejects.toMatchObject({
+    await expect(store.openBody(buildKeyAt(2000), bodyId(2), 'digest')).rejects.toMatchObject({
       code: 'DHT_ERR_DISK_FULL',
     });
     await store.promise(buildKeyAt(2000), 'file 2', ballot(20), null);
@@ -219,7 +219,7 @@ describe('a full volume', () => {
     await put(store, 1, 1000);
     disk.totalInodes = 1000;
     for (let n = 0; disk.space().freeInodes >= 10; n++) await (await mountedDisk.open(`/data/${n}`, 'create')).close();
-    await expect(store.openBody(buildKeyAt(2000), bodyId(2), 'sha256')).rejects.toThrow(
+    await expect(store.openBody(buildKeyAt(2000), bodyId(2), 'digest')).rejects.toThrow(
       /^the remaining 9 of 1000 inodes/,
     );
     expect(store.spaceView().level).toBe('ample');

@@ -58,19 +58,19 @@ async function copyWithFault(disk: SimDisk, fault: keyof typeof FAULTS): Promise
 async function put(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
   void store.promise(key, `name of ${key}`, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
   const record = buildLiveRecord(ballot(n), bodyId(n), BODY_BYTES);
-  const sha256 = hash('sha256', makeBody(n), 'hex');
-  await store.accept(key, `name of ${key}`, ballot(n), { ...record, body: { ...record.body, sha256 } });
+  const digest = hash('sha256', makeBody(n), 'hex');
+  await store.accept(key, `name of ${key}`, ballot(n), { ...record, body: { ...record.body, digest } });
 }
 
 /** Like `put`, but stores the body in its own file. */
 async function putLarge(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
-  const writer = await store.openBody(key, bodyId(n), 'sha256');
+  const writer = await store.openBody(key, bodyId(n), 'digest');
   if (typeof writer === 'string') throw new Error(writer);
-  const sha256 = hash('sha256', makeBody(n), 'hex');
+  const digest = hash('sha256', makeBody(n), 'hex');
   await writer.append(makeBody(n));
-  await writer.finish({ size: BODY_BYTES, sha256 });
+  await writer.finish({ size: BODY_BYTES, digest });
   const record = buildLiveRecord(ballot(n), bodyId(n), BODY_BYTES);
-  const body = { ...record.body, sha256, where: 'file' } as const;
+  const body = { ...record.body, digest, where: 'file' } as const;
   await store.accept(key, `name of ${key}`, ballot(n), { ...record, body });
 }
 

@@ -40,14 +40,14 @@ async function stageFile(store: LocalStore, key: ObjectKey, id: BodyId, bytes: B
   const writer = await store.openBody(key, id, 'size');
   if (writer === 'busy') throw new Error('Expected a writer.');
   await writer.append(bytes);
-  await writer.finish({ size: bytes.length, sha256: hash('sha256', bytes) });
+  await writer.finish({ size: bytes.length, digest: hash('sha256', bytes) });
 }
 
 async function putCopy(store: LocalStore, hlc: number, size: number, name = 'x'): Promise<void> {
   const [key, bytes] = [objectKey(name, 48), Buffer.alloc(size, 'x')];
   const record = buildLiveRecord(ballot(hlc), bodyId(hlc), size);
   const where = size > SHARD_OPTIONS.bodies.inlineBytesMax ? 'file' : 'inline';
-  const body = { ...record.body, sha256: hash('sha256', bytes), where } as const;
+  const body = { ...record.body, digest: hash('sha256', bytes), where } as const;
   if (where === 'file') await stageFile(store, key, body.bodyId, bytes);
   else if (size > 0) await store.stage(key, body.bodyId, bytes);
   await store.accept(key, name, ballot(hlc), { ...record, body });

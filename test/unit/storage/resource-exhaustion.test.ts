@@ -60,14 +60,14 @@ async function putSmall(store: LocalStore, n: number): Promise<void> {
 }
 
 async function putLarge(store: LocalStore, n: number): Promise<void> {
-  const writer = await store.openBody(buildKeyAt(n), bodyId(n), 'sha256');
+  const writer = await store.openBody(buildKeyAt(n), bodyId(n), 'digest');
   if (typeof writer === 'string') throw new Error(writer);
   try {
     for (let offset = 0; offset < 3 * CHUNK_BYTES; offset += CHUNK_BYTES)
       await writer.append(createLargeBody(n).subarray(offset, offset + CHUNK_BYTES));
     await writer.finish({
       size: 3 * CHUNK_BYTES,
-      sha256: createHash('sha256').update(createLargeBody(n)).digest('hex'),
+      digest: createHash('sha256').update(createLargeBody(n)).digest('hex'),
     });
   } catch (error) {
     await writer.abort('drop');

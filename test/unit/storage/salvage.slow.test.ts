@@ -42,7 +42,7 @@ async function put(store: LocalStore, hlc: number, name: string, value: string |
   const [key, bytes, version] = [toKey(name), Buffer.from(value), { ...ballot(hlc), nodeId: store.nodeId }];
   const record = buildLiveRecord(version, bodyId(hlc), bytes.length);
   const where = value === LARGE ? 'file' : 'inline';
-  const body = { ...record.body, sha256: hash('sha256', bytes, 'hex'), where } as const;
+  const body = { ...record.body, digest: hash('sha256', bytes, 'hex'), where } as const;
   const writer = where === 'file' ? await store.openBody(key, body.bodyId, 'size') : 'busy';
   if (writer !== 'busy') await writer.append(bytes).then(() => writer.finish(body));
   await Promise.all([

@@ -13,7 +13,7 @@ export const CHUNK_BYTES = 16;
 export const SHARD_OPTIONS = { bodies: { ...BODY_LIMITS, inlineBytesMax: 8, chunkBytes: CHUNK_BYTES } };
 /** Its odd length needs padding. */
 export const BODY = Buffer.from('a body of two stripes, the second one short');
-export const CONTENT = { size: BODY.length, sha256: hash('sha256', BODY) };
+export const CONTENT = { size: BODY.length, digest: hash('sha256', BODY) };
 export const SHARD_BYTES = 22;
 export const SLOT = 2;
 

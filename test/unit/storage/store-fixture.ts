@@ -96,7 +96,7 @@ export function buildLiveRecord(version: Ballot, id: BodyId, size: number): Live
     version,
     historyWatermark: ZERO_BALLOT,
     ops: [{ opId: toHex(version.hlc, 32) as OpId, version, kind: 'created' }],
-    body: { bodyId: id, size, sha256: toHex(size, 64), where: 'inline', chunkCrcs: [] },
+    body: { bodyId: id, size, digest: toHex(size, 64), where: 'inline', chunkCrcs: [] },
     contentType: 'text/plain',
     meta: [['colour', 'blue']],
     createdMs: 1_700_000_000_000,

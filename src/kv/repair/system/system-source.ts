@@ -10,7 +10,7 @@ import type { LostItems } from '../../../common/domain/lost-items.ts';
 import { toLostRecord } from '../../../common/domain/lost-record.ts';
 import type { ObjectKey } from '../../../common/domain/ring-position.ts';
 import type { Rules } from '../../../common/domain/rules.ts';
-import { describeEmptyBody, UNKNOWN_SHA256 } from '../../../common/domain/stored-object.ts';
+import { describeEmptyBody, UNKNOWN_DIGEST } from '../../../common/domain/stored-object.ts';
 import {
   combineSliceDigests,
   getSlice,
@@ -141,7 +141,7 @@ export class SystemSource {
       return loaded;
     const record = await describeCorruptRecord(store, key, summary);
     if (record.kind !== 'object') return { name: lost.name, record };
-    const body = record.body.sha256 === UNKNOWN_SHA256 ? describeEmptyBody(record.version) : record.body;
+    const body = record.body.digest === UNKNOWN_DIGEST ? describeEmptyBody(record.version) : record.body;
     return { name: lost.name, record: toLostRecord({ ...record, body }) };
   }
 

@@ -6,7 +6,7 @@
  * Source: protocol I15, I16, R6, R7.
  */
 import { hash } from 'node:crypto';
-import { UNKNOWN_SHA256 } from '../../../../src/common/domain/stored-object.ts';
+import { UNKNOWN_DIGEST } from '../../../../src/common/domain/stored-object.ts';
 import { getShardSize } from '../../../../src/common/domain/erasure-code.ts';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
@@ -65,7 +65,7 @@ export async function checkBodies(
         storedBody.size === storedBytes &&
         // shards.ts checks the bytes of a shard.
         (body.dataShards === undefined
-          ? [hash('sha256', storedBody.bytes), UNKNOWN_SHA256].includes(body.sha256)
+          ? [hash('sha256', storedBody.bytes), UNKNOWN_DIGEST].includes(body.digest)
           : store.hasBody(key, body.bodyId));
       // A concurrently replaced record no longer needs its body.
       if (!isIntact && store.getSummary(key)?.bodyId === body.bodyId)

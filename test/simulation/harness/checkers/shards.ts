@@ -20,7 +20,7 @@ import {
   type Position,
   type TokenRange,
 } from '../../../../src/common/domain/ring-position.ts';
-import { UNKNOWN_SHA256 } from '../../../../src/common/domain/stored-object.ts';
+import { UNKNOWN_DIGEST } from '../../../../src/common/domain/stored-object.ts';
 import type { RegisterStore, ScanEntry } from '../../../../src/storage/register-store.ts';
 import { computeReferenceShard } from '../../../support/reference-shards.ts';
 import { CodingCoverage } from '../coding-coverage.ts';
@@ -66,7 +66,7 @@ export class ShardChecker {
   readonly #report: (violation: string) => void;
   readonly #machines = new Map<NodeId, { readonly node: ShardNode; readonly diskGeneration: number }>();
   readonly #bodies = new Map<BodyId, TrackedBody>();
-  readonly #contentsBySha256 = new Map<string, Buffer>();
+  readonly #contentsByDigest = new Map<string, Buffer>();
   readonly #verifiedFiles = new WeakSet<StoredShard['file']>();
   /** What each store held when it last changed. */
   readonly #scans = new WeakMap<RegisterStore, StoreScan>();
@@ -215,14 +215,14 @@ export class ShardChecker {
     for (const shard of trusted) {
       if (this.#verifiedFiles.has(shard.file)) continue;
       // A shard that was rebuilt for a corrupt record has no digest in its footer.
-      const sha256 = [shard, ...trusted].find((other) => other.sha256 !== UNKNOWN_SHA256)?.sha256;
-      if (sha256 === undefined) return;
-      const content = this.#contentsBySha256.get(sha256) ?? joinDataShards(trusted, entry);
+      const digest = [shard, ...trusted].find((other) => other.digest !== UNKNOWN_DIGEST)?.digest;
+      if (digest === undefined) return;
+      const content = this.#contentsByDigest.get(digest) ?? joinDataShards(trusted, entry);
       if (content === null) return;
       this.#verifiedFiles.add(shard.file);
-      this.#contentsBySha256.set(hash('sha256', content), content);
+      this.#contentsByDigest.set(hash('sha256', content), content);
       const expected = computeReferenceShard(content, entry.dataShards, shard.index, shard.chunkBytes);
-      if (!this.#contentsBySha256.has(sha256))
+      if (!this.#contentsByDigest.has(digest))
         this.#report(`I34: the data shards of body ${shard.bodyId} do not have its SHA-256`);
       else if (shard.dataShards !== entry.dataShards || !expected.equals(shard.file.read(0, shard.length)))
         this.#report(`I34: shard ${shard.index} of body ${shard.bodyId} has the wrong bytes`);

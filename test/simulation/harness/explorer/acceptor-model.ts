@@ -166,7 +166,7 @@ export function formatBallotLabel(ballot: Ballot): string {
 export function formatValue(value: AcceptedValue | null): string {
   if (value === null) return '-';
   const { record } = value;
-  const description = record.kind === 'object' ? record.body.sha256 : 'tombstone';
+  const description = record.kind === 'object' ? record.body.digest : 'tombstone';
   const ops = record.ops.map((op) => `${op.opId}${op.kind.charAt(0)}${formatBallotLabel(op.version)}`).join(',');
   const [version, ballot, watermark] = [record.version, value.ballot, record.historyWatermark].map(formatBallotLabel);
   return `${description}=${version}@${ballot}[${ops}]${watermark}`;

@@ -321,7 +321,7 @@ export class ActorModel {
 
 /** Returns the identifier of the value that a client would read, or null if the key is absent. */
 export function getVisibleWriteId(value: AcceptedValue | null): string | null {
-  return value?.record.kind === 'object' ? value.record.body.sha256 : null;
+  return value?.record.kind === 'object' ? value.record.body.digest : null;
 }
 
 function formatActor(snapshot: ActorSnapshot): string {

@@ -105,7 +105,7 @@ export function createInitialRecord(kind: 'object' | 'tombstone', isStale: boole
   const body = {
     bodyId: 'body' as never,
     size: 1,
-    sha256: isStale ? STALE_WRITE_ID : FIRST_WRITE_ID,
+    digest: isStale ? STALE_WRITE_ID : FIRST_WRITE_ID,
     where: 'inline',
     chunkCrcs: [],
   } as const;

@@ -210,7 +210,7 @@ async function readValue(registers: Registers, name: string): Promise<Buffer | s
     if (!(error instanceof DhtError)) throw error;
     // A download may fail if its object is overwritten meanwhile.
     const current = await registers.get({ name, consistency: 'linearizable', wantBody: false });
-    const isReplaced = current.kind === 'found' && current.record.body.sha256 !== found.record.body.sha256;
+    const isReplaced = current.kind === 'found' && current.record.body.digest !== found.record.body.digest;
     return isReplaced || current.kind === 'absent'
       ? await readValue(registers, name)
       : `${error.code}: ${error.message}`;

@@ -246,9 +246,9 @@ export class MemoryStore implements RepairStore {
   #store(key: ObjectKey, bodyId: BodyId, bytes: Buffer, content: BodyContent | undefined): Promise<void> {
     const isSmall = content?.shard === undefined && bytes.length <= this.#options.bodies.inlineBytesMax;
     if (content === undefined || isSmall) return this.stage(key, bodyId, bytes);
-    const { sha256, shard } = content;
+    const { digest, shard } = content;
     this.#log.files.set(bodyId, { ...content, bytes, read: (at, length) => bytes.subarray(at, at + length) });
-    return this.#appendAndSync({ kind: 'body-file', key, bodyId, size: bytes.length, sha256, shard });
+    return this.#appendAndSync({ kind: 'body-file', key, bodyId, size: bytes.length, digest, shard });
   }
 
   stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer): Promise<void> {
@@ -324,10 +324,10 @@ export class MemoryStore implements RepairStore {
         return Promise.resolve();
       },
       finish: async (content) => {
-        const { size, sha256, shard } = content;
+        const { size, digest, shard } = content;
         const bytes = Buffer.concat(chunks);
         if (bytes.length !== getShardSize(size, shard?.dataShards)) return 'mismatch';
-        if (shard === undefined && hash('sha256', bytes) !== sha256) return 'mismatch';
+        if (shard === undefined && hash('sha256', bytes) !== digest) return 'mismatch';
         await this.#store(key, bodyId, bytes, content);
         return 'stored';
       },
@@ -350,17 +350,17 @@ export class MemoryStore implements RepairStore {
     const file = this.#log.files.get(bodyId);
     if (file?.shard === undefined || this.#findBody(key, bodyId) === null) return null;
     const { chunkBytes } = this.#options.bodies;
-    return { ...file.shard, bodyId, file, sha256: file.sha256, length: file.bytes.length, chunkBytes };
+    return { ...file.shard, bodyId, file, digest: file.digest, length: file.bytes.length, chunkBytes };
   }
 
   async describeBody(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null> {
     const stored = await this.readBody(key, bodyId, 0, Infinity);
     if (stored === null) return null;
-    const { size = 0, sha256 = '', shard } = this.#log.files.get(bodyId) ?? {};
+    const { size = 0, digest = '', shard } = this.#log.files.get(bodyId) ?? {};
     if (shard !== undefined)
-      return { bodyId, size, sha256, where: 'file', chunkCrcs: [], dataShards: shard.dataShards };
+      return { bodyId, size, digest, where: 'file', chunkCrcs: [], dataShards: shard.dataShards };
     const where = stored.size > this.#options.bodies.inlineBytesMax ? 'file' : 'inline';
-    return { bodyId, size: stored.size, sha256: hash('sha256', stored.bytes, 'hex'), where, chunkCrcs: [] };
+    return { bodyId, size: stored.size, digest: hash('sha256', stored.bytes, 'hex'), where, chunkCrcs: [] };
   }
 
   hasBody(key: ObjectKey, bodyId: BodyId): boolean {

@@ -18,7 +18,7 @@ async function findWrong(k: number, indexes: readonly number[], flips: readonly 
     const tail = (shards[holder] as Buffer).subarray(offset);
     tail.writeUInt8(tail.readUInt8() ^ (holder + 1));
   }
-  const identity = { size: body.length, sha256: hash('sha256', body), dataShards: k };
+  const identity = { size: body.length, digest: hash('sha256', body), dataShards: k };
   const wrong = await auditBody(identity, CHUNK_BYTES, ({ cellOffset, cellBytes }) =>
     Promise.resolve(
       shards.map((shard, holder) => {

@@ -24,7 +24,7 @@ const getCell = (cell: number, bytes = SHARD): Buffer => bytes.subarray(cell * C
 function encodeFile(bytes: Buffer, index = 0, bodyId = BODY_ID): Buffer {
   const table = Buffer.alloc(4 * CELLS.length);
   for (const cell of CELLS) table.writeUInt32BE(crc32(getCell(cell, bytes)), 4 * cell);
-  const fields = { size: bytes.length, chunkBytes: CHUNK, blockBytes: 0, sha256: '0'.repeat(64) };
+  const fields = { size: bytes.length, chunkBytes: CHUNK, blockBytes: 0, digest: '0'.repeat(64) };
   return Buffer.concat([bytes, encodeBodyTrailer({ ...fields, table, bodyId, shard: { dataShards: 2, index } })]);
 }
 

@@ -21,7 +21,7 @@ async function createCluster(
     task: (i) => ({
       key: KEY,
       name: 'n',
-      body: { bodyId: toBodyId(i), size: 500, sha256: hash('sha256', BYTES, 'hex') },
+      body: { bodyId: toBodyId(i), size: 500, digest: hash('sha256', BYTES, 'hex') },
       holders,
       isBackground: false,
     }),
@@ -121,7 +121,7 @@ describe('a body download', () => {
     store.isFull = true;
     expect(await downloads.download(task(1))).toBe('failed');
     store.isFull = false;
-    await store.openBody(KEY, task(1).body.bodyId, 'sha256');
+    await store.openBody(KEY, task(1).body.bodyId, 'digest');
     expect(await downloads.download(task(1))).toBe('failed');
   });
 });

@@ -128,7 +128,7 @@ class Cluster {
     const views = new FakeViews(self, { ...layout, ranges: layout.ranges.map((range) => ({ ...range, slots })) });
     const caller = { call: this.#call } as PeerCaller;
     const { bytes } = this;
-    const body = { bodyId: 'b'.repeat(32) as BodyId, size: bytes.length, sha256: hash('sha256', bytes), dataShards: K };
+    const body = { bodyId: 'b'.repeat(32) as BodyId, size: bytes.length, digest: hash('sha256', bytes), dataShards: K };
     return { deps: { caller, views, sleeper: new Sleeper(this.clock) }, body };
   }
 

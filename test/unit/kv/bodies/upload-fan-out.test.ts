@@ -61,7 +61,7 @@ class Upload {
 
 async function expectShards(bytes: Buffer, chunkBytes: number): Promise<void> {
   const upload = new Upload(bytes, chunkBytes);
-  const body = { size: bytes.length, sha256: hash('sha256', bytes) };
+  const body = { size: bytes.length, digest: hash('sha256', bytes) };
   expect(await upload.result).toMatchObject({ body: { ...body, dataShards: 2 }, hasSpareShard: true });
   for (const [id, index] of SLOTS) {
     const shard = Buffer.concat(upload.chunks.get(id) ?? []);

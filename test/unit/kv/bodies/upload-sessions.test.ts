@@ -6,7 +6,7 @@ import { UploadSessions } from '../../../../src/kv/bodies/upload-sessions.ts';
 import { createSingleRangeLayout, flushMicrotasks, ReplicaCluster } from '../../../support/replica-cluster.ts';
 
 const BODY = Buffer.from('thumbnail');
-const TRAILER = { size: BODY.length, sha256: hash('sha256', BODY, 'hex') };
+const TRAILER = { size: BODY.length, digest: hash('sha256', BODY, 'hex') };
 const UPLOAD_COUNT = 100;
 
 test('a burst of small uploads waits for a slow disk instead of queuing an fsync each', async () => {

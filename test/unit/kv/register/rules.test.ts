@@ -83,7 +83,7 @@ describe('conditions', () => {
 });
 
 describe('records', () => {
-  const body = { bodyId: 'b'.repeat(32) as never, size: 1, sha256: '', where: 'inline', chunkCrcs: [] } as const;
+  const body = { bodyId: 'b'.repeat(32) as never, size: 1, digest: '', where: 'inline', chunkCrcs: [] } as const;
   const write: RegisterWrite = {
     kind: 'write',
     value: '',

@@ -12,7 +12,7 @@ import { ballot, buildPutIntent, createLiveRecord, nodeId, opId } from '../../..
 const [A, B, C, D] = [nodeId('a'), nodeId('b'), nodeId('c'), nodeId('d')];
 const STABLE = { old: [A, B, C], new: [A, B, C], isMoving: false };
 const MOVING = { old: [A, B, C], new: [A, B, D], isMoving: true };
-const COPIES: RecordBody = { bodyId: '1'.repeat(32) as BodyId, size: 9, sha256: '', where: 'file', chunkCrcs: [] };
+const COPIES: RecordBody = { bodyId: '1'.repeat(32) as BodyId, size: 9, digest: '', where: 'file', chunkCrcs: [] };
 const CODED: RecordBody = { ...COPIES, bodyId: '2'.repeat(32) as BodyId, dataShards: 2 };
 const PINNED: PromiseReport = {
   state: 'promised',

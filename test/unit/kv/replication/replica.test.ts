@@ -21,7 +21,7 @@ const createCluster = (rules: Rules = ALL_RULES): ReplicaCluster =>
 function buildRecord(hlc: number): LiveRecord {
   const base = createLiveRecord(ballot(hlc, 2));
   if (base.kind !== 'object') throw new Error(base.kind);
-  return { ...base, body: { bodyId: BODY_ID, size: BODY.length, sha256: SHA, where: 'inline', chunkCrcs: [] } };
+  return { ...base, body: { bodyId: BODY_ID, size: BODY.length, digest: SHA, where: 'inline', chunkCrcs: [] } };
 }
 
 const buildPrepare = (hlc: number, epoch = 2, body: Buffer | null = BODY): PrepareRequest => ({
@@ -30,7 +30,7 @@ const buildPrepare = (hlc: number, epoch = 2, body: Buffer | null = BODY): Prepa
   name: 'n',
   ballot: ballot(hlc, epoch),
   origin: body === null ? 'replica' : 'client',
-  staged: body === null ? null : { bodyId: BODY_ID, sha256: SHA },
+  staged: body === null ? null : { bodyId: BODY_ID, digest: SHA },
   body,
 });
 
@@ -241,19 +241,19 @@ test('inspect reports the stored record and the digest of the stored bytes', asy
   const { replica, store } = cluster.node(0);
   expect(await replica.inspect({ kind: 'inspect', name: 'n' }, 100)).toMatchObject({
     accepted: null,
-    sha256: null,
+    digest: null,
     promised: ZERO_BALLOT,
   });
   await replica.prepare(buildPrepare(5), 1_000);
   await replica.accept(buildAccept(cluster, 5), 100);
   expect(await replica.inspect({ kind: 'inspect', name: 'n' }, 100)).toMatchObject({
-    sha256: SHA,
+    digest: SHA,
     isDurable: true,
     epoch: 2,
   });
   store.corruptBody(BODY_ID, Buffer.from('jello'));
   expect(await replica.inspect({ kind: 'inspect', name: 'n' }, 100)).toMatchObject({
-    sha256: hash('sha256', 'jello', 'hex'),
+    digest: hash('sha256', 'jello', 'hex'),
   });
 });
 

@@ -38,8 +38,8 @@ function createReplicas({ registers }: StoreFixture, third: Options['third']): R
       await registers.beforeOperation('checkReplicas', name);
       const entry = registers.entries.get(name);
       const hasBody = length === 0 || (entry?.record.kind === 'object' && entry.record.body === record.body);
-      const sha256 = hasBody ? hash('sha256', entry?.body.subarray(offset, offset + length) ?? '') : null;
-      const report = { isReachable: true, hasRecord: entry?.record === record, sha256 };
+      const digest = hasBody ? hash('sha256', entry?.body.subarray(offset, offset + length) ?? '') : null;
+      const report = { isReachable: true, hasRecord: entry?.record === record, digest };
       return ['a', 'b', 'c'].map((node) => ({ node, ...report, ...(node === 'c' && third?.()) }));
     },
   };
@@ -80,8 +80,8 @@ function corrupt({ registers }: StoreFixture, name: string, isHashed = false): v
   const entry = assertDefined(registers.entries.get(name), name);
   const body = Buffer.from(entry.body.map((byte, i) => (i === 0 ? byte ^ 1 : byte)));
   const record = entry.record as LiveRecord;
-  const sha256 = isHashed ? hash('sha256', body) : record.body.sha256;
-  registers.entries.set(name, { body, record: { ...record, body: { ...record.body, sha256 } } });
+  const digest = isHashed ? hash('sha256', body) : record.body.digest;
+  registers.entries.set(name, { body, record: { ...record, body: { ...record.body, digest } } });
 }
 
 describe.each([
@@ -262,7 +262,7 @@ test.each([
 ])('replicas with the digests %j, where %s is expected, mean %s', (digests, expected, cause) => {
   const reports = digests.map((digest) => {
     const isReachable = digest !== 'down';
-    return { node: 'n', isReachable, hasRecord: isReachable, sha256: isReachable ? digest : null };
+    return { node: 'n', isReachable, hasRecord: isReachable, digest: isReachable ? digest : null };
   });
   expect(judgeReplicas('the object', reports, expected)?.cause).toBe(cause);
 });

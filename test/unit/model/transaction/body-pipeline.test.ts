@@ -67,11 +67,11 @@ describe.each([false, true])('encrypted: %s', (isEncrypted) => {
     let reported: string | undefined;
     registers.stage = async (name, data) => {
       const outcome = await stageInMemory(name, data);
-      if (!Buffer.isBuffer(data)) reported = data.getSha256?.();
+      if (!Buffer.isBuffer(data)) reported = data.getDigest?.();
       return outcome;
     };
     const { staged } = await stage(isEncrypted);
-    expect(reported).toBe(staged.descriptor.sha256);
+    expect(reported).toBe(staged.descriptor.digest);
   });
 
   test('a failed worker fails the upload', async () => {
@@ -89,10 +89,10 @@ describe.each([false, true])('encrypted: %s', (isEncrypted) => {
 
 test.each([10, 100])('the coordinator does not hash a source of %d bytes that has a SHA-256', async (size) => {
   const cluster = createLargeBodyCluster();
-  const sha256 = 'ab'.repeat(32);
-  const source = Object.assign(new TestSource(generateBytes(size), 7), { getSha256: () => sha256 });
+  const digest = 'ab'.repeat(32);
+  const source = Object.assign(new TestSource(generateBytes(size), 7), { getDigest: () => digest });
   const outcome = await cluster.clock.runUntilSettled(cluster.node(1).coordinator.stage('n', source));
-  expect(outcome).toMatchObject({ body: { descriptor: { sha256 } } });
+  expect(outcome).toMatchObject({ body: { descriptor: { digest } } });
 });
 
 test('an idempotency key of an encrypted write cannot be reused for other content', async () => {

@@ -60,7 +60,7 @@ describe('large body transfer', () => {
         calls.push(
           a.client.call(
             B,
-            { kind: 'stage-end', name: 'x', bodyId: bodyId(body), size: 9, sha256: '2'.repeat(64) },
+            { kind: 'stage-end', name: 'x', bodyId: bodyId(body), size: 9, digest: '2'.repeat(64) },
             60_000,
           ),
         );

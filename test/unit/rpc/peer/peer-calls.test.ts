@@ -45,7 +45,7 @@ function buildPrepareRequest(bytes: number): PrepareRequest {
     name: 'x',
     ballot: ZERO_BALLOT,
     origin: 'client',
-    staged: { bodyId: '1'.repeat(32) as BodyId, sha256: '2'.repeat(64) },
+    staged: { bodyId: '1'.repeat(32) as BodyId, digest: '2'.repeat(64) },
     body: Buffer.alloc(bytes, 3),
   };
 }

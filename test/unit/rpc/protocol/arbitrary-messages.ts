@@ -27,6 +27,7 @@ const nodeId = hex(16).map((id) => id as NodeId);
 const clusterId = hex(16).map((id) => id as ClusterId);
 const bodyId = hex(16).map((id) => id as BodyId);
 const sha256 = hex(32);
+const digest = sha256;
 const key = hex(20).map((k) => k as ObjectKey);
 const epoch = fc.nat({ max: MAX_EPOCH });
 const u64 = fc.maxSafeNat();
@@ -152,7 +153,7 @@ const liveRecordFields = {
   body: fc.record({
     bodyId,
     size: fc.nat({ max: MAX_OBJECT_BYTES }),
-    sha256,
+    digest,
     where: fc.constantFrom('inline' as const, 'file' as const),
     chunkCrcs: list(count),
   }),
@@ -362,7 +363,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     lastReportedPosition: bootPosition,
   }),
   prepare: fc.oneof(
-    fc.record({ kind: literal('prepare'), epoch, name, ballot, origin, staged: fc.record({ bodyId, sha256 }), body }),
+    fc.record({ kind: literal('prepare'), epoch, name, ballot, origin, staged: fc.record({ bodyId, digest }), body }),
     fc.record({
       kind: literal('prepare'),
       epoch,
@@ -473,7 +474,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     epoch,
     promised: ballot,
     accepted: orNull(accepted),
-    sha256: orNull(sha256),
+    digest: orNull(digest),
     isDurable: fc.boolean(),
   }),
   stage: fc.record({ kind: literal('stage'), name, bodyId, offset: u64, body }),
@@ -491,7 +492,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     name,
     bodyId,
     size: u64,
-    sha256,
+    digest,
     shard: fc.record({ dataShards: fc.integer({ min: 2, max: 8 }), index: fc.nat(8) }),
     body,
   }),
@@ -500,10 +501,10 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     name,
     bodyId,
     size: u64,
-    sha256,
+    digest,
     shard: fc.record({ dataShards: fc.integer({ min: 2, max: 8 }), index: fc.nat(8) }),
   }),
-  'stage-end': fc.record({ kind: literal('stage-end'), name, bodyId, size: u64, sha256 }),
+  'stage-end': fc.record({ kind: literal('stage-end'), name, bodyId, size: u64, digest }),
   'stage-end-reply': fc.record({
     kind: literal('stage-end-reply'),
     state: fc.constantFrom('stored' as const, 'mismatch' as const, 'rejected' as const),
@@ -722,7 +723,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   changes: fc.record({ kind: literal('changes'), feed: fc.string(), cursor: u64 }),
   'changes-reply': fc.record({ kind: literal('changes-reply'), cursor: u64, body: list(fc.string()) }),
   'restore-record': fc.record({ kind: literal('restore-record'), epoch: u64, key, below: ballot }),
-  'restore-shard': fc.record({ kind: literal('restore-shard'), key, bodyId, size: u64, sha256, dataShards: fc.nat(8) }),
+  'restore-shard': fc.record({ kind: literal('restore-shard'), key, bodyId, size: u64, digest, dataShards: fc.nat(8) }),
   'restore-status': fc.record({ kind: literal('restore-status') }),
   'restore-status-reply': fc.record({
     kind: literal('restore-status-reply'),

@@ -111,7 +111,7 @@ describe('message codec', () => {
   });
 
   test('distinguishes an empty body from an absent one', () => {
-    const staged = { bodyId: '1'.repeat(32) as BodyId, sha256: '2'.repeat(64) };
+    const staged = { bodyId: '1'.repeat(32) as BodyId, digest: '2'.repeat(64) };
     const empty = decodeMessage(
       parseFrame(
         encode({
@@ -144,7 +144,7 @@ describe('message codec', () => {
 
   test('rejects a message that exceeds the frame limit', () => {
     const body = Buffer.alloc(MAX_INLINE_BODY_BYTES + 1);
-    const staged = { bodyId: '1'.repeat(32) as BodyId, sha256: '2'.repeat(64) };
+    const staged = { bodyId: '1'.repeat(32) as BodyId, digest: '2'.repeat(64) };
     expect(
       encodeMessage(
         { kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, origin: 'client', staged, body },
