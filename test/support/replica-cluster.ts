@@ -304,6 +304,7 @@ export class ReplicaCluster {
           random: new SimRandom(id),
           rules,
           getLocalSummary: (key) => store.getSummary(key),
+          loadLocalRecord: (key, summary) => store.load(key, summary),
           repair,
           onRetry: (op) => {
             this.retriedOperations.push(op);

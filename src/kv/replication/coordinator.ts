@@ -66,6 +66,7 @@ export interface CoordinatorDeps {
   readonly random: Random;
   readonly rules: Rules;
   readonly getLocalSummary: OperationContext['getLocalSummary'];
+  readonly loadLocalRecord: OperationContext['loadLocalRecord'];
   readonly repair: RepairListener;
   readonly onRetry: (op: RetriedOp) => void;
   readonly directReads?: OperationContext['directReads'];

@@ -1,9 +1,10 @@
 /**
- * Loads the full records of listed objects in one round of concurrent `describe` RPCs. Each record is requested from a
- * replica that listed it, preferably this node. Falls back to a linearizable read if the record has been replaced since
- * or the replica does not reply.
+ * Loads the full records of listed objects in one round of concurrent `describe` RPCs. This node loads those that it
+ * stores, unless that takes a seek for each. The others are spread evenly over the replicas that listed them. Falls back
+ * to a linearizable read if a record has been replaced since or the replica does not reply.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { objectKey } from '../../common/domain/hasher.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { toCorruptCopy } from '../../common/domain/lost-record.ts';
@@ -32,6 +33,13 @@ export type ReadRecordByName = (
 ) => Promise<GetOutcome>;
 
 const READ_CONCURRENCY = 32;
+/** A shorter page is not worth additional messages. */
+const MIN_SPREAD_RECORDS = 32;
+/** A cache or an SSD returns this many records well within the timeout, and a hard disk that must seek does not. */
+const PROBE_RECORDS = 8;
+const PROBE_TIMEOUT_MS = 15;
+/** The time that a hard disk is allowed per record, on top of the call timeout. */
+const SEEK_MS = 10;
 
 /** Resolves to a record or null for every entry, or to an error if any record is unavailable. */
 export async function loadListedRecords(
@@ -44,10 +52,14 @@ export async function loadListedRecords(
   const view = context.views.current();
   if (entries.length === 0 || view === null) return recordsByName;
   const fetches: Promise<void>[] = [];
-  for (const [nodeId, refs] of Map.groupBy(entries, ({ holders }) => findNearest(view, holders))) {
+  const choose = entries.length < MIN_SPREAD_RECORDS ? findNearest : await createBalancer(context, view, entries);
+  for (const [nodeId, refs] of Map.groupBy(entries, ({ holders }) => choose(view, holders))) {
+    // The fallback would repeat the reads of a disk that is merely slow. It keeps half of the time.
+    const extraMs = Math.min(refs.length * SEEK_MS, getRemainingMs(context, deadline) / 2);
+    const limits = { deadline, callTimeoutMs: context.options.callTimeoutMs + Math.floor(extraMs) };
     for (let offset = 0; nodeId !== undefined && offset < refs.length; offset += MAX_DESCRIBE_ENTRIES) {
       const batch = refs.slice(offset, offset + MAX_DESCRIBE_ENTRIES);
-      fetches.push(fetchFromReplica(context, view, nodeId, batch, recordsByName, deadline));
+      fetches.push(fetchFromReplica(context, view, nodeId, batch, recordsByName, limits));
     }
   }
   await Promise.all(fetches);
@@ -80,12 +92,12 @@ async function fetchFromReplica(
   nodeId: NodeId,
   refs: readonly RecordRef[],
   recordsByName: Records,
-  deadline: MonotonicMs,
+  { deadline, callTimeoutMs }: { readonly deadline: MonotonicMs; readonly callTimeoutMs: number },
 ): Promise<void> {
   const target = toTarget(layout, nodeId);
   for (let offset = 0; offset < refs.length;) {
     const entries = refs.slice(offset).map(({ name, version }) => ({ name, version }));
-    const timeoutMs = Math.max(1, Math.min(context.options.callTimeoutMs, getRemainingMs(context, deadline)));
+    const timeoutMs = Math.max(1, Math.min(callTimeoutMs, getRemainingMs(context, deadline)));
     const outcome = await context.caller.call<'describe'>(target, { kind: 'describe', entries }, timeoutMs);
     const records = getReply(outcome, 'describe-reply')?.records ?? [];
     if (records.length === 0) return;
@@ -95,6 +107,43 @@ async function fetchFromReplica(
     }
     offset += records.length;
   }
+}
+
+/** Returns a function that assigns each record to the holder with the fewest so far, or to this node if it is fast. */
+async function createBalancer(
+  context: OperationContext,
+  view: ClusterView,
+  entries: readonly RecordRef[],
+): Promise<typeof findNearest> {
+  const local = entries.filter(({ holders }) => holders.includes(view.self));
+  const prefersSelf = local.length <= PROBE_RECORDS || (await loadsQuickly(context, view, local));
+  const counts = new Map<NodeId, number>([[view.self, PROBE_RECORDS]]);
+  return ({ self, overload }, holders) => {
+    if (prefersSelf && holders.includes(self)) return self;
+    const getCost = (id: NodeId): number => (counts.get(id) ?? 0) + (overload.slow.has(id) ? entries.length : 0);
+    let best = holders[0];
+    for (const id of holders) if (best === undefined || getCost(id) < getCost(best)) best = id;
+    if (best !== undefined) counts.set(best, (counts.get(best) ?? 0) + 1);
+    return best;
+  };
+}
+
+/**
+ * Times a sample of this node's records, because only a read shows what the page cache holds. The sample is random: a
+ * fixed one would be cached when the listing is repeated, although the other records were loaded by peers.
+ */
+async function loadsQuickly(
+  { getLocalSummary, loadLocalRecord, largeBodies, random }: OperationContext,
+  { layout }: ClusterView,
+  local: readonly RecordRef[],
+): Promise<boolean> {
+  const stride = Math.floor(local.length / PROBE_RECORDS);
+  const loads = Array.from({ length: PROBE_RECORDS }, async (_, i) => {
+    const key = objectKey((local[i * stride + random.intBelow(stride)] as RecordRef).name, layout.keyBits);
+    const summary = getLocalSummary(key);
+    if (summary !== null) await loadLocalRecord(key, summary);
+  });
+  return (await largeBodies.sleeper.withTimeout(Promise.allSettled(loads), PROBE_TIMEOUT_MS)) !== null;
 }
 
 function findNearest({ self, overload }: ClusterView, holders: readonly NodeId[]): NodeId | undefined {

@@ -95,6 +95,8 @@ export interface OperationContext {
   readonly acceptedBallots: AcceptedBallots;
   /** Predicts the body that a read will find. It is no vote, because it may be neither durable nor of this epoch. */
   readonly getLocalSummary: RegisterStore['getSummary'];
+  /** Only for timing this node's disk. */
+  readonly loadLocalRecord: RegisterStore['load'];
   /** Replicas that a write has waited for in vain, until they reply to a PREPARE or are suspected. */
   readonly stalledReplicas: Set<NodeId>;
   readonly timers: OperationTimers;

@@ -153,6 +153,7 @@ export class Replication {
         random,
         rules,
         getLocalSummary: (key) => store.getSummary(key),
+        loadLocalRecord: (key, summary) => store.load(key, summary),
         repair: {
           onMissedWrite: (...args) => {
             getRepairListener().onMissedWrite(...args);

@@ -50,6 +50,7 @@ export interface ScaleOptions {
   /** Defaults to three copies. */
   readonly code?: ErasureCode | null;
   readonly peer?: Partial<PeerOptions>;
+  readonly recordCacheBytes?: number;
   /** The duration of a sync. Defaults to 1. */
   readonly syncMs?: number;
   /** Wraps the clock of each node and of its services. */
@@ -172,6 +173,7 @@ export class ScaleCluster {
 function createStartInstance({
   code = null,
   peer,
+  recordCacheBytes = NODE_TUNING.store.recordCacheBytes,
   wrapClock = (clock) => clock,
   wrapDisk = (disk) => disk,
   readChanges,
@@ -187,6 +189,7 @@ function createStartInstance({
       // The simulated disks are in memory.
       store: {
         ...store,
+        recordCacheBytes,
         segmentBytes: 2 ** 20,
         space: { ...store.space, ballastBytes: 4096, ballastChunkBytes: 1024 },
       },
