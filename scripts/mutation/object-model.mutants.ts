@@ -9,11 +9,7 @@ const TESTS = ['test/simulation/must-fail/s3-rules.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/transaction/transaction.ts', TESTS, [
-    [
-      'a commit does not compare the head',
-      'isUnchanged(getLiveRecord(state), snapshot) ? this.#propose(head, change, ballot) : KEEP',
-      'this.#propose(head, change, ballot)',
-    ],
+    ['a commit does not compare the head', 'mayPropose && isUnchanged(getLiveRecord(state), snapshot)', 'mayPropose'],
     [
       'a writer does not apply pending changes first',
       'const deferred = await this.#key.applyPending(snapshot);',
@@ -21,14 +17,10 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     [
       'the current version is not archived before the commit',
-      'if (!(await this.#key.archiveCurrent(snapshot, head.current, found))) return CONFLICT;',
-      'void this.#key.archiveCurrent(snapshot, head.current, found).catch(String);',
+      'const outcome = await this.#update(body, swap, { after }).finally(() => after);',
+      'mayPropose = true; const outcome = await this.#update(body, swap);',
     ],
-    [
-      'a commit follows a failed archive',
-      'this.#key.archiveCurrent(snapshot, head.current, found)))',
-      'this.#key.archiveCurrent(snapshot, head.current, found).catch(() => true)))',
-    ],
+    ['a commit follows a failed archive', 'let mayPropose = archive === undefined;', 'let mayPropose = true;'],
     ['a null version is archived without being marked', 'change.archives && !head.isArchivable', 'false'],
     ['rows are read while the key has no head', 'found === null && needsReads(this.#plan(head))', 'false'],
     [

@@ -19,7 +19,12 @@ export const MUTANTS: readonly Mutant[] = [
       'false && head.current !== null',
     ],
     ['a null version is archived without being marked', 'change.archives && !head.isArchivable', 'false'],
-    ['a failure to archive is ignored', 'head.current, found)))', 'head.current, found).catch(() => true)))'],
+    ['a failure to archive is ignored', 'let mayPropose = archive === undefined;', 'let mayPropose = true;'],
+    [
+      'a refused archive never raises the version of the head',
+      'if (fence !== null) await this.#key.replaceHead',
+      'if (false) await this.#key.replaceHead',
+    ],
     [
       'a result without a change is not revalidated',
       'if (!(await this.#key.isHeadUnchanged(snapshot))) return CONFLICT;',
@@ -39,11 +44,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['a missing row gets no tombstone', 'isFenced ? KEEP', 'record === null ? KEEP'],
     ['an archive ignores tombstones', 'toSeq(deletedAt) >= stamp', 'false'],
     ['an archive ignores the watermark', '?? state.watermark', '?? { ...state.watermark, epoch: 0 }'],
-    [
-      'a refused archive never raises the version of the head',
-      'if (fence !== null) await this.replaceHead',
-      'if (false) await this.replaceHead',
-    ],
     [
       'an unavailable record counts as missing',
       "if (outcome.kind === 'unavailable') throw new DhtError(outcome.code, outcome.detail);",
@@ -89,7 +89,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/model/transaction/key-registers.ts',
     ['test/unit/model/transaction/guards.test.ts'],
-    [['a commit clears the pending changes of a later one', '(isSameVersion ? {', '(true ? {']],
+    [['a commit clears the pending changes of a later one', 'isSameVersion && remaining', 'remaining']],
   ),
   ...createMutants(
     'src/model/transaction/key-registers.ts',

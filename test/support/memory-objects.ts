@@ -176,6 +176,7 @@ export class MemoryObjects implements Registers {
   }
 
   async update(request: UpdateRequest): Promise<UpdateOutcome> {
+    if (request.after !== undefined) await Promise.allSettled([request.after]);
     await this.beforeOperation('update', request.name);
     return await this.#steps.update(request);
   }

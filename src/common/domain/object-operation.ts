@@ -131,6 +131,8 @@ export interface GetRequest {
   readonly wantBody: boolean;
   /** A hint that the caller will read the whole body at once, so the lookup may already fetch it. */
   readonly readsWhole?: boolean | undefined;
+  /** A hint, without `wantBody`, that the caller will copy an inline body. It is returned if that saves a round trip. */
+  readonly copiesBody?: boolean | undefined;
 }
 
 /** Describes a committed write and its replication state at the time of the response. */

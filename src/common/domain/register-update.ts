@@ -73,6 +73,11 @@ export interface UpdateRequest extends WriteIdentity {
    */
   readonly change: (state: RegisterState, ballot: Ballot) => RegisterChange;
   readonly body?: StagedBody | null;
+  /**
+   * `change` is not called before this settles, but PREPARE is sent at once, which saves a round trip. The ballot may
+   * therefore be below those of the writes that it waits for.
+   */
+  readonly after?: Promise<unknown> | undefined;
   /** The (epoch, clock) of the new version must also be above that of this ballot. */
   readonly above?: Ballot;
   /**
@@ -150,8 +155,11 @@ export interface Registers {
    *
    * @throws DhtError if the queue is full or the wait exceeds the operation deadline, or whatever `work` throws.
    */
-  serialize<T>(name: string, work: (onConflict: () => Promise<void>) => Promise<T>): Promise<T>;
+  serialize<T>(name: string, work: SerializedWork<T>): Promise<T>;
 }
+
+/** @param isContended - The change has waited for another, so what the caller read before is probably outdated. */
+export type SerializedWork<T> = (onConflict: () => Promise<void>, isContended?: boolean) => Promise<T>;
 
 /** Whether an error leaves open that the write took effect. Every other error means that it did not. */
 export function isOutcomeUnknown(code: ErrorCode): boolean {

@@ -192,7 +192,7 @@ export class Coordinator implements Registers {
   }
 
   get(request: GetRequest): Promise<GetOutcome> {
-    const { name, wantBody, readsWhole } = request;
+    const { name, wantBody, readsWhole, copiesBody } = request;
     if (this.#inFlight >= this.#options.operationsMax) return Promise.resolve({ ...OVERLOADED, kind: 'unavailable' });
     this.#inFlight++;
     const deadline = createDeadline(this.#context);
@@ -207,7 +207,7 @@ export class Coordinator implements Registers {
         );
         return;
       }
-      this.#read(name, { wantBody, readsWhole }, deadline, done);
+      this.#read(name, { wantBody, readsWhole, copiesBody }, deadline, done);
     });
   }
 

@@ -49,6 +49,7 @@ export interface ReadOptions {
   readonly wantBody: boolean;
   /** See `GetRequest`. */
   readonly readsWhole?: boolean | undefined;
+  readonly copiesBody?: boolean | undefined;
   /**
    * Does not wait for a replica that is down. Returns a `corruptCopy` at once, and also a record that too few shards
    * remain to write back, although it may not be chosen.
@@ -94,6 +95,7 @@ export class QuorumRead {
   readonly #name: string;
   readonly #wantBody: boolean;
   readonly #readsWhole: boolean;
+  readonly #copiesBody: boolean;
   readonly #stopsAtCorruption: boolean;
   readonly #startedAt: MonotonicMs;
   #deadline: MonotonicMs;
@@ -111,7 +113,7 @@ export class QuorumRead {
   constructor(
     context: OperationContext,
     name: string,
-    { wantBody, readsWhole = false, stopsAtCorruption = false }: ReadOptions,
+    { wantBody, readsWhole = false, copiesBody = false, stopsAtCorruption = false }: ReadOptions,
     deadline: MonotonicMs,
     writeBack: (done: (outcome: QuorumWriteResult) => void) => void,
     done: (outcome: GetOutcome) => void,
@@ -120,6 +122,7 @@ export class QuorumRead {
     this.#name = name;
     this.#wantBody = wantBody;
     this.#readsWhole = readsWhole;
+    this.#copiesBody = copiesBody;
     this.#stopsAtCorruption = stopsAtCorruption;
     this.#startedAt = context.clock.monotonicNow();
     this.#deadline = deadline;
@@ -145,7 +148,8 @@ export class QuorumRead {
     const holders = prefetch?.holders ?? NO_HOLDERS;
     const order = this.#rankReplicas(view, sets, holders);
     const quorum = queriesAll ? order.length : Math.max(majoritySize(order.length), holders.length);
-    const bodyReplicaId = this.#wantBody ? (order[0] ?? null) : null;
+    const requestsBody = this.#wantBody || (this.#copiesBody && order[0] !== view.self);
+    const bodyReplicaId = requestsBody ? (order[0] ?? null) : null;
     const round: Round = {
       view,
       sets,
@@ -177,7 +181,7 @@ export class QuorumRead {
     replicas.forEach((id, i) => {
       if (round.shardVoters.includes(id)) return;
       if (i === 0 || !isFastPath || !this.#context.acceptedBallots.canQuery(id))
-        this.#requestRecord(round, id, this.#wantBody && i === 0);
+        this.#requestRecord(round, id, id === round.bodyReplicaId && i === 0);
       else this.#requestBallot(round, id);
     });
     round.prefetch?.start(this.#getCallTimeoutMs(), (id, accepted) => {
@@ -442,20 +446,14 @@ export class QuorumRead {
     }
     const { record } = value;
     if (isLostRecord(record)) return this.#onComplete({ kind: 'unavailable', ...RECORD_LOST, lostRecord: record });
+    const bytes = record.body.where === 'inline' && round.bodyReplicaId !== null ? takeInlineBody(round, record) : null;
+    if (bytes !== null) return this.#completeInline(record, bytes);
     if (!this.#wantBody) {
       this.#completeStreamed(record, createReplicaBodyOpener(this.#context, this.#name, record.body, holders));
       return;
     }
     if (record.body.where === 'file') {
       this.#deliverLargeBody(round, record, holders);
-      return;
-    }
-    const bodyReply = round.bodyReply;
-    const isSameBody =
-      bodyReply?.accepted?.record.kind === 'object' && bodyReply.accepted.record.body.bodyId === record.body.bodyId;
-    const bytes = isSameBody ? bodyReply.body : record.body.size === 0 ? Buffer.alloc(0) : null;
-    if (bytes !== null && matchesBody(record.body, bytes)) {
-      this.#completeInline(record, bytes);
       return;
     }
     const others = round.sets.all.filter((id) => !holders.includes(id));
@@ -529,4 +527,12 @@ export class QuorumRead {
       else this.#recordReply(round, id, 'failed');
     });
   }
+}
+
+/** Returns the record's inline body if the round has received it intact. */
+function takeInlineBody({ bodyReply }: Round, { body }: LiveRecord): Buffer | null {
+  const isSameBody =
+    bodyReply?.accepted?.record.kind === 'object' && bodyReply.accepted.record.body.bodyId === body.bodyId;
+  const bytes = isSameBody ? bodyReply.body : body.size === 0 ? Buffer.alloc(0) : null;
+  return bytes !== null && matchesBody(body, bytes) ? bytes : null;
 }

@@ -68,6 +68,8 @@ export interface WriteTask {
   /** The earliest time at which the client may have sent the write to another node. Null without an idempotency key. */
   readonly firstSent: FirstAttemptTime | null;
   readonly isClientWaiting: IsClientWaiting;
+  /** The replies to PREPARE are held back until this resolves, as if the network had delayed them. Must not reject. */
+  readonly holdUntil?: Promise<unknown> | undefined;
   /** Awaited before retrying a round that a replica rejected for its ballot. Must not reject. */
   readonly onConflict: (() => Promise<void>) | null;
   /** Called when the key's owner reports that other nodes are taking turns. */
@@ -259,7 +261,7 @@ export class QuorumWrite {
       shards === undefined || slot === undefined
         ? caller.call<'prepare'>(target, request, this.#getCallTimeoutMs())
         : shards.prepare(caller, target, slot, request, this.#getCallTimeoutMs());
-    void call.then((outcome) => {
+    void (this.#task.holdUntil?.then(() => call) ?? call).then((outcome) => {
       const reply = getReply(outcome);
       if (reply?.kind === 'prepare-reply') this.#context.stalledReplicas.delete(id);
       // The owner may reply after the round has ended.

@@ -13,7 +13,7 @@ import type { MonotonicMs } from '../../common/domain/instant.ts';
 import { MAX_CLIENT_CLOCK_SKEW_MS, MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 import { CLIENT_ALWAYS_WAITING, type WriteReceipt } from '../../common/domain/object-operation.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import type { NotApplied, UpdateOutcome, UpdateRequest } from '../../common/domain/register-update.ts';
+import { KEEP, type NotApplied, type UpdateOutcome, type UpdateRequest } from '../../common/domain/register-update.ts';
 import { describeEmptyBody, type RecordBody } from '../../common/domain/stored-object.ts';
 import { RetryQueue, type RetryQueueOptions } from '../../common/pacing/retry-queue.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
@@ -60,14 +60,38 @@ export class RegisterWriter {
   }
 
   /** See `Registers.update`. */
-  async update(request: UpdateRequest): Promise<UpdateOutcome> {
+  update(request: UpdateRequest): Promise<UpdateOutcome> {
+    return request.after === undefined ? this.#schedule(request) : this.#updateAfter(request, request.after);
+  }
+
+  /**
+   * A waiting round blocks the key's write-backs, which `after` itself may need. It therefore ends without a change if
+   * the wait is long, and the update starts over afterward.
+   */
+  async #updateAfter(request: UpdateRequest, after: Promise<unknown>): Promise<UpdateOutcome> {
+    const { largeBodies, options } = this.#context;
+    const state = { isSettled: false, hasRunChange: false };
+    const markSettled = (): void => void (state.isSettled = true);
+    const settled = after.then(markSettled, markSettled);
+    const change: UpdateRequest['change'] = (register, ballot) => {
+      state.hasRunChange = state.isSettled;
+      return state.isSettled ? request.change(register, ballot) : KEEP;
+    };
+    const holdUntil = largeBodies.sleeper.withTimeout(settled, options.callTimeoutMs);
+    const outcome = await this.#schedule({ ...request, change }, holdUntil);
+    if (outcome.kind !== 'kept' || state.hasRunChange) return outcome;
+    await settled;
+    return await this.#schedule(request);
+  }
+
+  async #schedule(request: UpdateRequest, holdUntil?: Promise<unknown>): Promise<UpdateOutcome> {
     const rejection = this.#validate(request);
     if (rejection !== null) return rejection;
     const deadline = createDeadline(this.#context);
     const firstSent = this.#getFirstAttemptTime(request);
     try {
       return await this.#scheduler.run(request.name, 'single', deadline, (onConflict) =>
-        this.#runUpdate(request, { deadline, firstSent, onConflict }),
+        this.#runUpdate(request, { deadline, firstSent, onConflict, holdUntil }),
       );
     } catch (error) {
       if (!(error instanceof DhtError)) throw error;
@@ -148,7 +172,12 @@ export class RegisterWriter {
 
   #runUpdate(
     request: UpdateRequest,
-    { deadline, firstSent, onConflict }: Pick<WriteTask, 'deadline' | 'firstSent' | 'onConflict'>,
+    {
+      deadline,
+      firstSent,
+      onConflict,
+      holdUntil,
+    }: Pick<WriteTask, 'deadline' | 'firstSent' | 'onConflict' | 'holdUntil'>,
   ): Promise<UpdateOutcome> {
     const { name, change, body = null, above = ZERO_BALLOT, isClientWaiting = CLIENT_ALWAYS_WAITING } = request;
     const { replacesLost = false } = request;
@@ -172,6 +201,7 @@ export class RegisterWriter {
       deadline,
       firstSent,
       isClientWaiting,
+      holdUntil,
       onConflict,
       onContended: () => this.#scheduler.markContended(name),
       isBacklogged: () => this.#scheduler.isBacklogged(name),

@@ -13,6 +13,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { findPartitionKey } from '../../common/domain/partition.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { SerializedWork } from '../../common/domain/register-update.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
 import { toTarget } from '../../cluster/ring/placement.ts';
 import { getRemainingMs, type OperationContext } from './operation-context.ts';
@@ -68,7 +69,7 @@ export class WriteScheduler {
     name: string,
     kind: 'single' | 'multi-step',
     deadline: MonotonicMs,
-    work: (onConflict: () => Promise<void>) => Promise<T>,
+    work: SerializedWork<T>,
   ): Promise<T> {
     const existing = this.#keys.get(name);
     const key = existing ?? { waiters: [], runningCount: 0, isMultiStep: false, turn: null };
@@ -79,7 +80,7 @@ export class WriteScheduler {
     try {
       if (!isStep && this.#isContended(name)) await this.#takeTurn(name, key, deadline);
       if (kind === 'multi-step') key.isMultiStep = true;
-      return await work(() => this.#takeTurn(name, key, deadline));
+      return await work(() => this.#takeTurn(name, key, deadline), existing !== undefined || key.turn !== null);
     } finally {
       if (kind === 'multi-step') key.isMultiStep = false;
       if (--key.runningCount === 0) this.#startNext(name, key);

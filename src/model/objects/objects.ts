@@ -124,6 +124,9 @@ export interface ProtectionUpdate {
   readonly freesSpace?: boolean;
 }
 
+/** During a longer upload the head is more likely to change, and one round trip matters less. */
+const MAX_BRIEF_UPLOAD_BYTES = 8 * 2 ** 20;
+
 /** Rejections by a full disk, index or outbox, from which writes that free space are exempt. */
 const CAPACITY_ERRORS = new Set<ErrorCode>(['DHT_ERR_DISK_FULL', 'DHT_ERR_INDEX_FULL', 'DHT_ERR_OVERLOADED']);
 
@@ -297,6 +300,8 @@ export class Objects {
     return await withReservation(this.#deps.quotas, bucket, quota, async (reservation) => {
       // The fingerprint of an idempotent write covers its content.
       const input = request.identity?.opId ? { ...request.body, needsSha256: true } : request.body;
+      const readsEarly = bucket.versioning !== 'off' && isBriefUpload(size);
+      const earlyHead = readsEarly ? this.#deps.transactions.readHeadEarly(authz.name) : null;
       const body = await stageBody(this.#deps, authz.name, input, cipher, reservation);
       const { checksum, sha256 } = body.digests;
       const { salt } = body.stored;
@@ -327,6 +332,7 @@ export class Objects {
         plan: (context) => planAdd(context, { draft, guard, imported, source }),
         event: request.event ?? 'ObjectCreated:Put',
         body: body.staged,
+        earlyHead,
         replacesLost: source === undefined && isUnconditional(authz, request),
         identity,
         isClientWaiting: request.isClientWaiting,
@@ -419,6 +425,11 @@ export class Objects {
     releaseDestroyed(this.#deps.quotas, name, commit, keptBytes);
     return commit;
   }
+}
+
+/** Whether the head is worth reading during the upload. A small body is not uploaded before the commit. */
+function isBriefUpload(size: number | null): boolean {
+  return size !== null && size > MAX_INLINE_BODY_BYTES && size <= MAX_BRIEF_UPLOAD_BYTES;
 }
 
 /**

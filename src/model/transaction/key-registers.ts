@@ -74,8 +74,13 @@ export class KeyRegisters {
     consistency: GetRequest['consistency'] = 'linearizable',
     readsWhole = false,
   ): Promise<HeadSnapshot> {
-    const found = toFound(await this.#registers.get({ name: this.name, consistency, wantBody, readsWhole }));
-    return { head: found === null ? EMPTY_HEAD : decodeHead(found.record), found };
+    return toSnapshot(await this.#registers.get({ name: this.name, consistency, wantBody, readsWhole }));
+  }
+
+  /** Like `readHead`, for a caller that will probably archive the current version. */
+  async readHeadToArchive(): Promise<HeadSnapshot> {
+    const request = { name: this.name, consistency: 'linearizable', wantBody: false, copiesBody: true } as const;
+    return toSnapshot(await this.#registers.get(request));
   }
 
   async isHeadUnchanged(snapshot: HeadSnapshot): Promise<boolean> {
@@ -166,22 +171,31 @@ export class KeyRegisters {
   /**
    * Applies pending changes, and removes them from the head unless a later commit has listed its own.
    *
+   * @param preparesEarly - Sends the head's PREPARE while the rows are written. Not for a commit of release 0.3.0: a
+   *   restore dates its deletion of a null version by comparing the ballots of the head and the row.
    * @throws DhtError DHT_ERR_DATA_LOST if all of them are deferred.
    */
-  async settle(pending: readonly PendingChange[], headVersion: Ballot): Promise<void> {
-    const deferred = await this.applyChanges(pending, headVersion);
-    if (deferred.length > 0 && deferred.length === pending.length)
-      throw new DhtError(RECORD_LOST.code, RECORD_LOST.detail);
-    await this.trimHead(headVersion, (head, isSameVersion) => (isSameVersion ? { ...head, pending: deferred } : null));
+  async settle(pending: readonly PendingChange[], headVersion: Ballot, preparesEarly = false): Promise<void> {
+    let remaining = null as readonly PendingChange[] | null;
+    const applied = this.applyChanges(pending, headVersion).then((deferred) => {
+      if (deferred.length > 0 && deferred.length === pending.length)
+        throw new DhtError(RECORD_LOST.code, RECORD_LOST.detail);
+      remaining = deferred;
+    });
+    if (!preparesEarly) await applied;
+    const trim: TrimHead = (head, isSameVersion) =>
+      isSameVersion && remaining !== null ? { ...head, pending: remaining } : null;
+    await this.trimHead(headVersion, trim, preparesEarly ? applied : undefined).finally(() => applied);
   }
 
   /**
-   * Copies the current version to its row. Returns false, after raising the head's version, if a tombstone may be
-   * newer than the head. Creating the row regardless could resurrect a version that has since been deleted.
+   * Copies the current version to its row, and returns null. If a tombstone may be newer than the head, it returns the
+   * ballot above which the caller must first rewrite the head. Creating the row regardless could resurrect a version
+   * that has since been deleted.
    */
-  async archiveCurrent(snapshot: HeadSnapshot, current: Version, found: FoundRegister): Promise<boolean> {
+  async archiveCurrent(snapshot: HeadSnapshot, current: Version, found: FoundRegister): Promise<Ballot | null> {
     // Its lost row is all that remains of the version.
-    if (isLostVersion(current)) return true;
+    if (isLostVersion(current)) return null;
     const stamp = toSeq(found.record.version);
     const row = toVersionRow(current.seq);
     const body = hasOwnBody(current) ? await this.copyBody(this.name, found, formatRowName(this.name, row)) : null;
@@ -191,8 +205,7 @@ export class KeyRegisters {
     );
     if (fence === null && hasImportedId(current))
       fence = await this.#createRow(toAliasRow(current.id), stamp, encodeRow({ stamp, seq: current.seq }), null);
-    if (fence !== null) await this.replaceHead(snapshot, snapshot.head, fence);
-    return fence === null;
+    return fence;
   }
 
   /** Replaces a stand-in in the head with its version, if the row has become readable. Returns false otherwise. */
@@ -229,13 +242,15 @@ export class KeyRegisters {
    * Removes finished work from the head, and tombstones a head that is then empty. Must not change the key's versions.
    *
    * @param trim - Returns null to change nothing. `isSameVersion` is false if the head changed after `version`.
+   * @param after - See `UpdateRequest`.
    */
-  async trimHead(version: Ballot, trim: (head: Head, isSameVersion: boolean) => Head | null): Promise<void> {
-    await this.#update(this.name, (state) => {
+  async trimHead(version: Ballot, trim: TrimHead, after?: Promise<unknown>): Promise<void> {
+    const change: UpdateRequest['change'] = (state) => {
       const record = getLiveRecord(state);
       const head = record && trim(decodeHead(record), equalBallots(record.version, version));
       return head === null ? KEEP : encodeHead(head, 'current');
-    });
+    };
+    await this.#update(this.name, change, { after });
   }
 
   /** Applies an idempotent change to a row. */
@@ -299,7 +314,13 @@ function toFound(outcome: GetOutcome): FoundRegister | null {
   return outcome.kind === 'found' ? outcome : null;
 }
 
-type UpdateOptions = Pick<UpdateRequest, 'above' | 'body' | 'replacesLost'>;
+function toSnapshot(outcome: GetOutcome): HeadSnapshot {
+  const found = toFound(outcome);
+  return { head: found === null ? EMPTY_HEAD : decodeHead(found.record), found };
+}
+
+type UpdateOptions = Pick<UpdateRequest, 'above' | 'after' | 'body' | 'replacesLost'>;
+type TrimHead = (head: Head, isSameVersion: boolean) => Head | null;
 
 export function getLiveRecord({ record }: RegisterState): LiveRecord | null {
   return record?.kind === 'object' ? record : null;

@@ -69,6 +69,8 @@ export interface TransactionRequest {
   readonly plan: (context: PlanContext) => Plan<Change | null>;
   /** The plan always reads rows, so an attempt to run it inside the Paxos round would be wasted. */
   readonly readsRows?: boolean;
+  /** From `readHeadEarly`. The first attempt starts from it, like a writer that was paused after its read. */
+  readonly earlyHead?: Promise<HeadSnapshot | null> | null;
   /** Null if consumers of the outbox need not see the change. */
   readonly event: EventSource | null;
   /** The transaction discards the body unless it may have been committed. */
@@ -130,8 +132,10 @@ export class Transactions {
   /**
    * Creates the empty head that a plan needs before it reads rows, so that the caller can overlap that write with
    * others. If it fails or the head is removed again, the transaction creates the head itself.
+   *
+   * @returns The result of `readHeadEarly`.
    */
-  async prepareHead(name: string): Promise<void> {
+  async prepareHead(name: string): Promise<HeadSnapshot | null> {
     const { registers } = this.#deps;
     const key = new KeyRegisters(registers, name);
     try {
@@ -139,6 +143,12 @@ export class Transactions {
     } catch (error) {
       if (!(error instanceof DhtError)) throw error;
     }
+    return await this.readHeadEarly(name);
+  }
+
+  /** Reads the head for `TransactionRequest.earlyHead`. Never rejects: after a failure, the transaction reads it. */
+  readHeadEarly(name: string): Promise<HeadSnapshot | null> {
+    return new KeyRegisters(this.#deps.registers, name).readHead().catch(() => null);
   }
 
   /** Fails early if the guard rejects the current version, which spares the client the upload of a large body. */
@@ -186,6 +196,7 @@ class Transaction {
   /** Any of these rounds may turn out to be the one that took effect. */
   readonly #proposals: (CommitStamp & { readonly change: Change })[] = [];
   #mayUseBody = false;
+  #earlyHead: HeadSnapshot | null = null;
   /** A read of the bucket that began after the commit. */
   #bucketCheck: Promise<boolean> | null = null;
 
@@ -202,7 +213,11 @@ class Transaction {
       const sample = this.#deps.clusterTime.waitForSample();
       if (sample !== null) await sample;
       if (bucket.subscriptions.length > 0 && obeysBacklogLimit) await this.#deps.checkBacklog(bucket);
-      const commit = await this.#deps.registers.serialize(name, (onConflict) => this.#commit(onConflict));
+      const earlyHead = this.#request.earlyHead ? await this.#request.earlyHead : null;
+      const commit = await this.#deps.registers.serialize(name, (onConflict, isContended) => {
+        if (isContended !== true) this.#earlyHead = earlyHead;
+        return this.#commit(onConflict);
+      });
       if (commit !== null) await this.#confirmBucket(commit);
       if (commit !== null) this.#notifyListeners(commit);
       return commit;
@@ -299,7 +314,7 @@ class Transaction {
       if (record === null || !isLostRecord(record) || !equalBallots(record.version, lost.version)) return KEEP;
       return change === null ? { kind: 'delete' } : this.#propose(head, change, ballot);
     };
-    const outcome = await this.#update(this.#request.body, replace, true);
+    const outcome = await this.#update(this.#request.body, replace, { replacesLost: true });
     return outcome.kind === 'written' ? await this.#finish(outcome) : null;
   }
 
@@ -330,8 +345,10 @@ class Transaction {
   }
 
   async #retry(onConflict: () => Promise<void>): Promise<Commit | null> {
+    const isOverwrite = this.#bucket.versioning === 'enabled' && Boolean(this.#request.body);
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      const snapshot = await this.#key.readHead();
+      const snapshot = this.#earlyHead ?? (await (isOverwrite ? this.#key.readHeadToArchive() : this.#key.readHead()));
+      this.#earlyHead = null;
       const bucketState = await this.#checkBucket(snapshot.head);
       if (bucketState === 'purge') {
         await purgeCurrent(this.#deps, this.#key, snapshot);
@@ -366,23 +383,51 @@ class Transaction {
     }
     let link: StagedBody | null;
     try {
-      if (change.archives && head.current !== null && found !== null)
-        if (!(await this.#key.archiveCurrent(snapshot, head.current, found))) return CONFLICT;
       if (found !== null && isOutboxFull(head)) await this.#key.spillEvents(head, found.record.version);
       link = await linkBody(this.#key, change);
     } catch (failure) {
-      // A concurrent commit may have dropped the body that was to be copied.
-      if (await this.#key.isHeadUnchanged(snapshot)) throw failure;
-      return CONFLICT;
+      return await this.#explainFailedCopy(snapshot, failure);
     }
     try {
-      const outcome = await this.#update(link ?? this.#request.body, (state, ballot) =>
-        isUnchanged(getLiveRecord(state), snapshot) ? this.#propose(head, change, ballot) : KEEP,
-      );
-      return outcome.kind === 'written' ? await this.#finish(outcome) : CONFLICT;
+      return await this.#swapHead(snapshot, change, link ?? this.#request.body);
     } finally {
       if (link !== null && !this.#mayUseBody) this.#deps.registers.discardBody(link);
     }
+  }
+
+  /** The head's PREPARE overlaps the archive, but nothing is proposed unless the archive has succeeded. */
+  async #swapHead(
+    snapshot: HeadSnapshot,
+    change: Change,
+    body: StagedBody | null | undefined,
+  ): Promise<Commit | typeof CONFLICT> {
+    const { head, found } = snapshot;
+    const archive =
+      change.archives && head.current !== null && found !== null
+        ? this.#key.archiveCurrent(snapshot, head.current, found)
+        : undefined;
+    let mayPropose = archive === undefined;
+    const after = archive?.then(
+      (fence) => (mayPropose = fence === null),
+      () => undefined,
+    );
+    const swap: UpdateRequest['change'] = (state, ballot) =>
+      mayPropose && isUnchanged(getLiveRecord(state), snapshot) ? this.#propose(head, change, ballot) : KEEP;
+    const outcome = await this.#update(body, swap, { after }).finally(() => after);
+    if (outcome.kind === 'written') return await this.#finish(outcome);
+    try {
+      const fence = (await archive) ?? null;
+      if (fence !== null) await this.#key.replaceHead(snapshot, head, fence);
+      return CONFLICT;
+    } catch (failure) {
+      return await this.#explainFailedCopy(snapshot, failure);
+    }
+  }
+
+  /** A concurrent commit may have dropped the body that was to be copied. Otherwise, throws `failure`. */
+  async #explainFailedCopy(snapshot: HeadSnapshot, failure: unknown): Promise<typeof CONFLICT> {
+    if (await this.#key.isHeadUnchanged(snapshot)) throw failure;
+    return CONFLICT;
   }
 
   /** A result that changes nothing is valid only if the rows that it was based on belong to this head. */
@@ -412,7 +457,7 @@ class Transaction {
   async #update(
     body: StagedBody | null | undefined,
     change: UpdateRequest['change'],
-    replacesLost = false,
+    { replacesLost = false, after }: Pick<UpdateRequest, 'replacesLost' | 'after'> = {},
   ): Promise<Extract<UpdateOutcome, { kind: 'written' | 'kept' }>> {
     const { name, identity, isClientWaiting, freesSpace = false } = this.#request;
     const outcome = await this.#deps.registers.update({
@@ -423,6 +468,7 @@ class Transaction {
       body: body ?? null,
       freesSpace,
       replacesLost,
+      after,
       ...(isClientWaiting && { isClientWaiting }),
     });
     this.#mayUseBody = Boolean(body) && (outcome.kind === 'written' || outcome.kind === 'unknown');
@@ -563,7 +609,7 @@ async function linkBody(key: KeyRegisters, { body }: Change): Promise<StagedBody
 /** Applies a commit's row changes now, so that listings of uploads reflect it. A background job covers a failure. */
 async function settle(key: KeyRegisters, { pending }: Change, version: Ballot): Promise<void> {
   try {
-    await key.settle(pending, version);
+    await key.settle(pending, version, true);
   } catch (error) {
     if (!(error instanceof DhtError)) throw error;
   }

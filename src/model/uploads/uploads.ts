@@ -413,7 +413,8 @@ export class Uploads {
     const amount = { bytes: 0, objects, metadataBytes: metadataBytes + manifest.bytes.length };
     const quota = requestVersionQuota(transactions, { name, bucket }, amount);
     return await withReservation(quotas, bucket, quota, async () => {
-      await Promise.all([this.#writeManifest(upload, manifest), transactions.prepareHead(name)]);
+      const earlyHead = transactions.prepareHead(name);
+      await Promise.all([this.#writeManifest(upload, manifest), earlyHead]);
       const stored = await this.#measureForQuota(upload, bucket);
       const commit = await transactions.run({
         name,
@@ -421,6 +422,7 @@ export class Uploads {
         plan: (context) => planAdd(context, { draft, guard, imported }),
         event: { type: 'ObjectCreated:CompleteMultipartUpload', principal: getCanonicalId(authz.principal) },
         readsRows: true,
+        earlyHead,
         replacesLost: isUnconditional(authz, request),
         isClientWaiting: request.isClientWaiting,
       });

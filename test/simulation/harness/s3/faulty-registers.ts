@@ -83,7 +83,10 @@ export class FaultyRegisters {
       },
       stage: (name, data) => run(() => memory.stage(name, data).then(track), REJECTED),
       copyBody: (request) => run(() => memory.copyBody(request).then(track), REJECTED),
-      update: (request) => run(() => this.#update(request, lagMs), REJECTED),
+      update: ({ after, ...request }) => {
+        const update = (): Promise<UpdateOutcome> => run(() => this.#update(request, lagMs), REJECTED);
+        return after === undefined ? update() : after.then(update, update);
+      },
     };
   }
 

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { UpdateOutcome } from '../../../../src/common/domain/register-update.ts';
+import type { RegisterChange, UpdateOutcome } from '../../../../src/common/domain/register-update.ts';
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { TURN_LEASE_MS, TurnQueues } from '../../../../src/kv/replication/turn-queues.ts';
 import { createSingleRangeLayout, flushMicrotasks, OPTIONS, ReplicaCluster } from '../../../support/replica-cluster.ts';
@@ -27,6 +27,34 @@ function holdTurn(node: number, order: number[] = []): () => void {
   });
   return resolve;
 }
+
+describe('an update that waits for another step', () => {
+  function updateAfter(after: Promise<unknown>, onChange: () => void): Promise<UpdateOutcome> {
+    const change = (): RegisterChange => {
+      onChange();
+      return { kind: 'delete' };
+    };
+    return cluster.node(1).coordinator.update({ name: 'n', opId: null, change, after });
+  }
+
+  test.each([1, 10 * OPTIONS.operationTimeoutMs])('prepares at once, and changes only after %d ms', async (delayMs) => {
+    const { promise, reject } = Promise.withResolvers<void>();
+    let sent: string[] = [];
+    cluster.clock.after(delayMs, () => {
+      sent = cluster.calls.map(({ request }) => request.kind);
+      reject(new Error('failed'));
+    });
+    const changedAt: number[] = [];
+    const outcome = await settle(updateAfter(promise, () => changedAt.push(cluster.clock.nowMs)));
+    expect([outcome.kind, changedAt, sent]).toEqual(['written', [delayMs], ['prepare', 'prepare', 'prepare']]);
+  });
+
+  test('lets that step write the same key', async () => {
+    const step = flushMicrotasks().then(() => update(1));
+    const outcomes = await settle(Promise.all([updateAfter(step, () => undefined), step]));
+    expect(outcomes).toMatchObject([{ kind: 'written' }, { kind: 'written' }]);
+  });
+});
 
 describe('on one node', () => {
   test('changes run in FIFO order, and their updates do not wait for the queue or for their own turn', async () => {

@@ -41,6 +41,25 @@ test('tags set on a promoted version survive when it becomes noncurrent again', 
   expect(await readTags(fixture, first)).toEqual(TAGS);
 });
 
+test.each(['overwritten', 'deleted'])(
+  'a PUT is correct if the head that it read during its upload is %s',
+  async (how) => {
+    const fixture = await StoreFixture.create(VERSIONED);
+    const first = await fixture.put('first');
+    const large = 'x'.repeat(200_000);
+    const request = buildPut(large);
+    const verify = async (): Promise<void> => {
+      expect(fixture.registers.costs.reads).toBeGreaterThan(reads);
+      await (how === 'deleted' ? fixture.deleteVersion(first) : fixture.put('second'));
+    };
+    const { reads } = fixture.registers.costs;
+    await fixture.peer.objects.put(AUTHZ, { ...request, body: { ...request.body, verify } });
+    const older = how === 'deleted' ? [] : ['second', 'first'];
+    expect(await fixture.listVersionBodies()).toEqual([large, ...older]);
+    expect(listRows(fixture)).toHaveLength(older.length);
+  },
+);
+
 test('ExpiredObjectDeleteMarker keeps an object that concurrently replaced the marker', () =>
   forEachInterleaving(async () => {
     const lifecycle = [buildLifecycleRule({ expiration: { markers: true } })];
