@@ -128,8 +128,9 @@ export class BodyStager {
     let missCount = 0;
     const deps = { ...getBodySourceDeps(this.#context), onMissing: () => missCount++ };
     const { callTimeoutMs } = this.#context.options;
-    const bytes =
-      request.bytes ?? (await fetchBody(deps, view.layout, sourceName, body, rankReplicas(view, sets), callTimeoutMs));
+    const isNear = (id: NodeId): number => Number(id === view.self && !view.overload.slow.has(id));
+    const replicas = rankReplicas(view, sets).toSorted((a, b) => isNear(b) - isNear(a));
+    const bytes = request.bytes ?? (await fetchBody(deps, view.layout, sourceName, body, replicas, callTimeoutMs));
     if (bytes !== null) return this.#stageInline(name, bytes, body.digest);
     // The replicas accept a link without data only once they have established that its source is lost.
     if (missCount > 0) return await this.#link(request, view, sets);

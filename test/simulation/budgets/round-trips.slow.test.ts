@@ -5,8 +5,11 @@ import { completeManyParts, measureRoundTrips, REQUESTS } from './measure-round-
 
 test('an overwrite and a completion of 1,000 parts stay within their targets on eight nodes', async () => {
   const overwrite = assertDefined(REQUESTS['Versioned PUT 4K, overwrite'], 'the request');
-  // Each row has other keys, so that for some the coordinator is not a replica.
-  const requests = { a: overwrite, b: overwrite, c: overwrite, d: overwrite, complete: completeManyParts(1000) };
-  const counts = Object.fromEntries(await measureRoundTrips(8, null, requests));
-  expect(counts).toEqual({ a: 5, b: 5, c: 5, d: 5, complete: 12 });
+  // All samples of a row use one key, so that each placement counts: the coordinator is any replica, or none.
+  const rows = Array.from({ length: 16 }, (_, i): [string, typeof overwrite] => [
+    `key${i}`,
+    (gateway, _key, registers) => overwrite(gateway, `key${i}`, registers),
+  ]);
+  const counts = await measureRoundTrips(8, null, { ...Object.fromEntries(rows), complete: completeManyParts(1000) });
+  expect([...counts.values()]).toEqual([...rows.map(() => 5), 12]);
 });
