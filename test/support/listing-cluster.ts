@@ -20,6 +20,7 @@ import { ListSource, type ListSourceOptions } from '../../src/kv/replication/lis
 import type { OperationContext } from '../../src/kv/replication/operation-context.ts';
 import { OperationTimers } from '../../src/kv/replication/operation-timers.ts';
 import { objectKey } from '../../src/common/domain/hasher.ts';
+import { PeerLatencies } from '../../src/kv/bodies/peer-latencies.ts';
 import { ReadAheadBudget } from '../../src/kv/bodies/body-reader.ts';
 import { Sleeper } from '../../src/common/pacing/sleeper.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
@@ -162,6 +163,7 @@ export class ListingCluster {
       ballots: new HybridClock(),
       acceptedBallots: new AcceptedBallots(clock, this.#createCaller(), OPTIONS.callTimeoutMs),
       stalledReplicas: new Set(),
+      latencies: new PeerLatencies(clock),
       timers: new OperationTimers(clock),
       largeBodies: {
         sleeper: new Sleeper(clock),

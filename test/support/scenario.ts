@@ -20,6 +20,7 @@ import { History } from '../simulation/harness/history.ts';
 import { SimCluster } from '../simulation/harness/sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../simulation/harness/sim-network.ts';
 import type { ByteNetwork } from '../../src/common/ports/byte-network.ts';
+import type { Disk } from '../../src/common/ports/disk.ts';
 import type { RingOptions } from '../../src/node/lifecycle/node-options.ts';
 import type { Meter } from '../../src/common/ports/meter.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
@@ -49,6 +50,8 @@ export class Scenario {
   createMeter: (name: string) => Meter = () => SIM_METER;
   /** Wraps a node's network interface each time it starts. */
   wrapNetwork: (endpoint: ByteNetwork, name: string) => ByteNetwork = (endpoint) => endpoint;
+  /** Wraps a node's disk each time it starts. */
+  wrapDisk: (disk: Disk, name: string) => Disk = (disk) => disk;
   readonly #history = new History();
   #operationCount = 0;
 
@@ -85,7 +88,8 @@ export class Scenario {
         startInstance: (adapters, address) => {
           const name = `${address.host}:${address.port}`;
           const network = this.wrapNetwork(adapters.network, name);
-          return startInstance({ ...adapters, network, meter: this.createMeter(name) }, address);
+          const disk = this.wrapDisk(adapters.disk, name);
+          return startInstance({ ...adapters, network, disk, meter: this.createMeter(name) }, address);
         },
       },
       { disk: { capacityBytes: 2 ** 30, syncLatency: sync, otherLatency: { minMs: 0, maxMs: 0 } } },

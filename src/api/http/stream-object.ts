@@ -2,13 +2,24 @@
 import type { IncomingMessage } from 'node:http';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
-import type { FoundObject } from '../../model/objects/object-reader.ts';
+import type { FoundObject, ReadOptions } from '../../model/objects/object-reader.ts';
+import { resolveByteRange } from './byte-range.ts';
 import type { RequestContext } from './request-context.ts';
 import { ResponseBody } from './response-body.ts';
 
 /** Whether the response to a GET is likely to be the whole object, rather than a range or 304 Not Modified. */
 export function expectsWholeBody({ headers }: IncomingMessage): boolean {
   return (headers.range ?? headers['if-none-match'] ?? headers['if-modified-since']) === undefined;
+}
+
+/** Returns the resolver of a GET's range, unless it has none or the response depends on a validator. */
+export function createRangeResolver({ headers }: IncomingMessage): ReadOptions['resolveRange'] {
+  const validator = headers['if-range'] ?? headers['if-none-match'] ?? headers['if-modified-since'];
+  if (headers.range === undefined || validator !== undefined) return undefined;
+  return (size) => {
+    const selection = resolveByteRange(headers.range, size);
+    return selection.kind === 'part' ? selection.range : null;
+  };
 }
 
 /** Rejects if reading fails before the headers are sent. A later read failure closes the connection. */

@@ -5,7 +5,7 @@ import type { ProtectionUpdate } from '../../model/objects/objects.ts';
 import type { DeleteMarker, ObjectVersion } from '../../model/records/object-version.ts';
 import type { ManifestPart } from '../../model/uploads/upload-records.ts';
 import { S3Error } from '../http/s3-error.ts';
-import { expectsWholeBody } from '../http/stream-object.ts';
+import { createRangeResolver, expectsWholeBody } from '../http/stream-object.ts';
 import { parseCustomerKey } from './encryption-headers.ts';
 import { buildVersionHeader } from './object-headers.ts';
 import { invalidArgument, type S3Request } from './s3-request.ts';
@@ -65,6 +65,7 @@ export async function openVersion(request: S3Request, authz: Authorization, want
     customerKey,
     isPartial: request.header('range') !== null,
     readsWhole: expectsWholeBody(request.req),
+    resolveRange: createRangeResolver(request.req),
   });
   if (found.kind === 'absent') throw notFoundError(request, found.marker, versionId);
   return found;

@@ -131,6 +131,8 @@ export interface GetRequest {
   readonly wantBody: boolean;
   /** A hint that the caller will read the whole body at once, so the lookup may already fetch it. */
   readonly readsWhole?: boolean | undefined;
+  /** A hint that returns the part of the body that the caller will read at once, or null if that is unknown. */
+  readonly predictRange?: ((record: LiveRecord) => ByteRange | null) | undefined;
   /** A hint, without `wantBody`, that the caller will copy an inline body. It is returned if that saves a round trip. */
   readonly copiesBody?: boolean | undefined;
 }

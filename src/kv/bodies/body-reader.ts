@@ -4,9 +4,10 @@
  * If every replica reports a chunk missing or corrupt, the object was replaced or is lost, and the stream fails.
  * Unresponsive replicas are retried for up to `progressTimeoutMs`.
  *
- * Memory: at most `readAheadWindowBytes` (or two stripes) plus one chunk per stream. A shared budget bounds the total
- * read-ahead, including the fetches being consumed, so many slow readers cannot exhaust memory. A consumer must
- * therefore read to the end or cancel. Source: protocol#reads, R8.
+ * Memory: one window plus one chunk per stream. The window starts at `readAheadWindowBytes` (or two stripes), and grows
+ * while round trips limit the stream. A shared budget bounds the total read-ahead, including the fetches being
+ * consumed, so many slow readers cannot exhaust memory. A consumer must therefore read to the end or cancel.
+ * Source: protocol#reads, R8.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { freeBody } from '../../common/domain/body-memory.ts';
@@ -17,14 +18,17 @@ import type { Sleeper } from '../../common/pacing/sleeper.ts';
 
 /** Read-ahead memory budget, in bytes, shared by a group of streams. */
 export class ReadAheadBudget {
+  readonly #maxBytes: number;
   #availableBytes: number;
 
   constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
     this.#availableBytes = maxBytes;
   }
 
-  tryAcquire(bytes: number): boolean {
-    if (bytes > this.#availableBytes) return false;
+  /** @param isGrowth - Leaves half of the budget, so that grown windows cannot starve other streams. */
+  tryAcquire(bytes: number, isGrowth = false): boolean {
+    if (bytes > this.#availableBytes - (isGrowth ? this.#maxBytes / 2 : 0)) return false;
     this.#availableBytes -= bytes;
     return true;
   }
@@ -48,6 +52,8 @@ export interface RemoteBodyReaderOptions {
   readonly fetchBytes: number;
   /** Maximum bytes in flight or buffered per reader. At least `fetchBytes`. */
   readonly readAheadWindowBytes: number;
+  /** The size to which that window may grow. By default, it does not. */
+  readonly grownWindowBytesMax?: number;
   /** Timeout for one fetch from one replica. */
   readonly callTimeoutMs: number;
   /** The stream fails if no chunk arrives for this long. */
@@ -95,9 +101,14 @@ const RETRY_DELAY_MS = 200;
 const KEEP_ALIVE_INTERVAL_MS = BODY_LINGER_MS / 3;
 /** Ends the keep-alive of a reader that was never canceled. A client that stalls is disconnected much earlier. */
 const MAX_IDLE_MS = 600_000;
+/** A shorter wait does not grow the window: at this round trip time, the initial one carries 1 GB/s. */
+const MIN_STALL_MS = 2;
+/** A window that takes longer than this share of the call timeout to arrive is too large for the link or the disks. */
+const MAX_TIMEOUT_SHARE = 1 / 6;
 
 interface PendingChunk {
   readonly offset: number;
+  readonly timing: { readonly requestedAt: MonotonicMs; latencyMs: number };
   readonly bytes: Promise<Buffer | null>;
   readonly budgetBytes: number;
 }
@@ -109,6 +120,7 @@ export class RemoteBodyReader implements BodyReader {
   readonly #end: number;
   #offset: number;
   #window: PendingChunk[] = [];
+  #windowBytes: number;
   #reservedBytes = 0;
   /** The budget of the chunk that the consumer has. */
   #deliveredBytes = 0;
@@ -125,9 +137,15 @@ export class RemoteBodyReader implements BodyReader {
     this.#deps = deps;
     this.#options = options;
     this.#task = task;
+    this.#windowBytes = options.readAheadWindowBytes;
     this.#readAt = deps.sleeper.clock.monotonicNow();
     this.#offset = Math.min(task.range.offset, task.size);
     this.#end = Math.min(task.range.offset + task.range.length, task.size);
+  }
+
+  /** Starts to read ahead before the first `next`, if the budget allows. */
+  prefetch(): void {
+    this.#fillWindow({ isReaderWaiting: false });
   }
 
   /**
@@ -142,6 +160,7 @@ export class RemoteBodyReader implements BodyReader {
     this.#fillWindow({ isReaderWaiting: true });
     const chunk = this.#window.shift();
     if (chunk === undefined) return null;
+    const neededAt = this.#deps.sleeper.clock.monotonicNow();
     const bytes = await chunk.bytes;
     this.#reservedBytes -= chunk.budgetBytes;
     this.#deliveredBytes += chunk.budgetBytes;
@@ -150,6 +169,7 @@ export class RemoteBodyReader implements BodyReader {
       return this.#discard(bytes);
     }
     if (bytes === null) return await this.#recover(chunk.offset);
+    this.#resizeWindow(chunk, neededAt);
     this.#fillWindow({ isReaderWaiting: false });
     this.#readAt = this.#deps.sleeper.clock.monotonicNow();
     if (this.#offset === this.#end) this.#endKeepAlive?.();
@@ -218,35 +238,57 @@ export class RemoteBodyReader implements BodyReader {
   }
 
   /**
+   * If the consumer has waited for most of a fetch, round trips limit the stream. Behind a saturated link or disk, the
+   * chunks arrive evenly and each wait is short. If a chunk has long been ready, the consumer is the limit.
+   */
+  #resizeWindow({ timing: { requestedAt, latencyMs }, budgetBytes }: PendingChunk, neededAt: MonotonicMs): void {
+    const { readAheadWindowBytes, grownWindowBytesMax = 0, callTimeoutMs } = this.#options;
+    const waitedMs = latencyMs - elapsedMs(requestedAt, neededAt);
+    let bytes = this.#windowBytes;
+    if (latencyMs > callTimeoutMs * MAX_TIMEOUT_SHARE || -waitedMs > latencyMs) bytes -= budgetBytes;
+    else if (waitedMs >= Math.max(MIN_STALL_MS, latencyMs / 2)) bytes *= 2;
+    this.#windowBytes = Math.max(readAheadWindowBytes, Math.min(bytes, grownWindowBytesMax));
+  }
+
+  /**
    * Reads ahead while the budget allows. If the budget is exhausted, fetches only the chunk that the reader needs now.
    */
   #fillWindow({ isReaderWaiting }: { readonly isReaderWaiting: boolean }): void {
     const { chunkBytes, fetchBytes, readAheadWindowBytes } = this.#options;
     const { source } = this.#task;
+    const { readAheadBudget, sleeper } = this.#deps;
     while (!this.#isStopped && this.#offset < this.#end) {
       const planned = source.plan(this.#offset, this.#end, fetchBytes);
       const bytes = planned.reduce((sum, length) => sum + length);
       // One stripe is fetched while the previous one is consumed.
-      const windowBytes = planned.length > 1 ? Math.max(readAheadWindowBytes, 2 * bytes) : readAheadWindowBytes;
-      const isReadAhead = this.#reservedBytes + bytes <= windowBytes && this.#deps.readAheadBudget.tryAcquire(bytes);
+      const initialBytes = planned.length > 1 ? Math.max(readAheadWindowBytes, 2 * bytes) : readAheadWindowBytes;
+      const totalBytes = this.#reservedBytes + bytes;
+      const isReadAhead =
+        totalBytes <= Math.max(initialBytes, this.#windowBytes) &&
+        readAheadBudget.tryAcquire(bytes, totalBytes > initialBytes);
       if (isReadAhead) this.#reservedBytes += bytes;
       else if (!isReaderWaiting || this.#window.length > 0) return;
       const lengths = isReadAhead ? planned : source.plan(this.#offset, this.#end, chunkBytes).slice(0, 1);
-      const fetched = this.#fetch(this.#offset, lengths);
+      const timing = { requestedAt: sleeper.clock.monotonicNow(), latencyMs: 0 };
+      const fetched = this.#fetch(this.#offset, lengths, timing);
       for (const [i, length] of lengths.entries()) {
         const chunk = fetched.then((chunks) => chunks?.[i] ?? null);
-        this.#window.push({ offset: this.#offset, bytes: chunk, budgetBytes: isReadAhead ? length : 0 });
+        this.#window.push({ offset: this.#offset, timing, bytes: chunk, budgetBytes: isReadAhead ? length : 0 });
         this.#offset += length;
       }
     }
   }
 
   /** Resolves to null if the chunks cannot be supplied. Never rejects. */
-  async #fetch(offset: number, lengths: readonly number[]): Promise<readonly Buffer[] | null> {
+  async #fetch(
+    offset: number,
+    lengths: readonly number[],
+    timing: PendingChunk['timing'],
+  ): Promise<readonly Buffer[] | null> {
     const { sleeper } = this.#deps;
-    const startedAt = sleeper.clock.monotonicNow();
     for (;;) {
       const result = await this.#task.source.fetch(offset, lengths, () => this.#isStopped);
+      timing.latencyMs = elapsedMs(timing.requestedAt, sleeper.clock.monotonicNow());
       if (Array.isArray(result)) return result;
       if (this.#isStopped) return null;
       if (result.isMissingEverywhere)
@@ -254,10 +296,7 @@ export class RemoteBodyReader implements BodyReader {
           'DHT_ERR_BODY_GONE',
           'no replica has the object data any longer; it was probably replaced or deleted during the read',
         );
-      else if (
-        !result.shouldWait ||
-        elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= this.#options.progressTimeoutMs
-      )
+      else if (!result.shouldWait || timing.latencyMs >= this.#options.progressTimeoutMs)
         this.#failure =
           result.isOverloaded === true
             ? new DhtError('DHT_ERR_OVERLOADED', 'the disks that hold the object data are too busy')

@@ -3,8 +3,8 @@
  * any k. Every range is fetched independently, so a damaged file still supplies its intact cells.
  *
  * A slot only predicts which shard a node has; the reply decides. Members without a slot, such as previous replicas,
- * are asked when the replicas do not suffice, and so are the displaced shards that replies name. A node that fails or
- * is slow is avoided for a while, so it delays one read-ahead window instead of every stripe.
+ * are asked when the replicas do not suffice, and so are the displaced shards that replies name. A node that fails to
+ * supply a cell is avoided for this body, and a slow one for all bodies (peer-latencies.ts).
  *
  * Source: docs/internals/erasure-coding.md#reads.
  */
@@ -31,12 +31,15 @@ import {
 } from '../../rpc/peer/peer-caller.ts';
 import type { BodyIdentity } from '../../storage/register-store.ts';
 import type { DirectReader } from './direct-reads.ts';
+import { PeerLatencies } from './peer-latencies.ts';
 import { isOverloaded } from './rejection.ts';
 
 export interface CellFetcherDeps {
   readonly caller: PeerCaller;
   readonly sleeper: Sleeper;
   readonly views: ViewSource;
+  /** If absent, the fetcher learns only from its own calls. */
+  readonly latencies?: PeerLatencies;
 }
 
 export interface CellFetcherTask {
@@ -102,10 +105,11 @@ interface Round {
   resolve: ((result: CellResult) => void) | null;
 }
 
-const RANKS = { healthy: 0, suspect: 1, withoutSlot: 2, unreachable: 3 } as const;
-/** Longer than the hedge delay for records, because a cell queues behind the reader's own read-ahead. */
-const HEDGE_DELAY_MS = 200;
-const SUSPICION_MS = 10_000;
+const RANKS = { healthy: 0, slow: 1, failed: 2, withoutSlot: 3, unreachable: 4 } as const;
+/** How long a node is avoided after it has failed to supply a cell of this body. */
+const FAILURE_MEMORY_MS = 10_000;
+/** After this many hedge delays, or half of its timeout, a call counts as hung and is hedged regardless of the limit. */
+const MAX_HEDGE_DELAYS = 5;
 
 export class CellFetcher {
   readonly body: BodyIdentity;
@@ -116,21 +120,40 @@ export class CellFetcher {
   readonly #task: CellFetcherTask;
   /** The shard number in each node's latest reply. */
   readonly #indexes = new Map<NodeId, number>();
-  readonly #suspectedAt = new Map<NodeId, MonotonicMs>();
+  readonly #failedAt = new Map<NodeId, MonotonicMs>();
+  readonly #latencies: PeerLatencies;
 
   constructor(deps: CellFetcherDeps, task: CellFetcherTask) {
     this.body = task.body;
     this.dataShards = task.body.dataShards ?? 1;
     this.#deps = deps;
     this.#task = task;
+    this.#latencies = deps.latencies ?? new PeerLatencies(deps.sleeper.clock);
   }
 
   /** Never rejects. */
   fetch(request: CellRequest): Promise<CellResult> {
     const isUnwanted = ({ index }: Candidate): number => Number(!request.wanted.includes(index ?? -1));
-    const untried = this.#listCandidates().sort((a, b) => a.rank - b.rank || isUnwanted(a) - isUnwanted(b));
+    const slow = this.#latencies.listSlow(request.wanted.length < this.dataShards);
+    const getLatency = ({ nodeId }: Candidate): number => slow.get(nodeId) ?? 0;
+    const untried = this.#listCandidates(slow).sort(
+      (a, b) => a.rank - b.rank || getLatency(a) - getLatency(b) || isUnwanted(a) - isUnwanted(b),
+    );
     return new Promise((resolve) => {
-      this.#advance({ request, untried, calls: new Map(), cells: new Map(), unverified: [], silent: [], resolve });
+      const round: Round = {
+        request,
+        untried,
+        calls: new Map(),
+        cells: new Map(),
+        unverified: [],
+        silent: [],
+        resolve,
+      };
+      this.#advance(round);
+      if (slow.size === 0 || request.length === 0 || round.resolve === null) return;
+      // An avoided node must be able to show that it has recovered.
+      const avoided = untried.find(({ nodeId, rank }) => rank === RANKS.slow && this.#latencies.tryRefresh(nodeId));
+      if (avoided !== undefined) this.#start(round, avoided, false);
     });
   }
 
@@ -162,7 +185,7 @@ export class CellFetcher {
 
   /** Probes every shard, so that none of the files is closed if the body has been replaced. */
   async keepAlive(timeoutMs: number): Promise<void> {
-    const holders = this.#listCandidates().filter(({ rank }) => rank <= RANKS.suspect);
+    const holders = this.#listCandidates().filter(({ rank }) => rank <= RANKS.failed);
     await Promise.all(holders.map((holder) => this.#call(holder, { wanted: [], offset: 0, length: 0, timeoutMs })));
   }
 
@@ -170,7 +193,7 @@ export class CellFetcher {
     return findReplicasOf(layout, this.#task.key);
   }
 
-  #listCandidates(): Candidate[] {
+  #listCandidates(slow?: ReadonlyMap<NodeId, number>): Candidate[] {
     const view = this.#deps.views.current();
     if (view === null) return [];
     const { layout, self, unreachable } = view;
@@ -183,27 +206,26 @@ export class CellFetcher {
       if (isEligible?.(nodeId) === false || !members.includes(nodeId)) return [];
       if (unreachable.has(nodeId) && (isGone || !isReplica)) return [];
       const index = this.#indexes.get(nodeId) ?? (isGone ? undefined : slots?.get(nodeId));
-      return { nodeId, index, rank: this.#rank(view, nodeId, index), mustReply: !isGone };
+      return { nodeId, index, rank: this.#rank(view, nodeId, index, slow?.has(nodeId) === true), mustReply: !isGone };
     });
   }
 
-  #rank({ unreachable, overload }: ClusterView, nodeId: NodeId, index: number | undefined): number {
+  #rank({ unreachable, overload }: ClusterView, nodeId: NodeId, index: number | undefined, isSlow: boolean): number {
     if (unreachable.has(nodeId)) return RANKS.unreachable;
     if (index === undefined) return RANKS.withoutSlot;
-    const since = this.#suspectedAt.get(nodeId);
-    const isSuspect = since !== undefined && elapsedMs(since, this.#deps.sleeper.clock.monotonicNow()) < SUSPICION_MS;
-    return isSuspect || overload.slow.has(nodeId) ? RANKS.suspect : RANKS.healthy;
+    const since = this.#failedAt.get(nodeId);
+    const hasFailed =
+      since !== undefined && elapsedMs(since, this.#deps.sleeper.clock.monotonicNow()) < FAILURE_MEMORY_MS;
+    if (hasFailed || overload.slow.has(nodeId)) return RANKS.failed;
+    return isSlow ? RANKS.slow : RANKS.healthy;
   }
 
   #advance(round: Round): void {
-    const { request, cells, calls, untried } = round;
+    const { request, cells, calls } = round;
     const needed = request.isExact === true ? Infinity : this.dataShards;
     if (cells.size >= needed || request.wanted.every((index) => cells.has(index))) return this.#end(round, true);
     if (request.isCanceled?.() === true) return this.#end(round, false);
-    for (const candidate of selectCandidates(round, needed)) {
-      untried.splice(untried.indexOf(candidate), 1);
-      this.#start(round, candidate);
-    }
+    for (const candidate of selectCandidates(round, needed)) this.#start(round, candidate, true);
     if (calls.size > 0) return;
     for (const cell of round.unverified.splice(0)) {
       if (cells.size < needed && !cells.has(cell.index)) cells.set(cell.index, cell);
@@ -212,19 +234,18 @@ export class CellFetcher {
     this.#end(round, cells.size >= needed);
   }
 
-  #start(round: Round, candidate: Candidate): void {
+  #start(round: Round, candidate: Candidate, isAwaited: boolean): void {
     const { clock } = this.#deps.sleeper;
     const { nodeId } = candidate;
-    const onOverdue = (): void => {
-      this.#suspectedAt.set(nodeId, clock.monotonicNow());
-      round.calls.set(candidate, null);
-      this.#advance(round);
-    };
-    round.calls.set(candidate, clock.after(HEDGE_DELAY_MS, onOverdue));
+    const startedAt = clock.monotonicNow();
+    round.untried.splice(round.untried.indexOf(candidate), 1);
+    round.calls.set(candidate, isAwaited ? this.#scheduleHedge(round, candidate, startedAt) : null);
     void this.#call(candidate, round.request).then((reply) => {
       round.calls.get(candidate)?.cancel();
       round.calls.delete(candidate);
       const index = this.#validate(reply, round.request);
+      if (index !== null)
+        this.#latencies.recordReply(nodeId, elapsedMs(startedAt, clock.monotonicNow()), round.request.length === 0);
       if (candidate.isDisplaced !== true) this.#recordReply(round, candidate, index, reply?.displaced ?? []);
       if (reply === null) {
         if (candidate.mustReply) round.silent.push(nodeId);
@@ -234,9 +255,29 @@ export class CellFetcher {
     });
   }
 
+  #scheduleHedge(round: Round, candidate: Candidate, startedAt: MonotonicMs): Timer {
+    const { clock } = this.#deps.sleeper;
+    const { calls, request } = round;
+    const latencies = this.#latencies;
+    const delayMs = Math.min(latencies.getHedgeDelayMs(), request.timeoutMs / 2);
+    const hungMs = Math.min(MAX_HEDGE_DELAYS * delayMs, request.timeoutMs / 2);
+    const onOverdue = (): void => {
+      const waitedMs = elapsedMs(startedAt, clock.monotonicNow());
+      if (!latencies.canHedge && waitedMs < hungMs) {
+        calls.set(candidate, clock.after(Math.min(delayMs, hungMs - waitedMs), onOverdue));
+        return;
+      }
+      latencies.recordOverdue(candidate.nodeId);
+      const { size } = calls.set(candidate, null);
+      this.#advance(round);
+      latencies.recordHedges(calls.size - size);
+    };
+    return clock.after(delayMs, onOverdue);
+  }
+
   /** @param index - The shard number of the node's own file, or null if that was of no use. */
   #recordReply({ untried }: Round, candidate: Candidate, index: number | null, displaced: readonly number[]): void {
-    if (index === null) this.#suspectedAt.set(candidate.nodeId, this.#deps.sleeper.clock.monotonicNow());
+    if (index === null) this.#failedAt.set(candidate.nodeId, this.#deps.sleeper.clock.monotonicNow());
     else this.#indexes.set(candidate.nodeId, index);
     if (displaced.length === 0) return;
     for (const other of displaced)
@@ -314,14 +355,17 @@ function selectCandidates({ request, untried, calls, cells }: Round, needed: num
   if (expected.size >= needed) return [];
   const direct = request.wanted
     .filter((index) => !expected.has(index))
-    .map((index) => untried.find((candidate) => candidate.index === index && candidate.rank === RANKS.healthy));
-  if (direct.every((candidate) => candidate !== undefined)) return direct;
+    .map((index) => untried.find((candidate) => candidate.index === index && candidate.rank <= RANKS.slow));
+  if (direct.every((candidate): candidate is Candidate => candidate?.rank === RANKS.healthy)) return direct;
   const selected: Candidate[] = [];
   for (const candidate of untried) {
     const id = candidate.index ?? candidate.nodeId;
     if (expected.has(id)) continue;
     selected.push(candidate);
-    if (expected.add(id).size >= needed) return selected;
+    if (expected.add(id).size < needed) continue;
+    // Decoding saves no time if it needs the slow nodes too.
+    const isNeeded = (each: Candidate | undefined): each is Candidate => each !== undefined && selected.includes(each);
+    return direct.every(isNeeded) ? direct : selected;
   }
   // The remaining nodes are expected to have duplicates, but one of them may have another shard than its slot's.
   return selected.length === 0 && expected.size === cells.size ? [...untried] : selected;

@@ -29,7 +29,7 @@ import { findMember, findReplicasOf, isRemoved } from '../../cluster/ring/placem
 import type { BodyIdentity, BodyWriter, RegisterStore, WriteOrigin } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
 import { ReadAheadBudget, RemoteBodyReader, type ChunkSource, type RemoteBodyReaderOptions } from './body-reader.ts';
-import { CellFetcher } from './cell-fetcher.ts';
+import { CellFetcher, type CellFetcherDeps } from './cell-fetcher.ts';
 import { CopySource } from './copy-source.ts';
 import {
   createShardSource,
@@ -44,7 +44,7 @@ import {
 import { StripeSource } from './stripe-source.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 
-export interface BodyDownloadDeps {
+export interface BodyDownloadDeps extends Pick<CellFetcherDeps, 'latencies'> {
   readonly caller: PeerCaller;
   readonly store: RegisterStore;
   readonly views: ViewSource;

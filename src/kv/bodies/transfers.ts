@@ -13,6 +13,7 @@ import type { RemoteBodyReaderOptions } from './body-reader.ts';
 import { BodyDownloads, REBUILD_RESULTS, type BodyDownloadOptions } from './download.ts';
 import { LostBodies } from './lost-bodies.ts';
 import { PartialCopies } from './partial-copies.ts';
+import { PeerLatencies } from './peer-latencies.ts';
 
 export interface TransfersDeps {
   readonly clock: Clock;
@@ -35,19 +36,22 @@ function getReaderOptions({ bodies, transferTimeoutMs }: TransfersOptions): Remo
     chunkBytes: bodies.chunkBytes,
     fetchBytes: Math.min(4 * bodies.chunkBytes, MAX_FRAME_BODY_BYTES),
     readAheadWindowBytes: 8 * bodies.chunkBytes,
+    grownWindowBytesMax: 64 * bodies.chunkBytes,
     callTimeoutMs: transferTimeoutMs,
     progressTimeoutMs: bodies.progressTimeoutMs,
   };
 }
 
 export function getDownloadOptions(options: TransfersOptions): BodyDownloadOptions {
-  // Fetch one chunk per request, because the store writes one chunk at a time.
-  return { ...getReaderOptions(options), ...options.downloads, fetchBytes: options.bodies.chunkBytes };
+  // Fetch one chunk per request, because the store writes one chunk at a time. The budget has no room for growth.
+  const fetchBytes = options.bodies.chunkBytes;
+  return { ...getReaderOptions(options), ...options.downloads, fetchBytes, grownWindowBytesMax: 0 };
 }
 
 export class Transfers {
   readonly #transferredBytes: Counter;
   readonly sleeper: Sleeper;
+  readonly latencies: PeerLatencies;
   readonly rate: BackgroundThrottle;
   readonly downloads: BodyDownloads;
   readonly partialCopies: PartialCopies;
@@ -71,6 +75,7 @@ export class Transfers {
       ...declareLabels({ result: REBUILD_RESULTS }),
     });
     this.sleeper = new Sleeper(clock);
+    this.latencies = new PeerLatencies(clock);
     this.rate = new BackgroundThrottle(this.sleeper, options);
     this.readerOptions = getReaderOptions(options);
     this.downloads = new BodyDownloads(
@@ -79,6 +84,7 @@ export class Transfers {
         store,
         views,
         sleeper: this.sleeper,
+        latencies: this.latencies,
         onBytes: this.recordReceived,
         onRebuild: (result) => rebuilds.add(1, { result }),
         throttle: this.rate.throttleReceive,

@@ -42,6 +42,7 @@ import { AcceptedBallots } from './accepted-ballots.ts';
 import { BodyStager, getBodyLocation, type BodyStagerOptions } from './body-stager.ts';
 import type { ReadRecordByName } from './listed-records.ts';
 import { Lister } from './list-run.ts';
+import { PeerLatencies } from '../bodies/peer-latencies.ts';
 import { readNearest } from './nearest-read.ts';
 import {
   createDeadline,
@@ -69,6 +70,7 @@ export interface CoordinatorDeps {
   readonly loadLocalRecord: OperationContext['loadLocalRecord'];
   readonly repair: RepairListener;
   readonly onRetry: (op: RetriedOp) => void;
+  readonly latencies?: PeerLatencies;
   readonly directReads?: OperationContext['directReads'];
   readonly onDegradedRead?: () => void;
   readonly onRewrite?: OperationContext['onRewrite'];
@@ -119,6 +121,7 @@ export class Coordinator implements Registers {
     this.acceptedBallots = new AcceptedBallots(deps.clock, deps.caller, options.callTimeoutMs);
     this.#context = {
       ...deps,
+      latencies: deps.latencies ?? new PeerLatencies(deps.clock),
       ballots: new HybridClock(),
       acceptedBallots: this.acceptedBallots,
       stalledReplicas: new Set(),
@@ -192,7 +195,7 @@ export class Coordinator implements Registers {
   }
 
   get(request: GetRequest): Promise<GetOutcome> {
-    const { name, wantBody, readsWhole, copiesBody } = request;
+    const { name, wantBody, readsWhole, predictRange, copiesBody } = request;
     if (this.#inFlight >= this.#options.operationsMax) return Promise.resolve({ ...OVERLOADED, kind: 'unavailable' });
     this.#inFlight++;
     const deadline = createDeadline(this.#context);
@@ -207,7 +210,7 @@ export class Coordinator implements Registers {
         );
         return;
       }
-      this.#read(name, { wantBody, readsWhole, copiesBody }, deadline, done);
+      this.#read(name, { wantBody, readsWhole, predictRange, copiesBody }, deadline, done);
     });
   }
 

@@ -31,6 +31,10 @@ import type { OperationContext } from './operation-context.ts';
 import { joinShards, selectShards } from './small-coded-read.ts';
 
 export type BodyOpener = (range: ByteRange) => BodyReader;
+type RemoteBodyOpener = (range: ByteRange) => RemoteBodyReader;
+
+/** How long a prefetched range holds its read-ahead budget if the caller never opens it, as after a failed check. */
+const PREFETCH_TTL_MS = 1000;
 
 /** Opens a body that is already in memory. */
 export function createMemoryBodyOpener(bytes: Buffer): BodyOpener {
@@ -77,7 +81,7 @@ function openCopies(
   body: RecordBody,
   holders: readonly NodeId[],
   readLocal?: CopyTask['readLocal'],
-): BodyOpener {
+): RemoteBodyOpener {
   const { bodyId, size, where } = body;
   const getReplicas = (): readonly PeerTarget[] => rankTargets(context, name, holders);
   return (range) => {
@@ -92,14 +96,14 @@ function createFetcher(
   body: RecordBody,
   holders: readonly NodeId[],
 ): CellFetcher {
-  const { caller, views, largeBodies, directReads } = context;
+  const { caller, views, largeBodies, directReads, latencies } = context;
   // A small body needs no probe, so a direct read would save no call.
   const directReader =
     directReads !== undefined && body.size > context.options.bodies.inlineBytesMax
       ? new DirectReader(directReads, body.bodyId, getShardSize(body.size, body.dataShards))
       : undefined;
   return new CellFetcher(
-    { caller, views, sleeper: largeBodies.sleeper },
+    { caller, views, latencies, sleeper: largeBodies.sleeper },
     { key: getKey(context, name), body, holders, directReader },
   );
 }
@@ -110,7 +114,7 @@ function openStripes(
   body: RecordBody,
   fetcher: CellFetcher,
   shouldWaitFor?: StripeSourceOptions['shouldWaitFor'],
-): BodyOpener {
+): RemoteBodyOpener {
   return (range) => {
     let isDegraded = false;
     const onDecoded = (): void => {
@@ -128,7 +132,7 @@ function openReader(
   body: RecordBody,
   range: ByteRange,
   source: ChunkSource,
-): BodyReader {
+): RemoteBodyReader {
   const { largeBodies, options, views } = context;
   const { bodyId, size } = body;
   const isInFile = body.where === 'file';
@@ -160,6 +164,8 @@ export interface LocatedBody {
 export interface LocateOptions {
   /** Called for each replica that reports the body missing, or if there are too few shards, for each that replies. */
   readonly onMissing?: ((nodeId: NodeId) => void) | undefined;
+  /** The range that the caller will open (see `GetRequest`). */
+  readonly range?: ByteRange | null | undefined;
   /** Set if the caller reads the whole body (see `GetRequest`). Applies to a fetch that replaces a probe. */
   readonly wholeFetchTimeoutMs?: number | undefined;
   /** The calls for whole shards of a small coded body that have already been sent. */
@@ -170,8 +176,8 @@ export interface LocateOptions {
  * Finds a replica that has the body, preferably without known damage. Returns null if none is found. The probe is an
  * empty read: it opens the file without reading data, and keeps it readable if the object is overwritten.
  *
- * If the caller reads the whole body and one fetch covers it, that fetch replaces the first probe. A small coded body
- * is always read whole, like an inline one.
+ * If the caller reads the whole body and one fetch covers it, that fetch replaces the first probe. The first window of
+ * any other range is requested along with the probe. A small coded body is always read whole, like an inline one.
  */
 export async function locateBody(
   context: OperationContext,
@@ -179,9 +185,10 @@ export async function locateBody(
   { body }: LiveRecord,
   holders: readonly NodeId[],
   callTimeoutMs: number,
-  { onMissing, wholeFetchTimeoutMs, sent }: LocateOptions = {},
+  { onMissing, range = null, wholeFetchTimeoutMs, sent }: LocateOptions = {},
 ): Promise<LocatedBody | null> {
-  if (body.dataShards !== undefined) return await locateShards(context, name, body, callTimeoutMs, { onMissing, sent });
+  if (body.dataShards !== undefined)
+    return await locateShards(context, name, body, callTimeoutMs, { onMissing, range, sent });
   const { caller, timers, options, views } = context;
   const { bodyId, size } = body;
   const damaged: NodeId[] = [];
@@ -191,7 +198,7 @@ export async function locateBody(
     nearest === undefined || wholeFetchTimeoutMs === undefined
       ? null
       : fetchWhole(context, nearest, name, body, wholeFetchTimeoutMs);
-  const intact = await requestHedged(timers, targets, options.readHedgeDelayMs, async (target) => {
+  const probed = requestHedged(timers, targets, options.readHedgeDelayMs, async (target) => {
     const { nodeId } = target;
     if (nodeId === null) return null;
     if (target === nearest && fetched !== null) {
@@ -206,6 +213,14 @@ export async function locateBody(
     else return nodeId;
     return null;
   });
+  const isRemote = nearest !== undefined && nearest.nodeId !== views.current()?.self;
+  const prefetch =
+    range !== null && fetched === null && isRemote
+      ? new Prefetch(openCopies(context, name, body, holders), range)
+      : null;
+  const intact = await probed;
+  // A copy's fetches are not hedged, so they must not wait for a replica that has failed the probe.
+  if (intact !== nearest?.nodeId) prefetch?.cancel();
   const first = intact ?? damaged[0];
   if (first === undefined) return null;
   const ranked = [first, ...holders.filter((id) => id !== first)];
@@ -213,7 +228,36 @@ export async function locateBody(
   const isUsed = fetched !== null && (nearest?.nodeId === first || nearest?.nodeId === views.current()?.self);
   if (!isUsed) void fetched?.then(discard);
   const open = openCopies(context, name, body, ranked, isUsed ? serveOnce(fetched) : undefined);
-  return { open, isDamaged: intact === null };
+  return { open: prefetch?.offer(context, open) ?? open, isDamaged: intact === null };
+}
+
+/** A reader that starts before the probe has succeeded, which saves a round trip. */
+class Prefetch {
+  readonly #range: ByteRange;
+  #reader: RemoteBodyReader | null;
+
+  constructor(open: RemoteBodyOpener, range: ByteRange) {
+    this.#range = range;
+    this.#reader = open(range);
+    this.#reader.prefetch();
+  }
+
+  /** Returns an opener whose first call gets the reader, if it asks for the same range in time. */
+  offer({ timers }: OperationContext, open: BodyOpener): BodyOpener {
+    const timer = timers.after(PREFETCH_TTL_MS, () => this.cancel());
+    return (range) => {
+      timer.cancel();
+      if (range.offset !== this.#range.offset || range.length !== this.#range.length) this.cancel();
+      const reader = this.#reader ?? open(range);
+      this.#reader = null;
+      return reader;
+    };
+  }
+
+  cancel(): void {
+    this.#reader?.cancel();
+    this.#reader = null;
+  }
 }
 
 type WholeFetch = Promise<Buffer | 'refused' | 'silent'>;
@@ -262,7 +306,7 @@ async function locateShards(
   name: string,
   body: RecordBody,
   timeoutMs: number,
-  { onMissing, sent }: LocateOptions,
+  { onMissing, range = null, sent }: LocateOptions,
 ): Promise<LocatedBody | null> {
   // The reader shares the fetcher, and so avoids the nodes that have failed the probe.
   const fetcher = createFetcher(context, name, body, []);
@@ -272,7 +316,10 @@ async function locateShards(
   }
   const open = openStripes(context, name, body, fetcher);
   const probe = { wanted: [...Array(fetcher.dataShards).keys()], offset: 0, length: 0, timeoutMs };
-  if ((await fetcher.fetch(probe)).cells !== null) return { open, isDamaged: false };
+  const probed = fetcher.fetch(probe);
+  const prefetch = range && new Prefetch(open, range);
+  if ((await probed).cells !== null) return { open: prefetch?.offer(context, open) ?? open, isDamaged: false };
+  prefetch?.cancel();
   const { cells, silent } = await fetcher.fetch({ ...probe, acceptsUnverified: true });
   if (cells !== null) return { open, isDamaged: true };
   for (const { nodeId } of rankTargets(context, name, []))

@@ -21,6 +21,7 @@ import { findMember, findReplicasOfName, isRemoved, type ReplicaSets } from '../
 import { JointQuorum } from '../register/joint-quorum.ts';
 import type { ReadAheadBudget, RemoteBodyReaderOptions } from '../bodies/body-reader.ts';
 import type { DirectReads } from '../bodies/direct-reads.ts';
+import type { PeerLatencies } from '../bodies/peer-latencies.ts';
 import { buildOutOfSpaceRejection } from '../bodies/rejection.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { BodySourceDeps } from '../bodies/small-body-source.ts';
@@ -99,6 +100,7 @@ export interface OperationContext {
   readonly loadLocalRecord: RegisterStore['load'];
   /** Replicas that a write has waited for in vain, until they reply to a PREPARE or are suspected. */
   readonly stalledReplicas: Set<NodeId>;
+  readonly latencies: PeerLatencies;
   readonly timers: OperationTimers;
   readonly largeBodies: LargeBodies;
   /** Absent if the node has no drive supervisor. */

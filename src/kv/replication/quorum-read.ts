@@ -17,7 +17,7 @@ import { assertNever } from '../../common/domain/assert.ts';
 import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { GetOutcome } from '../../common/domain/object-operation.ts';
+import type { GetOutcome, GetRequest } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { ReadReply, ReadRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { Timer } from '../../common/ports/clock.ts';
@@ -49,6 +49,7 @@ export interface ReadOptions {
   readonly wantBody: boolean;
   /** See `GetRequest`. */
   readonly readsWhole?: boolean | undefined;
+  readonly predictRange?: GetRequest['predictRange'];
   readonly copiesBody?: boolean | undefined;
   /**
    * Does not wait for a replica that is down. Returns a `corruptCopy` at once, and also a record that too few shards
@@ -95,6 +96,7 @@ export class QuorumRead {
   readonly #name: string;
   readonly #wantBody: boolean;
   readonly #readsWhole: boolean;
+  readonly #predictRange: GetRequest['predictRange'];
   readonly #copiesBody: boolean;
   readonly #stopsAtCorruption: boolean;
   readonly #startedAt: MonotonicMs;
@@ -113,7 +115,7 @@ export class QuorumRead {
   constructor(
     context: OperationContext,
     name: string,
-    { wantBody, readsWhole = false, copiesBody = false, stopsAtCorruption = false }: ReadOptions,
+    { wantBody, readsWhole = false, predictRange, copiesBody = false, stopsAtCorruption = false }: ReadOptions,
     deadline: MonotonicMs,
     writeBack: (done: (outcome: QuorumWriteResult) => void) => void,
     done: (outcome: GetOutcome) => void,
@@ -122,6 +124,7 @@ export class QuorumRead {
     this.#name = name;
     this.#wantBody = wantBody;
     this.#readsWhole = readsWhole;
+    this.#predictRange = predictRange;
     this.#copiesBody = copiesBody;
     this.#stopsAtCorruption = stopsAtCorruption;
     this.#startedAt = context.clock.monotonicNow();
@@ -204,10 +207,12 @@ export class QuorumRead {
     const ranked = holders.slice();
     const healthy: NodeId[] = [];
     const degraded: NodeId[] = [];
+    const slow = this.#context.latencies.listSlow();
     for (const id of order) {
       if (holders.includes(id)) continue;
       if (view.unreachable.has(id) || view.overload.slow.has(id)) degraded.push(id);
       else if (id === view.self) ranked.push(id);
+      else if (slow.has(id)) degraded.unshift(id);
       else healthy.push(id);
     }
     const first = healthy.length > 1 ? this.#context.random.intBelow(healthy.length) : 0;
@@ -479,8 +484,9 @@ export class QuorumRead {
     const remainingMs = Math.max(1, getRemainingMs(this.#context, this.#deadline));
     const timeoutMs = Math.min(callTimeoutMs, remainingMs);
     const wholeFetchTimeoutMs = this.#readsWhole ? Math.min(streams.callTimeoutMs, remainingMs) : undefined;
+    const range = this.#readsWhole ? { offset: 0, length: record.body.size } : this.#predictRange?.(record);
     const onMissing = (id: NodeId): number => round.bodyMisses.push(id);
-    const options = { onMissing, wholeFetchTimeoutMs, sent: prefetch?.calls };
+    const options = { onMissing, range, wholeFetchTimeoutMs, sent: prefetch?.calls };
     void locateBody(this.#context, this.#name, record, holders, timeoutMs, options).then((located) => {
       if (located === null) this.#retryUnlessBodyLost(round, record);
       else if (located.body === undefined) this.#completeStreamed(record, located.open, located.isDamaged);

@@ -168,6 +168,7 @@ export class Replication {
         onRetry: (op) => {
           retries.add(1, { op });
         },
+        latencies: transfers.latencies,
         directReads: deps.siblingDrives && new DirectReads(clock, deps.siblingDrives, bodies.chunkBytes),
         onDegradedRead: () => degradedReads.add(1),
         onRewrite: (reason) => rewrites.add(1, { reason }),

@@ -65,8 +65,9 @@ export class ShardPrefetch {
     if (dataShards === 1 || size > context.options.bodies.inlineBytesMax) return null;
     const wanted = selectShards(dataShards, ownIndex);
     const holders: NodeId[] = [];
+    const slow = context.latencies.listSlow();
     for (const [id, index] of sets.slots ?? []) {
-      if (!wanted.includes(index) || unreachable.has(id) || overload.slow.has(id)) continue;
+      if (!wanted.includes(index) || unreachable.has(id) || overload.slow.has(id) || slow.has(id)) continue;
       if (id === self) holders.unshift(id);
       else if (context.acceptedBallots.canQuery(id)) holders.push(id);
     }

@@ -12,7 +12,7 @@ import { openVerified } from '../records/checked-reader.ts';
 import { verifyContent } from '../records/content-mac.ts';
 import { isLostVersion, rejectLostVersion } from '../records/lost-versions.ts';
 import { withProtection, type DeleteMarker, type ObjectVersion, type Version } from '../records/object-version.ts';
-import { createLegacyRecordError, decodeVersionRow } from '../records/record-codec.ts';
+import { createLegacyRecordError, decodeHead, decodeVersionRow } from '../records/record-codec.ts';
 import { BUILT_IN_STAMP, isInBucket, overlayPending, type Head } from '../records/records.ts';
 import { toVersionRow } from '../records/row-names.ts';
 import { NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
@@ -29,13 +29,15 @@ export interface ObjectReaderDeps {
   readonly uploadData: Pick<UploadData, 'open' | 'leases'>;
 }
 
-export interface ReadOptions extends Omit<GetRequest, 'name'> {
+export interface ReadOptions extends Omit<GetRequest, 'name' | 'predictRange'> {
   /** Null for the current version. */
   readonly versionId: string | null;
   /** Required for an SSE-C object. */
   readonly customerKey: CustomerKey | null;
   /** The caller reads only a range, which may be intact although the body is lost. */
   readonly isPartial?: boolean;
+  /** A hint that returns the range that the caller will read at once if the object has this size. */
+  readonly resolveRange?: ((size: number) => ByteRange | null) | undefined;
 }
 
 export interface FoundMetadata {
@@ -191,14 +193,18 @@ export class ObjectReader {
     name: string,
     bucketId: Seq,
     id: string | null,
-    { consistency, wantBody, readsWhole }: Omit<GetRequest, 'name'>,
+    { consistency, wantBody, readsWhole, resolveRange }: Omit<ReadOptions, 'versionId' | 'customerKey'>,
     rejectsInvalidId = true,
   ): Promise<StoredVersion | null> {
     const key = new KeyRegisters(this.#deps.registers, name);
+    const predictRange =
+      resolveRange && ((record: LiveRecord) => (isPlain(record) ? resolveRange(record.body.size) : null));
     // Damage to the current version's body must not affect the reads of other versions.
     let wantsHeadBody = wantBody && id === null;
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      const snapshot = await key.readHead(wantsHeadBody, consistency, readsWhole).catch(getLostRecord);
+      const snapshot = await key
+        .readHead(wantsHeadBody, consistency, { readsWhole, predictRange })
+        .catch(getLostRecord);
       if ('kind' in snapshot) return await this.#readBehindLostHead(key, snapshot, bucketId, id, wantBody);
       const { head, found } = snapshot;
       // It may be the only surviving copy of the object (decodeHead), so it must not pass for a missing key.
@@ -249,6 +255,17 @@ export class ObjectReader {
     const state = await this.#deps.buckets.getIdState(splitName(name)?.bucket ?? '', bucket.id);
     if (state === 'deleted') return null;
     throw createBucketMismatchError(state);
+  }
+}
+
+/** Whether a head's body is unencrypted, and so has the same offsets as the object. */
+function isPlain(record: LiveRecord): boolean {
+  try {
+    const { current } = decodeHead(record);
+    return current?.kind === 'object' && current.content.encryption === null;
+  } catch {
+    // The lookup decodes the head again, and reports the error.
+    return false;
   }
 }
 

@@ -72,9 +72,9 @@ export class KeyRegisters {
   async readHead(
     wantBody = false,
     consistency: GetRequest['consistency'] = 'linearizable',
-    readsWhole = false,
+    hints: Pick<GetRequest, 'readsWhole' | 'predictRange'> = {},
   ): Promise<HeadSnapshot> {
-    return toSnapshot(await this.#registers.get({ name: this.name, consistency, wantBody, readsWhole }));
+    return toSnapshot(await this.#registers.get({ name: this.name, consistency, wantBody, ...hints }));
   }
 
   /** Like `readHead`, for a caller that will probably archive the current version. */

@@ -88,7 +88,12 @@ export const REQUESTS: Readonly<Record<string, Prepare>> = {
   'PUT 4K': put('data', SMALL),
   'PUT 256K': put('data', MEDIUM),
   'GET 4K': afterPut('data', SMALL, 'GET'),
+  // With a code, a peer's 512 KiB take two round trips on the simulated connection, whose window is 256 KiB.
   'GET 1M': afterPut('data', LARGE, 'GET'),
+  'GET 4K of 1M': async (gateway, key) => ({
+    ...(await afterPut('data', LARGE, 'GET')(gateway, key)),
+    headers: { range: 'bytes=600000-604095' },
+  }),
   'Versioned PUT 4K, new key': put('versioned', SMALL),
   'Versioned PUT 4K, overwrite': afterPut('versioned', SMALL, 'PUT'),
   'Versioned PUT 256K, new key': put('versioned', MEDIUM),

@@ -25,6 +25,8 @@ export interface SimRequest {
   /** In canonical form. */
   readonly query?: string;
   readonly body?: Buffer;
+  /** They are not signed. */
+  readonly headers?: Readonly<Record<string, string>>;
 }
 
 export class SimGateway {
@@ -66,7 +68,12 @@ export class SimGateway {
   async send(request: SimRequest): Promise<Buffer> {
     const { method, path, query, body = Buffer.alloc(0) } = request;
     const signed = buildSignedHeaders(ROOT_KEY, { ...request, host: HOST, date: new Date(this.#clock.wallNow()) });
-    const headers = Object.entries({ ...signed, 'content-length': body.length, connection: 'close' });
+    const headers = Object.entries({
+      ...signed,
+      ...request.headers,
+      'content-length': body.length,
+      connection: 'close',
+    });
     const lines = headers.map(([name, value]) => `${name}: ${value}\r\n`);
     const head = `${method} ${path}${query === undefined ? '' : `?${query}`} HTTP/1.1\r\n${lines.join('')}\r\n`;
     const response = await this.#exchange(this.#server, Buffer.concat([Buffer.from(head), body]));

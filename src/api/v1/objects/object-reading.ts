@@ -10,7 +10,7 @@ import type { ByteRange } from '../../../common/domain/object-operation.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import type { FoundObject } from '../../../model/objects/object-reader.ts';
-import { expectsWholeBody, streamObject } from '../../http/stream-object.ts';
+import { createRangeResolver, expectsWholeBody, streamObject } from '../../http/stream-object.ts';
 import { resolveByteRange, type RangeSelection } from '../../http/byte-range.ts';
 import { formatHttpDate } from '../../http/http-date.ts';
 import { formatEtag } from './entity-tag.ts';
@@ -37,6 +37,7 @@ export async function readObject(
     ...options,
     isPartial: context.req.headers.range !== undefined,
     readsWhole: expectsWholeBody(context.req),
+    resolveRange: createRangeResolver(context.req),
   });
   if (object.kind === 'found') return await sendObject(context, object, method, store.clusterTime.getTimestamp());
   context.sendProblem(
