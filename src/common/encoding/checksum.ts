@@ -12,14 +12,23 @@ const POLYNOMIAL = 0xedb88320;
 /** x^(2^i) modulo the polynomial, for i from 0 to 31; x^0 is the highest bit. */
 const POWERS = computePowers();
 
-const cache = new WeakMap<Uint8Array, readonly number[]>();
+/** The running checksums, or only the last one. */
+const cache = new WeakMap<Uint8Array, readonly number[] | number>();
 /** Caches the shift factor for the most recent length, because most chunks have the same size. */
 let lastLength = 0;
 let lastFactor = 1 << 31;
 
 /** Returns the CRC32. The result may be cached, so the bytes must not change afterward. */
 export function checksum(bytes: Uint8Array): number {
-  return bytes.length < MIN_CACHED_BYTES ? crc32(bytes) : (getRunningChecksums(bytes).at(-1) ?? 0);
+  if (bytes.length < MIN_CACHED_BYTES) return crc32(bytes);
+  const cached = cache.get(bytes) ?? getRunningChecksums(bytes);
+  return typeof cached === 'number' ? cached : (cached.at(-1) ?? 0);
+}
+
+/** Like `checksum`, for bytes that are unlikely to be stored. It takes one native call instead of one per block. */
+export function checksumWhole(bytes: Uint8Array): number {
+  if (bytes.length >= MIN_CACHED_BYTES && !cache.has(bytes)) cache.set(bytes, crc32(bytes));
+  return checksum(bytes);
 }
 
 /**
@@ -28,7 +37,7 @@ export function checksum(bytes: Uint8Array): number {
  */
 export function getRunningChecksums(bytes: Uint8Array): readonly number[] {
   const cached = cache.get(bytes);
-  if (cached !== undefined) return cached;
+  if (typeof cached === 'object') return cached;
   const sums: number[] = [];
   for (let offset = 0; offset < bytes.length; offset += CHECKSUM_BLOCK_BYTES)
     sums.push(crc32(bytes.subarray(offset, offset + CHECKSUM_BLOCK_BYTES), sums.at(-1)));

@@ -12,7 +12,7 @@
  * invalid frame it rejects all further input, because it cannot safely resynchronize. Source: protocol#frames, I24.
  */
 import { copyToPooledBuffer, getU32, getU64, setU32, setU64 } from '../../common/encoding/bytes.ts';
-import { combineChecksum } from '../../common/encoding/checksum.ts';
+import { checksumWhole, combineChecksum } from '../../common/encoding/checksum.ts';
 import { allocateChunk, MIN_UNSHARED_BUFFER_BYTES } from '../../common/domain/body-memory.ts';
 
 export const FRAME_HEADER_BYTES = 40;
@@ -29,6 +29,8 @@ export interface FrameLimits {
   readonly bodyBytesMax: number;
   /** Set if the receiver frees the body buffer explicitly, which allows the buffer to come from the chunk pool. */
   readonly freesBody?: true;
+  /** Set if the receiver is unlikely to store the body, and so needs no checksums of its blocks. */
+  readonly isTransient?: true;
 }
 
 /** Indexed by frame type. A type without an entry is invalid. */
@@ -242,6 +244,9 @@ export class FrameDecoder {
   #finishFrame(headerAndMetadata: Buffer, body: Buffer): FrameResult {
     const crc = getU32(headerAndMetadata, CRC_OFFSET);
     setU32(headerAndMetadata, CRC_OFFSET, 0);
+    // Caches the checksum for `combineChecksum`.
+    if (body.length >= MIN_UNSHARED_BUFFER_BYTES && this.#limits[headerAndMetadata[3] ?? 0]?.isTransient)
+      checksumWhole(body);
     if (combineChecksum(headerAndMetadata, body) !== crc) {
       this.#fail('crc', 'frame checksum mismatch');
       return this.#failure ?? NEED_MORE;

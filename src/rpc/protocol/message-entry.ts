@@ -28,6 +28,8 @@ export interface MessageEntry<In, Out = In> {
    * after the reply is sent, unless the reply is an error (`fault`). A reply's body is freed after use.
    */
   readonly freesBody?: true;
+  /** See `FrameLimits`. */
+  readonly isTransient?: true;
   /** Writes the message's fields to the frame metadata and returns its bulk data as the frame body. */
   readonly write: (metadata: BinaryWriter, message: In) => Uint8Array;
   /**

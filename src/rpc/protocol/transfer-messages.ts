@@ -102,6 +102,7 @@ export const TRANSFER_MESSAGES = defineMessages({
   'chunk-fetch-reply': {
     type: 0x77,
     minVersion: 11,
+    isTransient: true,
     freesBody: true,
     fields: {
       /** The size of the whole copy or shard, if `intact`. */

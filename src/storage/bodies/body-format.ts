@@ -31,7 +31,7 @@ import type { BodyId } from '../../common/domain/ids.ts';
 import { getLinkPrefix, isValidId } from '../../common/domain/ids.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import { checksum, CHECKSUM_BLOCK_BYTES } from '../../common/encoding/checksum.ts';
+import { checksumWhole, CHECKSUM_BLOCK_BYTES } from '../../common/encoding/checksum.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { correctFrame } from '../log/damaged-batch.ts';
 import { catchUnreadable } from '../unreadable.ts';
@@ -302,8 +302,8 @@ export function verifyChunks(bytes: Buffer, first: number, { chunkBytes, table, 
   const matches = (sum: number, chunk: number): boolean =>
     sum === table.readUInt32BE(chunk * CHUNK_CHECKSUM_BYTES) ||
     (spareTables?.some((spare) => sum === spare.readUInt32BE(chunk * CHUNK_CHECKSUM_BYTES)) ?? false);
-  // `checksum` caches its result, which is reused when the chunk is sent in an RPC frame.
-  if (bytes.length <= chunkBytes) return matches(checksum(bytes), first);
+  // `checksumWhole` caches its result, which is reused when the chunk is sent in an RPC frame.
+  if (bytes.length <= chunkBytes) return matches(checksumWhole(bytes), first);
   for (let offset = 0, chunk = first; offset < bytes.length; offset += chunkBytes, chunk++) {
     if (!matches(crc32(bytes.subarray(offset, offset + chunkBytes)), chunk)) return false;
   }
