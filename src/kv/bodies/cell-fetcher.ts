@@ -111,6 +111,9 @@ const FAILURE_MEMORY_MS = 10_000;
 /** After this many hedge delays, or half of its timeout, a call counts as hung and is hedged regardless of the limit. */
 const MAX_HEDGE_DELAYS = 5;
 
+/** Up to this k, decoding a cell costs clearly less than receiving one from another host. */
+const MAX_SHARDS_FOR_LOCAL_PARITY = 4;
+
 export class CellFetcher {
   readonly body: BodyIdentity;
   readonly dataShards: number;
@@ -170,6 +173,16 @@ export class CellFetcher {
       return cells ?? [];
     });
     return (await Promise.all(fetches)).flat();
+  }
+
+  /** Returns the k shards that supply a whole stripe at the lowest cost. */
+  selectShards(): readonly number[] {
+    const { dataShards } = this;
+    const indexes = Array.from({ length: dataShards }, (_, index) => index);
+    const view = this.#deps.views.current();
+    if (view === null || this.#task.directReader !== undefined || dataShards > MAX_SHARDS_FOR_LOCAL_PARITY)
+      return indexes;
+    return indexes.with(-1, Math.max(dataShards - 1, this.#findSets(view).slots?.get(view.self) ?? 0));
   }
 
   /** Estimates how many distinct shards exist. A new replica counts only once it has supplied a cell. */

@@ -16,7 +16,9 @@ export interface StripeSourceOptions extends Pick<RemoteBodyReaderOptions, 'chun
   readonly acceptsUnverified?: boolean;
   /** Whether to wait for a node that has not replied. The default is to wait for all of them. */
   readonly shouldWaitFor?: ((nodeId: NodeId) => boolean) | undefined;
-  /** Called for each fetch that needed parity. */
+  /** Wanted in place of the data shards of a whole stripe. */
+  readonly preferredShards?: readonly number[];
+  /** Called for each fetch that needed other parity than that. */
   readonly onDecoded?: () => void;
 }
 
@@ -41,12 +43,12 @@ export class StripeSource implements ChunkSource {
 
   async fetch(offset: number, lengths: readonly number[], isCanceled: () => boolean): Promise<Buffer[] | FetchMiss> {
     const { body, dataShards } = this.#fetcher;
-    const { chunkBytes, callTimeoutMs, acceptsUnverified, shouldWaitFor } = this.#options;
+    const { chunkBytes, callTimeoutMs, acceptsUnverified, shouldWaitFor, preferredShards } = this.#options;
     const stripe = findStripe(body.size, dataShards, chunkBytes, Math.min(offset, body.size - 1));
     const first = Math.floor((offset - stripe.offset) / stripe.cellBytes);
     const indexes = lengths.map((_, i) => first + i);
     const request: CellRequest = {
-      wanted: indexes,
+      wanted: preferredShards?.length === indexes.length ? preferredShards : indexes,
       offset: stripe.cellOffset + ((offset - stripe.offset) % stripe.cellBytes),
       length: lengths[0] ?? 0,
       timeoutMs: callTimeoutMs,
@@ -56,7 +58,7 @@ export class StripeSource implements ChunkSource {
     if (result.cells === null && acceptsUnverified === true && !isCanceled())
       result = await this.#fetcher.fetch({ ...request, acceptsUnverified });
     const { cells, foundCount, silent } = result;
-    if (cells !== null) return this.#decode(cells, indexes);
+    if (cells !== null) return this.#decode(cells, indexes, request.wanted);
     const awaited = silent.filter((nodeId) => shouldWaitFor?.(nodeId) ?? true);
     return {
       isMissingEverywhere: silent.length === 0,
@@ -69,12 +71,12 @@ export class StripeSource implements ChunkSource {
     return this.#fetcher.keepAlive(this.#options.callTimeoutMs);
   }
 
-  #decode(cells: readonly Cell[], indexes: readonly number[]): Buffer[] {
+  #decode(cells: readonly Cell[], indexes: readonly number[], wanted: readonly number[]): Buffer[] {
     const { dataShards } = this.#fetcher;
     const sources = cells.slice(0, dataShards);
     const found = indexes.map((index) => cells.find((cell) => cell.index === index));
     const chunks = indexes.map((index, i) => found[i]?.bytes ?? deriveCell(sources, index));
-    if (found.includes(undefined)) this.#options.onDecoded?.();
+    if (found.includes(undefined) && sources.some(({ index }) => !wanted.includes(index))) this.#options.onDecoded?.();
     freeCells(cells.filter((cell) => !found.includes(cell)));
     return chunks;
   }

@@ -121,7 +121,8 @@ function openStripes(
       if (!isDegraded) context.onDegradedRead?.();
       isDegraded = true;
     };
-    const source = new StripeSource(fetcher, { ...context.options.streams, onDecoded, shouldWaitFor });
+    const preferredShards = fetcher.selectShards();
+    const source = new StripeSource(fetcher, { ...context.options.streams, preferredShards, onDecoded, shouldWaitFor });
     return openReader(context, name, body, range, source);
   };
 }
@@ -315,7 +316,7 @@ async function locateShards(
     if (bytes !== null) return { open: createMemoryBodyOpener(bytes), isDamaged: false, body: bytes };
   }
   const open = openStripes(context, name, body, fetcher);
-  const probe = { wanted: [...Array(fetcher.dataShards).keys()], offset: 0, length: 0, timeoutMs };
+  const probe = { wanted: fetcher.selectShards(), offset: 0, length: 0, timeoutMs };
   const probed = fetcher.fetch(probe);
   const prefetch = range && new Prefetch(open, range);
   if ((await probed).cells !== null) return { open: prefetch?.offer(context, open) ?? open, isDamaged: false };

@@ -168,3 +168,11 @@ test('a frozen node delays reads by about a second at most, even if they exceed 
     frozen?.resume();
   });
 });
+
+test('a node with a parity shard receives only the other k - 1 shards', () => {
+  const cluster = new SlowCluster(4);
+  return cluster.check(async ([first, , , parity]) => {
+    await cluster.read(parity as SimNode);
+    expect(new Set(cluster.chunkReads)).toEqual(new Set([first?.name, parity?.name]));
+  });
+});
