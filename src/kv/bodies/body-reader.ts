@@ -104,7 +104,7 @@ const MAX_IDLE_MS = 600_000;
 /** A shorter wait does not grow the window: at this round trip time, the initial one carries 1 GB/s. */
 const MIN_STALL_MS = 2;
 /** A window that takes longer than this share of the call timeout to arrive is too large for the link or the disks. */
-const MAX_TIMEOUT_SHARE = 1 / 6;
+const MAX_TIMEOUT_SHARE = 1 / 4;
 
 interface PendingChunk {
   readonly offset: number;
@@ -160,7 +160,9 @@ export class RemoteBodyReader implements BodyReader {
     this.#fillWindow({ isReaderWaiting: true });
     const chunk = this.#window.shift();
     if (chunk === undefined) return null;
-    const neededAt = this.#deps.sleeper.clock.monotonicNow();
+    // The client has been waiting for a prefetched first chunk all along.
+    const isFirst = chunk.offset === this.#task.range.offset;
+    const neededAt = isFirst ? chunk.timing.requestedAt : this.#deps.sleeper.clock.monotonicNow();
     const bytes = await chunk.bytes;
     this.#reservedBytes -= chunk.budgetBytes;
     this.#deliveredBytes += chunk.budgetBytes;
