@@ -90,8 +90,8 @@ export const REQUESTS: Readonly<Record<string, Prepare>> = {
   'GET 4K': afterPut('data', SMALL, 'GET'),
   // With a code, a peer's 512 KiB take two round trips on the simulated connection, whose window is 256 KiB.
   'GET 1M': afterPut('data', LARGE, 'GET'),
-  'GET 4K of 1M': async (gateway, key) => ({
-    ...(await afterPut('data', LARGE, 'GET')(gateway, key)),
+  'GET 4K of 1M': async (...args) => ({
+    ...(await afterPut('data', LARGE, 'GET')(...args)),
     headers: { range: 'bytes=600000-604095' },
   }),
   'Versioned PUT 4K, new key': put('versioned', SMALL),
