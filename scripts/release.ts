@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { findK6 } from '../loadtest/runner/k6-binary.ts';
+import { checkDrivePrerequisites } from '../test/bench/hardware/model-drive.ts';
 import { requireProgram } from '../test/e2e/clients/installed.ts';
 import { BROWSER_PATH } from '../test/e2e/console/console-fixture.ts';
 import { requireOldCommit } from '../test/e2e/upgrade/old-build.ts';
@@ -337,6 +338,17 @@ const SUITES: Readonly<Record<string, Suite>> = {
   bench: {
     description: 'the default benchmarks; fails only if a benchmark cannot run, so compare the results manually',
     commands: [['test/bench/main.ts']],
+  },
+  hardware: {
+    description: 'seeks on model hard disks and round trips between nodes; needs root, FUSE, cc, mkfs.xfs and minio',
+    checkPrerequisites: () => {
+      checkDrivePrerequisites();
+      requireProgram('minio');
+    },
+    commands: [
+      ['test/bench/main.ts', 'disks'],
+      ['test/bench/main.ts', 'network'],
+    ],
   },
 };
 

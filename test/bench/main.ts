@@ -8,6 +8,10 @@ import { runCodeCostsBench } from './code-costs-bench.ts';
 import { runCodecBench } from './codec-bench.ts';
 import { runCompareBench } from './compare/compare-bench.ts';
 import { listSystems } from './compare/systems.ts';
+import { DISK_BENCH } from './hardware/disk-bench.ts';
+import { runHardwareBench } from './hardware/hardware-bench.ts';
+import { isolateMounts } from './hardware/model-drive.ts';
+import { NETWORK_BENCH } from './hardware/network-bench.ts';
 import { runIndexMemoryBench } from './index-memory-bench.ts';
 import { runIndexWriteBench } from './index-write-bench.ts';
 import { runLogBench } from './log-bench.ts';
@@ -64,12 +68,22 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
     const systems = SYSTEMS.filter(({ id }) => systemIds.includes(id));
     return runCompareBench({ systems, rounds, seconds, shouldWrite: values.write });
   },
+  disks: () => {
+    build();
+    return runHardwareBench(DISK_BENCH, values.write);
+  },
+  network: () => {
+    build();
+    return runHardwareBench(NETWORK_BENCH, values.write);
+  },
 };
+/** These check targets, and have a release suite of their own. */
+const ONLY_BY_NAME = ['disks', 'network'];
 
 const USAGE = `Usage: npm run bench -- [NAME...] [OPTION...]
 
 Benchmarks: ${Object.keys(BENCHES).join(', ')}.
-With no names, runs all of them.
+With no names, runs all but ${ONLY_BY_NAME.join(' and ')}, which fail if dht misses a target. disks needs root.
 
   --objects N       million: number of objects (1000000), at least ${MIN_OBJECTS}; measures at 10% and at 100%
   --size 1024       million: bytes per object, at most 262144
@@ -84,7 +98,8 @@ With no names, runs all of them.
   --rounds 3        compare, coding, regression: number of rounds; medians are reported
   --systems LIST    compare: a subset of ${SYSTEM_IDS.join(',')}
   --seconds 2       compare: duration of each measurement
-  --write           compare: update the results and the chart in docs/reference/performance.*`;
+  --write           compare: update the results and the chart in docs/reference/performance.*
+                    disks, network: update docs/reference/hardware.* and the sizing guide`;
 
 const { values, positionals: selected } = parseToolArguments(USAGE, {
   allowPositionals: true,
@@ -115,8 +130,9 @@ const systemIds = values.systems.split(',');
 if (!systemIds.every((id) => SYSTEM_IDS.includes(id))) exitWithUsage(USAGE, `Invalid --systems: ${values.systems}`);
 const unknown = selected.filter((name) => BENCHES[name] === undefined);
 if (unknown.length > 0) exitWithUsage(USAGE, `Unknown benchmark: ${unknown.join(', ')}`);
+if (selected.includes('disks')) isolateMounts();
 for (const [name, run] of Object.entries(BENCHES)) {
-  if (selected.length > 0 && !selected.includes(name)) continue;
+  if (selected.length > 0 ? !selected.includes(name) : ONLY_BY_NAME.includes(name)) continue;
   console.log(`-- ${name}`);
   await run((row) => {
     console.log(formatRow(row));

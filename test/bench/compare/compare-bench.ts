@@ -71,7 +71,7 @@ export async function runCompareBench(options: CompareOptions): Promise<void> {
   if (shouldWrite) for (const [file, text] of Object.entries(renderDocuments(results))) writeFileSync(file, text);
 }
 
-function checkMachine(): void {
+export function checkMachine(): void {
   if (process.platform !== 'linux') throw new Error('The comparison needs Linux: it reads CPU and memory from /proc');
   const { type, bavail, bsize } = statfsSync(os.tmpdir());
   if (type === TMPFS_MAGIC) throw new Error(`${os.tmpdir()} is a tmpfs, where fsync does nothing; set TMPDIR`);
@@ -79,7 +79,7 @@ function checkMachine(): void {
     throw new Error(`${os.tmpdir()} needs ${REQUIRED_FREE_GIB} GiB of free space; set TMPDIR`);
 }
 
-function describeMachine(): string {
+export function describeMachine(): string {
   const model = os.cpus()[0]?.model.trim() ?? os.arch();
   return `${os.availableParallelism()} cores (${model}) and ${Math.round(os.totalmem() / 2 ** 30)} GiB of memory`;
 }
@@ -111,7 +111,7 @@ async function measureSystem(system: System, workloads: readonly Workload[], sec
 }
 
 /** Creates the bucket, and waits until every endpoint accepts a write. */
-async function waitUntilWritable(client: S3Client, endpointCount: number, sandbox: Sandbox): Promise<void> {
+export async function waitUntilWritable(client: S3Client, endpointCount: number, sandbox: Sandbox): Promise<void> {
   const deadlineMs = performance.now() + READY_TIMEOUT_MS;
   for (;;) {
     sandbox.assertRunning();
@@ -149,8 +149,14 @@ async function measureWorkload(
   const value = Number((load.successes / load.seconds).toPrecision(4));
   const failures = warm.failures + load.failures;
   const failureNote = failures === 0 ? '' : `, ${failures} FAILED: ${warm.firstError ?? load.firstError}`;
-  console.error(`  ${label}: ${formatValue(value)} ops/s${failureNote}`);
-  return { value, failures, clientCpuShare: Number((clientCpu / (clientCpu + serverCpu || 1)).toFixed(2)) };
+  const serverCpuMs = Number(((1000 * serverCpu) / load.successes).toPrecision(3));
+  console.error(`  ${label}: ${formatValue(value)} ops/s, ${formatValue(serverCpuMs)} ms of CPU each${failureNote}`);
+  return {
+    value,
+    failures,
+    clientCpuShare: Number((clientCpu / (clientCpu + serverCpu || 1)).toFixed(2)),
+    serverCpuMs,
+  };
 }
 
 async function sumOver(pids: readonly number[], read: (pid: number) => Promise<number>): Promise<number> {

@@ -35,6 +35,8 @@ export interface Sample {
   readonly failures?: number;
   /** The client's fraction of the CPU time of client and servers. */
   readonly clientCpuShare?: number;
+  /** Per successful operation, in all processes of the system. */
+  readonly serverCpuMs?: number;
 }
 
 export interface Summary {

@@ -11,6 +11,8 @@ export class WrongBodyError extends Error {}
 
 export interface S3Request {
   readonly method: 'GET' | 'PUT' | 'POST';
+  /** Defaults to `BUCKET`. */
+  readonly bucket?: string;
   /** The empty key addresses the bucket. */
   readonly key: string;
   /** In canonical form. */
@@ -81,9 +83,9 @@ export class S3Client {
     return this.#agent.destroy();
   }
 
-  #sign({ method, key, query = '', headers = {}, body }: S3Request): Agent.DispatchOptions {
+  #sign({ method, bucket = BUCKET, key, query = '', headers = {}, body }: S3Request): Agent.DispatchOptions {
     const host = this.#endpoints[this.#requestCount++ % this.#endpoints.length] ?? '';
-    const path = key === '' ? `/${BUCKET}` : `/${BUCKET}/${key}`;
+    const path = key === '' ? `/${bucket}` : `/${bucket}/${key}`;
     const needsHash = Buffer.isBuffer(body) && headers['x-amz-content-sha256'] === undefined;
     return {
       origin: `http://${host}`,

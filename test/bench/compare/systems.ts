@@ -5,15 +5,27 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { findClusterProblem, pollUntilHealthy } from '../../support/cluster-health.ts';
-import { RealCluster, reservePorts, waitUntil } from '../../support/real-cluster.ts';
+import { RealCluster, reservePortRange, reservePorts, waitUntil } from '../../support/real-cluster.ts';
 import type { SigningKey } from '../../support/sign-request.ts';
 import type { SystemDescription } from './results.ts';
 import { BUCKET } from './s3-client.ts';
 import type { Sandbox } from './sandbox.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../../..');
-const LOOPBACK = '127.0.0.1';
+export const LOOPBACK = '127.0.0.1';
 const START_TIMEOUT_MS = 60_000;
+const FOUR_DRIVES = ['drive-0', 'drive-1', 'drive-2', 'drive-3'];
+
+export type Program = 'dht' | 'minio';
+
+/** One `server` command, which can be started again on the same ports. */
+export interface Host {
+  readonly endpoint: string;
+  /** Waits until all drives are online. The environment applies only to dht. */
+  readonly start: (environment?: NodeJS.ProcessEnv) => Promise<void>;
+  /** Returns the sum of the series of a dht metric, or 0 if the server does not respond. */
+  readonly sumMetric: (name: string) => Promise<number>;
+}
 
 export interface System extends Omit<SystemDescription, 'version'> {
   /** Selects the system in `--systems`. */
@@ -27,7 +39,14 @@ export interface System extends Omit<SystemDescription, 'version'> {
 /** In the order of the chart: each dht setup precedes the systems that it is compared with. */
 export function listSystems(): System[] {
   const minioHost = findMinioHost();
-  const readMinioVersion = (): string | null => readVersion('minio', '--version', /version (\S+)/);
+  const startHost =
+    (program: Program, names: readonly string[]): System['start'] =>
+    async (sandbox, key) => {
+      const drives = names.map((name) => makeDirectory(sandbox, name));
+      const host = await createHost(sandbox, key, program, drives);
+      await host.start();
+      return [host.endpoint];
+    };
   return [
     {
       id: 'dht-single',
@@ -35,14 +54,29 @@ export function listSystems(): System[] {
       comparedWith: ['MinIO, 1 node'],
       configuration: '`dht server DIR`; fsync',
       readVersion: readDhtVersion,
-      start: startSingleDht,
+      start: startHost('dht', ['drive']),
     },
     {
       id: 'minio-single',
       name: 'MinIO, 1 node',
       configuration: '`minio server DIR`; fsync',
       readVersion: readMinioVersion,
-      start: startSingleMinio,
+      start: startHost('minio', ['drive']),
+    },
+    {
+      id: 'dht-drives',
+      name: 'dht, 4 drives',
+      comparedWith: ['MinIO, 4 drives'],
+      configuration: '`dht server DIR{1...4}`, erasure coding 2+2 from 32 KiB; fsync',
+      readVersion: readDhtVersion,
+      start: startHost('dht', FOUR_DRIVES),
+    },
+    {
+      id: 'minio-drives',
+      name: 'MinIO, 4 drives',
+      configuration: '`minio server DIR{1...4}`, erasure coding 2+2; fsync',
+      readVersion: readMinioVersion,
+      start: startHost('minio', FOUR_DRIVES),
     },
     {
       id: 'dht',
@@ -94,7 +128,11 @@ function readVersion(command: string, argument: string, pattern: RegExp): string
   return pattern.exec(stdout)?.[1] ?? 'unknown';
 }
 
-function readDhtVersion(): string {
+export function readMinioVersion(): string | null {
+  return readVersion('minio', '--version', /version (\S+)/);
+}
+
+export function readDhtVersion(): string {
   const { version } = JSON.parse(readFileSync(path.join(ROOT, 'package.json'), 'utf8')) as { version: string };
   const git = spawnSync('git', ['rev-parse', '--short', 'HEAD'], { cwd: ROOT, encoding: 'utf8' });
   return `${version}${git.status === 0 ? `+${git.stdout.trim()}` : ''}, Node ${process.versions.node}`;
@@ -112,19 +150,50 @@ async function startDht(sandbox: Sandbox, key: SigningKey, flags: readonly strin
   return cluster.nodes.map((node) => `${LOOPBACK}:${node.httpPort}`);
 }
 
-async function startSingleDht(sandbox: Sandbox, key: SigningKey): Promise<string[]> {
-  const [port, peerPort] = await reservePorts(2);
-  const endpoint = `${LOOPBACK}:${port}`;
-  const args = [path.join(ROOT, 'bin/dht.js'), 'server', '--address', endpoint, makeDirectory(sandbox, 'drive')];
-  sandbox.spawn('dht', process.execPath, args, { ...buildMinioEnvironment(key), DHT_PORT: String(peerPort) });
-  return [endpoint];
+export async function createHost(
+  sandbox: Sandbox,
+  key: SigningKey,
+  program: Program,
+  drives: readonly string[],
+): Promise<Host> {
+  const [endpoint = '', admin = ''] = await reserveAddresses(2, LOOPBACK);
+  const ports = { DHT_PORT: String(await reservePortRange(drives.length)), DHT_ADMIN_PORT: admin.split(':')[1] };
+  const sumMetric = async (name: string): Promise<number> => {
+    const headers = { authorization: `Bearer ${key.id}:${key.secret}` };
+    const text = await fetch(`http://${admin}/metrics`, { headers, signal: AbortSignal.timeout(START_TIMEOUT_MS) })
+      .then((response) => response.text())
+      .catch(() => '');
+    const series = text.matchAll(new RegExp(`^${name}(?:\\{.*\\})? (\\S+)$`, 'gm'));
+    return series.reduce((sum, [, value]) => sum + Number(value), 0);
+  };
+  const start: Host['start'] = async (environment = {}) => {
+    if (program === 'minio') spawnMinio(sandbox, key, endpoint, drives);
+    else spawnDht(sandbox, key, ['server', '--address', endpoint, ...drives], { ...ports, ...environment });
+    if (drives.length === 1) return;
+    await waitForHttp(sandbox, `http://${endpoint}/minio/health/cluster`);
+    const areDrivesUp = async (): Promise<boolean> => (await sumMetric('dht_drive_up')) === drives.length;
+    if (program === 'dht') await waitUntil(areDrivesUp, START_TIMEOUT_MS, 'all drives are up');
+  };
+  return { endpoint, start, sumMetric };
 }
 
-async function startSingleMinio(sandbox: Sandbox, key: SigningKey): Promise<string[]> {
-  const [endpoint = ''] = await reserveAddresses(1, LOOPBACK);
-  const args = ['server', '--quiet', '--address', endpoint, makeDirectory(sandbox, 'drive')];
-  sandbox.spawn('minio', 'minio', args, buildMinioEnvironment(key));
-  return [endpoint];
+export function spawnDht(
+  sandbox: Sandbox,
+  key: SigningKey,
+  args: readonly string[],
+  environment: NodeJS.ProcessEnv,
+): void {
+  const root = { DHT_ROOT_ACCESS_KEY: key.id, DHT_ROOT_SECRET_KEY: key.secret };
+  const credentials = args[0] === 'server' ? buildMinioEnvironment(key) : root;
+  sandbox.spawn('dht', process.execPath, [path.join(ROOT, 'bin/dht.js'), ...args], { ...credentials, ...environment });
+}
+
+export function spawnMinio(sandbox: Sandbox, key: SigningKey, endpoint: string, drives: readonly string[]): void {
+  sandbox.spawn('minio', 'minio', ['server', '--quiet', '--address', endpoint, ...drives], {
+    ...buildMinioEnvironment(key),
+    // Allows several drives on the root file system.
+    ...(drives.length > 1 && { MINIO_CI_CD: 'on' }),
+  });
 }
 
 function buildMinioEnvironment(key: SigningKey): NodeJS.ProcessEnv {
@@ -132,7 +201,7 @@ function buildMinioEnvironment(key: SigningKey): NodeJS.ProcessEnv {
 }
 
 /** In a container, MinIO rejects peers on loopback but accepts the container's own address. Null if there is none. */
-function findMinioHost(): string | null {
+export function findMinioHost(): string | null {
   if (!['/.dockerenv', '/run/.containerenv'].some((file) => existsSync(file))) return LOOPBACK;
   const addresses = Object.values(os.networkInterfaces()).flatMap((list) => list ?? []);
   return addresses.find(({ family, internal }) => family === 'IPv4' && !internal)?.address ?? null;
@@ -143,12 +212,7 @@ async function startMinio(sandbox: Sandbox, key: SigningKey, host: string | null
   const drives = [0, 1, 2, 3].map(
     (i) => (host === null ? '' : `http://${endpoints[i]}`) + makeDirectory(sandbox, `drive-${i}`),
   );
-  for (const [i, endpoint] of endpoints.entries())
-    sandbox.spawn(`minio-${i}`, 'minio', ['server', '--quiet', '--address', endpoint, ...drives], {
-      ...buildMinioEnvironment(key),
-      // Allows drives on the root file system.
-      MINIO_CI_CD: 'on',
-    });
+  for (const endpoint of endpoints) spawnMinio(sandbox, key, endpoint, drives);
   // Until all drives are online, MinIO would write fewer shards.
   for (const endpoint of endpoints)
     await waitForHttp(sandbox, `http://${endpoint}/minio/health/cluster?maintenance=${host !== null}`);
@@ -244,7 +308,7 @@ async function reserveAddresses(count: number, host: string): Promise<string[]> 
   return (await reservePorts(count)).map((port) => `${host}:${port}`);
 }
 
-function makeDirectory(sandbox: Sandbox, name: string): string {
+export function makeDirectory(sandbox: Sandbox, name: string): string {
   const directory = path.join(sandbox.directory, name);
   mkdirSync(directory);
   return directory;

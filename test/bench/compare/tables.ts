@@ -1,4 +1,5 @@
 /** Renders results as Markdown that is also readable in a terminal. */
+import { median } from '../median.ts';
 import { describeRun, formatValue, summarize, type ResultRow, type Results } from './results.ts';
 
 export function renderTables(results: Results): string {
@@ -9,17 +10,20 @@ export function renderTables(results: Results): string {
   );
   const uncompared = names.filter((name) => !comparisons.flat().includes(name)).map((name) => [name]);
   const reads = rows.flatMap(({ label, readKeys }) => (readKeys === undefined ? [] : [`${readKeys} for ${label}`]));
-  const shareRows = rows
-    .map((row) => [row.label, ...names.map((name) => formatShare(row, name))])
-    .filter(([, ...shares]) => shares.some((share) => share !== '-'));
+  const renderSection = (title: string, format: (row: ResultRow, system: string) => string): string[] => {
+    const filled = rows
+      .map((row) => [row.label, ...names.map((name) => format(row, name))])
+      .filter(([, ...cells]) => cells.some((cell) => cell !== '-'));
+    return filled.length === 0 ? [] : [title, renderTable(['', ...names], filled)];
+  };
   return [
     `${describeRun(results)}.`,
     'Each cell is the median (minimum to maximum), then the ratio of the first column to that system.',
     ...[...comparisons, ...uncompared].map((columns) => renderComparison(rows, columns)),
     renderSystems(systems),
     `Objects read: ${reads.join(', ')}.`,
-    "The client's share of the CPU time of client and servers:",
-    renderTable(['', ...names], shareRows),
+    ...renderSection("The servers' CPU time per request, in ms:", formatCpuTime),
+    ...renderSection("The client's share of the CPU time of client and servers:", formatShare),
   ].join('\n\n');
 }
 
@@ -48,12 +52,17 @@ function formatCell(row: ResultRow, system: string, baseline: string): string {
   return cell.join(', ');
 }
 
+function formatCpuTime(row: ResultRow, system: string): string {
+  const times = (row.samples[system] ?? []).flatMap(({ serverCpuMs }) => serverCpuMs ?? []);
+  return times.length === 0 ? '-' : formatValue(median(times));
+}
+
 function formatShare(row: ResultRow, system: string): string {
   const share = summarize(row, system)?.clientCpuShare ?? null;
   return share === null ? '-' : `${Math.round(100 * share)}%`;
 }
 
-function renderTable(header: readonly string[], rows: readonly (readonly string[])[]): string {
+export function renderTable(header: readonly string[], rows: readonly (readonly string[])[]): string {
   const widths = header.map((title, i) => Math.max(3, title.length, ...rows.map((row) => row[i]?.length ?? 0)));
   return [header, widths.map((width) => '-'.repeat(width)), ...rows]
     .map((cells) => `| ${cells.map((cell, i) => cell.padEnd(widths[i] ?? 0)).join(' | ')} |`)

@@ -12,8 +12,8 @@ const ROW: ResultRow = {
   readKeys: 640,
   samples: {
     dht: [
-      { value: 100, failures: 1, clientCpuShare: 0.3 },
-      { value: 20, failures: 2, clientCpuShare: 0.1 },
+      { value: 100, failures: 1, clientCpuShare: 0.3, serverCpuMs: 4 },
+      { value: 20, failures: 2, clientCpuShare: 0.1, serverCpuMs: 2 },
       { value: 50, clientCpuShare: 0.2 },
     ],
     Faster: [{ value: 200 }, { value: 230 }, { value: 190 }],
@@ -50,6 +50,7 @@ test('the tables show spread, ratio, failures, configuration and missing systems
   expect(lines).toContain('| PUT, ops/s | 50.0 (20.0 to 100), 3 failed | 200 (190 to 230), 0.25× | not measured |');
   expect(lines).toContain('| Faster | 2.0 | no fsync |');
   expect(lines).toContain('| Missing | - | not measured: not on the PATH |');
+  expect(lines).toContain('| PUT | 3.00 | - | - |');
   expect(lines).toContain('| PUT | 20% | - | - |');
   expect(lines).toContain('Objects read: 640 for PUT.');
 });
