@@ -67,6 +67,7 @@ class DiskRun {
   readonly #host: Host;
   readonly #client: S3Client;
   #objectCount = 0;
+  #earliestScanMs = 0;
 
   constructor(session: Session<Id>, drives: readonly ModelDrive[], host: Host, client: S3Client) {
     [this.#session, this.#drives, this.#host, this.#client] = [session, drives, host, client];
@@ -128,13 +129,15 @@ class DiskRun {
   async #measureScan(): Promise<void> {
     const readScanned = (): Promise<number> => this.#host.sumMetric('dht_jobs_scanned_records_total');
     // On a busy machine, the scan can begin before the caches are cold.
-    for (let delaySeconds = 10; ; delaySeconds *= 2) {
+    for (let delaySeconds = 12; ; delaySeconds *= 2) {
+      if (delaySeconds > NO_SCAN_SECONDS) throw new Error('The server starts too slowly to measure its scan.');
       await this.#restartCold(delaySeconds);
-      if ((await readScanned()) === 0) break;
+      if (Date.now() < this.#earliestScanMs) break;
     }
     const counts = await this.#count(() =>
       this.#poll('the scan ends', async () => (await readScanned()) >= this.#objectCount),
     );
+    if (sum(counts, 'readSeeks') === 0) throw new Error('The scan read nothing from the drives.');
     this.#session.record('scan', sum(counts, 'readSeeks') / this.#objectCount);
   }
 
@@ -229,6 +232,7 @@ class DiskRun {
   async #start(scanDelaySeconds = NO_SCAN_SECONDS): Promise<void> {
     let interval = scanDelaySeconds;
     while (interval - ((Date.now() / 1000) % interval) < scanDelaySeconds) interval += 0.25;
+    this.#earliestScanMs = Math.ceil(Date.now() / (1000 * interval)) * 1000 * interval;
     await this.#host.start({ DHT_LIFECYCLE_DAY: String(4 * interval) });
     await waitUntilWritable(this.#client, 1, this.#session.sandbox);
   }
