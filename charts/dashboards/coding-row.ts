@@ -56,6 +56,14 @@ export function buildCodingRow(): Row {
         ],
       }),
       timeSeries({
+        title: 'Direct reads',
+        unit: 'bytes',
+        description:
+          'Shard data that nodes read from the files of their own host. A sustained fallback indicates a slow or ' +
+          'failing drive, and costs more CPU time.',
+        queries: [query(`sum by (result) (${increase('dht_shard_direct_read_bytes_total')})`, '{{result}}')],
+      }),
+      timeSeries({
         title: 'Pending shard work',
         unit: 'bytes',
         description:

@@ -30,7 +30,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/bodies/direct-reads.ts', DIRECT_READ_TESTS, [
     ['direct reads: a rejected file is read', "reply?.state !== 'intact' ||", 'reply === null ||'],
     ['direct reads: a lease never ends', 'elapsedMs(lease.probedAt, now) >= LEASE_MS', 'false'],
-    ['direct reads: another shard is accepted', '!isSameShard(metadata.shard, shard)', 'false'],
+    ['direct reads: another shard is accepted', 'isSameShard(metadata.shard, shard)', 'true'],
+    ['direct reads: only the first cell of a batch is verified', 'return buffers.every(', 'return buffers.some('],
   ]),
   ...createMutants('src/kv/bodies/drive-threads.ts', DIRECT_READ_TESTS, [
     ['direct reads: one drive takes every thread', 'this.#threadsMax >> 1', 'this.#threadsMax'],

@@ -23,6 +23,7 @@ import type { ByteNetwork } from '../../src/common/ports/byte-network.ts';
 import type { Disk } from '../../src/common/ports/disk.ts';
 import type { RingOptions } from '../../src/node/lifecycle/node-options.ts';
 import type { Meter } from '../../src/common/ports/meter.ts';
+import type { SiblingDrives } from '../../src/common/ports/sibling-drives.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import type { NodeInstance, SimNode } from '../simulation/harness/sim-node.ts';
 import { Simulation } from '../simulation/harness/simulation.ts';
@@ -46,6 +47,8 @@ export class Scenario {
   readonly locations = new Map<string, { readonly zone: string | null; readonly machine: string }>();
   /** The drive and the weight by node name. A change takes effect when the node next starts. */
   readonly drives = new Map<string, DriveOptions>();
+  /** Puts all nodes under one supervisor. A change takes effect when a node next starts. */
+  siblingDrives: SiblingDrives | undefined;
   /** Creates the metrics registry each time a node starts. */
   createMeter: (name: string) => Meter = () => SIM_METER;
   /** Wraps a node's network interface each time it starts. */
@@ -77,6 +80,7 @@ export class Scenario {
       outAfterMs,
       getVersions: (name) => ({ ...PROTOCOL_VERSIONS, max: this.protocolMax.get(name) ?? PROTOCOL_VERSIONS.max }),
       getDriveOptions: (name) => this.drives.get(name),
+      getSiblingDrives: () => this.siblingDrives,
       getLocation: (name) => this.locations.get(name),
       rules,
     });

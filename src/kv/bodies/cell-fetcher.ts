@@ -68,7 +68,13 @@ export interface CellRequest {
   readonly acceptsUnverified?: boolean;
   readonly isCanceled?: () => boolean;
   /** Calls for this range that have already been sent. Each replaces the call to its node. */
-  readonly sent?: ReadonlyMap<NodeId, Promise<CallOutcome<'chunk-fetch'>>> | undefined;
+  readonly sent?: SentCalls | undefined;
+}
+
+export interface SentCalls {
+  readonly calls: ReadonlyMap<NodeId, Promise<CallOutcome<'chunk-fetch'>>>;
+  /** No call was sent before this. */
+  readonly createdAt: MonotonicMs;
 }
 
 export interface CellResult {
@@ -311,7 +317,9 @@ export class CellFetcher {
   }
 
   async #call(candidate: Candidate, request: CellRequest): Promise<ChunkFetchReply | null> {
-    const sent = candidate.isDisplaced === true ? undefined : request.sent?.get(candidate.nodeId);
+    const sent = candidate.isDisplaced === true ? undefined : request.sent?.calls.get(candidate.nodeId);
+    const name = sent && request.length === 0 ? this.#findName(candidate) : undefined;
+    if (sent && request.sent && name !== undefined) this.#task.directReader?.adopt(name, sent, request.sent.createdAt);
     let outcome = await (sent ?? this.#send(candidate, request));
     if (sent !== undefined && isUnsupported(outcome)) outcome = await this.#send(candidate, request);
     this.hasSeenOverload ||= isOverloaded(outcome);
@@ -320,11 +328,15 @@ export class CellFetcher {
 
   #send(candidate: Candidate, request: CellRequest): Promise<CallOutcome<'chunk-fetch'>> {
     const { directReader } = this.#task;
-    const layout = directReader && this.#deps.views.current()?.layout;
-    const member = layout && findMember(layout, candidate.nodeId);
-    if (!directReader || !member || candidate.isDisplaced === true || request.acceptsUnverified === true)
+    const name = directReader && this.#findName(candidate);
+    if (!directReader || name === undefined || candidate.isDisplaced === true || request.acceptsUnverified === true)
       return this.#sendCall(candidate, request);
-    return directReader.fetch(member.name, request, (range) => this.#sendCall(candidate, { ...request, ...range }));
+    return directReader.fetch(name, request, (range) => this.#sendCall(candidate, { ...request, ...range }));
+  }
+
+  #findName({ nodeId }: Candidate): string | undefined {
+    const layout = this.#deps.views.current()?.layout;
+    return layout && findMember(layout, nodeId)?.name;
   }
 
   #sendCall({ nodeId, index, isDisplaced }: Candidate, request: CellRequest): Promise<CallOutcome<'chunk-fetch'>> {

@@ -7,20 +7,22 @@
  *
  * Source: docs/internals/erasure-coding.md#direct-reads.
  */
-import { freeBody } from '../../common/domain/body-memory.ts';
+import { allocateBuffer, allocateChunk, freeBody } from '../../common/domain/body-memory.ts';
 import { isSameShard, type ShardId } from '../../common/domain/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
+import { crc32 } from '../../common/encoding/crc32.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
-import type { DiskFile } from '../../common/ports/disk.ts';
-import type { SiblingDrives } from '../../common/ports/sibling-drives.ts';
+import type { SiblingDrives, SiblingFile } from '../../common/ports/sibling-drives.ts';
 import { getReply, type CallOutcome } from '../../rpc/peer/peer-caller.ts';
 import {
+  CHUNK_CHECKSUM_BYTES,
   getBodyPath,
   getFileBytes,
   readBodyMetadata,
   type BodyFileMetadata,
+  type ReadableFile,
 } from '../../storage/bodies/body-format.ts';
 import { readVerified } from '../../storage/bodies/body-range.ts';
 import { DriveThreads } from './drive-threads.ts';
@@ -30,6 +32,10 @@ export const LEASE_MS = 1000;
 /** An open file would prevent an unmount. */
 export const IDLE_CLOSE_MS = 50;
 const MAX_OPEN_FILES_PER_DRIVE = 64;
+/** Also bounds the memory that a hung read keeps. */
+const MAX_CELLS_PER_READ = 8;
+
+export const DIRECT_READ_RESULTS = ['direct', 'fallback'] as const;
 
 type Outcome = CallOutcome<'chunk-fetch'>;
 
@@ -39,10 +45,12 @@ export class DirectReads {
   readonly siblings: SiblingDrives;
   readonly chunkBytes: number;
   readonly threads: DriveThreads;
+  readonly onRead: (result: (typeof DIRECT_READ_RESULTS)[number], bytes: number) => void;
   /** By data directory. */
   readonly openFileCounts = new Map<string, number>();
 
-  constructor(clock: Clock, siblings: SiblingDrives, chunkBytes: number) {
+  constructor(clock: Clock, siblings: SiblingDrives, chunkBytes: number, onRead: DirectReads['onRead']) {
+    this.onRead = onRead;
     this.clock = clock;
     this.siblings = siblings;
     this.chunkBytes = chunkBytes;
@@ -54,7 +62,7 @@ interface Lease {
   readonly probedAt: MonotonicMs;
   readonly probe: Promise<Outcome>;
   /** Never outlives the lease, because the node may have replaced a wrong file before the next probe. */
-  file: SiblingFile | null;
+  file: ShardFile | null;
 }
 
 /** Reads the shards of one body for one stream. */
@@ -71,17 +79,26 @@ export class DirectReader {
     this.#shardBytes = shardBytes;
   }
 
+  /** Uses a probe that has already been sent in place of the first one. */
+  adopt(member: string, probe: Promise<Outcome>, probedAt: MonotonicMs): void {
+    this.#leases.set(member, { probedAt, probe, file: null });
+  }
+
   /**
    * Fetches a range of a member's own shard, directly if possible. Never rejects.
    *
    * @param call - Sends `chunk-fetch` to the member.
    */
   async fetch(member: string, range: ByteRange, call: (range: ByteRange) => Promise<Outcome>): Promise<Outcome> {
-    const { clock, siblings, threads, chunkBytes } = this.#shared;
+    const { clock, siblings, threads, chunkBytes, onRead } = this.#shared;
     const directory = siblings.findDirectory(member);
-    if (directory === undefined) return await call(range);
     // Opening a file costs more than sending a few bytes.
-    if (range.length > 0 && (range.length < chunkBytes / 4 || threads.isBlocked(directory))) return await call(range);
+    if (directory === undefined || (range.length > 0 && range.length < chunkBytes / 4)) return await call(range);
+    const fallBack = (): Promise<Outcome> => {
+      onRead('fallback', range.length);
+      return call(range);
+    };
+    if (range.length > 0 && threads.isBlocked(directory)) return await fallBack();
     const now = clock.monotonicNow();
     let lease = this.#leases.get(member);
     if (lease === undefined || range.length === 0 || elapsedMs(lease.probedAt, now) >= LEASE_MS) {
@@ -96,11 +113,13 @@ export class DirectReader {
       return outcome;
     }
     const reply = getReply(outcome, 'chunk-fetch-reply');
-    if (reply?.state !== 'intact' || reply.shard === null || reply.isMisplaced) return await call(range);
+    if (reply?.state !== 'intact' || reply.shard === null || reply.isMisplaced) return await fallBack();
     const expected = { bodyId: this.#bodyId, size: this.#shardBytes, shard: reply.shard };
-    lease.file ??= new SiblingFile(this.#shared, member, directory, expected);
+    lease.file ??= new ShardFile(this.#shared, member, directory, expected);
     const body = await lease.file.read(range);
-    return body === null ? await call(range) : { ...outcome, reply: { ...reply, body } };
+    if (body === null) return await fallBack();
+    onRead('direct', range.length);
+    return { ...outcome, reply: { ...reply, body } };
   }
 }
 
@@ -110,15 +129,20 @@ interface ExpectedFile {
   readonly shard: ShardId;
 }
 
-/** A shard file that is open only while it is being read. */
-class SiblingFile {
+interface Read extends ByteRange {
+  readonly resolve: (bytes: Buffer | null) => void;
+}
+
+/** A shard file that is open only while it is being read. One operation runs at a time, for all adjacent cells. */
+class ShardFile {
   readonly #shared: DirectReads;
   readonly #member: string;
   readonly #directory: string;
   readonly #expected: ExpectedFile;
-  #opening: Promise<DiskFile> | null = null;
-  #metadata: Promise<BodyFileMetadata | null> | null = null;
-  #readerCount = 0;
+  /** Oldest first, including those in progress. */
+  readonly #reads: Read[] = [];
+  #file: SiblingFile | null = null;
+  #metadata: BodyFileMetadata | null = null;
   #idleTimer: Timer | null = null;
   #hasFailed = false;
 
@@ -130,48 +154,107 @@ class SiblingFile {
   }
 
   /** Resolves to verified bytes, which the caller must free, or to null. */
-  read(range: ByteRange): Promise<Buffer | null> {
-    if (this.#hasFailed) return Promise.resolve(null);
+  read({ offset, length }: ByteRange): Promise<Buffer | null> {
+    if (this.#hasFailed || offset + length > this.#expected.size) return Promise.resolve(null);
     return new Promise((resolve) => {
-      let isAbandoned = false;
-      const work = async (): Promise<void> => {
-        this.#readerCount++;
-        this.#idleTimer?.cancel();
-        const bytes = await this.#read(range).catch(() => null);
-        this.#hasFailed ||= bytes === null;
-        if (--this.#readerCount === 0) this.#idleTimer = this.#shared.clock.after(IDLE_CLOSE_MS, () => this.#close());
-        if (!isAbandoned) resolve(bytes);
-        else if (bytes !== null) freeBody(bytes);
-      };
-      this.#shared.threads.run(this.#directory, work, () => {
-        isAbandoned = true;
-        resolve(null);
-      });
+      if (this.#reads.push({ offset, length, resolve }) > 1) return;
+      this.#idleTimer?.cancel();
+      // The stream requests the rest of its window meanwhile.
+      this.#shared.clock.after(0, () => this.#schedule());
     });
   }
 
-  async #read({ offset, length }: ByteRange): Promise<Buffer | null> {
-    const { siblings, openFileCounts, chunkBytes } = this.#shared;
-    const { bodyId, size, shard } = this.#expected;
-    // The drive may have been taken offline while this read was queued.
-    if (siblings.findDirectory(this.#member) !== this.#directory || offset + length > size) return null;
-    if (this.#opening === null) {
-      if ((openFileCounts.get(this.#directory) ?? 0) >= MAX_OPEN_FILES_PER_DRIVE) return null;
-      this.#countOpenFiles(1);
-      this.#opening = siblings.disk.open(getBodyPath(this.#directory, bodyId), 'read');
+  #schedule(): void {
+    let isRunning = false;
+    const work = async (): Promise<void> => {
+      isRunning = true;
+      const batch = this.#selectBatch();
+      const buffers: Buffer[] = [];
+      const isValid = await this.#readBatch(batch, buffers).catch(() => false);
+      isRunning = false;
+      if (!isValid || this.#hasFailed) {
+        for (const bytes of buffers) freeBody(bytes);
+        return fail();
+      }
+      for (const bytes of buffers) this.#reads.shift()?.resolve(bytes);
+      if (this.#reads.length > 0) this.#schedule();
+      else if (getEnd(batch) === this.#expected.size) this.#close();
+      else this.#idleTimer = this.#shared.clock.after(IDLE_CLOSE_MS, () => this.#close());
+    };
+    const fail = (): void => {
+      this.#hasFailed = true;
+      for (const { resolve } of this.#reads.splice(0)) resolve(null);
+      if (!isRunning) this.#close();
+    };
+    this.#shared.threads.run(this.#directory, work, fail);
+  }
+
+  /** Returns the oldest read, and if that is a whole cell, the adjacent ones behind it. */
+  #selectBatch(): readonly Read[] {
+    const batch = this.#reads.slice(0, 1);
+    for (const read of this.#reads.slice(1, MAX_CELLS_PER_READ)) {
+      if (read.offset !== getEnd(batch) || ![...batch, read].every((each) => this.#isCell(each))) break;
+      batch.push(read);
     }
-    const file = await this.#opening;
-    const metadata = await (this.#metadata ??= readBodyMetadata(file, bodyId, getFileBytes(size, chunkBytes)));
-    if (metadata?.size !== size || !isSameShard(metadata.shard, shard)) return null;
-    return await readVerified(file, metadata, { start: offset, end: offset + length });
+    return batch;
+  }
+
+  #isCell({ offset, length }: ByteRange): boolean {
+    const { chunkBytes } = this.#shared;
+    return offset % chunkBytes === 0 && length === Math.min(chunkBytes, this.#expected.size - offset);
+  }
+
+  /** Adds a buffer for each read to `buffers`, and returns whether all of them are verified. */
+  async #readBatch(batch: readonly Read[], buffers: Buffer[]): Promise<boolean> {
+    const { siblings, chunkBytes } = this.#shared;
+    const { size } = this.#expected;
+    const [first] = batch;
+    // The drive may have been taken offline while this read was queued.
+    if (first === undefined || siblings.findDirectory(this.#member) !== this.#directory) return false;
+    const file = (this.#file ??= await this.#open());
+    if (file === null) return false;
+    const span = { start: first.offset, end: getEnd(batch) };
+    if (!this.#isCell(first)) {
+      const metadata = await this.#loadMetadata(toReadable(file));
+      const bytes = metadata && (await readVerified(toReadable(file), metadata, span));
+      return bytes !== null && buffers.push(bytes) > 0;
+    }
+    for (const { length } of batch) buffers.push((length === chunkBytes ? allocateChunk : allocateBuffer)(length));
+    const isWhole = span.start === 0 && span.end === size;
+    const trailer = isWhole ? Buffer.allocUnsafe(getFileBytes(size, chunkBytes) - size) : null;
+    const readBytes = await file.read(span.start, trailer === null ? buffers : [...buffers, trailer]);
+    if (readBytes !== span.end - span.start + (trailer?.length ?? 0)) return false;
+    const metadata = await this.#loadMetadata(trailer === null ? toReadable(file) : toTail(trailer, size));
+    const firstChunk = span.start / chunkBytes;
+    return buffers.every(
+      (bytes, i) => crc32(bytes) === metadata?.table.readUInt32BE((firstChunk + i) * CHUNK_CHECKSUM_BYTES),
+    );
+  }
+
+  /** Returns null unless the trailer is intact and describes the expected shard. */
+  async #loadMetadata(file: ReadableFile): Promise<BodyFileMetadata | null> {
+    const { chunkBytes } = this.#shared;
+    const { bodyId, size, shard } = this.#expected;
+    const metadata = (this.#metadata ??= await readBodyMetadata(file, bodyId, getFileBytes(size, chunkBytes)));
+    const hasLayout = metadata?.size === size && metadata.chunkBytes === chunkBytes;
+    return hasLayout && isSameShard(metadata.shard, shard) ? metadata : null;
+  }
+
+  async #open(): Promise<SiblingFile | null> {
+    const { siblings, openFileCounts } = this.#shared;
+    if ((openFileCounts.get(this.#directory) ?? 0) >= MAX_OPEN_FILES_PER_DRIVE) return null;
+    this.#countOpenFiles(1);
+    const file = await siblings.open(getBodyPath(this.#directory, this.#expected.bodyId)).catch(() => null);
+    if (file === null) this.#countOpenFiles(-1);
+    return file;
   }
 
   #close(): void {
-    const opening = this.#opening;
-    if (opening === null) return;
-    this.#opening = this.#metadata = null;
+    const file = this.#file;
+    if (file === null) return;
+    this.#file = this.#metadata = null;
     const close = async (): Promise<void> => {
-      await opening.then((file) => file.close()).catch(() => undefined);
+      await file.close().catch(() => undefined);
       this.#countOpenFiles(-1);
     };
     this.#shared.threads.run(this.#directory, close, null);
@@ -181,4 +264,30 @@ class SiblingFile {
     const { openFileCounts } = this.#shared;
     openFileCounts.set(this.#directory, (openFileCounts.get(this.#directory) ?? 0) + change);
   }
+}
+
+function getEnd(ranges: readonly ByteRange[]): number {
+  const { offset = 0, length = 0 } = ranges.at(-1) ?? {};
+  return offset + length;
+}
+
+/** The length of a file follows from its shard's size, so nothing asks for it. */
+const getNoSize = (): Promise<number> => Promise.resolve(0);
+
+function toReadable(file: SiblingFile): ReadableFile {
+  const read = async (position: number, length: number): Promise<Buffer> => {
+    const bytes = allocateBuffer(length);
+    return bytes.subarray(0, await file.read(position, [bytes]));
+  };
+  return { read, size: getNoSize };
+}
+
+/** A file whose bytes from `start` on are `tail`. The others read as zeros. */
+function toTail(tail: Buffer, start: number): ReadableFile {
+  const read = (position: number, length: number): Promise<Buffer> => {
+    const bytes = Buffer.allocUnsafe(length).fill(0);
+    tail.copy(bytes, Math.max(0, start - position), Math.max(0, position - start));
+    return Promise.resolve(bytes);
+  };
+  return { read, size: getNoSize };
 }

@@ -46,7 +46,7 @@ export class DriveThreads {
     for (const job of this.#running) {
       if (job.isStalled && (job.drive === drive || ++stalledCount === this.#threadsMax)) return true;
     }
-    return false;
+    return this.#threadsMax === 0;
   }
 
   #hasThread(drive: string): boolean {

@@ -28,7 +28,7 @@ import { CellFetcher, freeCells, type CellRequest } from '../bodies/cell-fetcher
 import { DirectReader } from '../bodies/direct-reads.ts';
 import { StripeSource, type StripeSourceOptions } from '../bodies/stripe-source.ts';
 import type { OperationContext } from './operation-context.ts';
-import { joinShards, selectShards } from './small-coded-read.ts';
+import { isFetchedWhole, joinShards, selectShards } from './small-coded-read.ts';
 
 export type BodyOpener = (range: ByteRange) => BodyReader;
 type RemoteBodyOpener = (range: ByteRange) => RemoteBodyReader;
@@ -169,7 +169,7 @@ export interface LocateOptions {
   readonly range?: ByteRange | null | undefined;
   /** Set if the caller reads the whole body (see `GetRequest`). Applies to a fetch that replaces a probe. */
   readonly wholeFetchTimeoutMs?: number | undefined;
-  /** The calls for whole shards of a small coded body that have already been sent. */
+  /** The calls for the shards of a coded body that have already been sent: fetches if `isFetchedWhole`, or probes. */
   readonly sent?: CellRequest['sent'];
 }
 
@@ -189,7 +189,7 @@ export async function locateBody(
   { onMissing, range = null, wholeFetchTimeoutMs, sent }: LocateOptions = {},
 ): Promise<LocatedBody | null> {
   if (body.dataShards !== undefined)
-    return await locateShards(context, name, body, callTimeoutMs, { onMissing, range, sent });
+    return await locateShards(context, name, body, callTimeoutMs, { onMissing, range, wholeFetchTimeoutMs, sent });
   const { caller, timers, options, views } = context;
   const { bodyId, size } = body;
   const damaged: NodeId[] = [];
@@ -307,17 +307,18 @@ async function locateShards(
   name: string,
   body: RecordBody,
   timeoutMs: number,
-  { onMissing, range = null, sent }: LocateOptions,
+  { onMissing, range = null, wholeFetchTimeoutMs, sent }: LocateOptions,
 ): Promise<LocatedBody | null> {
   // The reader shares the fetcher, and so avoids the nodes that have failed the probe.
   const fetcher = createFetcher(context, name, body, []);
-  if (body.size <= context.options.bodies.inlineBytesMax) {
-    const bytes = await readSmallBody(context, name, fetcher, { timeoutMs, sent });
-    if (bytes !== null) return { open: createMemoryBodyOpener(bytes), isDamaged: false, body: bytes };
-  }
   const open = openStripes(context, name, body, fetcher);
+  const { bodies } = context.options;
+  const isWhole = isFetchedWhole(bodies, body.size, wholeFetchTimeoutMs !== undefined);
+  const bytes = isWhole ? await readSmallBody(context, name, fetcher, { timeoutMs, sent }) : null;
+  if (bytes !== null && body.size > bodies.inlineBytesMax) return { open: openOnce(bytes, open), isDamaged: false };
+  if (bytes !== null) return { open: createMemoryBodyOpener(bytes), isDamaged: false, body: bytes };
   const probe = { wanted: fetcher.selectShards(), offset: 0, length: 0, timeoutMs };
-  const probed = fetcher.fetch(probe);
+  const probed = fetcher.fetch({ ...probe, sent: isWhole ? undefined : sent });
   const prefetch = range && new Prefetch(open, range);
   if ((await probed).cells !== null) return { open: prefetch?.offer(context, open) ?? open, isDamaged: false };
   prefetch?.cancel();
@@ -326,6 +327,16 @@ async function locateShards(
   for (const { nodeId } of rankTargets(context, name, []))
     if (nodeId !== null && !silent.includes(nodeId)) onMissing?.(nodeId);
   return null;
+}
+
+/** Gives a decoded body to the first reader, whose consumer frees it. Later readers use `open`. */
+function openOnce(bytes: Buffer, open: BodyOpener): BodyOpener {
+  let first: BodyOpener | null = createMemoryBodyOpener(bytes);
+  return (range) => {
+    const reader = first === null ? open(range) : { ...first(range), free: freeBody };
+    first = null;
+    return reader;
+  };
 }
 
 /** Reads a body of one stripe in one round. Returns null if fewer than k shards were supplied. */

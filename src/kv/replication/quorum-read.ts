@@ -147,7 +147,10 @@ export class QuorumRead {
     const { layout } = view;
     const sets = findReplicasOfName(layout, this.#name);
     const queriesAll = sets.isMoving || this.#attempt > 0;
-    const prefetch = this.#wantBody && !queriesAll ? ShardPrefetch.plan(this.#context, view, this.#name, sets) : null;
+    const prefetch =
+      this.#wantBody && !queriesAll
+        ? ShardPrefetch.plan(this.#context, view, this.#name, sets, this.#readsWhole)
+        : null;
     const holders = prefetch?.holders ?? NO_HOLDERS;
     const order = this.#rankReplicas(view, sets, holders);
     const quorum = queriesAll ? order.length : Math.max(majoritySize(order.length), holders.length);
@@ -486,7 +489,7 @@ export class QuorumRead {
     const wholeFetchTimeoutMs = this.#readsWhole ? Math.min(streams.callTimeoutMs, remainingMs) : undefined;
     const range = this.#readsWhole ? { offset: 0, length: record.body.size } : this.#predictRange?.(record);
     const onMissing = (id: NodeId): number => round.bodyMisses.push(id);
-    const options = { onMissing, range, wholeFetchTimeoutMs, sent: prefetch?.calls };
+    const options = { onMissing, range, wholeFetchTimeoutMs, sent: prefetch ?? undefined };
     void locateBody(this.#context, this.#name, record, holders, timeoutMs, options).then((located) => {
       if (located === null) this.#retryUnlessBodyLost(round, record);
       else if (located.body === undefined) this.#completeStreamed(record, located.open, located.isDamaged);

@@ -349,12 +349,18 @@ export class Replica {
     return !rules.replyAfterFsync || store.isKeyDurable(key) ? (store.getSummary(key)?.accepted ?? ZERO_BALLOT) : null;
   }
 
-  /** Returns the shard of a small body, along with the accepted ballot if `readBallots` would report it at once. */
+  /** Returns a whole shard or probes for it, along with the accepted ballot if `readBallots` would report it at once. */
   async readShard(request: RequestOf<'shard-read'>, remainingMs: number): Promise<ReplyOf<'shard-read'>> {
     const { epoch, key, bodyId, shardBytes } = request;
     const mayVote = this.#deps.views.layoutBarrier() === null && this.#checkEpochAndOwnership(epoch, key) === ADMITTED;
     const accepted = mayVote ? this.#getDurableBallot(key) : null;
-    const fetch = buildChunkFetch({ key, bodyId, shardBytes, offset: 0, length: shardBytes });
+    const fetch = buildChunkFetch({
+      key,
+      bodyId,
+      shardBytes,
+      offset: 0,
+      length: request.isProbe === true ? 0 : shardBytes,
+    });
     const reply = await this.readChunks(fetch, remainingMs);
     return reply.kind === 'fault' || accepted === null ? reply : { ...reply, accepted };
   }

@@ -2,7 +2,7 @@
  * Entry point of the replication subsystem. Builds the coordinator and the replica, owns their metrics and routes their
  * RPCs.
  */
-import { DirectReads } from '../bodies/direct-reads.ts';
+import { DIRECT_READ_RESULTS, DirectReads } from '../bodies/direct-reads.ts';
 import type { Transfers } from '../bodies/transfers.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
@@ -111,6 +111,13 @@ export class Replication {
       name: 'dht_degraded_reads_total',
       help: 'Reads of erasure-coded data that were decoded from parity, because a shard was missing, corrupt or slow.',
     });
+    const directBytes = meter.counter({
+      name: 'dht_shard_direct_read_bytes_total',
+      help:
+        "Shard bytes that this node wanted from its host's drives. direct: read from the file. fallback: requested " +
+        "from the drive's node, because the file was unusable or the drive was slow.",
+      ...declareLabels({ result: DIRECT_READ_RESULTS }),
+    });
     const rewrites = meter.counter({
       name: 'dht_coding_rewrites_total',
       help: 'Bodies that were encoded again. restage: a write had too few shards. recode: to match the cluster code.',
@@ -169,7 +176,11 @@ export class Replication {
           retries.add(1, { op });
         },
         latencies: transfers.latencies,
-        directReads: deps.siblingDrives && new DirectReads(clock, deps.siblingDrives, bodies.chunkBytes),
+        directReads:
+          deps.siblingDrives &&
+          new DirectReads(clock, deps.siblingDrives, bodies.chunkBytes, (result, bytes) =>
+            directBytes.add(bytes, { result }),
+          ),
         onDegradedRead: () => degradedReads.add(1),
         onRewrite: (reason) => rewrites.add(1, { reason }),
         onWrite: (result) => {

@@ -1,14 +1,17 @@
 /**
  * Reads a coded body of one stripe whole, like an inline one. A coordinator that is a replica knows the body from its
- * index, so it requests the shards during the quorum read, and each reply also carries the sender's ballot.
+ * index, so it requests the shards during the quorum read, and each reply also carries the sender's ballot. Under
+ * a supervisor, the probes that permit direct reads of a larger body travel the same way.
  *
  * Source: docs/internals/erasure-coding.md#small-bodies.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
-import { freeBody } from '../../common/domain/body-memory.ts';
+import type { BodyLimits } from '../../common/domain/body-limits.ts';
+import { allocateBuffer, freeBody } from '../../common/domain/body-memory.ts';
 import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
@@ -17,6 +20,11 @@ import { toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { findUsableIndex } from '../../rpc/peer/node-cells.ts';
 import { getReply, type CallOutcome } from '../../rpc/peer/peer-caller.ts';
 import type { OperationContext } from './operation-context.ts';
+
+/** Whether the lookup of a coded body fetches its data. A stream may hold one chunk outside the read-ahead budget. */
+export function isFetchedWhole(limits: BodyLimits, size: number, readsWhole: boolean): boolean {
+  return size <= (readsWhole ? limits.chunkBytes : limits.inlineBytesMax);
+}
 
 /** Decoding a small cell costs less than fetching one, so the local shard is used even if it is parity. */
 export function selectShards(dataShards: number, ownIndex = 0): readonly number[] {
@@ -29,7 +37,7 @@ export function selectShards(dataShards: number, ownIndex = 0): readonly number[
 /** Decodes a body of `size` bytes from exactly k whole shards. */
 export function joinShards(cells: readonly Cell[], size: number): Buffer {
   const shardBytes = getShardSize(size, cells.length);
-  const bytes = Buffer.allocUnsafe(shardBytes * cells.length);
+  const bytes = allocateBuffer(shardBytes * cells.length);
   for (let index = 0; index < cells.length; index++) {
     const cell = cells.find((each) => each.index === index);
     if (cell !== undefined) bytes.set(cell.bytes, index * shardBytes);
@@ -42,19 +50,29 @@ interface PrefetchPlan {
   readonly view: ClusterView;
   readonly key: ObjectKey;
   readonly body: { readonly bodyId: BodyId; readonly size: number; readonly dataShards: number };
-  /** This node first. */
+  readonly isProbe: boolean;
+  /** The nodes whose shards are requested. */
+  readonly sources: readonly NodeId[];
+  /** This node, and then the other sources. */
   readonly holders: readonly NodeId[];
 }
 
 export class ShardPrefetch {
   /** For a `CellFetcher` to continue with, if some shard is late or unusable. */
   readonly calls = new Map<NodeId, Promise<CallOutcome<'chunk-fetch'>>>();
+  readonly createdAt: MonotonicMs;
   readonly #context: OperationContext;
   readonly #plan: PrefetchPlan;
   readonly #cells: Cell[] = [];
 
-  /** Returns null unless the local record has a small coded body, and the replicas of its best shards are healthy. */
-  static plan(context: OperationContext, view: ClusterView, name: string, sets: ReplicaSets): ShardPrefetch | null {
+  /** Returns null unless the local record has such a coded body, and the replicas of its best shards are healthy. */
+  static plan(
+    context: OperationContext,
+    view: ClusterView,
+    name: string,
+    sets: ReplicaSets,
+    readsWhole: boolean,
+  ): ShardPrefetch | null {
     const { self, unreachable, overload } = view;
     const ownIndex = sets.slots?.get(self);
     if (ownIndex === undefined) return null;
@@ -62,36 +80,39 @@ export class ShardPrefetch {
     const summary = context.getLocalSummary(key);
     if (summary?.kind !== 'object' || summary.bodyId === null) return null;
     const { bodyId, size, dataShards } = summary;
-    if (dataShards === 1 || size > context.options.bodies.inlineBytesMax) return null;
-    const wanted = selectShards(dataShards, ownIndex);
-    const holders: NodeId[] = [];
+    const isProbe = !isFetchedWhole(context.options.bodies, size, readsWhole);
+    if (dataShards === 1 || (isProbe && context.directReads === undefined)) return null;
+    const wanted = selectShards(dataShards, isProbe ? 0 : ownIndex);
+    const sources: NodeId[] = [];
     const slow = context.latencies.listSlow();
     for (const [id, index] of sets.slots ?? []) {
       if (!wanted.includes(index) || unreachable.has(id) || overload.slow.has(id) || slow.has(id)) continue;
-      if (id === self) holders.unshift(id);
-      else if (context.acceptedBallots.canQuery(id)) holders.push(id);
+      if (id === self) sources.unshift(id);
+      else if (context.acceptedBallots.canQuery(id)) sources.push(id);
     }
+    const holders = sources[0] === self ? sources : [self, ...sources];
     // Without a spare replica, the read has no hedge timer to request the ballots that a slow disk delays.
-    if (holders.length !== dataShards || holders[0] !== self || sets.all.length <= dataShards) return null;
-    return new ShardPrefetch(context, { view, key, body: { bodyId, size, dataShards }, holders });
+    if (sources.length !== dataShards || sets.all.length <= holders.length) return null;
+    return new ShardPrefetch(context, { view, key, body: { bodyId, size, dataShards }, isProbe, sources, holders });
   }
 
   private constructor(context: OperationContext, plan: PrefetchPlan) {
     this.#context = context;
     this.#plan = plan;
+    this.createdAt = context.clock.monotonicNow();
   }
 
   get holders(): readonly NodeId[] {
     return this.#plan.holders;
   }
 
-  /** Requests the shards. Calls `onBallot` once for each holder, with null if it did not report its ballot. */
+  /** Requests the shards. Calls `onBallot` once for each source, with null if it did not report its ballot. */
   start(timeoutMs: number, onBallot: (nodeId: NodeId, accepted: Ballot | null) => void): void {
-    const { view, key, body, holders } = this.#plan;
+    const { view, key, body, isProbe, sources } = this.#plan;
     const { bodyId, size, dataShards } = body;
     const shardBytes = getShardSize(size, dataShards);
-    const request = { kind: 'shard-read', epoch: view.layout.epoch, key, bodyId, shardBytes } as const;
-    for (const nodeId of holders) {
+    const request = { kind: 'shard-read', epoch: view.layout.epoch, key, bodyId, shardBytes, isProbe } as const;
+    for (const nodeId of sources) {
       const call = this.#context.caller.call<'shard-read'>(toTarget(view.layout, nodeId), request, timeoutMs);
       this.calls.set(nodeId, call);
       void call.then((outcome) => {
@@ -109,10 +130,11 @@ export class ShardPrefetch {
     return bodyId === this.#plan.body.bodyId;
   }
 
-  /** Returns the body if all shards have arrived, and frees them. */
+  /** Returns a body of inline size if all shards have arrived, and frees them. */
   take(): Buffer | null {
-    if (this.#cells.length < this.#plan.body.dataShards) return null;
-    const bytes = joinShards(this.#cells, this.#plan.body.size);
+    const { size, dataShards } = this.#plan.body;
+    if (this.#cells.length < dataShards || size > this.#context.options.bodies.inlineBytesMax) return null;
+    const bytes = joinShards(this.#cells, size);
     for (const cell of this.#cells.splice(0)) freeBody(cell.bytes);
     return bytes;
   }

@@ -30,6 +30,11 @@ export class FileDescriptor {
     return this.#call((done) => fs.read(this.#fd, buffer, offset, buffer.length - offset, position, done));
   }
 
+  /** Like `read`, for several buffers. */
+  readVectored(buffers: readonly Buffer[], position: number): Promise<number> {
+    return this.#call((done) => fs.readv(this.#fd, buffers, position, done));
+  }
+
   /** Resolves to the number of bytes written, which may be fewer than given. */
   write(chunks: readonly Uint8Array[], position: number): Promise<number> {
     return this.#call((done) => fs.writev(this.#fd, chunks, position, done));

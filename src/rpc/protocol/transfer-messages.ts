@@ -91,13 +91,14 @@ export const TRANSFER_MESSAGES = defineMessages({
       reopensFile: field.bool,
     },
   },
-  /** Combines `ballots` for one key with a `chunk-fetch` of the whole shard of a small body. */
+  /** Combines `ballots` for one key with a `chunk-fetch` of a whole shard, or with a probe for it. */
   'shard-read': {
     type: 0x7a,
     minVersion: 11,
     channel: 'data',
     replies: ['chunk-fetch-reply'],
     fields: { epoch: field.u64, key: field.key, bodyId: field.bodyId, shardBytes: field.u32 },
+    appendedFlag: 'isProbe',
   },
   'chunk-fetch-reply': {
     type: 0x77,

@@ -45,6 +45,27 @@ test('every replica reads a small body without a second round', () =>
     expect(kinds).toEqual(replicas.map(() => 'shard-read'));
   }));
 
+test('a body of one chunk takes no second round if it is read whole, and can be opened again', () =>
+  run(async ({ scenario, replicas, write }) => {
+    const text = generateText('photo', BODY_LIMITS.chunkBytes - 1);
+    await write(replicas[0], text);
+    await scenario.waitUntilComplete('x');
+    await scenario.sleep(1_000);
+    let fetchCount = 0;
+    scenario.hold(({ kind }) => kind === 'chunk-fetch' && ++fetchCount < 0);
+    for (const node of replicas) {
+      fetchCount = 0;
+      const request = { name: 'x', consistency: 'linearizable', wantBody: true, readsWhole: true } as const;
+      const outcome = await scenario.getInstance(node).service.objects.get(request);
+      if (outcome.kind !== 'found') throw new Error(outcome.kind);
+      const reader = outcome.open({ offset: 0, length: text.length });
+      const chunk = assertDefined(await reader.next(), 'the chunk');
+      expect([String(chunk) === text, fetchCount]).toEqual([true, 0]);
+      reader.free?.(chunk);
+      expect(String(await outcome.open({ offset: 5, length: 100 }).next())).toBe(text.slice(5, 105));
+    }
+  }));
+
 test('a replica that missed an overwrite does not return the shards of its own record', () =>
   run(async ({ scenario, replicas: [stale, writer], read, write }) => {
     const accepts = scenario.hold(({ kind }, _, to) => kind === 'accept' && to === stale.name);

@@ -5,6 +5,7 @@ import type { NodeOptions, RingOptions } from '../../../src/node/lifecycle/node-
 import type { NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { VersionSpan } from '../../../src/common/domain/protocol-versions.ts';
+import type { SiblingDrives } from '../../../src/common/ports/sibling-drives.ts';
 import type { StartInstance } from './sim-node.ts';
 import { createObjectService } from '../../support/conditional-writes.ts';
 
@@ -21,6 +22,8 @@ export interface DhtInstanceOptions {
   readonly getLocation?: (name: string) => Pick<NodeOptions, 'zone' | 'machine'> | undefined;
   /** Returns the named node's drive and weight. Called on each process start. */
   readonly getDriveOptions?: (name: string) => DriveOptions | undefined;
+  /** Returns the drives whose files a starting process may read. The default is none. */
+  readonly getSiblingDrives?: () => SiblingDrives | undefined;
   /** Only a label, because the simulated network has no TLS. The default is `plaintext`. */
   readonly transport?: NodeOptions['transport'];
   /** Protocol rule flags. All are enabled, except in tests that inject a bug by disabling one. */
@@ -31,7 +34,13 @@ export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
   return async (adapters, nodeConfig) => {
     const { exit, ...ports } = adapters;
     const node = await DhtNode.start(
-      { ...ports, loopDelayMs: () => 0, authorizeBootstrap: null, rules: options.rules },
+      {
+        ...ports,
+        loopDelayMs: () => 0,
+        authorizeBootstrap: null,
+        rules: options.rules,
+        siblingDrives: options.getSiblingDrives?.(),
+      },
       {
         address: { host: nodeConfig.host, port: nodeConfig.port },
         advertise: null,

@@ -43,7 +43,7 @@ export type NodeCommand =
     }
   | { readonly kind: 'connection'; readonly server: 'gateway' | 'console' | 'website' }
   | { readonly kind: 'faults'; readonly faults: readonly DriveFault[]; readonly warnings: readonly string[] }
-  /** The member name and data directory of each other drive that is serving. */
+  /** The member name and data directory of each drive that is serving. */
   | { readonly kind: 'siblings'; readonly directories: readonly (readonly [string, string])[] }
   | { readonly kind: 'check-root-key'; readonly id: number }
   | { readonly kind: 'drive-reply'; readonly id: number; readonly outcome: DriveOutcome }

@@ -280,7 +280,7 @@ export class Drive {
 
   /** Tells the node whose files it may read. Like `sendFaults`, it sends only changes. */
   sendSiblings(drives: readonly Drive[]): void {
-    const serving = drives.filter((drive) => drive !== this && drive.state === 'ready');
+    const serving = drives.filter((drive) => drive.state === 'ready');
     const directories = serving.map((drive) => [drive.#name ?? '', drive.#nodeDirectory] as const);
     if (directories.join() === this.#sentSiblings || this.state === 'unresponsive') return;
     this.#sentSiblings = directories.join();

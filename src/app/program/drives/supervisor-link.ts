@@ -12,8 +12,8 @@ import type { AuthRequirement } from '../../../iam/identity/auth-requirement.ts'
 import type { ExternalKey } from '../../../model/encryption/external-key.ts';
 import type { NodeTermination } from '../../../node/lifecycle/node-options.ts';
 import { exitProcess } from '../../../platform/runtime/exit-process.ts';
-import { NodeDisk } from '../../../platform/runtime/node-disk.ts';
 import { POOL_THREADS } from '../../../platform/runtime/read-limit.ts';
+import { openSiblingFile } from '../../../platform/runtime/sibling-file.ts';
 import { connectToParent, type Connection } from '../../../platform/runtime/supervised-process.ts';
 import type { DriveFault } from '../../../rpc/protocol/health-messages.ts';
 import type { GatewayServices } from '../gateway-services.ts';
@@ -47,10 +47,10 @@ export class SupervisorLink implements Supervision {
   warnings: readonly string[] = [];
   faults: readonly DriveFault[] = [];
   readonly siblingDrives: SiblingDrives = {
-    disk: new NodeDisk(),
     // These count toward the limit on reads, so they take no thread from an fsync.
-    threadsMax: Math.max(1, Math.floor(POOL_THREADS / 4)),
+    threadsMax: Math.floor(POOL_THREADS / 4),
     findDirectory: (memberName) => this.#siblingDirectories.get(memberName),
+    open: openSiblingFile,
   };
   #siblingDirectories = new Map<string, string>();
   readonly #proxyToken: string;

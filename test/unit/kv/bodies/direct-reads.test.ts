@@ -3,7 +3,7 @@ import { crc32 } from 'node:zlib';
 import { describe, expect, test } from '@jest/globals';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { ByteRange } from '../../../../src/common/domain/object-operation.ts';
-import type { DiskFile } from '../../../../src/common/ports/disk.ts';
+import type { SiblingFile } from '../../../../src/common/ports/sibling-drives.ts';
 import { DirectReader, DirectReads, IDLE_CLOSE_MS, LEASE_MS } from '../../../../src/kv/bodies/direct-reads.ts';
 import { STALL_MS } from '../../../../src/kv/bodies/drive-threads.ts';
 import { ABSENT_REPLY, type ChunkFetchReply } from '../../../../src/rpc/peer/chunk-fetches.ts';
@@ -36,18 +36,23 @@ class Drive {
   frozen: PromiseWithResolvers<void> | null = null;
   threadCount = 0;
   openCount = 0;
+  readCount = 0;
   probeCount = 0;
   sentBytes = 0;
 
-  async open(): Promise<DiskFile> {
+  async open(): Promise<SiblingFile> {
     const { file } = this;
     await this.#access();
     if (file === null) throw new Error('ENOENT');
     this.openCount++;
     return {
-      read: (position, length) => this.#access().then(() => Buffer.from(file.subarray(position, position + length))),
+      read: async (position, buffers) => {
+        this.readCount++;
+        await this.#access();
+        return buffers.reduce((count, buffer) => count + file.subarray(position + count).copy(buffer), 0);
+      },
       close: () => this.#access().then(() => void this.openCount--),
-    } as DiskFile;
+    };
   }
 
   readonly call = ({ offset, length }: ByteRange): Promise<CallOutcome<'chunk-fetch'>> => {
@@ -70,14 +75,16 @@ class Drive {
 class Host {
   readonly clock = new ManualClock();
   readonly drives = Array.from({ length: 6 }, () => new Drive());
+  readonly bytes = { direct: 0, fallback: 0 };
   readonly #shared = new DirectReads(
     this.clock,
     {
-      disk: { open: (path) => this.drive(parseInt(path)).open() },
+      open: (path) => this.drive(parseInt(path)).open(),
       threadsMax: THREADS,
       findDirectory: (name) => (this.drive(Number(name)).isServing ? name : undefined),
     },
     CHUNK,
+    (result, bytes) => (this.bytes[result] += bytes),
   );
   readonly #reader = this.createReader();
 
@@ -104,12 +111,34 @@ class Host {
 
 test('reads a sibling after one probe, and closes the file when idle', async () => {
   const host = new Host();
-  expect(await host.read()).toEqual(SHARD);
+  expect(await host.read([0, 1])).toEqual(SHARD.subarray(0, 2 * CHUNK));
   expect(host.drive()).toMatchObject({ probeCount: 1, sentBytes: 0, openCount: 1 });
   await host.wait(IDLE_CLOSE_MS);
   expect([host.drive().openCount, host.clock.timerCount]).toEqual([0, 0]);
   expect(await host.read()).toEqual(SHARD);
   expect(host.drive()).toMatchObject({ probeCount: 1, sentBytes: 0 });
+});
+
+test('reads a small shard and its trailer in one call, and closes the file at once', async () => {
+  const host = new Host();
+  expect(await host.read()).toEqual(SHARD);
+  await flushMicrotasks();
+  expect(host.drive()).toMatchObject({ readCount: 1, openCount: 0 });
+  expect(host.bytes).toEqual({ direct: SHARD.length, fallback: 0 });
+});
+
+test('reads cells that are not adjacent, and parts of cells', async () => {
+  const host = new Host();
+  const cells = [5, 6, 1, 2.5, 3.5, 4];
+  expect(await host.read(cells)).toEqual(Buffer.concat(cells.map((cell) => getCell(cell))));
+  expect(host.drive().sentBytes).toBe(0);
+});
+
+test.each(CELLS)('verifies cell %i of a batch', async (cell) => {
+  const host = new Host();
+  host.drive().file?.fill(0, cell * CHUNK, cell * CHUNK + 4);
+  expect(await host.read()).toEqual(SHARD);
+  expect(host.bytes).toEqual({ direct: 0, fallback: SHARD.length });
 });
 
 test('does not touch a drive that is not a serving sibling', async () => {
@@ -136,7 +165,8 @@ test.each([
   const host = new Host();
   host.drive().file = file;
   expect(await host.read([0])).toEqual(getCell(0));
-  expect(host.drive().sentBytes).toBe(CHUNK);
+  expect(await host.read(CELLS, 0, host.createReader())).toEqual(SHARD);
+  expect(host.drive().sentBytes).toBe(CHUNK + SHARD.length);
   await host.wait(IDLE_CLOSE_MS);
   expect(host.drive().openCount).toBe(0);
 });
