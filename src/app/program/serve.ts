@@ -328,7 +328,9 @@ async function exitWhenStopped(
   await audit?.flush();
   processScope.stop();
   logExitReason(termination, log);
-  exitProcess(termination.kind === 'stopped' || termination.kind === 'left' ? EXIT.OK : EXIT.ERROR);
+  const exitCode = termination.kind === 'stopped' || termination.kind === 'left' ? EXIT.OK : EXIT.ERROR;
+  if (termination.kind !== 'failed') supervisor?.reportClosed(exitCode);
+  exitProcess(exitCode);
 }
 
 interface StartDeps {

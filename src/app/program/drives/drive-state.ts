@@ -79,6 +79,8 @@ export interface NodeReport {
   readonly isProvisioned?: boolean;
   /** Whether the failure applies to the nodes of all drives, so that the supervisor must exit. */
   readonly isFatal?: boolean;
+  /** Set once the node has closed its store and its ports, so that another process can take its place. */
+  readonly exitCode?: number;
   /** The node's own admin port on the loopback interface. */
   readonly adminPort: number;
 }

@@ -4,7 +4,7 @@ import type { NodeSettings } from '../../config/settings.ts';
 import type { DriveRequest, SupervisedDrive } from '../../../common/domain/drive-control.ts';
 import { formatAddress } from '../../../common/domain/node-address.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
-import type { Clock } from '../../../common/ports/clock.ts';
+import type { Clock, Timer } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import { getNodeDirectory } from '../../../node/lifecycle/node-storage.ts';
@@ -36,6 +36,8 @@ const HANDOFF_TIMEOUT_MS = 15_000;
 /** Loading the program is slow when all nodes start at once on a busy host. */
 const STARTUP_TIMEOUT_FACTOR = 5;
 const ROOT_KEY_CHECK_TIMEOUT_MS = 3_000;
+/** How long the process of a closed node may take to exit before it is abandoned. */
+const EXIT_TIMEOUT_MS = 3_000;
 const OFFLINE_REASON =
   'it was taken offline. Run "dht drive replace" for a new drive, or "dht drive online" for the same one';
 
@@ -238,10 +240,23 @@ export class Drive {
   #spawn(settings: NodeSettings, directoryId: string, ports: PublicPorts): void {
     const { clock, log, proxyToken, socketDirectory = null, minio = null, onReport } = this.#deps;
     const startedAtMs = clock.monotonicNow();
+    let exitTimer: Timer | undefined;
+    const handleExit = (exit: ProcessExit): void => {
+      exitTimer?.cancel();
+      if (this.#process === child) this.#handleExit(exit, clock.monotonicNow() - startedAtMs);
+    };
+    // A read of another drive can hang so that no signal ends it, and the process cannot exit until it returns.
+    const abandon = (code: number): void => {
+      child.kill();
+      child.dropQueuedConnections();
+      handleExit({ code, description: `exit code ${code}, but its process is blocked in the kernel` });
+    };
     const child = this.#platform.spawn([DRIVE_NODE_COMMAND, this.directory], (report) => {
       if (this.#process !== child) return;
       this.#report = report;
       this.#heardAtMs = clock.monotonicNow();
+      const { exitCode: code } = report;
+      if (code !== undefined) exitTimer ??= clock.after(EXIT_TIMEOUT_MS, () => abandon(code));
       if (report.rootKeyCheck) this.#rootKeyChecks.get(report.rootKeyCheck.id)?.(report);
       if (report.driveRequest) {
         const { id, ...request } = report.driveRequest;
@@ -262,7 +277,7 @@ export class Drive {
     this.#starts++;
     child.send({ kind: 'start', settings, minio, directoryId, ports, proxyToken, socketDirectory });
     log.info('Started the node of a drive', { drive: this.directory, node: this.#name, pid: child.pid });
-    void child.exited.then((exit) => this.#handleExit(exit, clock.monotonicNow() - startedAtMs));
+    void child.exited.then(handleExit);
   }
 
   send(command: NodeCommand, connection?: Connection): void {

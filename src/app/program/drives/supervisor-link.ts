@@ -122,6 +122,11 @@ export class SupervisorLink implements Supervision {
     else this.#finish('failed', termination.detail);
   }
 
+  /** Call only after the store and all listeners have been closed. */
+  reportClosed(exitCode: number): void {
+    this.#report({ exitCode });
+  }
+
   reportStartupFailure(reason: string, isFatal: boolean): void {
     this.#send({ state: 'failed', reason, isFatal, isMember: false, adminPort: 0 });
   }
@@ -131,7 +136,7 @@ export class SupervisorLink implements Supervision {
     this.#report();
   }
 
-  #report(reply: Pick<NodeReport, 'rootKeyCheck' | 'driveRequest'> = {}): void {
+  #report(reply: Pick<NodeReport, 'rootKeyCheck' | 'driveRequest' | 'exitCode'> = {}): void {
     if (this.#node === null) return;
     const { state, servers } = this.#node;
     const health = this.#finalState ?? assessHealth(state, this.minio !== null);

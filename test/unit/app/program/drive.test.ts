@@ -1,6 +1,8 @@
 import { expect, test } from '@jest/globals';
 import { DEFAULT_SETTINGS } from '../../../../src/app/config/settings.ts';
 import { Drive } from '../../../../src/app/program/drives/drive.ts';
+import { DRIVE_PLATFORM } from '../../../../src/app/program/drives/drive-platform.ts';
+import type { NodeReport } from '../../../../src/app/program/drives/drive-state.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { createTestClock } from '../../storage/test-disk.ts';
 
@@ -15,4 +17,25 @@ test('a process that cannot be spawned fails only its drive, which is retried', 
   expect([drive.isRunning, drive.isDue]).toEqual([false, false]);
   clock.advance(60_000);
   expect(drive.isDue).toBe(true);
+});
+
+test.each([
+  ['is replaced if it has closed its store', { exitCode: 0 }, true],
+  ['is not replaced if it may still write', {}, false],
+])('a node whose process cannot exit %s', (_, fields, isReplaced) => {
+  const clock = createTestClock();
+  const ignore = (): void => undefined;
+  let report: (report: NodeReport) => void = ignore;
+  const spawn: typeof DRIVE_PLATFORM.spawn = (_args, onReport) => {
+    report = onReport;
+    return { pid: 1, exited: new Promise(ignore), send: ignore, kill: ignore, dropQueuedConnections: ignore };
+  };
+  const platform = { ...DRIVE_PLATFORM, spawn };
+  const drive = new Drive('a', { clock, platform, log: silentLog, proxyToken: '', onReport: ignore, onExit: ignore });
+  drive.start(DEFAULT_SETTINGS, '', { httpPort: 1, adminPort: 2, consolePort: 3 });
+  report({ state: 'closed', reason: 'the node is stopping', isMember: true, adminPort: 1, ...fields });
+  clock.advance(60_000);
+  drive.checkHeartbeat(10_000);
+  clock.advance(60_000);
+  expect(drive.isDue).toBe(isReplaced);
 });
