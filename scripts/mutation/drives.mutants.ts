@@ -33,6 +33,17 @@ export const MUTANTS: readonly Mutant[] = [
     ['direct reads: another shard is accepted', 'isSameShard(metadata.shard, shard)', 'true'],
     ['direct reads: only the first cell of a batch is verified', 'return buffers.every(', 'return buffers.some('],
   ]),
+  ...createMutants(
+    'src/kv/bodies/direct-reads.ts',
+    ['test/simulation/cluster/direct-reads.slow.test.ts'],
+    [
+      [
+        'direct reads: stripes that failed are served',
+        '(await Promise.all(reads)).includes(null)',
+        '!(await Promise.all(reads))',
+      ],
+    ],
+  ),
   ...createMutants('src/kv/bodies/drive-threads.ts', DIRECT_READ_TESTS, [
     ['direct reads: one drive takes every thread', 'this.#threadsMax >> 1', 'this.#threadsMax'],
   ]),

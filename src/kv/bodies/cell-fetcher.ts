@@ -140,6 +140,10 @@ export class CellFetcher {
     this.#latencies = deps.latencies ?? new PeerLatencies(deps.sleeper.clock);
   }
 
+  get directReader(): DirectReader | undefined {
+    return this.#task.directReader;
+  }
+
   /** Never rejects. */
   fetch(request: CellRequest): Promise<CellResult> {
     const isUnwanted = ({ index }: Candidate): number => Number(!request.wanted.includes(index ?? -1));

@@ -61,7 +61,7 @@ export class DirectReads {
 interface Lease {
   readonly probedAt: MonotonicMs;
   readonly probe: Promise<Outcome>;
-  /** Never outlives the lease, because the node may have replaced a wrong file before the next probe. */
+  /** Set if the probe permits reads. Ends with the lease, because the node may then have replaced a wrong file. */
   file: ShardFile | null;
 }
 
@@ -81,7 +81,7 @@ export class DirectReader {
 
   /** Uses a probe that has already been sent in place of the first one. */
   adopt(member: string, probe: Promise<Outcome>, probedAt: MonotonicMs): void {
-    this.#leases.set(member, { probedAt, probe, file: null });
+    this.#addLease(member, probe, probedAt);
   }
 
   /**
@@ -99,12 +99,9 @@ export class DirectReader {
       return call(range);
     };
     if (range.length > 0 && threads.isBlocked(directory)) return await fallBack();
-    const now = clock.monotonicNow();
     let lease = this.#leases.get(member);
-    if (lease === undefined || range.length === 0 || elapsedMs(lease.probedAt, now) >= LEASE_MS) {
-      lease = { probedAt: now, probe: call({ offset: 0, length: 0 }), file: null };
-      this.#leases.set(member, lease);
-    }
+    if (lease === undefined || range.length === 0 || this.#hasExpired(lease))
+      lease = this.#addLease(member, call({ offset: 0, length: 0 }), clock.monotonicNow());
     const outcome = await lease.probe;
     if (range.length === 0) return outcome;
     if (outcome.kind !== 'reply') {
@@ -113,13 +110,63 @@ export class DirectReader {
       return outcome;
     }
     const reply = getReply(outcome, 'chunk-fetch-reply');
-    if (reply?.state !== 'intact' || reply.shard === null || reply.isMisplaced) return await fallBack();
-    const expected = { bodyId: this.#bodyId, size: this.#shardBytes, shard: reply.shard };
-    lease.file ??= new ShardFile(this.#shared, member, directory, expected);
+    if (reply === null || lease.file === null) return await fallBack();
     const body = await lease.file.read(range);
     if (body === null) return await fallBack();
     onRead('direct', range.length);
     return { ...outcome, reply: { ...reply, body } };
+  }
+
+  /** Whether every data shard may be read now, without waiting for a node. */
+  canReadStripes(dataShards: number): boolean {
+    return this.#findDataFiles(dataShards) !== null;
+  }
+
+  /**
+   * Reads whole stripes into `cells`, in the order of the body. Never rejects.
+   *
+   * @param offset - In the shard files.
+   * @returns Whether all cells are verified. If not, they may still be written to later.
+   */
+  async readStripes(dataShards: number, offset: number, cells: readonly Buffer[]): Promise<boolean> {
+    const { chunkBytes: length, onRead } = this.#shared;
+    const files = this.#findDataFiles(dataShards);
+    if (files === null) return false;
+    const reads = cells.map((cell, i) =>
+      (files[i % dataShards] as ShardFile).read({ offset: offset + Math.floor(i / dataShards) * length, length }, cell),
+    );
+    if ((await Promise.all(reads)).includes(null)) return false;
+    onRead('direct', cells.length * length);
+    return true;
+  }
+
+  /** Returns the files by shard number, or null if one is not permitted or not usable. */
+  #findDataFiles(dataShards: number): readonly ShardFile[] | null {
+    const files: (ShardFile | null)[] = Array.from({ length: dataShards }, () => null);
+    for (const lease of this.#leases.values()) {
+      const { file } = lease;
+      const isData = file?.shard.dataShards === dataShards && file.shard.index < dataShards;
+      if (isData && file.isUsable && !this.#hasExpired(lease)) files[file.shard.index] = file;
+    }
+    return files.every((file) => file !== null) ? files : null;
+  }
+
+  #hasExpired(lease: Lease): boolean {
+    const now = this.#shared.clock.monotonicNow();
+    return elapsedMs(lease.probedAt, now) >= LEASE_MS;
+  }
+
+  #addLease(member: string, probe: Promise<Outcome>, probedAt: MonotonicMs): Lease {
+    const lease: Lease = { probedAt, probe, file: null };
+    this.#leases.set(member, lease);
+    void probe.then((outcome) => {
+      const reply = getReply(outcome, 'chunk-fetch-reply');
+      const directory = this.#shared.siblings.findDirectory(member);
+      if (reply?.state !== 'intact' || reply.shard === null || reply.isMisplaced || directory === undefined) return;
+      const expected = { bodyId: this.#bodyId, size: this.#shardBytes, shard: reply.shard };
+      lease.file = new ShardFile(this.#shared, member, directory, expected);
+    });
+    return lease;
   }
 }
 
@@ -130,6 +177,8 @@ interface ExpectedFile {
 }
 
 interface Read extends ByteRange {
+  /** The caller's buffer for a whole cell. */
+  readonly target: Buffer | undefined;
   readonly resolve: (bytes: Buffer | null) => void;
 }
 
@@ -153,11 +202,19 @@ class ShardFile {
     this.#expected = expected;
   }
 
+  get shard(): ShardId {
+    return this.#expected.shard;
+  }
+
+  get isUsable(): boolean {
+    return !this.#hasFailed && !this.#shared.threads.isBlocked(this.#directory);
+  }
+
   /** Resolves to verified bytes, which the caller must free, or to null. */
-  read({ offset, length }: ByteRange): Promise<Buffer | null> {
+  read({ offset, length }: ByteRange, target?: Buffer): Promise<Buffer | null> {
     if (this.#hasFailed || offset + length > this.#expected.size) return Promise.resolve(null);
     return new Promise((resolve) => {
-      if (this.#reads.push({ offset, length, resolve }) > 1) return;
+      if (this.#reads.push({ offset, length, target, resolve }) > 1) return;
       this.#idleTimer?.cancel();
       // The stream requests the rest of its window meanwhile.
       this.#shared.clock.after(0, () => this.#schedule());
@@ -173,7 +230,7 @@ class ShardFile {
       const isValid = await this.#readBatch(batch, buffers).catch(() => false);
       isRunning = false;
       if (!isValid || this.#hasFailed) {
-        for (const bytes of buffers) freeBody(bytes);
+        for (const [i, bytes] of buffers.entries()) if (bytes !== batch[i]?.target) freeBody(bytes);
         return fail();
       }
       for (const bytes of buffers) this.#reads.shift()?.resolve(bytes);
@@ -219,7 +276,8 @@ class ShardFile {
       const bytes = metadata && (await readVerified(toReadable(file), metadata, span));
       return bytes !== null && buffers.push(bytes) > 0;
     }
-    for (const { length } of batch) buffers.push((length === chunkBytes ? allocateChunk : allocateBuffer)(length));
+    for (const { length, target } of batch)
+      buffers.push(target ?? (length === chunkBytes ? allocateChunk : allocateBuffer)(length));
     const isWhole = span.start === 0 && span.end === size;
     const trailer = isWhole ? Buffer.allocUnsafe(getFileBytes(size, chunkBytes) - size) : null;
     const readBytes = await file.read(span.start, trailer === null ? buffers : [...buffers, trailer]);

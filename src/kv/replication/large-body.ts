@@ -26,6 +26,7 @@ import { CopySource, type CopyTask } from '../bodies/copy-source.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
 import { CellFetcher, freeCells, type CellRequest } from '../bodies/cell-fetcher.ts';
 import { DirectReader } from '../bodies/direct-reads.ts';
+import { DirectSource } from '../bodies/direct-source.ts';
 import { StripeSource, type StripeSourceOptions } from '../bodies/stripe-source.ts';
 import type { OperationContext } from './operation-context.ts';
 import { isFetchedWhole, joinShards, selectShards } from './small-coded-read.ts';
@@ -122,7 +123,10 @@ function openStripes(
       isDegraded = true;
     };
     const preferredShards = fetcher.selectShards();
-    const source = new StripeSource(fetcher, { ...context.options.streams, preferredShards, onDecoded, shouldWaitFor });
+    const { streams } = context.options;
+    const { directReader, dataShards } = fetcher;
+    const stripes = new StripeSource(fetcher, { ...streams, preferredShards, onDecoded, shouldWaitFor });
+    const source = directReader ? new DirectSource(stripes, directReader, dataShards, streams.chunkBytes) : stripes;
     return openReader(context, name, body, range, source);
   };
 }
@@ -319,7 +323,8 @@ async function locateShards(
   if (bytes !== null) return { open: createMemoryBodyOpener(bytes), isDamaged: false, body: bytes };
   const probe = { wanted: fetcher.selectShards(), offset: 0, length: 0, timeoutMs };
   const probed = fetcher.fetch({ ...probe, sent: isWhole ? undefined : sent });
-  const prefetch = range && new Prefetch(open, range);
+  // Probes that were sent with the quorum read have been answered, so there is no round trip to save.
+  const prefetch = sent === undefined ? range && new Prefetch(open, range) : null;
   if ((await probed).cells !== null) return { open: prefetch?.offer(context, open) ?? open, isDamaged: false };
   prefetch?.cancel();
   const { cells, silent } = await fetcher.fetch({ ...probe, acceptsUnverified: true });

@@ -349,7 +349,7 @@ export class Replica {
     return !rules.replyAfterFsync || store.isKeyDurable(key) ? (store.getSummary(key)?.accepted ?? ZERO_BALLOT) : null;
   }
 
-  /** Returns a whole shard or probes for it, along with the accepted ballot if `readBallots` would report it at once. */
+  /** Returns a whole shard or probes for it, with the accepted ballot if `readBallots` would report it at once. */
   async readShard(request: RequestOf<'shard-read'>, remainingMs: number): Promise<ReplyOf<'shard-read'>> {
     const { epoch, key, bodyId, shardBytes } = request;
     const mayVote = this.#deps.views.layoutBarrier() === null && this.#checkEpochAndOwnership(epoch, key) === ADMITTED;

@@ -19,6 +19,7 @@ class SimDrives implements SiblingDrives {
   openCount = 0;
   frozenCount = 0;
   readBytes = 0;
+  readCount = 0;
   readonly #scenario: CodedScenario;
 
   constructor(scenario: CodedScenario) {
@@ -40,6 +41,7 @@ class SimDrives implements SiblingDrives {
         await this.#access(node);
         const count = buffers.reduce((sum, buffer) => sum + file.read(position + sum, buffer.length).copy(buffer), 0);
         this.readBytes += count;
+        this.readCount++;
         return count;
       },
       close: () => Promise.resolve(void this.openCount--),
@@ -123,6 +125,12 @@ test('the replies of the quorum read permit the direct reads', async () => {
     const fetches = scenario.hold(({ kind }) => kind === 'chunk-fetch');
     for (const node of nodes) expect(await read(scenario, node, 'x')).toBe(text);
     expect(Math.floor(drives.readBytes / text.length)).toBe(nodes.length);
+    expect(drives.readCount).toBe(2 * nodes.length);
+    const registers = scenario.getInstance(nodes[0] as SimNode).service.objects;
+    const found = await registers.get({ name: 'x', consistency: 'linearizable', wantBody: true });
+    const reader = found.kind === 'found' ? found.open({ offset: 0, length: text.length }) : null;
+    expect((await reader?.next())?.length).toBe(4 * SIM_BODIES.chunkBytes);
+    reader?.cancel();
     fetches.drop();
   });
   expect(violations).toEqual([]);
