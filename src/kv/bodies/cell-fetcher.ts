@@ -114,7 +114,7 @@ interface Round {
 const RANKS = { healthy: 0, slow: 1, failed: 2, withoutSlot: 3, unreachable: 4 } as const;
 /** How long a node is avoided after it has failed to supply a cell of this body. */
 const FAILURE_MEMORY_MS = 10_000;
-/** After this many hedge delays, or half of its timeout, a call counts as hung and is hedged regardless of the limit. */
+/** After this many hedge delays, or half its timeout, a call counts as hung and is hedged regardless of the limit. */
 const MAX_HEDGE_DELAYS = 5;
 
 /** Up to this k, decoding a cell costs clearly less than receiving one from another host. */
