@@ -1001,10 +1001,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#options.resolveBeforeSync ? Promise.resolve() : commitPromise;
   }
 
-  /** Like `commitChange`, but leaves the fsync to a later change. */
-  #deferChange(record: LogRecord & { readonly key: ObjectKey }): Promise<void> {
+  /** Like `commitChange`, but leaves the fsync to a later change. `whenDurable` does not cover the record. */
+  #deferChange(record: LogRecord): Promise<void> {
     try {
-      this.#apply(record, null, record.key);
+      this.#apply(record, null, 'none');
     } catch (error) {
       return Promise.reject(error as Error);
     }

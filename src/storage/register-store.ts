@@ -58,10 +58,11 @@ export interface LoadedRecord {
  * How `finish` validates a body. Checking the size is enough if the sender has just hashed the body, because each chunk
  * has a checksum. Data read from another node's disk needs the full SHA-256 check. A `partial` copy is stored as a
  * corrupt file, and is never resumed. Nor is a rebuilt `shard`, which the caller must verify, because the body's
- * SHA-256 says nothing about one shard. `single-chunk` is like `size`, but saves a disk operation if `finish` is called
- * right after the only `append`.
+ * SHA-256 says nothing about one shard. `upload` is like `size`, but the body's log record becomes durable only with
+ * its pin or accept. `single-chunk` is like `upload`, but saves a disk operation if `finish` is called right after the
+ * only `append`.
  */
-export type BodyCheck = 'size' | 'single-chunk' | 'digest' | 'partial' | 'shard';
+export type BodyCheck = 'size' | 'upload' | 'single-chunk' | 'digest' | 'partial' | 'shard';
 
 /** Describes a complete file. `size` and `digest` are those of the whole body, even for a shard. */
 export interface BodyContent {

@@ -119,8 +119,8 @@ export class UploadSessions {
   }
 
   /**
-   * Verifies the body. Replies `stored` only after the file, its directories and the log record are durable (R1). The
-   * log record of a small shard becomes durable with its pin instead, before which the shard does not count (C1).
+   * Verifies the body. Replies `stored` only after the file and its directories are durable. Its log record becomes
+   * durable with its pin (C1) or accept (R6), before which the body does not count.
    */
   stageEnd(request: StageEndRequest): Promise<StageEndReply | FaultReply> {
     const { bodyId, size, digest } = request;
@@ -299,7 +299,7 @@ export class UploadSessions {
     else
       session.writer =
         store.checkCapacity(session.key, origin) ??
-        (await store.openBody(session.key, bodyId, 'size', writeOrigin).catch(requireDhtError));
+        (await store.openBody(session.key, bodyId, 'upload', writeOrigin).catch(requireDhtError));
     if (isOpen(session.writer)) session.length = session.writer.length;
   }
 

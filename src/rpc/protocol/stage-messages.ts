@@ -53,7 +53,7 @@ export const STAGE_MESSAGES = defineMessages({
       length: field.u64,
     },
   },
-  /** Completes an upload with the total size and digest. Success is reported only once the body is durable. */
+  /** Completes an upload with the total size and digest. Success is reported only once the file is durable. */
   'stage-end': {
     type: 0x62,
     ...ORDERED_BY_BODY,

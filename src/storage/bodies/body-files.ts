@@ -171,7 +171,7 @@ export class BodyFiles {
     // An orphan may exist at the final path as well as at the staging path. Both files must be garbage collected.
     let wasOrphan = false;
     try {
-      const isUpload = check === 'size' || check === 'single-chunk';
+      const isUpload = check === 'size' || check === 'upload' || check === 'single-chunk';
       if (!isUpload || !this.#takeSpaceCredit()) await this.#ensureSpace(0);
       // An orphan may have a staged file to resume.
       const mayWriteInPlace = isUpload && !this.#orphans.has(bodyId) && !mayBeLogged();

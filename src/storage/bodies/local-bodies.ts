@@ -95,7 +95,6 @@ export class LocalBodies {
   readonly #files: BodyFiles;
   readonly #cache: LogCache;
   readonly #directory: string;
-  readonly #inlineBytesMax: number;
   readonly #sharedFiles = new SharedFiles();
   readonly #marks: DamageMarks;
   readonly #storedFiles: StoredFileReader;
@@ -122,7 +121,6 @@ export class LocalBodies {
     this.#files = new BodyFiles({ ...deps, beforeReplace, dropExpired: () => this.#dropExpired() }, options);
     this.#cache = new LogCache(options.cacheBytes);
     this.#directory = options.directory;
-    this.#inlineBytesMax = options.bodies.inlineBytesMax;
     const { chunkBytes } = options.bodies;
     this.#marks = new DamageMarks(deps.disk, options.directory);
     this.#storedFiles = new StoredFileReader(deps.disk, chunkBytes);
@@ -376,10 +374,9 @@ export class LocalBodies {
         if (check === 'digest' || check === 'shard') this.links.setVerified(bodyId);
         // After a crash, a partial copy without its mark would count as a replica.
         if (check === 'partial') await this.#marks.flush();
-        // An uploaded shard counts only once its pin is durable (C1), and that commit covers this record.
-        const isUpload = check === 'size' || check === 'single-chunk';
-        const isSmallUpload = isUpload && shard !== undefined && content.size <= this.#inlineBytesMax;
-        await this.#logFile(key, bodyId, content, isSmallUpload && !isReplacement);
+        // A new body counts only once its pin (C1) or accept (R6) is durable, and that commit covers this record.
+        const isNew = !isReplacement && this.#deps.state.isReplaced(key, bodyId);
+        await this.#logFile(key, bodyId, content, isNew && (check === 'upload' || check === 'single-chunk'));
         if (corruptFileId !== null && mayReplaceLinks) await this.links.replaceLinks(corruptFileId, bodyId, content);
       },
       isReferenced: () => this.locate(key, bodyId) !== null,

@@ -47,6 +47,7 @@ async function uploadSingleChunk(store: LocalStore, n: number, size = CHUNK_BYTE
   if (writer === 'busy') throw new Error(writer);
   writer.append(makeBody(n, size)).catch(() => undefined);
   expect(await writer.finish({ size, digest: '0'.repeat(64) })).toBe('stored');
+  await store.waitForFlush();
 }
 
 function accept(store: LocalStore, n: number): Promise<void> {
