@@ -16,11 +16,12 @@ export async function readInline(source: BodySource, inlineBytesMax: number): Pr
   while (size <= inlineBytesMax) {
     const chunk = await source.next().catch(() => 'aborted' as const);
     if (chunk === 'aborted') return { kind: 'aborted' };
-    if (chunk === null)
-      return {
-        kind: 'small',
-        bytes: chunks.length === 1 && chunks[0] !== undefined ? chunks[0] : Buffer.concat(chunks),
-      };
+    if (chunk === null) {
+      if (chunks.length === 1 && chunks[0] !== undefined) return { kind: 'small', bytes: chunks[0] };
+      const bytes = Buffer.concat(chunks);
+      for (const copied of chunks) source.free?.(copied);
+      return { kind: 'small', bytes };
+    }
     chunks.push(chunk);
     size += chunk.length;
   }

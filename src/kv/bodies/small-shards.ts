@@ -1,11 +1,19 @@
 /**
- * The shards of a small coded body that is still in memory. Like an inline body, they travel with every PREPARE.
+ * The shards of a coded body of at most one stripe that is still in memory. Like an inline body, they travel with every
+ * PREPARE.
  * Source: docs/internals/erasure-coding.md#small-bodies.
  */
+import { freeBuffer } from '../../common/domain/body-memory.ts';
 import { getShardSize } from '../../common/domain/erasure-code.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
-import { isUnsupported, type CallOutcome, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
+import {
+  getReply,
+  isUnsupported,
+  type CallOutcome,
+  type PeerCaller,
+  type PeerTarget,
+} from '../../rpc/peer/peer-caller.ts';
 import type { PrepareRequest } from '../../rpc/protocol/message.ts';
 
 export class SmallShards {
@@ -47,6 +55,8 @@ export class SmallShards {
       { kind: 'prepare-shard', epoch, ballot, origin, name, bodyId, size, digest, shard, body },
       timeoutMs,
     );
+    // A reply shows that no connection or file still needs the parity.
+    if (slot >= data.length && getReply(outcome, 'prepare-reply') !== null) freeBuffer(body);
     if (!isUnsupported(outcome)) return outcome;
     // Release 0.4.0 needs an upload first. The promise reports whether that has succeeded.
     void caller.call<'stage'>(target, { kind: 'stage', name, bodyId, offset: 0, body }, timeoutMs);

@@ -1,7 +1,7 @@
 /**
  * Prepares bodies for the updates that commit them. An inline body stays in memory and travels with PREPARE, and so
- * do the shards of a small one. Any other is streamed to its replicas (a fan-out), or hard-linked there from another
- * register's body.
+ * do the shards of a small one, and usually those of a single stripe. Any other is streamed to its replicas (a
+ * fan-out), or hard-linked there from another register's body.
  *
  * All uploads share one memory budget for lagging replicas. With more concurrent uploads, a lagging replica is dropped
  * sooner. Source: protocol#large-bodies, R6.
@@ -63,6 +63,18 @@ const MIN_CHUNKS_PER_UPLOAD = 3;
  */
 const MAX_SMALL_SHARD_WRITES = 256;
 
+/**
+ * Shards of larger bodies that one coordinator sends with PREPARE at a time. Further bodies are uploaded, because a
+ * hard disk could not write more shards before a PREPARE times out. Also bounds their memory to 16 MiB.
+ */
+const MAX_STRIPE_SHARD_WRITES = 64;
+
+const CLIENT_ABORTED: NotApplied = {
+  kind: 'not-applied',
+  code: 'DHT_ERR_REQUEST_INVALID',
+  detail: 'the client aborted the upload',
+};
+
 const NOT_READY: NotApplied = {
   kind: 'not-applied',
   code: 'DHT_ERR_NOT_READY',
@@ -87,6 +99,7 @@ export class BodyStager {
   readonly #smallUploads: FairSemaphore;
   /** An upload with a wide code counts as several. */
   #uploadCount = 0;
+  #stripeShardWrites = 0;
 
   constructor(
     context: OperationContext,
@@ -109,9 +122,10 @@ export class BodyStager {
     const rejection = checkCapacity(this.#context, name);
     if (rejection !== null) return rejection;
     if (Buffer.isBuffer(data)) return await this.#stageFile(name, data);
+    const shardCount = this.#countStripeShards(name, data.size ?? 0);
+    if (shardCount > 0) return await this.#stageStripe(name, data, shardCount);
     const collected = await readInline(data, inlineBytesMax);
-    if (collected.kind === 'aborted')
-      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'the client aborted the upload' };
+    if (collected.kind === 'aborted') return CLIENT_ABORTED;
     if (collected.kind === 'small') return await this.#stageSmall(name, collected.bytes, data.getDigest?.());
     return await this.#stageFile(name, collected.source);
   }
@@ -193,6 +207,37 @@ export class BodyStager {
       };
       this.#smallUploads.run('', shardCount, run).catch(reject);
     });
+  }
+
+  /** Returns the number of shards if a body of this size is one stripe that may travel with PREPARE, or else 0. */
+  #countStripeShards(name: string, size: number): number {
+    const { views, options } = this.#context;
+    const { inlineBytesMax, chunkBytes } = options.bodies;
+    const { code, replicas = 0 } = views.current()?.layout ?? {};
+    const fits = (dataShards: number | null = null): boolean => size <= (dataShards ?? 0) * chunkBytes;
+    const isCandidate = size > inlineBytesMax && fits(code?.dataShards);
+    const hasRoom = this.#stripeShardWrites + replicas <= MAX_STRIPE_SHARD_WRITES;
+    return isCandidate && hasRoom && fits(this.#planPreparedShards(name)) ? replicas : 0;
+  }
+
+  async #stageStripe(name: string, source: BodySource, shardCount: number): Promise<StageOutcome> {
+    const { largeBodies, options } = this.#context;
+    const { promise: whenSettled, resolve: onSettled } = Promise.withResolvers<void>();
+    this.#stripeShardWrites += shardCount;
+    const collected = await readInline(source, source.size ?? 0);
+    void largeBodies.sleeper
+      .withTimeout(whenSettled, options.operationTimeoutMs)
+      .then(() => (this.#stripeShardWrites -= shardCount));
+    if (collected.kind === 'small') {
+      const { bytes } = collected;
+      // The replicas may have changed while the body arrived.
+      const dataShards = this.#planPreparedShards(name);
+      if (dataShards !== null && bytes.length > 0 && bytes.length <= dataShards * options.bodies.chunkBytes)
+        return this.#stageInMemory(name, bytes, dataShards, onSettled, source.getDigest?.());
+    }
+    onSettled();
+    if (collected.kind === 'aborted') return CLIENT_ABORTED;
+    return await this.#stageFile(name, collected.kind === 'small' ? collected.bytes : collected.source);
   }
 
   /**

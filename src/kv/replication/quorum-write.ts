@@ -115,6 +115,8 @@ interface Round {
   missed: NodeId[] | null;
   /** Whether a replica has promised a higher ballot. */
   isPreempted: boolean;
+  /** Whether a PREPARE that carried a large shard timed out. An upload, unlike a round, can wait for a slow link. */
+  needsUpload: boolean;
   isChosen: boolean;
   acceptsInFlight: number;
   ackCount: number;
@@ -196,6 +198,7 @@ export class QuorumWrite {
       outOfSpaceReplicas: null,
       missed: null,
       isPreempted: false,
+      needsUpload: false,
       isChosen: false,
       acceptsInFlight: 0,
       ackCount: 0,
@@ -283,6 +286,8 @@ export class QuorumWrite {
         );
       else {
         if (outcome.kind === 'not-sent') round.unreachableReplicas = [...(round.unreachableReplicas ?? []), id];
+        const isLarge = (shards?.bytes.length ?? 0) > this.#context.options.bodies.inlineBytesMax;
+        round.needsUpload ||= isLarge && outcome.kind === 'no-reply';
         const rejection = parseOutOfSpace(reply);
         if (rejection !== null) round.outOfSpaceReplicas = [...(round.outOfSpaceReplicas ?? []), { id, rejection }];
         onFailure();
@@ -384,13 +389,14 @@ export class QuorumWrite {
         this.#fetchHistories(round);
         return;
       case 'retry':
-        this.#retry(round, step.conflictingBallot);
+        if (round.needsUpload) void this.#restage([]);
+        else this.#retry(round, step.conflictingBallot);
         return;
       case 'too-few-shards':
         // Restaging rewrites the body, so a lost message or a shard that is just being synced gets a second chance.
-        if (this.#wasShortOfShards) void this.#restage(step.unresponsive);
-        else this.#retry(round, round.ballot);
-        this.#wasShortOfShards = !this.#wasShortOfShards;
+        this.#wasShortOfShards = !this.#wasShortOfShards && !round.needsUpload;
+        if (this.#wasShortOfShards) this.#retry(round, round.ballot);
+        else void this.#restage(step.unresponsive);
         return;
       case 'finished': {
         const { view, sets, position } = round;

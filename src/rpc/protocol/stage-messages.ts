@@ -1,6 +1,6 @@
 /** Messages that upload a large body to a replica's staging file. The codecs do not copy the body chunks. */
 import { MAX_CODE_WIDTH } from '../../common/domain/erasure-code.ts';
-import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
+import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 import { writeOrigin } from './register-messages.ts';
@@ -67,13 +67,13 @@ export const STAGE_MESSAGES = defineMessages({
     replies: ['stage-end-reply'],
     fields: { ...END_FIELDS, shard },
   },
-  /** `stage`, `shard-end` and `prepare` in one message, for the shard of a small body. */
+  /** `stage`, `shard-end` and `prepare` in one message, for a shard of at most one chunk. */
   'prepare-shard': {
     type: 0x7e,
     minVersion: 11,
     channel: 'data',
     replies: ['prepare-reply', 'stale-epoch'],
-    bodyBytesMax: MAX_INLINE_BODY_BYTES,
+    bodyBytesMax: CHUNK_BYTES,
     freesBody: true,
     fields: { epoch: field.u64, ballot: field.ballot, origin: writeOrigin, ...END_FIELDS, shard, body: field.rawBody },
   },

@@ -1,9 +1,9 @@
 /** Bodies that could be inline, but are coded to save space. Source: docs/internals/erasure-coding.md#small-bodies. */
 import { expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
-import { MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
+import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
 import { SYSTEM_PREFIX } from '../../../src/common/domain/partition.ts';
-import type { Registers } from '../../../src/common/domain/register-update.ts';
+import type { Registers, StagedBody } from '../../../src/common/domain/register-update.ts';
 import { Documents } from '../../../src/documents/documents.ts';
 import { CodedScenario, generateText, type CodedScenarioOptions } from '../../support/coded-scenario.ts';
 import {
@@ -20,6 +20,7 @@ import { FAST_RECODER } from '../harness/sim-tuning.ts';
 
 const MIN_CODED_BYTES = 32 * 1024;
 const TEXT = generateText('thumbnail', MIN_CODED_BYTES + 1);
+const STRIPE = generateText('photo', MAX_INLINE_BODY_BYTES + 1);
 
 interface Cast {
   readonly scenario: CodedScenario;
@@ -37,6 +38,13 @@ async function run(code: string, script: (cast: Cast) => Promise<void>, options?
 
 async function write(registers: Registers, name: string, text: string): Promise<void> {
   expect((await commitBody(registers, await stageText(registers, name, text))).kind).toBe('written');
+}
+
+/** Stages a stream of a declared length, as the HTTP APIs do above the inline limit. */
+async function stageStream(registers: Registers, name: string, text: string): Promise<StagedBody> {
+  const chunks = [text.slice(0, 100), text.slice(100)].map((chunk) => Buffer.from(chunk));
+  const next = (): Promise<Buffer | null> => Promise.resolve(chunks.shift() ?? null);
+  return requireStaged(await registers.stage(name, { next, size: text.length }));
 }
 
 test('a body is coded from exactly 32 KiB, whether it is buffered or streamed', () =>
@@ -158,3 +166,42 @@ test('a conversion codes the inline bodies from 32 KiB, and a copy follows its r
     },
     { isReplicated: true },
   ));
+
+test('the shards of a body travel with PREPARE up to exactly one stripe, and survive a power failure', () =>
+  run('2+1', async ({ scenario, nodes, registers }) => {
+    const texts = [MAX_INLINE_BODY_BYTES + 1, 2 * CHUNK_BYTES, 2 * CHUNK_BYTES + 1].map((n) => generateText('a', n));
+    const uploadedShards: number[] = [];
+    for (const [i, text] of texts.entries()) {
+      const body = await stageStream(registers, `${i}`, text);
+      uploadedShards.push(scenario.listShards(nodes[1] as SimNode).length - i);
+      expect((await commitBody(registers, body)).kind).toBe('written');
+    }
+    expect(uploadedShards).toEqual([0, 0, 1]);
+    for (const node of nodes) node.crash();
+    for (const node of nodes) node.start();
+    await scenario.sleep(10_000);
+    for (const [i, text] of texts.entries()) {
+      await scenario.waitUntilComplete(`${i}`);
+      const read = await readText(scenario.getInstance(nodes[0] as SimNode).service.objects, `${i}`);
+      expect([read.text === text, read.dataShards]).toEqual([true, 2]);
+    }
+  }));
+
+test('a stripe is uploaded if its shards do not arrive within the timeout of a PREPARE', () =>
+  run('2+1', async ({ scenario, registers }) => {
+    scenario.hold(({ kind }) => kind === 'prepare-shard');
+    expect((await commitBody(registers, await stageStream(registers, 'x', STRIPE))).kind).toBe('written');
+    expect(await readText(registers, 'x')).toEqual({ text: STRIPE, dataShards: 2 });
+  }));
+
+test('a coordinator keeps only 64 shards of stripes in memory, and uploads the others', () =>
+  run('2+2', async ({ scenario, nodes, registers }) => {
+    const countUploads = (): number => scenario.listShards(nodes[0] as SimNode).length;
+    const bodies = await Promise.all(Array.from({ length: 18 }, (_, i) => stageStream(registers, `${i}`, STRIPE)));
+    await scenario.sleep(100);
+    expect(countUploads()).toBe(2);
+    for (const body of bodies) registers.discardBody(body);
+    await scenario.sleep(100);
+    registers.discardBody(await stageStream(registers, 'next', STRIPE));
+    expect(countUploads()).toBe(0);
+  }));

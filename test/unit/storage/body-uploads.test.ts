@@ -146,6 +146,26 @@ describe('an upload', () => {
     expect(others).toEqual(['open', 'open', 'open', 'sync-directory']);
   });
 
+  test('is logged by the fsync of its accept, or by its own if the record came first', async () => {
+    let syncCount = 0;
+    const disk = createTestDisk('1', (name) => (syncCount += Number(name === 'sync')));
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    await accept(store, 1);
+    await tick();
+    const countSyncs = async (n: number): Promise<number> => {
+      const writer = (await store.openBody(key, bodyId(n), 'upload')) as BodyWriter;
+      await writer.append(makeBody(n, CHUNK_BYTES));
+      syncCount = 0;
+      await writer.finish({ size: CHUNK_BYTES, digest: '0'.repeat(64) });
+      await store.whenDurable(key);
+      return syncCount;
+    };
+    expect([await countSyncs(1), await countSyncs(2)]).toEqual([2, 1]);
+    await accept(store, 2);
+    disk.crash();
+    expect((await openStoreOrThrow(disk.boot(), OPTIONS)).hasBody(key, bodyId(2))).toBe(true);
+  });
+
   test('resumes after an interruption, and leaves no file after an abort', async () => {
     const disk = createTestDisk('1');
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
