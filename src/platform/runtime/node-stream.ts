@@ -3,14 +3,16 @@
  * call and one TLS record. A single frame is delayed by a few microseconds.
  *
  * Small buffers are copied into pooled buffers, because TLS would allocate a new buffer for each vectored write. A full
- * body chunk is written as is, since the extra system call costs less than the copy. At most one write is in flight.
- * Benchmarked in test/bench/peer-bench.ts.
+ * body chunk is written as is, since the extra system call costs less than the copy. Without TLS, a body is not
+ * copied, and shares a vectored write with its frame header. At most one write is in flight. Benchmarked in
+ * test/bench/peer-bench.ts.
  *
  * A dialed socket reads into one shared buffer. Node offers that (`onread`) for no accepted socket, which therefore
  * allocates memory for all that it reads.
  */
 import type { OnReadOpts, Socket } from 'node:net';
 import type { ByteStream, ByteStreamHandlers } from '../../common/ports/byte-network.ts';
+import { MIN_UNSHARED_BUFFER_BYTES } from '../../common/domain/body-memory.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import { recordSocketRead } from './read-buffer-collector.ts';
 
@@ -21,7 +23,8 @@ const MAX_WRITE_BYTES = CHUNK_BYTES;
 /** Writes up to this size use Node's own buffer pool. */
 const SMALL_WRITE_BYTES = 4096;
 const MAX_POOLED_BUFFERS = 16;
-const READ_BYTES = 64 * 1024;
+/** A chunk with its frame header, and the small frames around it. Also the limit of a vectored write. */
+const READ_BYTES = MAX_WRITE_BYTES + SMALL_WRITE_BYTES;
 const KEEP_ALIVE_MS = 10_000;
 
 /** Buffers of MAX_WRITE_BYTES each, shared by all streams. */
@@ -141,13 +144,19 @@ export class NodeStream implements ByteStream {
       if (this.#isEnding) this.#socket.end();
       return;
     }
-    const { chunks, length } = this.#takeBatch();
-    const onlyChunk = chunks.length === 1 ? chunks[0] : undefined;
-    const isPooled = onlyChunk === undefined && length > SMALL_WRITE_BYTES;
+    const isPlain = !('encrypted' in this.#socket);
+    const { chunks, length } = this.#takeBatch(isPlain ? READ_BYTES : MAX_WRITE_BYTES);
+    const isVectored =
+      chunks.length === 1 ||
+      length > MAX_WRITE_BYTES ||
+      (isPlain && chunks.some((chunk) => chunk.length >= MIN_UNSHARED_BUFFER_BYTES));
+    const isPooled = !isVectored && length > SMALL_WRITE_BYTES;
     const pooledBuffer = isPooled ? (bufferPool.pop() ?? Buffer.allocUnsafeSlow(MAX_WRITE_BYTES)) : null;
-    const bytes = onlyChunk ?? copyChunks(chunks, pooledBuffer?.subarray(0, length) ?? Buffer.allocUnsafe(length));
+    const buffers = isVectored
+      ? chunks
+      : [copyChunks(chunks, pooledBuffer?.subarray(0, length) ?? Buffer.allocUnsafe(length))];
     this.#isWriting = true;
-    this.#socket.write(bytes, (error) => {
+    writeTogether(this.#socket, buffers, (error) => {
       // After a failure the closing socket may still reference the buffer, so do not reuse it.
       if (error || this.#socket.destroyed) return;
       if (pooledBuffer !== null && bufferPool.length < MAX_POOLED_BUFFERS) bufferPool.push(pooledBuffer);
@@ -158,11 +167,11 @@ export class NodeStream implements ByteStream {
   };
 
   /** Dequeues as many whole chunks as fit in one write. */
-  #takeBatch(): { readonly chunks: readonly Uint8Array[]; readonly length: number } {
+  #takeBatch(maxBytes: number): { readonly chunks: readonly Uint8Array[]; readonly length: number } {
     let length = 0;
     let count = 0;
     for (const chunk of this.#pendingChunks) {
-      if (length + chunk.length > MAX_WRITE_BYTES) break;
+      if (length + chunk.length > maxBytes) break;
       length += chunk.length;
       count++;
     }
@@ -181,6 +190,12 @@ export class NodeStream implements ByteStream {
     if (this.#scheduledFlush !== null) clearImmediate(this.#scheduledFlush);
     this.#handlers?.onClose(this.#isDestroyed ? null : this.#error);
   }
+}
+
+function writeTogether(socket: Socket, buffers: readonly Uint8Array[], done: (error?: Error | null) => void): void {
+  if (buffers.length > 1) socket.cork();
+  for (const [i, buffer] of buffers.entries()) socket.write(buffer, i === buffers.length - 1 ? done : undefined);
+  if (buffers.length > 1) socket.uncork();
 }
 
 function* splitChunk(chunk: Uint8Array): Generator<Uint8Array> {
