@@ -64,8 +64,8 @@ const MIN_CHUNKS_PER_UPLOAD = 3;
 const MAX_SMALL_SHARD_WRITES = 256;
 
 /**
- * Shards of larger bodies that one coordinator sends with PREPARE at a time. Further bodies are uploaded, because a
- * hard disk could not write more shards before a PREPARE times out. Also bounds their memory to 16 MiB.
+ * A coordinator sends a stripe with PREPARE only while it has at most this many shards in flight, including those of
+ * uploads. A hard disk could not write more before a PREPARE times out. Also bounds their memory to 16 MiB.
  */
 const MAX_STRIPE_SHARD_WRITES = 64;
 
@@ -216,7 +216,8 @@ export class BodyStager {
     const { code, replicas = 0 } = views.current()?.layout ?? {};
     const fits = (dataShards: number | null = null): boolean => size <= (dataShards ?? 0) * chunkBytes;
     const isCandidate = size > inlineBytesMax && fits(code?.dataShards);
-    const hasRoom = this.#stripeShardWrites + replicas <= MAX_STRIPE_SHARD_WRITES;
+    const inFlight = this.#stripeShardWrites + this.#uploadCount * MIN_CHUNKS_PER_UPLOAD;
+    const hasRoom = inFlight + replicas <= MAX_STRIPE_SHARD_WRITES;
     return isCandidate && hasRoom && fits(this.#planPreparedShards(name)) ? replicas : 0;
   }
 

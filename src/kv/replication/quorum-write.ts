@@ -115,8 +115,8 @@ interface Round {
   missed: NodeId[] | null;
   /** Whether a replica has promised a higher ballot. */
   isPreempted: boolean;
-  /** Whether a PREPARE that carried a large shard timed out. An upload, unlike a round, can wait for a slow link. */
-  needsUpload: boolean;
+  /** Whether a PREPARE that carried the shard of a large body timed out. */
+  hasLateShard: boolean;
   isChosen: boolean;
   acceptsInFlight: number;
   ackCount: number;
@@ -198,7 +198,7 @@ export class QuorumWrite {
       outOfSpaceReplicas: null,
       missed: null,
       isPreempted: false,
-      needsUpload: false,
+      hasLateShard: false,
       isChosen: false,
       acceptsInFlight: 0,
       ackCount: 0,
@@ -287,7 +287,7 @@ export class QuorumWrite {
       else {
         if (outcome.kind === 'not-sent') round.unreachableReplicas = [...(round.unreachableReplicas ?? []), id];
         const isLarge = (shards?.bytes.length ?? 0) > this.#context.options.bodies.inlineBytesMax;
-        round.needsUpload ||= isLarge && outcome.kind === 'no-reply';
+        round.hasLateShard ||= isLarge && outcome.kind === 'no-reply';
         const rejection = parseOutOfSpace(reply);
         if (rejection !== null) round.outOfSpaceReplicas = [...(round.outOfSpaceReplicas ?? []), { id, rejection }];
         onFailure();
@@ -389,14 +389,15 @@ export class QuorumWrite {
         this.#fetchHistories(round);
         return;
       case 'retry':
-        if (round.needsUpload) void this.#restage([]);
+        // An upload, unlike a round, can wait for a slow link or disk.
+        if (round.hasLateShard && this.#attempt > 1) void this.#restage([]);
         else this.#retry(round, step.conflictingBallot);
         return;
       case 'too-few-shards':
         // Restaging rewrites the body, so a lost message or a shard that is just being synced gets a second chance.
-        this.#wasShortOfShards = !this.#wasShortOfShards && !round.needsUpload;
-        if (this.#wasShortOfShards) this.#retry(round, round.ballot);
-        else void this.#restage(step.unresponsive);
+        if (this.#wasShortOfShards) void this.#restage(step.unresponsive);
+        else this.#retry(round, round.ballot);
+        this.#wasShortOfShards = !this.#wasShortOfShards;
         return;
       case 'finished': {
         const { view, sets, position } = round;
