@@ -11,6 +11,7 @@ import { getMinCodedBytes } from '../../common/domain/body-limits.ts';
 import { getDataShardsFor } from '../../common/domain/domain-survival.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
 import { createFileBodyId, deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { CopyBodyRequest, NotApplied, StagedBody, StageOutcome } from '../../common/domain/register-update.ts';
@@ -68,6 +69,8 @@ const MAX_SMALL_SHARD_WRITES = 256;
  * uploads. A hard disk could not write more before a PREPARE times out. Also bounds their memory to 16 MiB.
  */
 const MAX_STRIPE_SHARD_WRITES = 64;
+/** How long stripes are uploaded after one has needed a quarter of a PREPARE's timeout to reach its quorum. */
+const STRIPE_PAUSE_MS = 30_000;
 
 const CLIENT_ABORTED: NotApplied = {
   kind: 'not-applied',
@@ -100,6 +103,7 @@ export class BodyStager {
   /** An upload with a wide code counts as several. */
   #uploadCount = 0;
   #stripeShardWrites = 0;
+  #slowStripeAt: MonotonicMs | null = null;
 
   constructor(
     context: OperationContext,
@@ -211,7 +215,8 @@ export class BodyStager {
 
   /** Returns the number of shards if a body of this size is one stripe that may travel with PREPARE, or else 0. */
   #countStripeShards(name: string, size: number): number {
-    const { views, options } = this.#context;
+    const { views, options, clock } = this.#context;
+    if (this.#slowStripeAt !== null && elapsedMs(this.#slowStripeAt, clock.monotonicNow()) < STRIPE_PAUSE_MS) return 0;
     const { inlineBytesMax, chunkBytes } = options.bodies;
     const { code, replicas = 0 } = views.current()?.layout ?? {};
     const fits = (dataShards: number | null = null): boolean => size <= (dataShards ?? 0) * chunkBytes;
@@ -222,13 +227,14 @@ export class BodyStager {
   }
 
   async #stageStripe(name: string, source: BodySource, shardCount: number): Promise<StageOutcome> {
-    const { largeBodies, options } = this.#context;
+    const { largeBodies, options, clock } = this.#context;
     const { promise: whenSettled, resolve: onSettled } = Promise.withResolvers<void>();
     this.#stripeShardWrites += shardCount;
     const collected = await readInline(source, source.size ?? 0);
-    void largeBodies.sleeper
-      .withTimeout(whenSettled, options.operationTimeoutMs)
-      .then(() => (this.#stripeShardWrites -= shardCount));
+    void largeBodies.sleeper.withTimeout(whenSettled, options.callTimeoutMs / 4).then((settled) => {
+      if (settled === null) this.#slowStripeAt = clock.monotonicNow();
+      this.#stripeShardWrites -= shardCount;
+    });
     if (collected.kind === 'small') {
       const { bytes } = collected;
       // The replicas may have changed while the body arrived.

@@ -15,6 +15,7 @@ import {
   requireStaged,
   stageText,
 } from '../../support/staged-writes.ts';
+import { findShardFile } from '../harness/shard-files.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { FAST_RECODER } from '../harness/sim-tuning.ts';
 
@@ -188,10 +189,13 @@ test('the shards of a body travel with PREPARE up to exactly one stripe, and sur
   }));
 
 test('a stripe is uploaded if its shards do not arrive within the timeout of a PREPARE', () =>
-  run('2+1', async ({ scenario, registers }) => {
+  run('2+1', async ({ scenario, nodes, registers }) => {
     scenario.hold(({ kind }) => kind === 'prepare-shard');
     expect((await commitBody(registers, await stageStream(registers, 'x', STRIPE))).kind).toBe('written');
     expect(await readText(registers, 'x')).toEqual({ text: STRIPE, dataShards: 2 });
+    // The next one is uploaded at once.
+    const { bodyId } = (await stageStream(registers, 'y', STRIPE)).descriptor;
+    expect(findShardFile((nodes[1] as SimNode).disk, bodyId)).not.toBeNull();
   }));
 
 test('a coordinator keeps only 64 shards of stripes in memory, and uploads the others', () =>
