@@ -133,7 +133,7 @@ export interface GetRequest {
   readonly readsWhole?: boolean | undefined;
   /** A hint that returns the part of the body that the caller will read at once, or null if that is unknown. */
   readonly predictRange?: ((record: LiveRecord) => ByteRange | null) | undefined;
-  /** A hint, without `wantBody`, that the caller will copy an inline body. It is returned if that saves a round trip. */
+  /** A hint, without `wantBody`, that the caller will copy an inline body. It is returned if that saves a fetch. */
   readonly copiesBody?: boolean | undefined;
 }
 

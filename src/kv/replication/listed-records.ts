@@ -1,6 +1,6 @@
 /**
  * Loads the full records of listed objects in one round of concurrent `describe` RPCs. This node loads those that it
- * stores, unless that takes a seek for each. The others are spread evenly over the replicas that listed them. Falls back
+ * stores, unless each takes a seek. The others are spread evenly over the replicas that listed them. Falls back
  * to a linearizable read if a record has been replaced since or the replica does not reply.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';

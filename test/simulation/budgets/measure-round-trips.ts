@@ -49,7 +49,7 @@ function formatCompletion(parts: readonly (readonly [number: number, etag: strin
   return Buffer.from(`<CompleteMultipartUpload>${nodes.join('')}</CompleteMultipartUpload>`);
 }
 
-/** Writes the parts' rows without their data, which a completion does not read. With checksums, the manifest is large. */
+/** Writes the parts' rows without their data, which a completion does not read. Checksums enlarge the manifest. */
 export function completeManyParts(count: number): Prepare {
   return async (gateway, key, registers) => {
     // Opens the connections on which the manifest is uploaded.
