@@ -10,7 +10,7 @@ COPY tsconfig.json ./
 COPY src src
 COPY console console
 COPY scripts/*.ts scripts/
-# Drop our optional dependencies, since the image provides Node.js. Keep the transitive optional CRC32 binary.
+# Drop our optional dependencies, since the image provides Node.js. Keep the transitive optional CRC32 and BLAKE3 binaries.
 RUN node scripts/build.ts \
   && npm pkg delete optionalDependencies \
   && npm prune --ignore-scripts --omit=dev

@@ -330,6 +330,12 @@ export default defineConfig(
     rules: { '@typescript-eslint/no-restricted-imports': restrictedImports({ allowed: ['fs'] }) },
   },
 
+  // It loads the native module on first use.
+  {
+    files: ['src/common/encoding/blake3.ts'],
+    rules: { '@typescript-eslint/no-restricted-imports': restrictedImports({ allowed: ['module'] }) },
+  },
+
   // BlockList and the address validators do no I/O.
   {
     files: ['src/iam/access/ip-range.ts'],

@@ -44,7 +44,8 @@ function installDependencies(directory: string, platform: string): readonly stri
   const flags = ['--omit=dev', '--include=optional', '--ignore-scripts', '--no-bin-links', '--prefer-offline'];
   run('npm', ['ci', ...target, ...flags, '--no-audit'], directory);
   // npm ignores an optional dependency that it fails to download.
-  for (const pattern of [`node-*${platform}/bin/node`, `@node-rs/crc32-${platform}*/*.node`])
+  const addons = ['@node-rs/crc32', '@napi-rs/blake-hash'].map((name) => `${name}-${platform}*/*.node`);
+  for (const pattern of [`node-*${platform}/bin/node`, ...addons])
     if (fs.globSync(`node_modules/${pattern}`, { cwd: directory }).length === 0)
       throw new Error(`npm did not install ${pattern}.`);
   const lock = z.object({ packages: z.record(z.string(), z.unknown()) });

@@ -49,8 +49,8 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/maintenance/fsck/adopt.ts', LOST_TESTS, [
     ['a wrong encrypted chunk is staged', 'this.#checkedDigests !== null &&', 'false &&'],
-    ['any small copy is adopted', "hash('sha256', bytes, 'hex') !== digest", 'false'],
-    ['any large copy is adopted', "this.#hasher.digest('hex') !== this.#body.digest", 'false'],
+    ['any small copy is adopted', '!matchesDigest(bytes, digest)', 'false'],
+    ['any large copy is adopted', 'digest !== this.#body.digest', 'false'],
   ]),
   ...createMutants(
     'src/node/status/shard-check.ts',

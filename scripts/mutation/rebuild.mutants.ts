@@ -9,7 +9,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a corrupt file serves nothing', "this.#marks.get(bodyId)?.kind === 'mismatch'", 'this.#marks.get(bodyId)'],
   ]),
   ...createMutants('src/storage/bodies/local-bodies.ts', STORE, [
-    ['a file with a wrong SHA-256 is served', "this.#marks.get(bodyId)?.kind === 'mismatch'", 'false'],
+    ['a file with a wrong digest is served', "this.#marks.get(bodyId)?.kind === 'mismatch'", 'false'],
     ['links keep the corrupt file', 'await this.links.replaceLinks(corruptFileId, bodyId, content);', 'void content;'],
     ['a full disk removes the files of a rebuilt log', 'this.#files.keepUnderPressure(inventory.unexplained);', ''],
     ['a restart forgets the corruption', 'this.#marks.restore(bodyId, mark);', 'void [bodyId, mark];'],

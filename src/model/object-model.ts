@@ -19,6 +19,7 @@ import { ObjectReader } from './objects/object-reader.ts';
 import { Objects } from './objects/objects.ts';
 import { Rewinds } from './objects/rewind.ts';
 import { ChangeFeed } from './transaction/change-feed.ts';
+import { DigestChoice } from './transaction/digest-choice.ts';
 import { Transactions } from './transaction/transaction.ts';
 import { UploadActivity } from './uploads/upload-activity.ts';
 import { UploadData } from './uploads/upload-data.ts';
@@ -88,7 +89,8 @@ export class ObjectModel {
       checkBacklog: (bucket) => this.jobs.checkBacklog(bucket),
     });
     const uploadData = new UploadData(deps);
-    const services = { ...deps, documents, buckets, keyNames, quotas, transactions, uploadData };
+    const digestChoice = new DigestChoice(deps.versionGate, clock);
+    const services = { ...deps, digestChoice, documents, buckets, keyNames, quotas, transactions, uploadData };
     this.scope = deps.scope;
     this.documents = documents;
     this.ciphers = deps.ciphers;

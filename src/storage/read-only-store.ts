@@ -248,7 +248,7 @@ export class ReadOnlyStore {
     const isOtherBody = metadata !== null && !describesBody(metadata, body);
     if (isOtherBody || shard?.dataShards !== dataShards) {
       await file.close();
-      throw createDamageError(`${isOtherBody ? 'SHA-256 mismatch' : 'unknown shard number'} in ${path}`);
+      throw createDamageError(`${isOtherBody ? 'digest mismatch' : 'unknown shard number'} in ${path}`);
     }
     return {
       label: path,

@@ -14,6 +14,7 @@
  * Source: protocol#registers, protocol#log; [FsyncFailures] "Can applications recover from fsync failures?".
  */
 import type { Ballot } from '../common/domain/ballot.ts';
+import type { BodyAlgorithm } from '../common/domain/digests.ts';
 import type { ShardId } from '../common/domain/erasure-code.ts';
 import type { DhtError } from '../common/domain/error-catalog.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
@@ -56,13 +57,13 @@ export interface LoadedRecord {
 
 /**
  * How `finish` validates a body. Checking the size is enough if the sender has just hashed the body, because each chunk
- * has a checksum. Data read from another node's disk needs the full SHA-256 check. A `partial` copy is stored as a
+ * has a checksum. Data read from another node's disk needs its digest checked. A `partial` copy is stored as a
  * corrupt file, and is never resumed. Nor is a rebuilt `shard`, which the caller must verify, because the body's
- * SHA-256 says nothing about one shard. `upload` is like `size`, but the body's log record becomes durable only with
+ * digest says nothing about one shard. `upload` is like `size`, but the body's log record becomes durable only with
  * its pin or accept. `single-chunk` is like `upload`, but saves a disk operation if `finish` is called right after the
  * only `append`.
  */
-export type BodyCheck = 'size' | 'upload' | 'single-chunk' | 'digest' | 'partial' | 'shard';
+export type BodyCheck = 'size' | 'upload' | 'single-chunk' | BodyAlgorithm | 'partial' | 'shard';
 
 /** Describes a complete file. `size` and `digest` are those of the whole body, even for a shard. */
 export interface BodyContent {
@@ -84,7 +85,7 @@ export interface BodyBytes {
 /** The bytes that remain of a chunk that cannot be verified. They may be fewer than the chunk's length. */
 export interface DamagedChunk {
   readonly bytes: Buffer;
-  /** The stored checksum. Null if it is lost, so that the bytes may be right and only the body's SHA-256 can tell. */
+  /** The stored checksum. Null if it is lost, so that the bytes may be right and only the body's digest can tell. */
   readonly checksum: number | null;
   /** If `checksum` is null, up to three values from the damaged trailer, of which any or none may be the checksum. */
   readonly recoveredChecksums: readonly number[];
@@ -270,7 +271,7 @@ export interface RegisterStore {
     origin?: WriteOrigin,
   ): Promise<LinkOutcome>;
   /**
-   * Stores a large body as a hard link to an intact local file with the same link prefix, SHA-256 and shard, such as
+   * Stores a large body as a hard link to an intact local file with the same link prefix, digest and shard, such as
    * another version's. Atomically replaces a corrupt file.
    * Resolves once that is durable, or to false if there is no such file
    * or it cannot be linked, or to `busy` if the body's file is being written or replaced, or there is no space

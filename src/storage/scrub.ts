@@ -1,7 +1,7 @@
 /**
  * Background scrub: periodically reads all stored data, to detect corruption while other replicas are still intact.
  *
- * A pass visits every key in order and verifies its metadata record and body on disk (CRCs and SHA-256), bypassing the
+ * A pass visits every key in order and verifies its metadata record and body on disk (CRCs and digest), bypassing the
  * caches. It ends by verifying the checkpoints. Unreferenced log data is skipped, because recovery does not need it
  * after the next checkpoint. Progress is saved to a file periodically; losing that file only restarts the pass.
  *

@@ -139,7 +139,7 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
     megabytes *
     (await measureAsyncRate(1, async () => {
       const bodyId = makeBodyId(++count);
-      const writer = await store.openBody(key, bodyId, 'digest');
+      const writer = await store.openBody(key, bodyId, 'SHA256');
       if (typeof writer === 'string') throw new Error(writer);
       for (let n = 0; n < chunks; n++) await writer.append(chunk);
       if ((await writer.finish(expected)) !== 'stored') throw new Error('Failed to store the body');

@@ -83,7 +83,8 @@ export class FakeNode implements NodeService {
     update: (request) => (isReservedName(request.name) ? this.registers.update(request) : this.#update(request)),
     get: (request) => (isReservedName(request.name) ? this.registers.get(request) : this.#get(request)),
     list: (request) => (isReservedName(request.prefix) ? this.registers.list(request) : this.#list(request)),
-    stage: (name, data) => this.registers.stage(name, Buffer.isBuffer(data) ? data : this.#observeSource(data)),
+    stage: (name, data, algorithm) =>
+      this.registers.stage(name, Buffer.isBuffer(data) ? data : this.#observeSource(data), algorithm),
   };
 
   /** A snapshot of the visible objects, in order of first write. */

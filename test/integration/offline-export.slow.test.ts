@@ -87,7 +87,7 @@ async function replicate(nodes: readonly number[], isIncluded = (_name: string):
       const key = objectKey(name, layout.keyBits);
       if (record.kind === 'object' && body.length > 0 && !store.hasBody(key, record.body.bodyId)) {
         const { bodyId, where } = record.body;
-        const writer = where === 'file' ? await store.openBody(key, bodyId, 'digest') : null;
+        const writer = where === 'file' ? await store.openBody(key, bodyId, 'SHA256') : null;
         if (writer === null || writer === 'busy') await store.stage(key, bodyId, Buffer.from(body));
         else {
           for (let at = 0; at < body.length; at += CHUNK_BYTES)

@@ -1,9 +1,9 @@
-import { hash } from 'node:crypto';
 import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/ballot.ts';
 import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
 import { DhtError } from '../../src/common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../src/common/domain/ring-position.ts';
+import { computeBodyDigest } from '../../src/common/encoding/body-digest.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
 import type { BodyCheck, BodyWriter, WriteOrigin } from '../../src/storage/register-store.ts';
 import { MemoryLog, MemoryStore } from '../simulation/harness/memory/memory-store.ts';
@@ -107,7 +107,7 @@ export class FaultyStore extends MemoryStore {
   override openBody(
     key: ObjectKey,
     bodyId: BodyId,
-    check: BodyCheck = 'digest',
+    check: BodyCheck = 'SHA256',
     origin?: WriteOrigin,
   ): Promise<BodyWriter | 'busy'> {
     if (this.isFull && origin !== 'frees-space')
@@ -134,7 +134,11 @@ export class FaultyStore extends MemoryStore {
         await lastAppend;
         this.staging.delete(bodyId);
         const bytes = Buffer.concat(chunks);
-        if (bytes.length !== size || (check === 'digest' && hash('sha256', bytes, 'hex') !== digest)) return 'mismatch';
+        if (
+          bytes.length !== size ||
+          ((check === 'SHA256' || check === 'BLAKE3') && computeBodyDigest(check, bytes) !== digest)
+        )
+          return 'mismatch';
         await this.stage(key, bodyId, bytes);
         return 'stored';
       },

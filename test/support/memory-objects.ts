@@ -3,7 +3,6 @@
  * operation history and listings. Updates run the production state machine against one replica. Failures occur only
  * when a test injects them.
  */
-import { hash } from 'node:crypto';
 import {
   formatBallot,
   getBallotWallMs,
@@ -13,6 +12,7 @@ import {
   type Ballot,
 } from '../../src/common/domain/ballot.ts';
 import { assert } from '../../src/common/domain/assert.ts';
+import type { BodyAlgorithm } from '../../src/common/domain/digests.ts';
 import { MAX_KEY_BITS } from '../../src/common/domain/ring-position.ts';
 import { getNamePosition } from '../../src/common/domain/hasher.ts';
 import { withFingerprint, type BodyId, type NodeId, type OpId } from '../../src/common/domain/ids.ts';
@@ -51,6 +51,7 @@ import {
   type ObjectRecord,
   type RecordBody,
 } from '../../src/common/domain/stored-object.ts';
+import { computeBodyDigest } from '../../src/common/encoding/body-digest.ts';
 import {
   put,
   putStream,
@@ -123,7 +124,7 @@ export class MemoryObjects implements Registers {
   /** Lets a put or delete count as one operation for `beforeOperation`. */
   readonly #steps: Parameters<typeof put>[0] = {
     get: (request) => Promise.resolve(this.#get(request)),
-    stage: (name, data) => this.#stage(name, data),
+    stage: (name, data, algorithm) => this.#stage(name, data, algorithm),
     update: async (request) => await this.interceptUpdate(request, () => this.#update(request)),
     discardBody: (body) => this.discardBody(body),
   };
@@ -181,9 +182,9 @@ export class MemoryObjects implements Registers {
     return await this.#steps.update(request);
   }
 
-  async stage(name: string, data: Buffer | BodySource): Promise<StageOutcome> {
+  async stage(name: string, data: Buffer | BodySource, algorithm?: BodyAlgorithm): Promise<StageOutcome> {
     await this.beforeOperation('stage', name);
-    return await this.#stage(name, data);
+    return await this.#stage(name, data, algorithm);
   }
 
   async copyBody({ sourceName, source, bytes, name, freesSpace }: CopyBodyRequest): Promise<StageOutcome> {
@@ -215,7 +216,7 @@ export class MemoryObjects implements Registers {
     const queueTails = new Map<string, Promise<unknown>>();
     return {
       update: (request) => this.update(request),
-      stage: (name, data) => this.stage(name, data),
+      stage: (name, data, algorithm) => this.stage(name, data, algorithm),
       copyBody: (request) => this.copyBody(request),
       discardBody: (body) => this.discardBody(body),
       serialize: (name, work) => runSerialized(queueTails, name, work),
@@ -286,14 +287,19 @@ export class MemoryObjects implements Registers {
     return { kind: 'page', objects, commonPrefixes, cursor: null };
   }
 
-  async #stage(name: string, data: Buffer | BodySource): Promise<StageOutcome> {
+  async #stage(name: string, data: Buffer | BodySource, algorithm: BodyAlgorithm = 'SHA256'): Promise<StageOutcome> {
     if (this.isFull && !(Buffer.isBuffer(data) && data.length <= MAX_INLINE_BODY_BYTES)) return DISK_FULL;
     const bytes = Buffer.isBuffer(data) ? Buffer.from(data) : await readSource(data).catch(() => null);
     if (bytes === null)
       return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'The upload was aborted.' };
     this.costs.bytesStaged += bytes.length;
     const where = bytes.length > MAX_INLINE_BODY_BYTES ? 'file' : 'inline';
-    return this.#addBody(name, bytes, { size: bytes.length, digest: hash('sha256', bytes), where, chunkCrcs: [] });
+    return this.#addBody(name, bytes, {
+      size: bytes.length,
+      digest: computeBodyDigest(algorithm, bytes),
+      where,
+      chunkCrcs: [],
+    });
   }
 
   #addBody(name: string, bytes: Buffer, content: Omit<RecordBody, 'bodyId'>): StageOutcome {

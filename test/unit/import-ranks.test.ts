@@ -164,7 +164,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   metrics: ['domain', 'ports'],
   runtime: ['domain', 'encoding', 'ports', 'pacing'],
   config: ['domain', 'ports', 'access'],
-  commands: ['domain', 'operations', 'ports', 'access', 's3Client', 'canary'],
+  commands: ['domain', 'encoding', 'operations', 'ports', 'access', 's3Client', 'canary'],
   minio: [...upToRank(17), 'api'],
   program: upToRank(19),
   main: upToRank(20),
@@ -310,6 +310,8 @@ function checkImport({ file, specifier }: Import): string | null {
   }
   // eslint.config.js limits this import to BlockList and the address validators, which do no I/O.
   if (file === 'src/iam/access/ip-range.ts' && specifier === 'node:net') return null;
+  // Only `require` loads a module on first use without making every hash asynchronous.
+  if (file === 'src/common/encoding/blake3.ts' && specifier === 'node:module') return null;
   if (isBuiltin(specifier)) {
     const isAllowed =
       from === 'runtime' ||

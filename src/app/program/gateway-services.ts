@@ -334,7 +334,7 @@ function createLazyRegisters(node: () => DhtNode | null, clock: Clock): Register
     node()?.objects.list(request) ?? Promise.resolve({ kind: 'failed', ...notReady });
   return {
     update: (request) => node()?.objects.update(request) ?? notApplied,
-    stage: (name, data) => node()?.objects.stage(name, data) ?? notApplied,
+    stage: (name, data, algorithm) => node()?.objects.stage(name, data, algorithm) ?? notApplied,
     copyBody: (request) => node()?.objects.copyBody(request) ?? notApplied,
     discardBody: (body) => node()?.objects.discardBody(body),
     serialize: (name, work) =>

@@ -8,6 +8,7 @@
  * other download fails.
  */
 import { createHash, type Hash } from 'node:crypto';
+import { startBlake3 } from '../../common/encoding/blake3.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { HttpDownload } from '../../common/ports/http-client.ts';
 import type { OpenFile } from '../../common/ports/local-files.ts';
@@ -54,6 +55,8 @@ export class Download {
   #etag: string | null = null;
   #offset = 0;
   #hash: Hash = createHash('sha256');
+  /** Both are computed, because a partial file is read before a response names the algorithm. */
+  #blake3 = startBlake3();
   /** Whether the data includes a partial file from an earlier command. */
   #isResumed = false;
 
@@ -117,7 +120,7 @@ export class Download {
     }
     const version = response.headers.get('x-dht-version') ?? '';
     this.#etag = response.headers.get('etag') ?? null;
-    const digest = /sha-256=:([^:]+):/.exec(response.headers.get('repr-digest') ?? '')?.[1];
+    const [, algorithm, digest] = /(sha-256|blake3)=:([^:]+):/.exec(response.headers.get('repr-digest') ?? '') ?? [];
     // Verify that the response is from a dht node. Multipart and encrypted objects have a version header but no digest.
     if (digest === undefined && version === '') {
       response.body.cancel();
@@ -140,7 +143,9 @@ export class Download {
     this.#deps.onTotal?.(this.#offset + Number(response.headers.get('content-length') ?? 0));
     const failure = await this.#receive(response);
     if (failure !== null) return failure;
-    const actual = this.#hash.copy().digest('base64');
+    const actual = (algorithm === 'blake3' ? this.#blake3.digestBuffer() : this.#hash.copy().digest()).toString(
+      'base64',
+    );
     if (digest === undefined || digest === actual) return 'done';
     if (this.#isResumed) return this.#restart();
     throw new ChecksumMismatchError(EXIT.ERROR, `${this.#key}: checksum mismatch; expected ${digest}, got ${actual}`);
@@ -167,6 +172,7 @@ export class Download {
 
   #recordChunk(bytes: Buffer): void {
     this.#hash.update(bytes);
+    this.#blake3.update(bytes);
     this.#offset += bytes.length;
     this.#deps.onBytes(bytes.length);
   }
@@ -176,6 +182,7 @@ export class Download {
     this.#offset = 0;
     this.#version = '';
     this.#hash = createHash('sha256');
+    this.#blake3 = startBlake3();
     this.#isResumed = false;
     return 'restart';
   }

@@ -41,7 +41,7 @@ export interface BodySource {
   free?(chunk: Buffer): void;
   /** Total size declared by the sender, if known. */
   readonly size?: number | null;
-  /** Returns the hex SHA-256 of the body once `next` has returned null. If omitted, the consumer computes it. */
+  /** Returns the body's digest once `next` has returned null. If omitted, the consumer computes it. */
   readonly getDigest?: () => string;
 }
 

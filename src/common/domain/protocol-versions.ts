@@ -37,6 +37,9 @@ export const FEDERATED_KEYS_VERSION = 11;
 /** The first version whose nodes use the SSE key, which a key service can hold. */
 export const SSE_KEY_VERSION = 11;
 
+/** The first version whose nodes decode and verify a body's BLAKE3. */
+export const BLAKE3_VERSION = 11;
+
 /** Returns the lowest version that a member must support, given a layout or the identity of a data directory. */
 export function getMinVersion(source: { readonly minVersion?: number | undefined } | null | undefined): number {
   return source?.minVersion ?? PROTOCOL_VERSIONS.min;

@@ -2,6 +2,7 @@
  * The read-modify-write interface of the registers, on which the object model is built.
  * Source: [CASPaxos] "Change functions"; protocol#registers.
  */
+import type { BodyAlgorithm } from './digests.ts';
 import type { Ballot } from './ballot.ts';
 import type { ErrorCode } from './error-catalog.ts';
 import type {
@@ -120,7 +121,7 @@ export interface CopyBodyRequest {
   readonly bytes: Buffer | null;
   readonly name: string;
   readonly freesSpace: boolean;
-  /** Rewrites a large body instead of linking it. Verifies its SHA-256 and parity, and needs every replica. */
+  /** Rewrites a large body instead of linking it. Verifies its digest and parity, and needs every replica. */
   readonly recode?: {
     /** 1 for full copies. */
     readonly dataShards: number;
@@ -139,8 +140,10 @@ export interface Registers {
    * Prepares a body of any size for `update`. A large body is durable on a quorum when this resolves; an inline one
    * travels with the Paxos round. A stream or a large buffer is rejected up front if the replicas are out of space.
    * Never rejects, and may resolve with a failure before the source is fully read.
+   *
+   * @param algorithm - Of the body's digest, unless the source computes that. The default is SHA-256.
    */
-  stage(name: string, data: Buffer | BodySource): Promise<StageOutcome>;
+  stage(name: string, data: Buffer | BodySource, algorithm?: BodyAlgorithm): Promise<StageOutcome>;
   /** Stages another register's body under a new ID. A large body is hard-linked, so no data is rewritten. */
   copyBody(request: CopyBodyRequest): Promise<StageOutcome>;
   /** Frees a staged body early, in the background. Never call it after an update that may have used the body. */

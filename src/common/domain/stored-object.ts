@@ -22,7 +22,7 @@ export interface RecordBody {
   readonly bodyId: BodyId;
   /** In bytes. */
   readonly size: number;
-  /** Lowercase hex digest of the whole body. */
+  /** Of the whole body, with its algorithm (encoding/body-digest.ts). */
   readonly digest: string;
   readonly where: BodyStorage;
   /** CRC32 of each 256 KiB chunk. Empty for inline bodies, which the log record's checksum covers. */

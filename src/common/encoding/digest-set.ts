@@ -1,6 +1,7 @@
 /** Computes digests on the calling thread. */
 import { createHash, hash } from 'node:crypto';
 import type { DigestAlgorithm, Digests } from '../domain/digests.ts';
+import { startBlake3 } from './blake3.ts';
 import { createCrc, type CrcAlgorithm } from './crc.ts';
 
 export interface RunningChecksum {
@@ -13,21 +14,24 @@ export function isCrc(algorithm: DigestAlgorithm): algorithm is CrcAlgorithm {
 }
 
 export function startChecksum(algorithm: DigestAlgorithm): RunningChecksum {
-  return isCrc(algorithm) ? createCrc(algorithm) : createHash(algorithm.toLowerCase());
+  if (algorithm !== 'BLAKE3') return isCrc(algorithm) ? createCrc(algorithm) : createHash(algorithm.toLowerCase());
+  const state = startBlake3();
+  return { update: (bytes) => state.update(bytes), digest: () => state.digestBuffer() };
 }
 
 /** Digests a complete body. A one-shot hash leaves no native context for the garbage collector to finalize. */
 export function computeDigests(bytes: Uint8Array, algorithms: readonly DigestAlgorithm[]): Digests {
   const digests: Partial<Record<DigestAlgorithm, string>> = {};
   for (const algorithm of algorithms)
-    digests[algorithm] ??= isCrc(algorithm) ? computeCrc(algorithm, bytes) : hash(algorithm, bytes, 'hex');
+    digests[algorithm] ??=
+      isCrc(algorithm) || algorithm === 'BLAKE3' ? computeChecksum(algorithm, bytes) : hash(algorithm, bytes, 'hex');
   return digests;
 }
 
-function computeCrc(algorithm: CrcAlgorithm, bytes: Uint8Array): string {
-  const crc = createCrc(algorithm);
-  crc.update(bytes);
-  return crc.digest().toString('hex');
+function computeChecksum(algorithm: DigestAlgorithm, bytes: Uint8Array): string {
+  const running = startChecksum(algorithm);
+  running.update(bytes);
+  return running.digest().toString('hex');
 }
 
 /** Several running digests of the same bytes. An algorithm that is listed twice runs once. */

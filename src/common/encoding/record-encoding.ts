@@ -15,6 +15,7 @@ import {
 } from '../domain/limits.ts';
 import type { BodyId, OpId } from '../domain/ids.ts';
 import { MAX_OP_HISTORY, type ObjectRecord, type OpResult, type RecordBody } from '../domain/stored-object.ts';
+import { bodyDigest } from './body-digest.ts';
 import type { BinaryWriter } from './binary-writer.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';
 
@@ -37,7 +38,7 @@ export function writeRecord(writer: BinaryWriter, record: ObjectRecord): void {
   if (record.kind === 'tombstone') return;
   writer.hex(record.body.bodyId, 16);
   writer.u64(record.body.size);
-  writer.hex(record.body.digest, 32);
+  bodyDigest.write(writer, record.body.digest);
   writer.u8(record.body.where === 'inline' ? 0 : (record.body.dataShards ?? 1));
   writer.list(record.body.chunkCrcs, (w, crc) => {
     w.u32(crc);
@@ -97,7 +98,7 @@ function readBody(reader: BinaryReader): RecordBody {
   const bodyId = reader.hex(16) as BodyId;
   const size = reader.u64();
   if (size > MAX_OBJECT_BYTES) throw new DecodeError(`invalid body size ${size}`);
-  const digest = reader.hex(32);
+  const digest = bodyDigest.read(reader);
   // 0 for an inline body, and otherwise its number of data shards.
   const location = reader.u8();
   if (location >= MAX_CODE_WIDTH) throw new DecodeError(`invalid body location ${location}`);

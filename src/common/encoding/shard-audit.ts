@@ -3,13 +3,14 @@
  * in memory or in an encoder.
  *
  * Parity shows that the cells of a stripe disagree, but with one spare cell not which of them is wrong. The audit
- * therefore continues with every possible decoding of such a stripe, and the body's SHA-256 decides at the end. It
+ * therefore continues with every possible decoding of such a stripe, and the body's digest decides at the end. It
  * needs one pass over the shards.
  *
  * Source: docs/internals/erasure-coding.md#verification.
  */
-import { createHash, hash, type Hash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { findStripe, type Stripe } from '../domain/erasure-code.ts';
+import { BodyHasher, type CopyableHasher } from './body-digest.ts';
 import { locateErrors } from './error-locator.ts';
 import { computeCell, decodeStripe, type Cell } from './reed-solomon.ts';
 
@@ -39,7 +40,7 @@ interface Blame {
 
 /** One way to decode the stripes so far. Immutable. */
 interface Decoding<Holder> {
-  readonly digest: Hash;
+  readonly digest: CopyableHasher;
   readonly blamed: ReadonlyMap<Holder, Blame>;
 }
 
@@ -60,8 +61,9 @@ const MAX_CHOICES = 12_870;
 /** Limits the bytes that are hashed to try those choices. That covers 12+4 for a body of 36 MiB. */
 const MAX_SEARCH_BYTES = 64 * 2 ** 30;
 
-export function startAudit<Holder>(): ShardAudit<Holder> {
-  return [{ digest: createHash('sha256'), blamed: new Map() }];
+/** @param expected - The body's digest. */
+export function startAudit<Holder>(expected: string): ShardAudit<Holder> {
+  return [{ digest: BodyHasher.copyableLike(expected), blamed: new Map() }];
 }
 
 /**
@@ -116,12 +118,12 @@ function extendAudit<Holder>(
     }));
 }
 
-/** Returns the wrong cells of each holder after the last stripe, or null if no decoding has the body's SHA-256. */
+/** Returns the wrong cells of each holder after the last stripe, or null if no decoding has the body's digest. */
 export function finishAudit<Holder>(
   audit: ShardAudit<Holder>,
   expected: string,
 ): ReadonlyMap<Holder, readonly WrongCell[]> | null {
-  const found = audit.find(({ digest }) => digest.copy().digest('hex') === expected);
+  const found = audit.find(({ digest }) => digest.digest() === expected);
   if (found === undefined) return null;
   const listCells = (last: Blame): WrongCell[] => {
     const cells: WrongCell[] = [];
@@ -145,7 +147,7 @@ export async function auditBody<Holder>(
   type Step = (audit: ShardAudit<Holder>, stripe: Stripe, cells: readonly HeldCell<Holder>[]) => ShardAudit<Holder>;
   /** Runs one audit for each step in a single pass, and returns the decodings of all. */
   const scan = async (steps: readonly Step[]): Promise<ShardAudit<Holder>> => {
-    let audits = steps.map((step) => ({ step, audit: startAudit<Holder>() }));
+    let audits = steps.map((step) => ({ step, audit: startAudit<Holder>(digest) }));
     const list = (): ShardAudit<Holder> => audits.flatMap(({ audit }) => audit);
     for (let offset = 0; offset < size && list().length > 0; offset += dataShards * chunkBytes) {
       const stripe = findStripe(size, dataShards, chunkBytes, offset);

@@ -8,9 +8,9 @@ export interface ReplicaReport {
   readonly isReachable: boolean;
   /** Whether the replica stores exactly this version of the record. */
   readonly hasRecord: boolean;
-  /** Hex SHA-256 of the requested bytes of the body. Null if they are missing or fail their stored checksums. */
+  /** Of the requested bytes, with the algorithm of the body. Null if they are missing or fail their checksums. */
   readonly digest: string | null;
-  /** Set if no replica has those bytes, but repair would find each of their chunks on some member. Their SHA-256. */
+  /** Set if no replica has those bytes, but repair would find each of their chunks on some member. Their digest. */
   readonly rebuiltDigest?: string;
 }
 
@@ -26,7 +26,7 @@ export interface ShardCheck {
   readonly reports: readonly ShardReport[];
   /** The fewest distinct shards that any stripe had. */
   readonly shardCount: number;
-  /** Whether no choice of shards decodes to the body's SHA-256. */
+  /** Whether no choice of shards decodes to the body's digest. */
   readonly isCorrupt: boolean;
 }
 
@@ -39,7 +39,7 @@ export interface ReplicaChecker {
   checkReplicas(name: string, record: LiveRecord, range: ByteRange): Promise<readonly ReplicaReport[]>;
   /**
    * Like `checkReplicas`, for a coded body. Reads the end of every shard, and every stripe that starts in the range.
-   * The range with the last stripe reports on the SHA-256 and parity of the whole body. Check the ranges of a body in
+   * The range with the last stripe reports on the digest and parity of the whole body. Check the ranges of a body in
    * order, or the earlier ones are read again.
    */
   checkShards(name: string, record: LiveRecord, range: ByteRange | null): Promise<ShardCheck>;

@@ -1,7 +1,7 @@
 /**
  * Downloads large object bodies from other replicas into staging files. Used when a Paxos ACCEPT arrives before its
  * body (R6) and when repair copies a record (R10). An interrupted download keeps its partial file so that the next
- * attempt can resume. Length and SHA-256 are verified before the body counts as stored.
+ * attempt can resume. Length and digest are verified before the body counts as stored.
  *
  * A corrupt body is rebuilt in the same way: each chunk comes from the local file if it is intact there, and otherwise
  * from any replica that has it. A body whose data this node already stores, for another version or copy, is linked
@@ -22,6 +22,7 @@ import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { UNKNOWN_DIGEST } from '../../common/domain/stored-object.ts';
+import { getDigestAlgorithm } from '../../common/encoding/body-digest.ts';
 import type { WrongCellTest } from '../../common/encoding/shard-audit.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
@@ -223,7 +224,9 @@ export class BodyDownloads {
     const failure = await this.#probeLostChunk(task, download);
     if (failure !== null) return failure;
     // An I/O error fails only this attempt. The store decides whether the disk itself has failed.
-    const writer = await store.openBody(key, body.bodyId, 'digest', origin).catch(() => 'busy' as const);
+    const writer = await store
+      .openBody(key, body.bodyId, getDigestAlgorithm(body.digest), origin)
+      .catch(() => 'busy' as const);
     if (writer === 'busy') return 'failed';
     const offset = writer.length;
     download.bytes = offset;

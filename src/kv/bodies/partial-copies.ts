@@ -14,6 +14,7 @@ import { getShardSize, isSameShard, type ShardId } from '../../common/domain/era
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
+import { getDigestHex } from '../../common/encoding/body-digest.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { fetchChunks, type ChunkFetchReply, type ChunkFetchRequest } from '../../rpc/peer/chunk-fetches.ts';
@@ -85,7 +86,7 @@ export class PartialCopies {
   /** Makes the local copy at least as complete as every source's. Resolves once that is durable. Never rejects. */
   async merge(task: MergeTask): Promise<MergeResult> {
     if (this.#queuedCount >= MAX_QUEUED_MERGES) return 'failed';
-    const lane = Number.parseInt(task.body.digest.slice(0, 2), 16) % LANE_COUNT;
+    const lane = Number.parseInt(getDigestHex(task.body.digest).slice(0, 2), 16) % LANE_COUNT;
     this.#queuedCount++;
     const result = (this.#lanes.get(lane) ?? Promise.resolve())
       .then(() =>

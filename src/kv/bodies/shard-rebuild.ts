@@ -1,10 +1,9 @@
 /**
  * Produces the bytes of this node's shard for a download, as a copy of the same shard or from any k others.
  *
- * A shard has no digest of its own. Decoding therefore reads the whole body and verifies its SHA-256, so that a shard
+ * A shard has no digest of its own. Decoding therefore reads the whole body and verifies its digest, so that a shard
  * that is wrong despite its checksums never spreads to another. Source: docs/internals/erasure-coding.md#rebuild.
  */
-import { createHash } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -13,6 +12,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyReader } from '../../common/domain/object-operation.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { UNKNOWN_DIGEST } from '../../common/domain/stored-object.ts';
+import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import type { Cell } from '../../common/encoding/reed-solomon.ts';
 import {
   auditBody,
@@ -76,12 +76,13 @@ export class ShardEncoder implements BodyReader {
   readonly #cells: BodyReader;
   readonly #body: BodyIdentity;
   readonly #shard: ShardId;
-  readonly #hasher = createHash('sha256');
+  readonly #hasher: BodyHasher;
   #offset = 0;
 
   constructor(cells: BodyReader, body: BodyIdentity, shard: ShardId) {
     this.#cells = cells;
     this.#body = body;
+    this.#hasher = BodyHasher.like(body.digest);
     this.#shard = shard;
   }
 
@@ -112,7 +113,7 @@ export class ShardEncoder implements BodyReader {
 
   #verify(): null {
     const { digest } = this.#body;
-    if (digest !== UNKNOWN_DIGEST && this.#hasher.digest('hex') !== digest) throw createMismatchError();
+    if (digest !== UNKNOWN_DIGEST && this.#hasher.digest() !== digest) throw createMismatchError();
     return null;
   }
 }

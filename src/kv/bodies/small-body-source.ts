@@ -1,13 +1,13 @@
 /**
- * Fetches a small object body by ID from any replica that has it, using hedged requests. The size and SHA-256 must
+ * Fetches a small object body by ID from any replica that has it, using hedged requests. The size and digest must
  * match the object's metadata record; a replica that returns other bytes is skipped. Source: protocol R6, R8.
  */
-import { hash } from 'node:crypto';
 import { objectKey } from '../../common/domain/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { matchesDigest } from '../../common/encoding/body-digest.ts';
 import { fetchChunks } from '../../rpc/peer/chunk-fetches.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -23,9 +23,9 @@ export interface BodySourceDeps {
   readonly onMissing?: (nodeId: NodeId) => void;
 }
 
-/** Returns whether the bytes match the record's size and SHA-256. */
+/** Returns whether the bytes match the record's size and digest. */
 export function matchesBody(body: RecordBody, bytes: Buffer): boolean {
-  return bytes.length === body.size && hash('sha256', bytes, 'hex') === body.digest;
+  return bytes.length === body.size && matchesDigest(bytes, body.digest);
 }
 
 /** Fetches a body of up to CHUNK_BYTES. Resolves to null if the body is larger or no replica returns it. */

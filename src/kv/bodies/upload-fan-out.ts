@@ -18,16 +18,17 @@
  * The replica set is fixed at the start. A replica that is added later downloads the body when it receives the ACCEPT
  * (R6). Source: protocol#large-bodies, R4; docs/internals/erasure-coding.md#writes.
  */
-import { createHash } from 'node:crypto';
 import { assert, assertDefined } from '../../common/domain/assert.ts';
 import type { FailureDomain } from '../../common/domain/domain-survival.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { allocateChunk, freeBody } from '../../common/domain/body-memory.ts';
+import type { BodyAlgorithm } from '../../common/domain/digests.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
@@ -153,11 +154,11 @@ export class UploadFanOut {
     }));
   }
 
-  /** Stages the body on a quorum. Never rejects. */
-  async run(source: BodySource): Promise<FanOutResult> {
+  /** Stages the body on a quorum. Never rejects. See `Registers.stage` for `algorithm`. */
+  async run(source: BodySource, algorithm: BodyAlgorithm = 'SHA256'): Promise<FanOutResult> {
     const { bodyId, dataShards } = this.#task;
     const splitter = new StripeSplitter(this.#options.chunkBytes, dataShards);
-    const hasher = source.getDigest === undefined ? createHash('sha256') : null;
+    const hasher = source.getDigest === undefined ? BodyHasher.start(algorithm) : null;
     let size = 0;
     for (const { nodeId, sender } of this.#replicas) if (this.#task.omitted.includes(nodeId)) sender.drop();
     for (;;) {
@@ -175,7 +176,7 @@ export class UploadFanOut {
     }
     const lastStripe = splitter.flush();
     if (lastStripe !== null && !this.#push(lastStripe)) return this.#reject(PARITY_MISMATCH);
-    const digest = source.getDigest?.() ?? hasher?.digest('hex');
+    const digest = source.getDigest?.() ?? hasher?.digest();
     assert(digest !== undefined, 'the body was not hashed');
     for (const { sender } of this.#replicas) sender.end(size, digest);
     if (!(await this.#waitForQuorum(isStored))) return this.#rejectWithoutQuorum();

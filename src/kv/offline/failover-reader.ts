@@ -2,14 +2,14 @@
  * Reads a body from the files of stopped nodes. Each stripe may use different files. A stripe of a full copy is one
  * chunk.
  *
- * Bytes can be wrong although their checksums match, and the SHA-256 shows that only at the end, when it is too late to
- * choose another file. The reader therefore first finds files that decode to the SHA-256, and then reads them again.
+ * Bytes can be wrong although their checksums match, and the digest shows that only at the end, when it is too late to
+ * choose another file. The reader therefore first finds files that decode to the digest, and then reads them again.
  */
-import { createHash } from 'node:crypto';
 import { findStripe, type Stripe } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import { decodeStripe } from '../../common/encoding/reed-solomon.ts';
 import {
   auditBody,
@@ -30,7 +30,7 @@ export interface FailoverReaderDeps {
 /** The places where one node may have the body. Those after the first are listed only if the body is damaged. */
 type Source = AsyncIterator<OpenCopy, void> | Iterator<OpenCopy, void>;
 
-const MISMATCH = 'its data does not match its SHA-256';
+const MISMATCH = 'its data does not match its digest';
 
 export class FailoverReader implements BodyReader {
   readonly #deps: FailoverReaderDeps;
@@ -73,8 +73,8 @@ export class FailoverReader implements BodyReader {
     let last: Buffer | undefined;
     try {
       await this.#selectFiles();
-      // A read error may change the choice of files, so the SHA-256 is verified again, before the last bytes leave.
-      const hasher = createHash('sha256');
+      // A read error may change the choice of files, so the digest is verified again, before the last bytes leave.
+      const hasher = BodyHasher.like(this.#body.digest);
       let start = 0;
       for await (const bytes of this.#decodeStripes()) {
         hasher.update(bytes);
@@ -84,7 +84,7 @@ export class FailoverReader implements BodyReader {
         }
         start += bytes.length;
       }
-      if (hasher.digest('hex') !== this.#body.digest) throw createDamageError(MISMATCH);
+      if (hasher.digest() !== this.#body.digest) throw createDamageError(MISMATCH);
     } finally {
       for (const copy of this.#copies) await copy.close?.().catch(() => undefined);
     }
@@ -102,16 +102,16 @@ export class FailoverReader implements BodyReader {
       Array.fromAsync(this.#listCells(stripe)),
     );
     if (wrong === null) throw createDamageError(MISMATCH);
-    const others = this.#dataShards === 1 ? 'SHA-256' : 'other shards';
+    const others = this.#dataShards === 1 ? 'digest' : 'other shards';
     for (const copy of wrong.keys())
       this.#report(copy, createDamageError(`${copy.label} does not match the ${others}`));
     this.#isWrong = createWrongCellTest(wrong);
   }
 
   async #matchesDigest(): Promise<boolean> {
-    const hasher = createHash('sha256');
+    const hasher = BodyHasher.like(this.#body.digest);
     for await (const bytes of this.#decodeStripes()) hasher.update(bytes);
-    return hasher.digest('hex') === this.#body.digest;
+    return hasher.digest() === this.#body.digest;
   }
 
   async *#decodeStripes(): AsyncGenerator<Buffer, void, void> {
@@ -135,7 +135,7 @@ export class FailoverReader implements BodyReader {
     return first.chunkBytes;
   }
 
-  /** Yields the cells that match their checksums, and then those that only the SHA-256 can verify. */
+  /** Yields the cells that match their checksums, and then those that only the digest can verify. */
   async *#listCells({ cellOffset, cellBytes }: Stripe): AsyncGenerator<HeldCell<BodyCopy>, void, void> {
     const damaged: BodyCopy[] = [];
     for await (const holder of this.#listCopies()) {

@@ -6,7 +6,6 @@
  * The index is the only state, so a restart resumes the work. A pass runs only while the store's totals show such a
  * body. Source: docs/internals/erasure-coding.md#recoding, C7.
  */
-import { createHash } from 'node:crypto';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, findReplicasOf } from '../../cluster/ring/placement.ts';
 import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
@@ -27,6 +26,7 @@ import {
 import type { Rules } from '../../common/domain/rules.ts';
 import { isAtLeast } from '../../common/domain/space-level.ts';
 import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.ts';
+import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ScanEntry } from '../../storage/register-store.ts';
@@ -44,7 +44,7 @@ export interface RecoderDeps {
   readonly rules: Rules;
   /** Call after reading that many bytes. Resolves when more may be read. */
   readonly throttle: (bytes: number) => Promise<void>;
-  /** Checks the shards against the body's SHA-256, and has the wrong ones rebuilt. */
+  /** Checks the shards against the body's digest, and has the wrong ones rebuilt. */
   readonly auditShards: (name: string, record: LiveRecord) => Promise<void>;
   /** Whether a restore from snapshots is unfinished. */
   readonly isRestoring: () => boolean;
@@ -267,7 +267,7 @@ export class Recoder {
     const { body } = found.record;
     if (body.digest !== wanted.digest || (body.dataShards ?? 1) !== wanted.dataShards) return null;
     if (source.verified?.bodyId === body.bodyId) return found.record;
-    const hasher = createHash('sha256');
+    const hasher = BodyHasher.like(body.digest);
     const reader = found.open({ offset: 0, length: body.size });
     for (let chunk = await reader.next(); chunk !== null; chunk = await reader.next()) {
       const { length } = chunk;
@@ -275,7 +275,7 @@ export class Recoder {
       reader.free?.(chunk);
       await this.#deps.throttle(length);
     }
-    if (hasher.digest('hex') !== body.digest) return null;
+    if (hasher.digest() !== body.digest) return null;
     source.verified = body;
     return found.record;
   }

@@ -39,6 +39,7 @@ import {
 } from '../../common/domain/restore.ts';
 import type { ObjectKey, TokenRange } from '../../common/domain/ring-position.ts';
 import type { LiveRecord, ObjectRecord, RecordBody } from '../../common/domain/stored-object.ts';
+import { matchesDigest } from '../../common/encoding/body-digest.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
@@ -297,7 +298,7 @@ export class SnapshotMerge {
     }
     if (body.where === 'file')
       return (await this.#download({ key, name, body, holders: [holder.nodeId] })) === 'stored';
-    if (hash('sha256', bytes, 'hex') !== body.digest) return false;
+    if (!matchesDigest(bytes, body.digest)) return false;
     await store.stage(key, body.bodyId, bytes);
     return true;
   }

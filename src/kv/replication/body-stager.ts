@@ -6,8 +6,8 @@
  * All uploads share one memory budget for lagging replicas. With more concurrent uploads, a lagging replica is dropped
  * sooner. Source: protocol#large-bodies, R6.
  */
-import { hash } from 'node:crypto';
 import { getMinCodedBytes } from '../../common/domain/body-limits.ts';
+import type { BodyAlgorithm } from '../../common/domain/digests.ts';
 import { getDataShardsFor } from '../../common/domain/domain-survival.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
 import { createFileBodyId, deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
@@ -16,6 +16,7 @@ import type { BodySource } from '../../common/domain/object-operation.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { CopyBodyRequest, NotApplied, StagedBody, StageOutcome } from '../../common/domain/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
+import { computeBodyDigest, getDigestAlgorithm } from '../../common/encoding/body-digest.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findReplicasOfName, isRemoved, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
@@ -116,22 +117,24 @@ export class BodyStager {
     this.#context = context;
     this.#options = options;
     this.#smallUploads = new FairSemaphore(context.clock, MAX_SMALL_SHARD_WRITES);
-    this.#fileDeps = { context, holds, upload: (plan, data) => this.#upload(plan, data) };
+    this.#fileDeps = { context, holds, upload: (plan, data, algorithm) => this.#upload(plan, data, algorithm) };
   }
 
   /** See `Registers.stage`. */
-  async stage(name: string, data: Buffer | BodySource): Promise<StageOutcome> {
+  async stage(name: string, data: Buffer | BodySource, algorithm: BodyAlgorithm = 'SHA256'): Promise<StageOutcome> {
     const { inlineBytesMax } = this.#context.options.bodies;
-    if (Buffer.isBuffer(data) && data.length <= inlineBytesMax) return await this.#stageSmall(name, data);
+    if (Buffer.isBuffer(data) && data.length <= inlineBytesMax)
+      return await this.#stageSmall(name, data, computeBodyDigest(algorithm, data));
     const rejection = checkCapacity(this.#context, name);
     if (rejection !== null) return rejection;
-    if (Buffer.isBuffer(data)) return await this.#stageFile(name, data);
+    if (Buffer.isBuffer(data)) return await this.#stageFile(name, data, algorithm);
     const shardCount = this.#countStripeShards(name, data.size ?? 0);
-    if (shardCount > 0) return await this.#stageStripe(name, data, shardCount);
+    if (shardCount > 0) return await this.#stageStripe(name, data, shardCount, algorithm);
     const collected = await readInline(data, inlineBytesMax);
     if (collected.kind === 'aborted') return CLIENT_ABORTED;
-    if (collected.kind === 'small') return await this.#stageSmall(name, collected.bytes, data.getDigest?.());
-    return await this.#stageFile(name, collected.source);
+    if (collected.kind === 'large') return await this.#stageFile(name, collected.source, algorithm);
+    const { bytes } = collected;
+    return await this.#stageSmall(name, bytes, data.getDigest?.() ?? computeBodyDigest(algorithm, bytes));
   }
 
   /** See `Registers.copyBody`. */
@@ -173,7 +176,7 @@ export class BodyStager {
   }
 
   /** Stages a body of at most `inlineBytesMax`, which is already in memory. */
-  #stageSmall(name: string, bytes: Buffer, digest?: string): StageOutcome | Promise<StageOutcome> {
+  #stageSmall(name: string, bytes: Buffer, digest: string): StageOutcome | Promise<StageOutcome> {
     const { views, options } = this.#context;
     const layout = views.current()?.layout;
     const isCoded =
@@ -187,12 +190,7 @@ export class BodyStager {
   }
 
   /** Small uploads hold no upload slot, so a burst of them is queued instead of rejected. */
-  #stageSmallShards(
-    name: string,
-    bytes: Buffer,
-    digest: string | undefined,
-    shardCount: number,
-  ): Promise<StageOutcome> {
+  #stageSmallShards(name: string, bytes: Buffer, digest: string, shardCount: number): Promise<StageOutcome> {
     const { largeBodies, options } = this.#context;
     const deadline = createDeadline(this.#context);
     return new Promise((resolve, reject) => {
@@ -202,7 +200,7 @@ export class BodyStager {
         const dataShards = this.#planPreparedShards(name);
         const staging =
           dataShards === null
-            ? this.#stageFile(name, bytes).then(resolve, reject)
+            ? this.#stageFile(name, bytes, getDigestAlgorithm(digest)).then(resolve, reject)
             : new Promise<void>((onSettled) => {
                 resolve(this.#stageInMemory(name, bytes, dataShards, onSettled, digest));
               });
@@ -226,7 +224,12 @@ export class BodyStager {
     return isCandidate && hasRoom && fits(this.#planPreparedShards(name)) ? replicas : 0;
   }
 
-  async #stageStripe(name: string, source: BodySource, shardCount: number): Promise<StageOutcome> {
+  async #stageStripe(
+    name: string,
+    source: BodySource,
+    shardCount: number,
+    algorithm: BodyAlgorithm,
+  ): Promise<StageOutcome> {
     const { largeBodies, options, clock } = this.#context;
     const { promise: whenSettled, resolve: onSettled } = Promise.withResolvers<void>();
     this.#stripeShardWrites += shardCount;
@@ -240,11 +243,17 @@ export class BodyStager {
       // The replicas may have changed while the body arrived.
       const dataShards = this.#planPreparedShards(name);
       if (dataShards !== null && bytes.length > 0 && bytes.length <= dataShards * options.bodies.chunkBytes)
-        return this.#stageInMemory(name, bytes, dataShards, onSettled, source.getDigest?.());
+        return this.#stageInMemory(
+          name,
+          bytes,
+          dataShards,
+          onSettled,
+          source.getDigest?.() ?? computeBodyDigest(algorithm, bytes),
+        );
     }
     onSettled();
     if (collected.kind === 'aborted') return CLIENT_ABORTED;
-    return await this.#stageFile(name, collected.kind === 'small' ? collected.bytes : collected.source);
+    return await this.#stageFile(name, collected.kind === 'small' ? collected.bytes : collected.source, algorithm);
   }
 
   /**
@@ -260,13 +269,7 @@ export class BodyStager {
     return dataShards > 1 && sets.all.every((id) => isUsable(id) && !stalledReplicas.has(id)) ? dataShards : null;
   }
 
-  #stageInMemory(
-    name: string,
-    bytes: Buffer,
-    dataShards: number,
-    onSettled: () => void,
-    digest = hash('sha256', bytes, 'hex'),
-  ): StageOutcome {
+  #stageInMemory(name: string, bytes: Buffer, dataShards: number, onSettled: () => void, digest: string): StageOutcome {
     const { clock, random } = this.#context;
     const bodyId = createFileBodyId(clock.wallNow(), random.hex(16));
     const body = { bodyId, size: bytes.length, digest, where: 'file', chunkCrcs: [], dataShards } as const;
@@ -279,15 +282,15 @@ export class BodyStager {
     return toStaged(name, new StagedFile(this.#fileDeps, upload));
   }
 
-  #stageInline(name: string, bytes: Buffer, digest = hash('sha256', bytes, 'hex')): StageOutcome {
+  #stageInline(name: string, bytes: Buffer, digest: string): StageOutcome {
     const bodyId = this.#context.random.hex(16) as BodyId;
     const descriptor = { bodyId, size: bytes.length, digest, where: 'inline', chunkCrcs: [] } as const;
     const location: BodyLocation = { kind: 'inline', bytes, isSent: false };
     return { kind: 'staged', body: { name, descriptor, location } };
   }
 
-  async #stageFile(name: string, data: Buffer | BodySource): Promise<StageOutcome> {
-    const upload = await this.#upload(planUpload(name), data);
+  async #stageFile(name: string, data: Buffer | BodySource, algorithm: BodyAlgorithm): Promise<StageOutcome> {
+    const upload = await this.#upload(planUpload(name), data, algorithm);
     if ('code' in upload) return { kind: 'not-applied', ...upload };
     const file = new StagedFile(this.#fileDeps, upload);
     if (upload.hasSpareShard) return toStaged(name, file);
@@ -312,7 +315,11 @@ export class BodyStager {
     return toStaged(name, new StagedFile(this.#fileDeps, upload, { isRecode: true }));
   }
 
-  async #upload(plan: UploadPlan, data: Buffer | BodySource): Promise<Upload | WriteRejection> {
+  async #upload(
+    plan: UploadPlan,
+    data: Buffer | BodySource,
+    algorithm: BodyAlgorithm,
+  ): Promise<Upload | WriteRejection> {
     const { views, caller, largeBodies, random, rules, options } = this.#context;
     // A small body needs no buffers beyond its own size, so it does not count toward `fanOutsMax`.
     const isSmall = Buffer.isBuffer(data) && data.length <= options.bodies.inlineBytesMax;
@@ -340,7 +347,7 @@ export class BodyStager {
     const result = await this.#holds.holdDuring(
       name,
       { bodyId },
-      () => fanOut.run(Buffer.isBuffer(data) ? toSource(data) : data),
+      () => fanOut.run(Buffer.isBuffer(data) ? toSource(data) : data, algorithm),
       ({ kind }) => kind === 'rejected',
     );
     this.#uploadCount -= weight;

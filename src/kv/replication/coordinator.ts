@@ -7,6 +7,7 @@
  */
 import { ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { getMinCodedBytes } from '../../common/domain/body-limits.ts';
+import type { BodyAlgorithm } from '../../common/domain/digests.ts';
 import type { BodyId, Epoch } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type {
@@ -169,8 +170,8 @@ export class Coordinator implements Registers {
     return outcome;
   }
 
-  async stage(name: string, data: Buffer | BodySource): Promise<StageOutcome> {
-    const outcome = await this.#admit(() => this.#stager.stage(name, data));
+  async stage(name: string, data: Buffer | BodySource, algorithm?: BodyAlgorithm): Promise<StageOutcome> {
+    const outcome = await this.#admit(() => this.#stager.stage(name, data, algorithm));
     if (outcome.kind !== 'staged') this.#context.onWrite('not_applied');
     return outcome;
   }

@@ -15,6 +15,7 @@ import { CLIENT_ALWAYS_WAITING, type WriteReceipt } from '../../common/domain/ob
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { KEEP, type NotApplied, type UpdateOutcome, type UpdateRequest } from '../../common/domain/register-update.ts';
 import { describeEmptyBody, type RecordBody } from '../../common/domain/stored-object.ts';
+import { getDigestAlgorithm } from '../../common/encoding/body-digest.ts';
 import { RetryQueue, type RetryQueueOptions } from '../../common/pacing/retry-queue.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
@@ -303,7 +304,7 @@ function buildReceipt(name: string, body: RecordBody, ballot: Ballot, round: Fin
     name,
     key: position,
     size: body.size,
-    sha256: body.digest,
+    sha256: getDigestAlgorithm(body.digest) === 'SHA256' ? body.digest : '',
     etag: `"${version}"`,
     version,
     owner: owner === undefined ? '' : getNodeName(owner),

@@ -423,7 +423,7 @@ export class Replica {
       epoch: layout.epoch,
       promised: summary?.promised ?? ZERO_BALLOT,
       accepted,
-      digest: body === null ? null : await this.#computeDigest(key, body, remainingMs),
+      sha256: body === null ? null : await this.#computeDigest(key, body, remainingMs),
       isDurable: accepted !== null,
     };
   }

@@ -3,12 +3,14 @@
  * *restaged*: read from the shards that it has, and uploaded again under a new ID, usually with a lower k.
  * Source: docs/internals/erasure-coding.md#writes.
  */
+import type { BodyAlgorithm } from '../../common/domain/digests.ts';
 import { findReplicasOfName, isRemoved, toTarget } from '../../cluster/ring/placement.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { getDigestAlgorithm } from '../../common/encoding/body-digest.ts';
 import type { BodyReport } from '../../rpc/protocol/lost-body-messages.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';
 import type { BodyHolds } from '../bodies/body-holds.ts';
@@ -47,7 +49,11 @@ export interface StagedFileDeps {
   readonly context: OperationContext;
   readonly holds: BodyHolds;
   /** Never rejects. On success, the new body is held. */
-  readonly upload: (plan: UploadPlan, data: Buffer | BodySource) => Promise<Upload | WriteRejection>;
+  readonly upload: (
+    plan: UploadPlan,
+    data: Buffer | BodySource,
+    algorithm: BodyAlgorithm,
+  ) => Promise<Upload | WriteRejection>;
 }
 
 export interface StagedFileOrigin {
@@ -173,7 +179,9 @@ export class StagedFile {
     const { freesSpace = false } = this.#origin;
     const plan = { name: this.#upload.name, purpose: 'restage', maxDataShards, isExcluded, freesSpace } as const;
     const { shards } = this.#upload;
-    return shards === undefined ? stageAgain(this.#deps, from, plan) : this.#deps.upload(plan, shards.bytes);
+    return shards === undefined
+      ? stageAgain(this.#deps, from, plan)
+      : this.#deps.upload(plan, shards.bytes, getDigestAlgorithm(from.body.digest));
   }
 
   #replace(upload: Upload, wasProposed: boolean): void {
@@ -192,7 +200,7 @@ export class StagedFile {
  * Reads a stored body and uploads it under a new ID, in bounded memory. Never rejects.
  *
  * @param throttle - Awaited after each chunk.
- * @returns A rejection with DHT_ERR_DATA_LOST if the replicas lack the data, or DHT_ERR_DATA_DAMAGED if its SHA-256
+ * @returns A rejection with DHT_ERR_DATA_LOST if the replicas lack the data, or DHT_ERR_DATA_DAMAGED if its digest
  *   is wrong.
  */
 export async function stageAgain(
@@ -225,13 +233,13 @@ export async function stageAgain(
       throw error;
     }
   };
-  const result = await upload(plan, { next, free: (chunk) => reader.free?.(chunk) });
+  const result = await upload(plan, { next, free: (chunk) => reader.free?.(chunk) }, getDigestAlgorithm(body.digest));
   reader.cancel();
   if ('code' in result) return readFailure ?? result;
   if (result.body.digest === body.digest) return result;
   holds.release(result.body.bodyId);
   result.discard();
-  return { code: 'DHT_ERR_DATA_DAMAGED', detail: 'the stored data does not match its SHA-256' };
+  return { code: 'DHT_ERR_DATA_DAMAGED', detail: 'the stored data does not match its digest' };
 }
 
 function isUnreadable(result: Upload | WriteRejection): boolean {

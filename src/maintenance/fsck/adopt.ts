@@ -2,7 +2,6 @@
  * Replaces the lost data of a version with an operator's copy. Only bodies change: every record keeps its value, and
  * with it the version ID, metadata and lock. Source: protocol#adopt-and-discard.
  */
-import { createHash, hash } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import type { AdoptionJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -11,6 +10,7 @@ import { ignoreLost } from '../../common/domain/lost-record.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import { KEEP, type Registers, type StagedBody, type UpdateRequest } from '../../common/domain/register-update.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { BodyHasher, getDigestAlgorithm, getDigestHex, matchesDigest } from '../../common/encoding/body-digest.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import type { Ciphers, ObjectCipher } from '../../model/encryption/object-cipher.ts';
 import { isLostVersion } from '../../model/records/lost-versions.ts';
@@ -40,7 +40,7 @@ export interface AdoptionDeps {
   readonly checkedCopies: CheckedCopies;
 }
 
-/** Maps the SHA-256 of a body that a dry run has reproduced to the truncated SHA-256 up to the end of each chunk. */
+/** Maps the digest of a body that a dry run has reproduced to the truncated digest up to the end of each chunk. */
 type CheckedCopies = LRUCache<string, readonly number[]>;
 
 /** Covers 1 TiB in 32 MiB of memory. */
@@ -145,7 +145,7 @@ class Adoption {
       body.where === 'inline'
         ? await readInline(stored, body)
         : new VerifiedSource(stored, body, this.#getCheckedDigests(body));
-    if (!this.#request.isDryRun) await replaceBody(registers, body, await stage(registers, name, verified));
+    if (!this.#request.isDryRun) await replaceBody(registers, body, await stage(registers, name, verified, body));
     else if (!Buffer.isBuffer(verified)) {
       await skip(verified);
       if (this.#cipher !== null) this.#deps.checkedCopies.set(body.digest, verified.prefixDigests);
@@ -155,7 +155,7 @@ class Adoption {
 
   /**
    * A wrong chunk that is encrypted with the version's nonces must never leave this node: with the stored chunk, it
-   * would reveal the plaintext and the authentication key. Returns null if the final SHA-256 is check enough.
+   * would reveal the plaintext and the authentication key. Returns null if the final digest is check enough.
    */
   #getCheckedDigests({ digest, size }: RecordBody): readonly number[] | null {
     if (this.#cipher === null || this.#request.isDryRun || size <= CHUNK_BYTES) return null;
@@ -177,12 +177,17 @@ async function openCipher(
 
 async function readInline(stored: ByteReader, { size, digest }: RecordBody): Promise<Buffer> {
   const bytes = await stored.read(size);
-  if (hash('sha256', bytes, 'hex') !== digest) throw createMismatchError('its SHA-256 differs');
+  if (!matchesDigest(bytes, digest)) throw createMismatchError('its digest differs');
   return bytes;
 }
 
-async function stage(registers: Registers, name: string, data: Buffer | VerifiedSource): Promise<StagedBody> {
-  const outcome = await registers.stage(name, data);
+async function stage(
+  registers: Registers,
+  name: string,
+  data: Buffer | VerifiedSource,
+  lost: RecordBody,
+): Promise<StagedBody> {
+  const outcome = await registers.stage(name, data, getDigestAlgorithm(lost.digest));
   if (outcome.kind === 'staged') return outcome.body;
   throw (Buffer.isBuffer(data) ? null : data.error) ?? new DhtError(outcome.code, outcome.detail);
 }
@@ -202,7 +207,7 @@ async function replaceBody(registers: Registers, lost: RecordBody, staged: Stage
   if (!isUsed) throw createChangedError();
 }
 
-/** Withholds the last chunk unless the SHA-256 matches, so that no other body can be staged. */
+/** Withholds the last chunk unless the digest matches, so that no other body can be staged. */
 class VerifiedSource implements BodySource {
   readonly size: number;
   /** Why `next` rejected. */
@@ -211,7 +216,7 @@ class VerifiedSource implements BodySource {
   readonly #stored: ByteReader;
   readonly #body: RecordBody;
   readonly #checkedDigests: readonly number[] | null;
-  readonly #hasher = createHash('sha256');
+  readonly #hasher: BodyHasher;
   #offset = 0;
 
   /** @param checkedDigests - The `prefixDigests` of a matching copy. Any chunk that differs is withheld too. */
@@ -220,6 +225,7 @@ class VerifiedSource implements BodySource {
     this.size = body.size;
     this.#stored = stored;
     this.#body = body;
+    this.#hasher = BodyHasher.like(body.digest);
   }
 
   next(): Promise<Buffer | null> {
@@ -234,12 +240,12 @@ class VerifiedSource implements BodySource {
     const chunk = await this.#stored.read(Math.min(CHUNK_BYTES, this.size - this.#offset));
     this.#hasher.update(chunk);
     this.#offset += chunk.length;
-    const prefixDigest = this.#hasher.copy().digest().readUIntBE(0, PREFIX_DIGEST_BYTES);
+    const digest = this.#hasher.digest();
+    const prefixDigest = Buffer.from(getDigestHex(digest), 'hex').readUIntBE(0, PREFIX_DIGEST_BYTES);
     if (this.#checkedDigests !== null && this.#checkedDigests[this.prefixDigests.length] !== prefixDigest)
       throw createMismatchError('it differs from the copy of the dry run');
     this.prefixDigests.push(prefixDigest);
-    if (this.#offset === this.size && this.#hasher.digest('hex') !== this.#body.digest)
-      throw createMismatchError('its SHA-256 differs');
+    if (this.#offset === this.size && digest !== this.#body.digest) throw createMismatchError('its digest differs');
     return chunk;
   }
 }

@@ -1,10 +1,10 @@
 /** Establishes which registers of a version are lost right now, by reading them. Source: protocol#adopt-and-discard. */
-import { createHash } from 'node:crypto';
 import { equalBallots } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isDataLost, isLostRecord } from '../../common/domain/lost-record.ts';
 import { KEEP, type Registers, type StagedBody, type UpdateRequest } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import { BUILT_IN_BUCKET, splitName, type Bucket } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import { isInBucket, type Head } from '../../model/records/records.ts';
@@ -54,7 +54,7 @@ export async function probeRegister(registers: Registers, name: string, assumesL
 }
 
 /**
- * Like `probeRegister`, but a coded body that decodes to another SHA-256 counts as lost. No replica can establish that,
+ * Like `probeRegister`, but a coded body that decodes to another digest counts as lost. No replica can establish that,
  * and other shards might still decode correctly, so it justifies only a replacement with a verified copy.
  */
 export async function probeForAdoption(
@@ -65,9 +65,9 @@ export async function probeForAdoption(
   const health = await probeRegister(registers, name, assumesLost);
   if (health.kind !== 'intact' || health.found.record.body.dataShards === undefined) return health;
   const { record, open } = health.found;
-  const hasher = createHash('sha256');
+  const hasher = BodyHasher.like(record.body.digest);
   await drain(open({ offset: 0, length: record.body.size }), (chunk) => hasher.update(chunk));
-  return hasher.digest('hex') === record.body.digest ? health : { ...health, kind: 'body-lost' };
+  return hasher.digest() === record.body.digest ? health : { ...health, kind: 'body-lost' };
 }
 
 async function readBody(registers: Registers, name: string, { body }: LiveRecord): Promise<null> {

@@ -76,7 +76,7 @@ export function judgeReplicas(label: string, reports: readonly ReplicaReport[], 
     return { cause: 'no-quorum', detail: `No reachable replica has ${label}. No reply from ${list(unreachable)}.` };
   if (isLost)
     return reports.some((report) => report.digest !== null)
-      ? { cause: 'data-corrupt', detail: `No replica of ${label} matches its SHA-256.` }
+      ? { cause: 'data-corrupt', detail: `No replica of ${label} matches its digest.` }
       : { cause: 'data-missing', detail: `No replica has a readable copy of ${label}.` };
   if (intact.some((report) => report.digest !== intact[0]?.digest))
     return { cause: 'data-corrupt', detail: `The replicas of ${label} differ.` };
@@ -102,7 +102,7 @@ export function judgeShards(label: string, dataShards: number, check: ShardCheck
     `The shard of ${label} on ${list(replicas)} passes its checksums, but is wrong`;
   if (shardCount + unreachable.length < dataShards) return { cause: 'data-missing', detail: noShard };
   if (shardCount < dataShards || (isCorrupt && unreachable.length > 0)) return { cause: 'no-quorum', detail: noReply };
-  if (isCorrupt) return { cause: 'data-corrupt', detail: `The shards of ${label} do not match its SHA-256.` };
+  if (isCorrupt) return { cause: 'data-corrupt', detail: `The shards of ${label} do not match its digest.` };
   if (wrong.length > 0) return { cause: 'data-corrupt', detail: `${describeWrong(wrong)}, and cannot be rebuilt now.` };
   if (rejected.length > 0)
     return { cause: 'shard-mismatch', detail: `${describeWrong(rejected)}, and is being rebuilt.` };

@@ -185,7 +185,7 @@ export class VersionChecker {
       yield this.#createCheck(window.length, () => {
         const previous = lastRun;
         const run = this.#observe(target, async (register) => {
-          // The SHA-256 of a coded body continues from one window to the next.
+          // The digest of a coded body continues from one window to the next.
           if (register.found.record.body.dataShards !== undefined) await previous;
           return await this.#checkWindow(target, register, content, body, window);
         });

@@ -54,8 +54,8 @@ export interface FoundMetadata {
 export interface FoundObject extends FoundMetadata {
   readonly requestedVersionId: string | null;
   readonly cipher: ObjectCipher | null;
-  /** Hex. Null for a multipart or encrypted object, whose plaintext has no stored SHA-256. */
-  readonly sha256: string | null;
+  /** See body-digest.ts. Null for a multipart or encrypted object, whose plaintext has no stored digest. */
+  readonly digest: string | null;
   /** The plaintext of an inline object, if it was requested. */
   readonly body: Buffer | null;
   /** Does no I/O until the first `next`. */
@@ -115,11 +115,11 @@ export class ObjectReader {
     if (cipher !== null) await verifyContent(this.#deps.ciphers, name, stored.version.content, cipher);
     const version =
       cipher === null ? stored.version : await revealDigests(this.#deps.ciphers, name, stored.version, cipher);
-    const { sha256, body, open: openData } = this.#openData(name, stored.version, register, cipher);
+    const { digest, body, open: openData } = this.#openData(name, stored.version, register, cipher);
     const open: FoundObject['open'] = register.isDamaged === true ? (range) => openVerified(openData, range) : openData;
     const { isStalePossible } = register;
     const requestedVersionId = options.versionId;
-    return { kind: 'found', name, version, revision, isStalePossible, requestedVersionId, cipher, sha256, body, open };
+    return { kind: 'found', name, version, revision, isStalePossible, requestedVersionId, cipher, digest, body, open };
   }
 
   #openData(
@@ -127,17 +127,17 @@ export class ObjectReader {
     { content: { data, size } }: ObjectVersion,
     register: FoundRegister,
     cipher: ObjectCipher | null,
-  ): Pick<FoundObject, 'sha256' | 'body' | 'open'> {
+  ): Pick<FoundObject, 'digest' | 'body' | 'open'> {
     if (data.kind === 'upload') {
       this.#deps.uploadData.leases.renew(data.uploadId);
       const open = (range: ByteRange): BodyReader =>
         this.#diagnoseMissingParts(this.#deps.uploadData.open(name, data, range, cipher), name, data.uploadId);
-      return { sha256: null, body: null, open };
+      return { digest: null, body: null, open };
     }
-    if (cipher === null) return { sha256: register.record.body.digest, body: register.body, open: register.open };
+    if (cipher === null) return { digest: register.record.body.digest, body: register.body, open: register.open };
     const { salt = '' } = data;
     const body = register.body && cipher.decryptBytes(register.body, salt);
-    return { sha256: null, body, open: (range) => cipher.decryptRange(register.open, size, salt, range) };
+    return { digest: null, body, open: (range) => cipher.decryptRange(register.open, size, salt, range) };
   }
 
   /** A part or manifest that is missing while a version still uses it was lost, for example in a salvage. */

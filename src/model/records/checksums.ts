@@ -1,13 +1,13 @@
 /** Object checksums. Source: [S3] "Checking object integrity". */
 import { hash } from 'node:crypto';
-import { DIGEST_ALGORITHMS, type DigestAlgorithm } from '../../common/domain/digests.ts';
+import { DIGEST_ALGORITHMS } from '../../common/domain/digests.ts';
 import { combineCrcs } from '../../common/encoding/crc.ts';
 import { isCrc, startChecksum } from '../../common/encoding/digest-set.ts';
 
 export { isCrc, startChecksum };
 
 export const CHECKSUM_ALGORITHMS = DIGEST_ALGORITHMS;
-export type ChecksumAlgorithm = DigestAlgorithm;
+export type ChecksumAlgorithm = (typeof CHECKSUM_ALGORITHMS)[number];
 /** FULL_OBJECT covers the object's bytes. COMPOSITE is a checksum of the part checksums. */
 export type ChecksumType = 'FULL_OBJECT' | 'COMPOSITE';
 

@@ -1,20 +1,23 @@
 /** The one path by which client data reaches the replicas: quota, digests, encryption and staging. */
 import { assert } from '../../common/domain/assert.ts';
-import type { DigestAlgorithm, Digests } from '../../common/domain/digests.ts';
+import type { BodyAlgorithm, DigestAlgorithm, Digests } from '../../common/domain/digests.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import type { Registers, StagedBody } from '../../common/domain/register-update.ts';
+import { formatDigest, getDigestHex } from '../../common/encoding/body-digest.ts';
 import { computeDigests } from '../../common/encoding/digest-set.ts';
 import type { DigestWorkers } from '../../common/ports/digest-workers.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { QuotaReservation } from '../buckets/quotas.ts';
 import { SALT_BYTES, type ObjectCipher } from '../encryption/object-cipher.ts';
 import type { Checksum, ChecksumAlgorithm } from '../records/checksums.ts';
+import type { DigestChoice } from './digest-choice.ts';
 import { HashedSource } from './hashed-source.ts';
 
 export interface BodyPipelineDeps {
   readonly registers: Registers;
   readonly random: Random;
+  readonly digestChoice: Pick<DigestChoice, 'choose'>;
   /** If absent, all bodies are hashed in place. */
   readonly digestWorkers?: DigestWorkers;
 }
@@ -33,7 +36,7 @@ export interface BodyInput {
   /** An error thrown by a source ends the write and reaches the caller unchanged. */
   readonly data: Buffer | BodySource;
   readonly checksumAlgorithm: ChecksumAlgorithm | null;
-  /** Whether the caller needs the SHA-256, which costs an extra pass if the body is encrypted. */
+  /** Whether the caller needs the SHA-256, which costs several times as much as BLAKE3. */
   readonly needsSha256?: boolean;
   /** Called after the last byte, with the digests of the plaintext. Throwing ends the write, which stores nothing. */
   readonly verify?: (digests: BodyDigests) => void | Promise<void>;
@@ -84,9 +87,12 @@ export async function stageBody(
   const { data } = input;
   const algorithms = listAlgorithms(input);
   const encryption = cipher && { cipher, salt: saltPrefix + deps.random.hex(SALT_BYTES) };
+  // A SHA-256 that is needed anyway also serves as the stored digest, unless that is of the ciphertext.
+  const hasSha256 = cipher === null && algorithms.includes('SHA256');
+  const storedAlgorithm = hasSha256 ? 'SHA256' : deps.digestChoice.choose(getDeclaredSize(input));
   const { staged, size, sums } = Buffer.isBuffer(data)
-    ? await stageBytes(deps, name, data, algorithms, encryption)
-    : await stageStream(deps, name, data, algorithms, encryption, reservation);
+    ? await stageBytes(deps, name, data, algorithms, storedAlgorithm, encryption)
+    : await stageStream(deps, name, data, algorithms, storedAlgorithm, encryption, reservation);
   const digests = toBodyDigests(size, sums, input.checksumAlgorithm);
   try {
     const declaredSize = getDeclaredSize(input) ?? digests.size;
@@ -126,14 +132,23 @@ async function stageBytes(
   name: string,
   bytes: Buffer,
   algorithms: readonly DigestAlgorithm[],
+  storedAlgorithm: BodyAlgorithm,
   encryption: Encryption | null,
 ): Promise<HashedBody> {
-  // The coordinator computes the SHA-256 of what it stores, which is the plaintext unless it is encrypted.
+  // The coordinator computes the digest of what it stores, which is the plaintext unless it is encrypted.
   const sums = computeDigests(bytes, encryption === null ? algorithms.filter((name) => name !== 'SHA256') : algorithms);
-  const outcome = await registers.stage(name, encryption?.cipher.encryptBytes(bytes, encryption.salt) ?? bytes);
+  const outcome = await registers.stage(
+    name,
+    encryption?.cipher.encryptBytes(bytes, encryption.salt) ?? bytes,
+    storedAlgorithm,
+  );
   if (outcome.kind !== 'staged') throw new DhtError(outcome.code, outcome.detail);
   const staged = outcome.body;
-  return { staged, size: bytes.length, sums: encryption ? sums : { SHA256: staged.descriptor.digest, ...sums } };
+  return {
+    staged,
+    size: bytes.length,
+    sums: encryption ? sums : { ...sums, [storedAlgorithm]: getDigestHex(staged.descriptor.digest) },
+  };
 }
 
 async function stageStream(
@@ -141,6 +156,7 @@ async function stageStream(
   name: string,
   source: BodySource,
   algorithms: readonly DigestAlgorithm[],
+  storedAlgorithm: BodyAlgorithm,
   encryption: Encryption | null,
   reservation: QuotaReservation | null,
 ): Promise<HashedBody> {
@@ -150,20 +166,25 @@ async function stageStream(
   };
   const plaintext = new HashedSource(
     source,
-    encryption ? algorithms : [...algorithms, 'SHA256'],
+    encryption ? algorithms : [...algorithms, storedAlgorithm],
     digestWorkers,
     reserve,
   );
   let stored = plaintext;
   try {
     if (encryption !== null)
-      stored = new HashedSource(encryption.cipher.encryptSource(plaintext, encryption.salt), ['SHA256'], digestWorkers);
-    const outcome = await registers.stage(name, {
+      stored = new HashedSource(
+        encryption.cipher.encryptSource(plaintext, encryption.salt),
+        [storedAlgorithm],
+        digestWorkers,
+      );
+    const data: BodySource = {
       next: () => stored.next(),
       free: (chunk) => stored.free(chunk),
       size: stored.size,
-      getDigest: () => getDigest(stored.digests, 'SHA256'),
-    });
+      getDigest: () => formatDigest(storedAlgorithm, getDigest(stored.digests, storedAlgorithm)),
+    };
+    const outcome = await registers.stage(name, data, storedAlgorithm);
     if (outcome.kind !== 'staged') throw stored.error ?? new DhtError(outcome.code, outcome.detail);
     return { staged: outcome.body, size: plaintext.byteCount, sums: plaintext.digests };
   } finally {

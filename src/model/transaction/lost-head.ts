@@ -8,6 +8,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { RecordLostError } from '../../common/domain/lost-record.ts';
 import { KEEP, type RegisterChange, type RegisterState } from '../../common/domain/register-update.ts';
 import { UNKNOWN_DIGEST, type LiveRecord } from '../../common/domain/stored-object.ts';
+import { areComparable } from '../../common/encoding/body-digest.ts';
 import { describeLostHead } from '../records/lost-versions.ts';
 import type { Version } from '../records/object-version.ts';
 import { decodeVersionRow, encodeVersionRow } from '../records/record-codec.ts';
@@ -72,7 +73,9 @@ export function createLostHeadError(name: string): DhtError {
 async function mayBeCurrent(key: KeyRegisters, lost: LiveRecord, version: Version, row: LiveRecord): Promise<boolean> {
   const isMarker = version.kind !== 'object';
   const { size, digest } = lost.body;
-  const hasOtherBody = digest === UNKNOWN_DIGEST ? size !== row.body.size : size > 0 && digest !== row.body.digest;
+  const hasOtherBody =
+    (size > 0 || digest === UNKNOWN_DIGEST) &&
+    (areComparable(digest, row.body.digest) ? digest !== row.body.digest : size !== row.body.size);
   if (isMarker !== (lost.isHidden === true) || hasOtherBody) return false;
   const newest = await key.readNewestVersion(toSeq(lost.version));
   return newest === null || newest.seq <= version.seq;

@@ -65,7 +65,7 @@ export function createClientOperations(node: NodeContext, status: StatusReporter
 
   return {
     update: (request) => write(() => update(request)),
-    stage: (name, data) => write(() => getComponents().coordinator.stage(name, data)),
+    stage: (name, data, algorithm) => write(() => getComponents().coordinator.stage(name, data, algorithm)),
     copyBody: (request) => write(() => getComponents().coordinator.copyBody(request)),
     discardBody: (body) => {
       if (node.getTermination() === null) getComponents().coordinator.discardBody(body);

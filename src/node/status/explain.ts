@@ -88,7 +88,7 @@ function toReplicaState(reply: InspectReply): ReplicaState {
     version: record === null ? null : formatBallot(record.version),
     kind: record?.kind ?? 'none',
     size: record?.kind === 'object' ? record.body.size : 0,
-    sha256: reply.digest,
+    sha256: reply.sha256,
     durable: reply.isDurable,
   };
 }

@@ -1,11 +1,11 @@
 /** Implements ReplicaChecker. It avoids `inspect`, which hashes the whole body in one call, whatever its size. */
-import { createHash } from 'node:crypto';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicasOfName, toTarget } from '../../cluster/ring/placement.ts';
 import { freeBody } from '../../common/domain/body-memory.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { BodyHasher, getDigestHex } from '../../common/encoding/body-digest.ts';
 import type { ReplicaReport } from '../../common/ports/replica-checker.ts';
 import { fetchChunks } from '../../rpc/peer/chunk-fetches.ts';
 import { getReply, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
@@ -70,7 +70,7 @@ async function reportWrongCopies(
       bodyId: body.bodyId,
       offset: 0,
       length: 0,
-      sha256: digest,
+      sha256: getDigestHex(digest),
     };
     await caller.call<'shard-mismatch'>(target, { kind: 'shard-mismatch', ...fields }, CALL_TIMEOUT_MS);
   }
@@ -97,7 +97,7 @@ async function hashRange(
 ): Promise<{ readonly digest: string; readonly isMisplaced: boolean } | 'missing' | 'silent'> {
   const { bodyId, size, where } = record.body;
   const key = objectKey(name, view.layout.keyBits);
-  const hasher = createHash('sha256');
+  const hasher = BodyHasher.like(record.body.digest);
   const end = range.offset + range.length;
   let isMisplaced = false;
   const candidates = [...targets];
@@ -119,5 +119,5 @@ async function hashRange(
     offset += length;
     failures = 0;
   }
-  return { digest: hasher.digest('hex'), isMisplaced };
+  return { digest: hasher.digest(), isMisplaced };
 }

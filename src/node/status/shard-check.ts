@@ -48,7 +48,7 @@ interface Scan {
   readonly isDecodable: boolean;
 }
 
-/** Carries the SHA-256 of a large body from one page of a check to the next. */
+/** Carries the digest of a large body from one page of a check to the next. */
 export type ScanCache = LRUCache<string, Scan & { readonly savedAt: MonotonicMs }>;
 
 interface Replica extends PeerTarget {
@@ -170,14 +170,14 @@ class ShardChecker {
   /** Audits the stripes that start in the range. Returns false if they end the body, and it is corrupt. */
   async #scan({ offset, length }: ByteRange): Promise<boolean> {
     const { scans, chunkBytes, clock } = this.#deps;
-    const { bodyId, size } = this.#query.record.body;
+    const { bodyId, size, digest } = this.#query.record.body;
     const stripeBytes = this.#dataShards * chunkBytes;
     const start = Math.ceil(offset / stripeBytes) * stripeBytes;
     if (start >= offset + length) return true;
     const initial = {
       bodyId,
       offset: 0,
-      audit: startAudit<string>(),
+      audit: startAudit<string>(digest),
       incomplete: new Set<NodeId>(),
       isDecodable: true,
     };

@@ -60,7 +60,7 @@ export const LOST_BODY_MESSAGES = defineMessages({
   'body-handover-reply': { type: 0xef, fields: { isDone: field.bool } },
   /**
    * Reports a cell that passes its checksum but is wrong. If the receiver still has it, it rebuilds its shard. For a
-   * full copy the range is empty, and the receiver verifies the SHA-256 itself. Release 0.4.0 ignores that.
+   * full copy the range is empty, and the receiver verifies the digest itself. Release 0.4.0 ignores that.
    */
   'shard-mismatch': {
     type: 0xf8,

@@ -13,6 +13,7 @@ import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+import { bodyDigest } from '../../common/encoding/body-digest.ts';
 
 /** Identifies a small body that is sent with PREPARE, so that the replica has stored it before the ACCEPT arrives. */
 export interface StagedBody {
@@ -116,7 +117,7 @@ export const REGISTER_MESSAGES = defineMessages({
       prepareBody.write(writer, message.staged === null ? 'none' : 'inline');
       if (message.staged === null) return field.NO_BODY;
       writer.hex(message.staged.bodyId, 16);
-      writer.hex(message.staged.digest, 32);
+      bodyDigest.write(writer, message.staged.digest);
       return message.body ?? field.NO_BODY;
     },
     read: (reader, body): PrepareRequest => {
@@ -132,7 +133,7 @@ export const REGISTER_MESSAGES = defineMessages({
           name,
           ballot,
           origin,
-          staged: { bodyId: reader.hex(16) as BodyId, digest: reader.hex(32) },
+          staged: { bodyId: reader.hex(16) as BodyId, digest: bodyDigest.read(reader) },
           body,
         };
       if (body.length > 0) throw new DecodeError('PREPARE has a body but no staging information');

@@ -1,6 +1,7 @@
 /** The messages through which nodes coordinate a restore from volume snapshots. Source: protocol#snapshot-restore. */
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { MAX_RESTORE_ID_LENGTH, RESTORE_STAGES } from '../../common/domain/restore.ts';
+import { bodyDigest } from '../../common/encoding/body-digest.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 
@@ -38,6 +39,6 @@ export const RESTORE_MESSAGES = defineMessages({
     type: 0x97,
     channel: 'body',
     replies: ['shard-fetch-reply'],
-    fields: { key: field.key, bodyId: field.bodyId, size: field.u64, digest: field.sha256, dataShards: field.u8 },
+    fields: { key: field.key, bodyId: field.bodyId, size: field.u64, digest: bodyDigest, dataShards: field.u8 },
   },
 });

@@ -1,6 +1,7 @@
 /** Messages that upload a large body to a replica's staging file. The codecs do not copy the body chunks. */
 import { MAX_CODE_WIDTH } from '../../common/domain/erasure-code.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
+import { bodyDigest } from '../../common/encoding/body-digest.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 import { writeOrigin } from './register-messages.ts';
@@ -15,7 +16,7 @@ const CHUNK = {
   fields: { name: field.name, bodyId: field.bodyId, offset: field.u64, body: field.rawBody },
 } as const;
 
-const END_FIELDS = { name: field.name, bodyId: field.bodyId, size: field.u64, digest: field.sha256 };
+const END_FIELDS = { name: field.name, bodyId: field.bodyId, size: field.u64, digest: bodyDigest };
 
 const shard = field.struct({
   dataShards: field.checked(field.u8, 'number of data shards', (k) => k >= 2 && k < MAX_CODE_WIDTH),

@@ -243,7 +243,7 @@ export const TRANSFER_MESSAGES = defineMessages({
       promised: field.ballot,
       accepted: field.optional(field.accepted),
       /** SHA-256 computed from the bytes on disk. Null if there is no body. */
-      digest: field.optional(field.sha256),
+      sha256: field.optional(field.sha256),
       isDurable: field.bool,
     },
   },

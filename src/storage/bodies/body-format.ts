@@ -4,10 +4,11 @@
  *   file   = body | blocks | table | footer (80)
  *   blocks = for each block, the CRC32 from the start of its chunk to the end of the block, 4 bytes each
  *   table  = CRC32 of each chunk, 4 bytes each
- *   footer = magic 8 | crc 4 | version 4 | body size 8 | chunk size 4 | block size 4 | body ID 16 | SHA-256 32
+ *   footer = magic 8 | crc 4 | version 4 | body size 8 | chunk size 4 | block size 4 | body ID 16 | digest 32
  *
  * The version word is padding 1 | k 1 | shard number 1 | version 1, and its first three bytes are zero in a full copy.
- * In a shard file, "body" means the shard, except that the SHA-256 is that of the whole body, whose size is k times the
+ * The top bit of the version is set if the digest is a BLAKE3 instead of a SHA-256.
+ * In a shard file, "body" means the shard, except that the digest is that of the whole body, whose size is k times the
  * shard's less the padding.
  *
  * Version 1 has no block checksums and a block size of 0. It is still written if chunks cannot be divided into blocks.
@@ -31,6 +32,7 @@ import type { BodyId } from '../../common/domain/ids.ts';
 import { getLinkPrefix, isValidId } from '../../common/domain/ids.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { formatDigest, getDigestAlgorithm, getDigestHex } from '../../common/encoding/body-digest.ts';
 import { checksumWhole, CHECKSUM_BLOCK_BYTES } from '../../common/encoding/checksum.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { correctFrame } from '../log/damaged-batch.ts';
@@ -41,6 +43,7 @@ export const BODY_FOOTER_BYTES = 80;
 export const CHUNK_CHECKSUM_BYTES = 4;
 
 const MAGIC = Buffer.from('dhtbody\n', 'latin1');
+const BLAKE3_FLAG = 0x80;
 const CRC_OFFSET = 8;
 const CRC_DATA_OFFSET = 12;
 /** The first read of a file covers the footer and, for a body of up to 256 chunks, the table. */
@@ -165,12 +168,14 @@ export function encodeBodyTrailer(metadata: BodyFileMetadata): Buffer {
   writer.u8(metadata.paddingBytes ?? 0);
   writer.u8(metadata.shard?.dataShards ?? 0);
   writer.u8(metadata.shard?.index ?? 0);
-  writer.u8(getFormatVersion(metadata.blockBytes));
+  writer.u8(
+    getFormatVersion(metadata.blockBytes) | (getDigestAlgorithm(metadata.digest) === 'BLAKE3' ? BLAKE3_FLAG : 0),
+  );
   writer.u64(metadata.size);
   writer.u32(metadata.chunkBytes);
   writer.u32(metadata.blockBytes);
   writer.hex(metadata.bodyId, 16);
-  writer.hex(metadata.digest, 32);
+  writer.hex(getDigestHex(metadata.digest), 32);
   writer.patchU32(
     metadata.table.length + CRC_OFFSET,
     crc32(writer.view(metadata.table.length + CRC_DATA_OFFSET), crc32(metadata.table)),
@@ -291,8 +296,9 @@ function parseFooter(footer: Buffer, bodyId: BodyId): Omit<BodyFileMetadata, 'ta
   const chunkBytes = reader.u32();
   const blockBytes = reader.u32();
   const isSameBody = getLinkPrefix(reader.hex(16) as BodyId) === getLinkPrefix(bodyId);
-  if (!isSameBody || chunkBytes === 0 || version !== getFormatVersion(blockBytes)) return null;
-  const fields = { bodyId, size, digest: reader.hex(32), chunkBytes, blockBytes };
+  if (!isSameBody || chunkBytes === 0 || (version & ~BLAKE3_FLAG) !== getFormatVersion(blockBytes)) return null;
+  const digest = formatDigest((version & BLAKE3_FLAG) === 0 ? 'SHA256' : 'BLAKE3', reader.hex(32));
+  const fields = { bodyId, size, digest, chunkBytes, blockBytes };
   if (dataShards > 1 && paddingBytes < dataShards) return { ...fields, shard: { dataShards, index }, paddingBytes };
   return paddingBytes + dataShards + index === 0 ? fields : null;
 }

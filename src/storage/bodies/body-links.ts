@@ -56,7 +56,7 @@ const VERIFICATION_MAX_AGE_MS = 60_000;
 export class BodyLinks {
   readonly #deps: BodyLinksDeps;
   readonly #linksInFlight = new Map<BodyId, Promise<LinkOutcome>>();
-  /** By link prefix, a body whose SHA-256 was verified recently, so that its many versions do not each reread it. */
+  /** By link prefix, a body whose digest was verified recently, so that its many versions do not each reread it. */
   readonly #verifiedFiles = new LRUCache<string, { bodyId: BodyId; at: MonotonicMs }>({ max: MAX_VERIFIED_FILES });
   /** By link prefix, the body that last passed the scrub. It visits the versions of a key one after another. */
   readonly #scrubbedFiles = new LRUCache<string, BodyId>({ max: MAX_VERIFIED_FILES });

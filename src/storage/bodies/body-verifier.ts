@@ -4,10 +4,10 @@
  *
  * Source: protocol#body-files, protocol#corruption.
  */
-import { createHash } from 'node:crypto';
 import { freeBody } from '../../common/domain/body-memory.ts';
 import type { ShardId } from '../../common/domain/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
+import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import type { BodyBytes, DamagedChunk } from '../register-store.ts';
 import { catchUnreadable, readWithRetry } from '../unreadable.ts';
 import {
@@ -88,20 +88,20 @@ export class BodyVerifier {
   }
 
   /**
-   * Reads the whole file. `mismatch`: every chunk matches its checksum, but the body does not match the SHA-256 in the
+   * Reads the whole file. `mismatch`: every chunk matches its checksum, but the body does not match the digest in the
    * footer, which only a full copy can be checked against. Disk errors propagate.
    */
   async check(): Promise<'intact' | 'corrupt' | 'mismatch'> {
     const { metadata } = await this.readTrailer();
     if (metadata === null) return 'corrupt';
     const { size, chunkBytes, digest } = metadata;
-    const hasher = metadata.shard === undefined ? createHash('sha256') : null;
+    const hasher = metadata.shard === undefined ? BodyHasher.like(digest) : null;
     for (let offset = 0; offset < size; offset += chunkBytes) {
       const chunk = await this.read(offset, chunkBytes);
       if (chunk === null) return 'corrupt';
       hasher?.update(chunk.bytes);
       freeBody(chunk.bytes);
     }
-    return hasher === null || hasher.digest('hex') === digest ? 'intact' : 'mismatch';
+    return hasher === null || hasher.digest() === digest ? 'intact' : 'mismatch';
   }
 }

@@ -18,13 +18,13 @@
  *
  * Source: protocol#large-bodies, protocol#body-files, R6.
  */
-import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from '../../common/encoding/crc32.ts';
 import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { UNKNOWN_DIGEST } from '../../common/domain/stored-object.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import { checksum, getRunningChecksums } from '../../common/encoding/checksum.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { BodyDirectories, DirectorySync } from './body-directories.ts';
@@ -88,7 +88,7 @@ export class BodyFileWriter implements BodyWriter {
   readonly #deps: BodyFileWriterDeps;
   readonly #options: BodyFileWriterOptions;
   readonly #file: DiskFile;
-  readonly #hash: Hash | null;
+  readonly #hash: BodyHasher | null;
   readonly #checksums = new BinaryWriter(64);
   /** 256 KiB per GiB of the body. */
   readonly #blockChecksums = new BinaryWriter(64);
@@ -159,7 +159,7 @@ export class BodyFileWriter implements BodyWriter {
     this.#deps = deps;
     this.#options = options;
     this.#file = file;
-    this.#hash = options.check === 'digest' ? createHash('sha256') : null;
+    this.#hash = options.check === 'SHA256' || options.check === 'BLAKE3' ? BodyHasher.start(options.check) : null;
   }
 
   get length(): number {
@@ -236,7 +236,7 @@ export class BodyFileWriter implements BodyWriter {
 
   /** Returns what the file holds, or null if that is not what was expected. */
   #verify({ size, digest: expectedDigest, shard }: BodyContent): BodyContent | null {
-    const digest = this.#hash?.digest('hex') ?? expectedDigest;
+    const digest = this.#hash?.digest() ?? expectedDigest;
     const isSameData = digest === expectedDigest || expectedDigest === UNKNOWN_DIGEST;
     return isSameData && this.#length === getShardSize(size, shard?.dataShards) ? { size, digest, shard } : null;
   }
@@ -257,7 +257,7 @@ export class BodyFileWriter implements BodyWriter {
   async #resume(): Promise<void> {
     const { disk } = this.#deps;
     const { directory, bodyId, chunkBytes, check } = this.#options;
-    // Only a download that checks the SHA-256 can trust the chunks of an interrupted one.
+    // Only a download that checks the digest can trust the chunks of an interrupted one.
     if (check === 'partial' || check === 'shard') await removeIfExists(disk, getChecksumsPath(directory, bodyId));
     const checksumsFile = await openIfExists(disk, getChecksumsPath(directory, bodyId), 'read');
     let checksums: Buffer = Buffer.alloc(0);
@@ -283,7 +283,7 @@ export class BodyFileWriter implements BodyWriter {
     this.#hash?.update(chunk);
     const actual = checksum(chunk);
     const stored = damage === undefined ? actual : (damage.checksum ?? computeUnverifiedChecksum(chunk));
-    // The chunks of a file with a wrong SHA-256 are damaged although they match their checksums.
+    // The chunks of a file with a wrong digest are damaged although they match their checksums.
     this.#checksums.u32(damage !== undefined && stored === actual ? (actual ^ 1) >>> 0 : stored);
     if (getBlockBytes(this.#options.chunkBytes) > 0)
       for (const sum of getRunningChecksums(chunk)) this.#blockChecksums.u32(damage === undefined ? sum : ~sum >>> 0);

@@ -13,7 +13,7 @@ import { getRepairDirectory } from './body-format.ts';
 import { removeIfExists } from './disk-errors.ts';
 
 export interface DamageMark {
-  /** `mismatch`: the chunk checksums match but the SHA-256 does not, so no chunk of the file can be trusted. */
+  /** `mismatch`: the chunk checksums match but the digest does not, so no chunk of the file can be trusted. */
   readonly kind: 'corrupt' | 'mismatch';
   /** Offset of the read that failed. 0 after a restart. */
   readonly offset: number;

@@ -15,7 +15,7 @@ const PADDING_CHECKSUM = 0;
 export interface ChunkSelection {
   /** The position of the best copy in the input. The first wins a tie. */
   readonly index: number;
-  /** `unverified`: the bytes may be right, and only the body's SHA-256 can tell. */
+  /** `unverified`: the bytes may be right, and only the body's digest can tell. */
   readonly state: 'intact' | 'unverified' | 'damaged';
   /** What a partial copy must store with the bytes, unless they are intact. */
   readonly checksum: number | null;
@@ -26,7 +26,7 @@ export function selectChunk(chunks: readonly DamagedChunk[], length: number): Ch
   const copies = chunks.map(({ bytes, checksum, recoveredChecksums }) => {
     const actual = bytes.length === length ? crc32(bytes) : null;
     const stored = checksum === null ? recoveredChecksums : [checksum];
-    // A damaged chunk that matches its own checksum belongs to a file with a wrong SHA-256, and proves nothing.
+    // A damaged chunk that matches its own checksum belongs to a file with a wrong digest, and proves nothing.
     return actual !== null && stored.includes(actual) ? { actual: null, stored: [] } : { actual, stored };
   });
   const known = new Set(copies.flatMap(({ stored }) => stored));

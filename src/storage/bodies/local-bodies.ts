@@ -8,13 +8,13 @@
  *
  * Source: protocol#reads, protocol#body-files, R6, R7.
  */
-import { createHash, hash } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { getShardSize, isSameShard, type ShardId } from '../../common/domain/erasure-code.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { BodyHasher, computeBodyDigest, matchesDigest } from '../../common/encoding/body-digest.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -204,7 +204,8 @@ export class LocalBodies {
     }
     const stored = await this.read(key, bodyId, 0, size);
     if (stored === null) return null;
-    const digest = createHash('sha256').update(stored.bytes).digest('hex');
+    // Only the record tells the algorithm of an inline body.
+    const digest = computeBodyDigest('SHA256', stored.bytes);
     return { bodyId, size, digest, where: 'inline', chunkCrcs: [] };
   }
 
@@ -371,7 +372,7 @@ export class LocalBodies {
         const mayReplaceLinks = isSameShard(shard, this.locate(key, bodyId)?.shard ?? shard);
         this.#sharedFiles.remove(bodyId);
         this.#marks.reset(bodyId, check === 'partial');
-        if (check === 'digest' || check === 'shard') this.links.setVerified(bodyId);
+        if (check === 'SHA256' || check === 'BLAKE3' || check === 'shard') this.links.setVerified(bodyId);
         // After a crash, a partial copy without its mark would count as a replica.
         if (check === 'partial') await this.#marks.flush();
         // A new body counts only once its pin (C1) or accept (R6) is durable, and that commit covers this record.
@@ -512,7 +513,7 @@ export class LocalBodies {
     this.#markCorrupt(key, bodyId, { kind: 'mismatch', offset: 0 }, 'does not match the other shards');
   }
 
-  /** Reads the whole body from disk and checks its SHA-256, or a shard's CRCs. Decides whether it counts as stored. */
+  /** Reads the whole body from disk and checks its digest, or a shard's CRCs. Decides whether it counts as stored. */
   async verify(key: ObjectKey, recordBody: RecordBody, throttle: (bytes?: number) => Promise<void>): Promise<boolean> {
     const { bodyId, size, digest } = recordBody;
     const location = this.locate(key, bodyId);
@@ -522,7 +523,7 @@ export class LocalBodies {
       const stored = await readWithRetry(() => this.#deps.readLog(at, BODY_PREFIX_BYTES + size), throttle);
       const body = stored === null ? null : verifyInlineBody(stored, size);
       if (this.locate(key, bodyId)?.at !== at) return true;
-      if (body !== null && hash('sha256', body, 'hex') === digest) {
+      if (body !== null && matchesDigest(body, digest)) {
         this.#marks.delete(bodyId);
         return true;
       }
@@ -554,15 +555,15 @@ export class LocalBodies {
     this.#files.invalidateHandle(bodyId);
     // Repair verifies a corrupt file before every attempt, so start where it failed.
     if (mark !== undefined && (await readIntact(mark.offset)) === null) return this.#deps.state.isReplaced(key, bodyId);
-    const hasher = shard === undefined ? createHash('sha256') : null;
+    const hasher = shard === undefined ? BodyHasher.like(digest) : null;
     for (let offset = 0; offset < size; offset += VERIFY_CHUNK_BYTES) {
       const bytes = await readIntact(offset);
       if (bytes === null) return this.#deps.state.isReplaced(key, bodyId);
       hasher?.update(bytes);
       await throttle(bytes.length);
     }
-    if (size > 0 && hasher !== null && hasher.digest('hex') !== digest) {
-      this.#markCorrupt(key, bodyId, { kind: 'mismatch', offset: 0 }, 'has a SHA-256 mismatch');
+    if (size > 0 && hasher !== null && hasher.digest() !== digest) {
+      this.#markCorrupt(key, bodyId, { kind: 'mismatch', offset: 0 }, 'has a digest mismatch');
       return false;
     }
     // Another version may have been rebuilt while this file counted as corrupt. Shards wait for the scrub.

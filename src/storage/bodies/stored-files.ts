@@ -28,7 +28,7 @@ export interface BodyFilesQuery {
   readonly shard: ShardId | undefined;
   readonly displaced: readonly StoredFile[];
   /**
-   * Returns the other bodies with the same link prefix, and the SHA-256 that their footers must have, because a prefix
+   * Returns the other bodies with the same link prefix, and the digest that their footers must have, because a prefix
    * does not prove equal data. It lists a directory, and so is called only after all other files have been tried.
    */
   readonly findLinks: () => Promise<{ readonly linkIds: readonly BodyId[]; readonly digest: string } | null>;
@@ -127,7 +127,7 @@ export class StoredFileReader {
     return withFile(this.#disk, path, (file) => use(new BodyVerifier(file, expected)));
   }
 
-  /** A file that was set aside for its SHA-256 has valid chunk checksums and no mark, and would serve wrong bytes. */
+  /** A file that was set aside for its digest has valid chunk checksums and no mark, and would serve wrong bytes. */
   async #isMismatch({ place, path }: StoredFile, verifier: BodyVerifier): Promise<boolean> {
     if (place !== 'set-aside') return false;
     let check = this.#checks.get(path);

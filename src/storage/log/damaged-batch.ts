@@ -2,16 +2,16 @@
  * Parses a log batch that may be damaged, and tells damage from a torn write.
  *
  * A CRC32 locates a single flipped bit. Other damage to n bytes is mistaken for one with a probability of n / 2^29, so
- * a corrected record must also decode, and a corrected body must match the SHA-256 in its record.
+ * a corrected record must also decode, and a corrected body must match the digest in its record.
  *
  * Record CRCs are not salted, so an object can contain valid records. The parser therefore never searches for a record,
  * and follows a length only if a CRC, the decoder or the rest of the batch confirms it.
  *
  * Source: protocol#log-recovery, protocol#salvage.
  */
-import { hash } from 'node:crypto';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
+import { computeBodyDigest } from '../../common/encoding/body-digest.ts';
 import { crc32 } from '../../common/encoding/crc32.ts';
 import {
   BATCH_HEADER_BYTES,
@@ -44,7 +44,7 @@ export interface ParsedBatch {
   readonly records: ParsedRecord[];
   readonly corrections: Correction[];
   /** Each is valid only if a record has a body with this digest. */
-  readonly bodyCorrections: (Correction & { readonly digest: string })[];
+  readonly bodyCorrections: (Correction & { readonly digests: readonly string[] })[];
   /** The first record or body with a checksum mismatch. */
   firstDamage: { readonly start: number; readonly end: number } | null;
   /** The offset from which the payload cannot be parsed, or null if it was parsed to its end. */
@@ -142,9 +142,10 @@ export async function isTornWrite(source: WindowedReader, offset: number, salt: 
   const { start, end } = batch.firstDamage;
   // An object of zeros has blank sectors too. A correction shows that they are not the cause.
   const digests = new Set(batch.records.map(({ record }) => findBodyDigest(record)));
-  const correction = [...batch.corrections, ...batch.bodyCorrections.filter(({ digest }) => digests.has(digest))].find(
-    (candidate) => candidate.offset >= start && candidate.offset < end,
-  );
+  const correction = [
+    ...batch.corrections,
+    ...batch.bodyCorrections.filter((body) => body.digests.some((digest) => digests.has(digest))),
+  ].find((candidate) => candidate.offset >= start && candidate.offset < end);
   return correction === undefined
     ? await hasBlankSector(payloadAt + start, payloadAt + end)
     : await hasBlankSector(payloadAt + correction.offset, payloadAt + correction.offset + 1);
@@ -161,7 +162,12 @@ function checkBody(batch: ParsedBatch, payload: Buffer, start: number): boolean 
   const dataAt = start + BODY_PREFIX_BYTES;
   const data = payload.subarray(dataAt, getFrameEnd(payload, start, BODY_PREFIX_BYTES) ?? dataAt);
   if (correction.offset < dataAt) batch.corrections.push(correction);
-  else batch.bodyCorrections.push({ ...correction, digest: hash('sha256', data, 'hex') });
+  // Only the body's record tells its algorithm.
+  else
+    batch.bodyCorrections.push({
+      ...correction,
+      digests: [computeBodyDigest('SHA256', data), computeBodyDigest('BLAKE3', data)],
+    });
   return true;
 }
 

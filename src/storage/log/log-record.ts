@@ -15,6 +15,7 @@ import type { ObjectKey, Position, TokenRange } from '../../common/domain/ring-p
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 import { DecodeError, type BinaryReader } from '../../common/encoding/binary-reader.ts';
 import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { bodyDigest } from '../../common/encoding/body-digest.ts';
 import {
   ballot,
   bool,
@@ -185,7 +186,7 @@ function appendShard<T extends object>(fields: Codec<T>): Codec<T & { readonly s
   };
 }
 
-const bodyFile = appendShard(struct({ key, bodyId, size: u64, digest: hex(32) }));
+const bodyFile = appendShard(struct({ key, bodyId, size: u64, digest: bodyDigest }));
 const pin = appendShard(
   struct({ key, name, bodyId, size: u64, at: u64, wasAccepted: bool, ballot, recordAt: u64, recordBytes: u64 }),
 );

@@ -24,7 +24,7 @@ export async function findLogCorrections(
   const add = (path: string, { offset, byte }: Correction, base: number): void => {
     corrections.set(path, [...(corrections.get(path) ?? []), { offset: base + offset, byte }]);
   };
-  const unconfirmed: { path: string; correction: Correction & { digest: string }; base: number }[] = [];
+  const unconfirmed: { path: string; correction: Correction & { digests: readonly string[] }; base: number }[] = [];
   for await (const segment of openSegments(disk, log)) {
     const { path } = segment;
     onSegment(path);
@@ -33,7 +33,9 @@ export async function findLogCorrections(
         for (const correction of batch.corrections) add(path, correction, batch.payloadAt);
         for (const correction of batch.bodyCorrections) unconfirmed.push({ path, correction, base: batch.payloadAt });
         for (const { record } of batch.records) {
-          const index = unconfirmed.findIndex(({ correction }) => correction.digest === findBodyDigest(record));
+          const index = unconfirmed.findIndex(({ correction }) =>
+            correction.digests.includes(findBodyDigest(record) ?? ''),
+          );
           for (const body of index < 0 ? [] : unconfirmed.splice(index, 1)) add(body.path, body.correction, body.base);
         }
       }

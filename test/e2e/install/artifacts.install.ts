@@ -97,7 +97,7 @@ describe.each(['archive', 'npm'] as const)('installed from the %s file', (kind) 
     expect(log.split('\n').filter((line) => /worker|thread|WebAssembly|Internal error/i.test(line))).toEqual([]);
   });
 
-  test('the native CRC32 module and the lazily imported packages load', async () => {
+  test('the native modules and the lazily imported packages load', async () => {
     const [node = ''] = fs.globSync(`${root}/node_modules/node-*/bin/node`);
     const script = `
       const { dependencies } = require('./package.json');

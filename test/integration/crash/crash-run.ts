@@ -185,7 +185,7 @@ async function applyToStore(store: LocalStore, change: Change): Promise<void> {
       return store.stage(makeKey(change.keyNumber), bodyId(change.step), makeBody(change.step));
     case 'stage-large': {
       const bytes = makeBody(change.step);
-      const writer = await store.openBody(makeKey(change.keyNumber), bodyId(change.step), 'digest');
+      const writer = await store.openBody(makeKey(change.keyNumber), bodyId(change.step), 'SHA256');
       if (typeof writer === 'string') throw new Error(writer);
       try {
         for (let offset = writer.length; offset < bytes.length; offset += CHUNK_BYTES)

@@ -89,7 +89,7 @@ test('uses a shard without its footer, and one that has lost all its checksums',
 
     corruptCell(third, truncated, 0);
 
-    expect(await exportFrom([second, third])).toBe('its data does not match its SHA-256');
+    expect(await exportFrom([second, third])).toBe('its data does not match its digest');
   }));
 
 test('uses the other cells of two files that lack checksums and are wrong in different stripes', () =>
@@ -130,7 +130,7 @@ test('avoids a shard that is wrong despite its checksums, and fails if it has no
     forgeShard(...get(0), chunkBytes);
 
     expect(await exportFrom()).toBe('first');
-    expect(await exportFrom(nodes.slice(0, 2))).toBe('its data does not match its SHA-256');
+    expect(await exportFrom(nodes.slice(0, 2))).toBe('its data does not match its digest');
   }));
 
 /** Writes the second text to "x", such that only these replicas get their shard, and only those accept the record. */

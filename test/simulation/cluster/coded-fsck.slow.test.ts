@@ -200,7 +200,7 @@ test('--deep reports shards that do not decode to the SHA-256, and a copy can re
     await expect(adoptCopy(deps, REQUEST, openCopy())).rejects.toMatchObject(CONFLICT);
     forgeShard(...get(0), 100);
     forgeShard(...get(1), 200);
-    expect(await fsck(true)).toEqual(['damaged data-corrupt: The shards of the object do not match its SHA-256.']);
+    expect(await fsck(true)).toEqual(['damaged data-corrupt: The shards of the object do not match its digest.']);
     await expect(discardLost(deps, REQUEST)).rejects.toMatchObject(CONFLICT);
 
     await adoptCopy(deps, REQUEST, openCopy());

@@ -59,7 +59,7 @@ test('exports beside copies whose bytes are wrong although their checksums match
     expect(await isExported(scenario, nodes)).toBe(true);
 
     forge(nodes.slice(2), 5);
-    expect((await exportCopy(scenario.sim, nodes, '')).reasons.get('a')).toBe('its data does not match its SHA-256');
+    expect((await exportCopy(scenario.sim, nodes, '')).reasons.get('a')).toBe('its data does not match its digest');
   }));
 
 test('reads the body files of a node that has a new identity and has not rejoined', () =>

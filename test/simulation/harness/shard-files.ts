@@ -1,6 +1,7 @@
 /** Reads shard files directly from a simulated disk, so that it works on stopped nodes and changes no timing. */
 import type { ShardId } from '../../../src/common/domain/erasure-code.ts';
 import type { BodyId } from '../../../src/common/domain/ids.ts';
+import { formatDigest } from '../../../src/common/encoding/body-digest.ts';
 import { BODY_FOOTER_BYTES, getBodyPath, getRepairDirectory } from '../../../src/storage/bodies/body-format.ts';
 import { parseDisplacedFiles } from '../../../src/storage/bodies/displaced-shards.ts';
 import type { SimDisk } from './sim-disk.ts';
@@ -27,7 +28,8 @@ export function findShardFile(disk: SimDisk, bodyId: BodyId): ShardFile | null {
   const [dataShards = 0, index = 0] = footer.subarray(13);
   if (dataShards < 2) return null;
   const [length, chunkBytes] = [footer.readUInt32BE(20), footer.readUInt32BE(24)];
-  return { bodyId, path, file, dataShards, index, length, chunkBytes, digest: footer.toString('hex', 48) };
+  const digest = formatDigest(footer.readUInt8(15) >= 0x80 ? 'BLAKE3' : 'SHA256', footer.toString('hex', 48));
+  return { bodyId, path, file, dataShards, index, length, chunkBytes, digest };
 }
 
 /** Returns the numbers of the body's intact displaced shards (C8). */

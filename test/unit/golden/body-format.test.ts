@@ -31,7 +31,7 @@ const baseRecord = buildLiveRecord(ballot(10), bodyId(0xabcd), BODY.length);
 const record: LiveRecord = { ...baseRecord, body: { ...baseRecord.body, where: 'file', digest } };
 
 async function writeBodyFile(store: LocalStore, byteCount: number): Promise<void> {
-  const writer = await store.openBody(buildKeyAt(1), bodyId(byteCount === BODY.length ? 0xabcd : 0xef), 'digest');
+  const writer = await store.openBody(buildKeyAt(1), bodyId(byteCount === BODY.length ? 0xabcd : 0xef), 'SHA256');
   if (typeof writer === 'string') throw new Error(writer);
   for (let offset = 0; offset < byteCount; offset += CHUNK_BYTES)
     await writer.append(BODY.subarray(offset, Math.min(offset + CHUNK_BYTES, byteCount)));
@@ -54,7 +54,7 @@ describe('body file format version 1', () => {
     expect(await store.readBody(buildKeyAt(1), bodyId(0xabcd), 0, 100)).toEqual({ bytes: BODY, size: BODY.length });
     const summary = store.getSummary(buildKeyAt(1));
     expect(summary === null ? null : await store.load(buildKeyAt(1), summary)).toEqual({ name: 'käse.bin', record });
-    const writer = await store.openBody(buildKeyAt(1), bodyId(0xef), 'digest');
+    const writer = await store.openBody(buildKeyAt(1), bodyId(0xef), 'SHA256');
     expect(writer).toMatchObject({ length: CHUNK_BYTES });
   });
 

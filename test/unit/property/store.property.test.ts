@@ -168,7 +168,7 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
       const record: ObjectRecord = { ...inlineRecord, body: { ...inlineRecord.body, digest, where: 'file' } };
       return {
         begin: async (store) => {
-          const writer = await store.openBody(key, id, 'digest');
+          const writer = await store.openBody(key, id, 'SHA256');
           if (typeof writer === 'string') throw new Error(writer);
           for (let offset = 0; offset < bytes.length; offset += CHUNK_BYTES)
             await writer.append(bytes.subarray(offset, offset + CHUNK_BYTES));

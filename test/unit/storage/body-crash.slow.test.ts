@@ -56,7 +56,7 @@ class Model {
 async function stage(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
   const bytes = makeBody(n);
   if (isInline(n)) return store.stage(key, bodyId(n), bytes);
-  const check = n % 2 === 0 ? 'size' : 'digest';
+  const check = n % 2 === 0 ? 'size' : 'SHA256';
   const writer = await store.openBody(key, bodyId(n), check);
   if (typeof writer === 'string') throw new Error(writer);
   for (let offset = writer.length; offset < bytes.length; offset += CHUNK_BYTES) {

@@ -55,7 +55,7 @@ async function createStore(): Promise<{ disk: SimDisk; clock: TestClock; store: 
 }
 
 async function openWriter(store: LocalStore, n: number, targetKey: ObjectKey = key): Promise<BodyWriter> {
-  const writer = await store.openBody(targetKey, bodyId(n), 'digest');
+  const writer = await store.openBody(targetKey, bodyId(n), 'SHA256');
   if (typeof writer === 'string') throw new Error(writer);
   return writer;
 }
@@ -235,11 +235,11 @@ describe('a body writer', () => {
   test('has exclusive access to its body until it is released', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
     const [first, second] = await Promise.all([
-      store.openBody(key, bodyId(1), 'digest'),
-      store.openBody(key, bodyId(1), 'digest'),
+      store.openBody(key, bodyId(1), 'SHA256'),
+      store.openBody(key, bodyId(1), 'SHA256'),
     ]);
     expect(second).toBe('busy');
-    expect(typeof (await store.openBody(key, bodyId(2), 'digest'))).toBe('object');
+    expect(typeof (await store.openBody(key, bodyId(2), 'SHA256'))).toBe('object');
     if (typeof first === 'string') throw new Error(first);
     await first.abort('drop');
     await first.abort('drop');
@@ -352,7 +352,7 @@ describe('a body writer', () => {
     const { disk, store } = await createStore();
     const writer = await openWriter(store, 1);
     disk.setCapacity(64 * 2 ** 20);
-    await expect(store.openBody(key, bodyId(2), 'digest')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    await expect(store.openBody(key, bodyId(2), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     const bytes = makeBody(1, 100 * CHUNK_BYTES);
     await expect(appendFrom(writer, bytes)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     await expect(writer.finish({ size: bytes.length, digest: sha256(bytes) })).rejects.toMatchObject({
@@ -387,7 +387,7 @@ describe('a body writer', () => {
     await appendFrom(writer, makeBody(1, 10 * CHUNK_BYTES));
     await writer.abort('keep');
     disk.setCapacity(64 * 2 ** 20 + 9 * CHUNK_BYTES);
-    const next = await store.openBody(key, bodyId(2), 'digest');
+    const next = await store.openBody(key, bodyId(2), 'SHA256');
     expect(typeof next).toBe('object');
     expect(listFiles(disk, 'staging')).toEqual([`staging/${bodyId(2)}`]);
   });
@@ -428,10 +428,10 @@ describe('a body writer', () => {
     const { store } = await createStore();
     const writer = await openWriter(store, 1);
     await writer.append(makeBody(1, CHUNK_BYTES));
-    const opening = store.openBody(key, bodyId(2), 'digest');
+    const opening = store.openBody(key, bodyId(2), 'SHA256');
     await store.close();
     await expect(opening).rejects.toMatchObject({ code: 'DHT_ERR_NOT_READY' });
-    await expect(store.openBody(key, bodyId(3), 'digest')).rejects.toMatchObject({ code: 'DHT_ERR_NOT_READY' });
+    await expect(store.openBody(key, bodyId(3), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_NOT_READY' });
     await expect(writer.append(makeBody(1, CHUNK_BYTES))).rejects.toMatchObject({ code: 'DHT_ERR_CONFLICT' });
   });
 });
@@ -453,7 +453,7 @@ describe('a body file', () => {
       const done = replace();
       expect(store.hasBody(key, bodyId(1))).toBe(false);
       expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(true);
-      expect(await store.openBody(key, bodyId(1), 'digest')).toBe('busy');
+      expect(await store.openBody(key, bodyId(1), 'SHA256')).toBe('busy');
       await done;
       await waitForBackgroundWork();
       expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(false);
@@ -491,12 +491,12 @@ describe('a body file', () => {
     await writer.abort('drop');
     // Leave too little space for another body, which triggers orphan collection.
     disk.setCapacity(disk.usedBytes() + 1024 * 1024);
-    await expect(store.openBody(key, bodyId(2), 'digest')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    await expect(store.openBody(key, bodyId(2), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(true);
     log.resume();
     await done;
     await waitForBackgroundWork();
-    await expect(store.openBody(key, bodyId(2), 'digest')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    await expect(store.openBody(key, bodyId(2), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(false);
     await store.close();
   });
@@ -529,7 +529,7 @@ describe('a body file', () => {
     expect(await staged).toBe('stored');
     await waitForBackgroundWork();
     disk.setCapacity(disk.usedBytes() + 1024 * 1024);
-    await expect(store.openBody(key, bodyId(2), 'digest')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    await expect(store.openBody(key, bodyId(2), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
     await store.close();
   });

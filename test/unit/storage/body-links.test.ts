@@ -47,7 +47,7 @@ function accept(store: LocalStore, key: ObjectKey, id: BodyId, origin?: WriteOri
   return store.accept(key, key, ballot(1), { ...record, body }, origin);
 }
 
-async function putFile(store: LocalStore, key: ObjectKey, id: BodyId, check: BodyCheck = 'digest'): Promise<void> {
+async function putFile(store: LocalStore, key: ObjectKey, id: BodyId, check: BodyCheck = 'SHA256'): Promise<void> {
   const writer = await store.openBody(key, id, check);
   if (writer === 'busy') throw new Error(writer);
   for (let at = 0; at < DATA.length; at += CHUNK_BYTES) await writer.append(DATA.subarray(at, at + CHUNK_BYTES));
@@ -193,7 +193,7 @@ describe('a file that the log does not name', () => {
     await renewIdentity({ disk: disk.boot(), random: createTestRandom('renewal') }, DIRECTORY, []);
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     disk.setUsedFraction(0.5);
-    await expect(store.openBody(ROW, bodyId(1), 'digest')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    await expect(store.openBody(ROW, bodyId(1), 'SHA256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect(listFiles(disk)).toEqual([SOURCE]);
   });
 

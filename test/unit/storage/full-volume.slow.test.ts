@@ -98,7 +98,7 @@ describe('a full volume', () => {
     expect(store.spaceView().level).toBe('read-only');
     await expect(put(store, 2, 1000)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect(store.getSummary(buildKeyAt(2000))).toBeNull();
-    await expect(store.openBody(buildKeyAt(2000), bodyId(2), 'digest')).rejects.toMatchObject({
+    await expect(store.openBody(buildKeyAt(2000), bodyId(2), 'SHA256')).rejects.toMatchObject({
       code: 'DHT_ERR_DISK_FULL',
     });
     await store.promise(buildKeyAt(2000), 'file 2', ballot(20), null);
@@ -219,7 +219,7 @@ describe('a full volume', () => {
     await put(store, 1, 1000);
     disk.totalInodes = 1000;
     for (let n = 0; disk.space().freeInodes >= 10; n++) await (await mountedDisk.open(`/data/${n}`, 'create')).close();
-    await expect(store.openBody(buildKeyAt(2000), bodyId(2), 'digest')).rejects.toThrow(
+    await expect(store.openBody(buildKeyAt(2000), bodyId(2), 'SHA256')).rejects.toThrow(
       /^the remaining 9 of 1000 inodes/,
     );
     expect(store.spaceView().level).toBe('ample');

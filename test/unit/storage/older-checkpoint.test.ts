@@ -64,7 +64,7 @@ async function put(store: LocalStore, key: ObjectKey, n: number): Promise<void> 
 
 /** Like `put`, but stores the body in its own file. */
 async function putLarge(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
-  const writer = await store.openBody(key, bodyId(n), 'digest');
+  const writer = await store.openBody(key, bodyId(n), 'SHA256');
   if (typeof writer === 'string') throw new Error(writer);
   const digest = hash('sha256', makeBody(n), 'hex');
   await writer.append(makeBody(n));

@@ -60,7 +60,7 @@ async function putSmall(store: LocalStore, n: number): Promise<void> {
 }
 
 async function putLarge(store: LocalStore, n: number): Promise<void> {
-  const writer = await store.openBody(buildKeyAt(n), bodyId(n), 'digest');
+  const writer = await store.openBody(buildKeyAt(n), bodyId(n), 'SHA256');
   if (typeof writer === 'string') throw new Error(writer);
   try {
     for (let offset = 0; offset < 3 * CHUNK_BYTES; offset += CHUNK_BYTES)

@@ -7,6 +7,7 @@
  */
 import { assertNever } from '../../../common/domain/assert.ts';
 import type { ByteRange } from '../../../common/domain/object-operation.ts';
+import { getDigestAlgorithm, getDigestHex } from '../../../common/encoding/body-digest.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import type { FoundObject } from '../../../model/objects/object-reader.ts';
@@ -104,18 +105,23 @@ function buildValidatorHeaders(context: RequestContext, { version, revision, isS
   ];
 }
 
+function formatReprDigest(digest: string): string {
+  const name = getDigestAlgorithm(digest) === 'SHA256' ? 'sha-256' : 'blake3';
+  return `${name}=:${Buffer.from(getDigestHex(digest), 'hex').toString('base64')}:`;
+}
+
 function buildObjectHeaders(
   context: RequestContext,
   object: FoundObject,
   range: ByteRange,
   selection: RangeSelection,
 ): string[] {
-  const { sha256 } = object;
+  const { digest } = object;
   const { content, metadata } = object.version;
   const headers = buildValidatorHeaders(context, object);
   headers.push('content-type', metadata.contentType, 'accept-ranges', 'bytes');
   // Repr-Digest covers the whole object, even in a partial response.
-  if (sha256 !== null) headers.push('repr-digest', `sha-256=:${Buffer.from(sha256, 'hex').toString('base64')}:`);
+  if (digest !== null) headers.push('repr-digest', formatReprDigest(digest));
   if (selection.kind === 'part')
     headers.push('content-range', `bytes ${range.offset}-${range.offset + range.length - 1}/${content.size}`);
   for (const name of REPRESENTATION_HEADERS) {

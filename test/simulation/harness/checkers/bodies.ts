@@ -5,12 +5,12 @@
  *
  * Source: protocol I15, I16, R6, R7.
  */
-import { hash } from 'node:crypto';
 import { UNKNOWN_DIGEST } from '../../../../src/common/domain/stored-object.ts';
 import { getShardSize } from '../../../../src/common/domain/erasure-code.ts';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/ring-position.ts';
+import { matchesDigest } from '../../../../src/common/encoding/body-digest.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
 
 const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
@@ -65,7 +65,7 @@ export async function checkBodies(
         storedBody.size === storedBytes &&
         // shards.ts checks the bytes of a shard.
         (body.dataShards === undefined
-          ? [hash('sha256', storedBody.bytes), UNKNOWN_DIGEST].includes(body.digest)
+          ? body.digest === UNKNOWN_DIGEST || matchesDigest(storedBody.bytes, body.digest)
           : store.hasBody(key, body.bodyId));
       // A concurrently replaced record no longer needs its body.
       if (!isIntact && store.getSummary(key)?.bodyId === body.bodyId)

@@ -4,11 +4,10 @@
  * I33: Every body that a later Paxos round could adopt has k + 1 distinct shards on its current replicas, including
  * displaced ones, less those that faults have destroyed and repair has not yet replaced.
  *
- * I34: Every shard equals an independent encoding of the bytes that have its body's SHA-256.
+ * I34: Every shard equals an independent encoding of the bytes that have its body's digest.
  *
  * Source: docs/internals/erasure-coding.md, C1 to C6.
  */
-import { hash } from 'node:crypto';
 import { findReplicaSets, isRemoved, type ReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { compareBallots, formatBallot, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import { formatCode, getCodeWidth } from '../../../../src/common/domain/erasure-code.ts';
@@ -21,6 +20,7 @@ import {
   type TokenRange,
 } from '../../../../src/common/domain/ring-position.ts';
 import { UNKNOWN_DIGEST } from '../../../../src/common/domain/stored-object.ts';
+import { computeBodyDigest, getDigestAlgorithm } from '../../../../src/common/encoding/body-digest.ts';
 import type { RegisterStore, ScanEntry } from '../../../../src/storage/register-store.ts';
 import { computeReferenceShard } from '../../../support/reference-shards.ts';
 import { CodingCoverage } from '../coding-coverage.ts';
@@ -220,10 +220,10 @@ export class ShardChecker {
       const content = this.#contentsByDigest.get(digest) ?? joinDataShards(trusted, entry);
       if (content === null) return;
       this.#verifiedFiles.add(shard.file);
-      this.#contentsByDigest.set(hash('sha256', content), content);
+      this.#contentsByDigest.set(computeBodyDigest(getDigestAlgorithm(digest), content), content);
       const expected = computeReferenceShard(content, entry.dataShards, shard.index, shard.chunkBytes);
       if (!this.#contentsByDigest.has(digest))
-        this.#report(`I34: the data shards of body ${shard.bodyId} do not have its SHA-256`);
+        this.#report(`I34: the data shards of body ${shard.bodyId} do not have its digest`);
       else if (shard.dataShards !== entry.dataShards || !expected.equals(shard.file.read(0, shard.length)))
         this.#report(`I34: shard ${shard.index} of body ${shard.bodyId} has the wrong bytes`);
     }

@@ -16,6 +16,7 @@ import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/ring-position.ts';
 import type { SpaceLevel } from '../../../../src/common/domain/space-level.ts';
 import { type RecordBody, type ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
+import { matchesDigest } from '../../../../src/common/encoding/body-digest.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
 import type { RepairStore } from '../../../../src/kv/repair/repair.ts';
 import { BODY_IN_FILE } from '../../../../src/storage/log/log-format.ts';
@@ -327,7 +328,7 @@ export class MemoryStore implements RepairStore {
         const { size, digest, shard } = content;
         const bytes = Buffer.concat(chunks);
         if (bytes.length !== getShardSize(size, shard?.dataShards)) return 'mismatch';
-        if (shard === undefined && hash('sha256', bytes) !== digest) return 'mismatch';
+        if (shard === undefined && !matchesDigest(bytes, digest)) return 'mismatch';
         await this.#store(key, bodyId, bytes, content);
         return 'stored';
       },

@@ -78,7 +78,7 @@ export class CodedRegisters {
       get: (request) => guard(() => coordinator.get(request)),
       list: (request) => guard(() => coordinator.list(request)),
       update: (request) => guard(() => coordinator.update(request)),
-      stage: (name, data) => guard(() => coordinator.stage(name, data)),
+      stage: (name, data, algorithm) => guard(() => coordinator.stage(name, data, algorithm)),
       copyBody: (request) => guard(() => coordinator.copyBody(request)),
       discardBody: (body) => coordinator.discardBody(body),
       serialize: (name, work) => coordinator.serialize(name, work),

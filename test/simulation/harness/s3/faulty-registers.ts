@@ -81,7 +81,7 @@ export class FaultyRegisters {
           ...NO_QUORUM,
         } as const);
       },
-      stage: (name, data) => run(() => memory.stage(name, data).then(track), REJECTED),
+      stage: (name, data, algorithm) => run(() => memory.stage(name, data, algorithm).then(track), REJECTED),
       copyBody: (request) => run(() => memory.copyBody(request).then(track), REJECTED),
       update: ({ after, ...request }) => {
         const update = (): Promise<UpdateOutcome> => run(() => this.#update(request, lagMs), REJECTED);

@@ -114,8 +114,8 @@ export class History {
         if (outcome.kind === 'found') this.markChosen(request.name, outcome.record.version);
         return outcome;
       },
-      stage: async (name, data) => {
-        const outcome = await registers.stage(name, data);
+      stage: async (name, data, algorithm) => {
+        const outcome = await registers.stage(name, data, algorithm);
         if (outcome.kind === 'staged' && Buffer.isBuffer(data)) this.#documents.set(outcome.body, data);
         return outcome;
       },
@@ -174,7 +174,7 @@ export function bindRegisters(registers: Registers): Registers {
     get: (request) => registers.get(request),
     list: (request) => registers.list(request),
     update: (request) => registers.update(request),
-    stage: (name, data) => registers.stage(name, data),
+    stage: (name, data, algorithm) => registers.stage(name, data, algorithm),
     copyBody: (request) => registers.copyBody(request),
     discardBody: (body) => registers.discardBody(body),
     serialize: (name, work) => registers.serialize(name, work),

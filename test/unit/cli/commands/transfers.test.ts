@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { setImmediate as nextTick } from 'node:timers/promises';
+import { computeBodyDigest, getDigestHex } from '../../../../src/common/encoding/body-digest.ts';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
@@ -342,6 +343,20 @@ describe('dht get', () => {
     adapters.handler = serveObject(LARGE_BODY, '"1-a"', { digestSource: Buffer.from('other') });
     expect(await run('get', 'a')).toBe(EXIT.ERROR);
     expect([adapters.outputFiles.size, adapters.partialFiles.size, adapters.requests.length]).toEqual([0, 0, 1]);
+  });
+
+  test.each([
+    [LARGE_BODY, EXIT.OK],
+    [Buffer.from('other'), EXIT.ERROR],
+  ])('verifies a BLAKE3, also across a resume (%#)', async (source, exitCode) => {
+    const hex = getDigestHex(computeBodyDigest('BLAKE3', source));
+    const digest = `blake3=:${Buffer.from(hex, 'hex').toString('base64')}:`;
+    let count = 0;
+    adapters.handler = (request) => {
+      const response = serveObject(LARGE_BODY, '"1-a"', count++ === 0 ? { failAfterBytes: 2 ** 21 } : {})(request);
+      return { ...response, headers: new Map([...(response.headers ?? []), ['repr-digest', digest]]) };
+    };
+    expect(await run('get', 'a')).toBe(exitCode);
   });
 
   test('discards a small partial file', async () => {

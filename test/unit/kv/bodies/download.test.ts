@@ -121,7 +121,7 @@ describe('a body download', () => {
     store.isFull = true;
     expect(await downloads.download(task(1))).toBe('failed');
     store.isFull = false;
-    await store.openBody(KEY, task(1).body.bodyId, 'digest');
+    await store.openBody(KEY, task(1).body.bodyId, 'SHA256');
     expect(await downloads.download(task(1))).toBe('failed');
   });
 });

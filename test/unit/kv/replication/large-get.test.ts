@@ -382,8 +382,8 @@ describe('a corrupt body', () => {
     const corruptReply = await replica.inspect({ kind: 'inspect', name: 'n' }, 1_000);
     if (intactReply.kind !== 'inspect-reply' || corruptReply.kind !== 'inspect-reply')
       throw new Error('expected an inspect reply');
-    expect(intactReply.accepted?.record).toMatchObject({ body: { digest: intactReply.digest } });
-    expect(corruptReply.digest).not.toBe(intactReply.digest);
+    expect(intactReply.accepted?.record).toMatchObject({ body: { digest: intactReply.sha256 } });
+    expect(corruptReply.sha256).not.toBe(intactReply.sha256);
   });
 });
 

@@ -241,19 +241,19 @@ test('inspect reports the stored record and the digest of the stored bytes', asy
   const { replica, store } = cluster.node(0);
   expect(await replica.inspect({ kind: 'inspect', name: 'n' }, 100)).toMatchObject({
     accepted: null,
-    digest: null,
+    sha256: null,
     promised: ZERO_BALLOT,
   });
   await replica.prepare(buildPrepare(5), 1_000);
   await replica.accept(buildAccept(cluster, 5), 100);
   expect(await replica.inspect({ kind: 'inspect', name: 'n' }, 100)).toMatchObject({
-    digest: SHA,
+    sha256: SHA,
     isDurable: true,
     epoch: 2,
   });
   store.corruptBody(BODY_ID, Buffer.from('jello'));
   expect(await replica.inspect({ kind: 'inspect', name: 'n' }, 100)).toMatchObject({
-    digest: hash('sha256', 'jello', 'hex'),
+    sha256: hash('sha256', 'jello', 'hex'),
   });
 });
 

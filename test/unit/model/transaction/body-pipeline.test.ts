@@ -3,6 +3,7 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { DigestAlgorithm } from '../../../../src/common/domain/digests.ts';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
+import { computeBodyDigest } from '../../../../src/common/encoding/body-digest.ts';
 import { DigestSet } from '../../../../src/common/encoding/digest-set.ts';
 import type { DigestWorkers } from '../../../../src/common/ports/digest-workers.ts';
 import { stageBody, type BodyInput, type WrittenBody } from '../../../../src/model/transaction/body-pipeline.ts';
@@ -42,15 +43,22 @@ const createSource = (): TestSource => Object.assign(new TestSource(BODY, 30_000
 
 async function stage(isEncrypted: boolean, input: Partial<BodyInput> = {}): Promise<WrittenBody> {
   const cipher = isEncrypted ? await createTestEncryption(registers).ciphers.create('n', { kind: 'sse-s3' }) : null;
-  const deps = { registers, random: new SimRandom('pipeline'), digestWorkers };
+  const deps = {
+    registers,
+    random: new SimRandom('pipeline'),
+    digestWorkers,
+    digestChoice: { choose: () => 'BLAKE3' as const },
+  };
   return await stageBody(deps, 'n', { data: createSource(), checksumAlgorithm: null, ...input }, cipher, null);
 }
 
 test.each<[boolean, Partial<BodyInput>, DigestAlgorithm[][]]>([
   [false, { checksumAlgorithm: 'SHA256', needsSha256: true }, [['MD5', 'SHA256']]],
-  [false, { checksumAlgorithm: 'CRC64NVME' }, [['MD5', 'CRC64NVME', 'SHA256']]],
-  [true, { checksumAlgorithm: 'CRC32' }, [['MD5', 'CRC32'], ['SHA256']]],
-  [true, { needsSha256: true }, [['MD5', 'SHA256'], ['SHA256']]],
+  [false, { checksumAlgorithm: 'CRC64NVME' }, [['MD5', 'CRC64NVME', 'BLAKE3']]],
+  [false, { checksumAlgorithm: 'SHA256' }, [['MD5', 'SHA256']]],
+  [false, { needsSha256: true }, [['MD5', 'SHA256']]],
+  [true, { checksumAlgorithm: 'CRC32' }, [['MD5', 'CRC32'], ['BLAKE3']]],
+  [true, { needsSha256: true }, [['MD5', 'SHA256'], ['BLAKE3']]],
 ])('computes only the digests that are needed (encrypted: %s, %j)', async (isEncrypted, input, expected) => {
   const { digests } = await stage(isEncrypted, input);
   expect(streams).toEqual(expected.map((algorithms) => ({ algorithms, isClosed: true })));
@@ -61,12 +69,18 @@ test.each<[boolean, Partial<BodyInput>, DigestAlgorithm[][]]>([
   });
 });
 
+test.each([false, true])('a buffer gets a SHA-256 only if the caller needs one (%s)', async (needsSha256) => {
+  const { staged, digests } = await stage(false, { data: BODY, needsSha256 });
+  expect(staged.descriptor.digest).toBe(computeBodyDigest(needsSha256 ? 'SHA256' : 'BLAKE3', BODY));
+  expect(digests.sha256).toBe(needsSha256 ? hash('sha256', BODY) : null);
+});
+
 describe.each([false, true])('encrypted: %s', (isEncrypted) => {
-  test('gives the coordinator the SHA-256 of the stored bytes', async () => {
+  test('gives the coordinator the digest of the stored bytes', async () => {
     const stageInMemory = registers.stage.bind(registers);
     let reported: string | undefined;
-    registers.stage = async (name, data) => {
-      const outcome = await stageInMemory(name, data);
+    registers.stage = async (name, data, algorithm) => {
+      const outcome = await stageInMemory(name, data, algorithm);
       if (!Buffer.isBuffer(data)) reported = data.getDigest?.();
       return outcome;
     };

@@ -27,7 +27,7 @@ function createPool(options: Partial<DigestWorkerPoolOptions> = {}): void {
 }
 
 function open(): DigestStream {
-  const stream = pool.open(DIGEST_ALGORITHMS, THREAD_START_BYTES);
+  const stream = pool.open([...DIGEST_ALGORITHMS, 'BLAKE3'], THREAD_START_BYTES);
   if (stream === null) throw new Error('Expected a worker stream.');
   return stream;
 }
@@ -41,7 +41,7 @@ async function hashInWorker(stream: DigestStream, bytes: Buffer, chunkBytes = 70
 }
 
 function hashInPlace(bytes: Buffer): Digests {
-  const digests = new DigestSet(DIGEST_ALGORITHMS);
+  const digests = new DigestSet([...DIGEST_ALGORITHMS, 'BLAKE3']);
   digests.update(bytes);
   return digests.finish();
 }

@@ -27,7 +27,10 @@ const nodeId = hex(16).map((id) => id as NodeId);
 const clusterId = hex(16).map((id) => id as ClusterId);
 const bodyId = hex(16).map((id) => id as BodyId);
 const sha256 = hex(32);
-const digest = sha256;
+const digest = fc.oneof(
+  sha256,
+  sha256.map((value) => `blake3:${value}`),
+);
 const key = hex(20).map((k) => k as ObjectKey);
 const epoch = fc.nat({ max: MAX_EPOCH });
 const u64 = fc.maxSafeNat();
@@ -474,7 +477,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     epoch,
     promised: ballot,
     accepted: orNull(accepted),
-    digest: orNull(digest),
+    sha256: orNull(sha256),
     isDurable: fc.boolean(),
   }),
   stage: fc.record({ kind: literal('stage'), name, bodyId, offset: u64, body }),

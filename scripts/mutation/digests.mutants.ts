@@ -1,0 +1,25 @@
+/** Mutants for the two algorithms of a body's digest. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const SIMULATION = ['test/simulation/cluster/body-digests.slow.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/model/transaction/digest-choice.ts', SIMULATION, [
+    ['BLAKE3 is written beside an old member', 'this.#gate.isEnabled(BLAKE3_VERSION)', 'true'],
+    ['the version is never requested', 'void this.#gate.enable(BLAKE3_VERSION);', ''],
+  ]),
+  ...createMutants('src/kv/replication/staged-file.ts', SIMULATION, [
+    ['a recode changes the algorithm', 'getDigestAlgorithm(body.digest)', "'SHA256'"],
+  ]),
+  ...createMutants('src/kv/bodies/download.ts', SIMULATION, [
+    ['a download is verified with SHA-256', 'getDigestAlgorithm(body.digest)', "'SHA256'"],
+  ]),
+  ...createMutants('src/storage/bodies/body-format.ts', SIMULATION, [
+    ['a footer loses the algorithm', '(version & BLAKE3_FLAG) === 0', 'true'],
+  ]),
+  ...createMutants(
+    'src/cli/commands/download.ts',
+    ['test/unit/cli/commands/transfers.test.ts'],
+    [['a download ignores a BLAKE3', '(sha-256|blake3)', '(sha-256)']],
+  ),
+];

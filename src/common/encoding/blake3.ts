@@ -1,0 +1,34 @@
+/** BLAKE3. The binary of @napi-rs/blake-hash is optional, like that of the CRC, and is loaded on first use. */
+import { createRequire } from 'node:module';
+import { PortableBlake3 } from './portable-blake3.ts';
+
+export interface Blake3 {
+  update(bytes: Uint8Array): void;
+  /** Returns the hash of the input so far. More input may follow. */
+  digestBuffer(): Buffer;
+}
+
+/** The package's own types ask for a Buffer, but it takes any Uint8Array. */
+interface Addon {
+  readonly Blake3Hasher: new () => Blake3;
+}
+
+/** Null without the binary. */
+let addon: Addon | null | undefined;
+
+function loadAddon(): Addon | null {
+  if (addon !== undefined) return addon;
+  try {
+    return (addon = createRequire(import.meta.url)('@napi-rs/blake-hash') as Addon);
+  } catch {
+    return (addon = null);
+  }
+}
+
+export function isBlake3Accelerated(): boolean {
+  return loadAddon() !== null;
+}
+
+export function startBlake3(): Blake3 {
+  return new (loadAddon()?.Blake3Hasher ?? PortableBlake3)();
+}
