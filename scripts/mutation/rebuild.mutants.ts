@@ -2,6 +2,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const SIMULATION = ['test/simulation/swarm/damage.slow.test.ts'];
+const BATCHES = ['test/simulation/budgets/rebuild.slow.test.ts'];
 const STORE = ['test/unit/storage/body-links.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -33,6 +34,18 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/storage/body-files.test.ts'],
     [['a file that was put back is collected', 'this.#orphans.get(bodyId)?.isNeeded?.() === true', 'false']],
   ),
+  ...createMutants('src/kv/bodies/shard-commits.ts', BATCHES, [
+    ['a batch is logged before it is synced', 'const sync = shard.sync();', 'const sync = Promise.resolve();'],
+    ['a failed sync is logged', 'await settled[index]?.sync;', 'void [settled, index];'],
+    ['a stuck download holds up its batch', "batch.delay = 'elapsed';", ''],
+    ['a batch has no size limit', 'shards.length >= MAX_BATCH_SHARDS', 'false'],
+  ]),
+  ...createMutants('src/storage/bodies/body-files.ts', BATCHES, [
+    ['a rebuilt shard is staged', "(isUpload || check === 'shard')", 'isUpload'],
+  ]),
+  ...createMutants('src/kv/repair/range-sync.ts', BATCHES, [
+    ['shards are fetched in key order', 'sortByShardFile(records).flatMap', 'records.flatMap'],
+  ]),
   ...createMutants('src/kv/bodies/copy-source.ts', SIMULATION, [
     ['a fetch needs all of its chunks on one replica', 'if (isMissingSomewhere &&', 'if (false &&'],
   ]),

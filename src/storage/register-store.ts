@@ -109,11 +109,16 @@ export interface BodyWriter {
   /**
    * Validates the body, fsyncs its file and logs it as staged (stored but not yet referenced by a record). Resolves to
    * `stored` on success. On `mismatch` the file is deleted. A shard must be `getShardSize(size, k)` bytes long.
+   *
+   * @param scheduleSync - Called once the whole file is written. By default, the file is synced at once.
    */
-  finish(expected: BodyContent): Promise<'stored' | 'mismatch'>;
+  finish(expected: BodyContent, scheduleSync?: SyncScheduler): Promise<'stored' | 'mismatch'>;
   /** Aborts the write. With `keep`, the partial file can be resumed until STAGING_TTL_MS expires. */
   abort(keep: 'keep' | 'drop'): Promise<void>;
 }
+
+/** Must call `sync` once, and settle like it. The log record follows. */
+export type SyncScheduler = (sync: () => Promise<void>) => Promise<void>;
 
 /**
  * Origin of a write. As capacity runs out, client writes are rejected before replication is. `frees-space` is any step

@@ -204,6 +204,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   ],
   'mime-types': ['commands'],
   'p-map': [
+    'bodies',
     'encryption',
     'program',
     'repair',

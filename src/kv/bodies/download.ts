@@ -7,7 +7,8 @@
  * from any replica that has it. A body whose data this node already stores, for another version or copy, is linked
  * instead of downloaded. Downloads of the same data therefore run one after another.
  *
- * Of a coded body, this node rebuilds only its own shard (shard-rebuild.ts). A rebuild is never resumed.
+ * Of a coded body, this node rebuilds only its own shard (shard-rebuild.ts). A rebuild is never resumed. In the
+ * background, it gives up its download slot once the file is written, and is committed in a batch (shard-commits.ts).
  *
  * Concurrent requests for the same body share one download and may add source nodes to it. At most `downloadsMax`
  * downloads run at a time, each buffering `readAheadWindowBytes` or two stripes, plus the chunks being written.
@@ -42,6 +43,7 @@ import {
   ShardEncoder,
   type RebuildOutcome,
 } from './shard-rebuild.ts';
+import { ShardCommits } from './shard-commits.ts';
 import { StripeSource } from './stripe-source.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 
@@ -101,6 +103,7 @@ interface Download {
   holders: readonly NodeId[];
   bytes: number;
   isBackground: boolean;
+  hasReleasedSlot: boolean;
   /** Null until bytes of a full copy without a checksum are used. Then whether every replica lacked them. */
   isLostOnMismatch: boolean | null;
   /** The unfinished downloads of the same data, oldest first. Includes this one. */
@@ -137,6 +140,7 @@ export class BodyDownloads {
   readonly #slotWaiters: (() => void)[] = [];
   readonly #readAheadBudget: ReadAheadBudget;
   readonly #cellSearch: CellSearch;
+  readonly #commits: ShardCommits;
   #activeCount = 0;
 
   constructor(deps: BodyDownloadDeps, options: BodyDownloadOptions) {
@@ -146,6 +150,11 @@ export class BodyDownloads {
     const windowBytes = Math.max(options.readAheadWindowBytes, 2 * (MAX_CODE_WIDTH - 1) * options.chunkBytes);
     this.#readAheadBudget = new ReadAheadBudget(options.downloadsMax * (windowBytes + options.fetchBytes));
     this.#cellSearch = new CellSearch(deps.views, deps.sleeper.clock);
+    this.#commits = new ShardCommits({
+      sleeper: deps.sleeper,
+      hasQueuedDownloads: () => this.#slotWaiters.length > 0,
+      hasActiveDownloads: () => this.#activeCount > 0,
+    });
   }
 
   /** Returns the bytes downloaded so far, or null if the body is not being downloaded. */
@@ -177,6 +186,7 @@ export class BodyDownloads {
       holders: task.holders,
       bytes: 0,
       isBackground: task.isBackground,
+      hasReleasedSlot: false,
       isLostOnMismatch: null,
       group,
       completion: slot
@@ -185,8 +195,8 @@ export class BodyDownloads {
           this.#downloads.delete(bodyId);
           group.shift();
           if (group.length === 0) this.#groups.delete(groupId);
-          this.#activeCount--;
-          this.#slotWaiters.shift()?.();
+          this.#releaseSlot(download);
+          this.#commits.startIfDue();
         }),
     };
     for (const member of group) member.isBackground &&= task.isBackground;
@@ -210,6 +220,13 @@ export class BodyDownloads {
         resolve();
       });
     });
+  }
+
+  #releaseSlot(download: Download): void {
+    if (download.hasReleasedSlot) return;
+    download.hasReleasedSlot = true;
+    this.#activeCount--;
+    this.#slotWaiters.shift()?.();
   }
 
   async #run(task: BodyDownloadTask, download: Download): Promise<BodyDownloadResult> {
@@ -260,7 +277,10 @@ export class BodyDownloads {
         decode: (isWrong) => this.#decodeShard(task, download, shard, isWrong),
         audit: () => findWrongCells(new CellFetcher(this.#deps, { key, body }), this.#options, pace),
       });
-    const result = isCopied ? 'stored' : ((await this.#probeLostChunk(task, download)) ?? (await search()));
+    // Decoding would not help if the copy could not be committed.
+    const decode = async (): Promise<BodyDownloadResult> =>
+      download.hasReleasedSlot ? 'failed' : ((await this.#probeLostChunk(task, download)) ?? (await search()));
+    const result = isCopied ? 'stored' : await decode();
     if (result === 'stored') onRebuild?.(isCopied ? 'copied' : 'decoded');
     else onRebuild?.('failed');
     return result;
@@ -318,7 +338,11 @@ export class BodyDownloads {
       download.bytes = length;
       return outcome;
     }
-    const result = await writer.finish({ size, digest, shard }).catch(() => 'failed');
+    const syncInBatch = (sync: () => Promise<void>): Promise<void> =>
+      this.#commits.add({ bytes: writer.length, sync, releaseSlot: () => this.#releaseSlot(download) });
+    const result = await writer
+      .finish({ size, digest, shard }, download.isBackground ? syncInBatch : undefined)
+      .catch(() => 'failed');
     // This node's slot may have changed meanwhile.
     return result === 'stored' && store.hasBody(task.key, bodyId) ? 'stored' : 'failed';
   }

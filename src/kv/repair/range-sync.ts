@@ -29,6 +29,7 @@ import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { isCorruptCopy } from '../../common/domain/lost-record.ts';
+import { compareNames } from '../../common/domain/name-order.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { ObjectKey, TokenRange } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
@@ -352,7 +353,7 @@ export class RangeSync {
   ): Promise<SyncOutcome> {
     const merged = new Map(batch.map((entry) => [entry.key, entry]));
     const results = await Promise.all(
-      records.flatMap((record) => {
+      sortByShardFile(records).flatMap((record) => {
         const entry = merged.get(record.key);
         return entry === undefined ? [] : [this.#copyRecord(record, entry, body, source)];
       }),
@@ -449,6 +450,13 @@ export class RangeSync {
       nodeId === null ? [] : [nodeId],
     );
   }
+}
+
+/** Downloads start in this order, which is about the order of the files on the sources' disks. */
+function sortByShardFile(records: readonly TransferredRecord[]): TransferredRecord[] {
+  const getId = ({ record }: TransferredRecord): string =>
+    record.kind === 'object' && record.body.dataShards !== undefined ? record.body.bodyId : '';
+  return records.toSorted((a, b) => compareNames(getId(a), getId(b)));
 }
 
 /** A scan that starts after the returned key begins with `key`. A key's hash suffix is never zero in practice. */

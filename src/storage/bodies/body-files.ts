@@ -174,7 +174,7 @@ export class BodyFiles {
       const isUpload = check === 'size' || check === 'upload' || check === 'single-chunk';
       if (!isUpload || !this.#takeSpaceCredit()) await this.#ensureSpace(0);
       // An orphan may have a staged file to resume.
-      const mayWriteInPlace = isUpload && !this.#orphans.has(bodyId) && !mayBeLogged();
+      const mayWriteInPlace = (isUpload || check === 'shard') && !this.#orphans.has(bodyId) && !mayBeLogged();
       const { directory, bodies } = this.#options;
       writer = await BodyFileWriter.open(
         {

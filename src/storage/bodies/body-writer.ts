@@ -1,9 +1,9 @@
 /**
  * Writes one large body and commits it as a body file once it is complete and verified.
  *
- * A new upload is written in place, at its final path. Any other body is written to `staging/` and renamed. Only staged
- * files are resumed, because a file at a final path may be a hard link. An upload therefore moves to `staging/` when it
- * is interrupted or reaches its first background fsync.
+ * A new upload or rebuilt shard is written in place, at its final path. Any other body is written to `staging/` and
+ * renamed. Only staged files are resumed, because a file at a final path may be a hard link. An upload therefore moves
+ * to `staging/` when it is interrupted or reaches its first background fsync.
  *
  * One write is in flight at a time, since the file system serializes appends anyway. Chunks that arrive meanwhile are
  * batched into the next write, and so is the trailer. A small body therefore usually takes a single write.
@@ -47,7 +47,7 @@ import {
   CHUNK_CHECKSUM_BYTES,
   getChecksumsPath,
 } from './body-format.ts';
-import type { BodyCheck, BodyContent, BodyWriter, DamagedChunk } from '../register-store.ts';
+import type { BodyCheck, BodyContent, BodyWriter, DamagedChunk, SyncScheduler } from '../register-store.ts';
 
 export interface BodyFileWriterDeps {
   readonly disk: Disk;
@@ -203,13 +203,13 @@ export class BodyFileWriter implements BodyWriter {
   }
 
   /** Verifies the body and commits it durably. */
-  async finish(expected: BodyContent): Promise<'stored' | 'mismatch'> {
+  async finish(expected: BodyContent, scheduleSync: SyncScheduler = (sync) => sync()): Promise<'stored' | 'mismatch'> {
     this.#assertOpen();
-    this.#finishPromise = this.#finish(expected);
+    this.#finishPromise = this.#finish(expected, scheduleSync);
     return this.#finishPromise;
   }
 
-  async #finish(expected: BodyContent): Promise<'stored' | 'mismatch'> {
+  async #finish(expected: BodyContent, scheduleSync: SyncScheduler): Promise<'stored' | 'mismatch'> {
     try {
       const content = this.#verify(expected);
       if (content !== null && this.#failure === null) void this.#writeTrailer(content);
@@ -220,7 +220,7 @@ export class BodyFileWriter implements BodyWriter {
         await this.#closeAndCleanUp('drop');
         return 'mismatch';
       }
-      await this.#commitFile(content);
+      await scheduleSync(() => this.#commitFile(content));
       this.#mayBeLogged = true;
       // The file is durable, so a failure to close it changes nothing.
       const closing = this.#close().catch(() => undefined);

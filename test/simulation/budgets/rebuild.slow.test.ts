@@ -1,0 +1,110 @@
+/** A new drive commits its shards in batches. Source: docs/internals/erasure-coding.md#rebuild. */
+import { expect, jest, test } from '@jest/globals';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { MAX_BATCH_DELAY_MS, MAX_BATCH_SHARDS } from '../../../src/kv/bodies/shard-commits.ts';
+import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
+import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
+import { SEGMENT_SUFFIX, type SimDiskOperation } from '../harness/sim-disk.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+
+interface Replacement {
+  readonly scenario: CodedScenario;
+  readonly node: SimNode;
+  readonly names: readonly string[];
+  /** Starts the node on an empty disk. */
+  readonly replace: () => void;
+}
+
+type Target = 'shard' | 'directory' | 'log' | 'other';
+
+/** Runs the script, after which the node must end up with an intact shard of every object. */
+async function run(count: number, script: (replacement: Replacement) => Promise<void>): Promise<void> {
+  const scenario = new CodedScenario('2+1');
+  const violations = await scenario.runOnCluster(async (nodes) => {
+    const [gateway, node] = [assertDefined(nodes[0], 'a node'), assertDefined(nodes[1], 'a node')];
+    const names = Array.from({ length: count }, (_, i) => `object ${i}`);
+    for (const name of names) await scenario.put(gateway, name, generateText(name, 9000));
+    const replace = (): void => {
+      node.wipe([gateway.name]);
+      node.start();
+    };
+    await script({ scenario, node, names, replace });
+    await scenario.waitUntil(() => listMissing(scenario, node, names).length === 0, 'the rebuild ends');
+    expect(names.filter((name) => scenario.findShard(node, name) === null)).toEqual([]);
+  });
+  expect(violations).toEqual([]);
+}
+
+function listMissing(scenario: CodedScenario, node: SimNode, names: readonly string[]): readonly string[] {
+  return node.instance() === null ? names : names.filter((name) => !scenario.getSummary(node, name)?.bodyId);
+}
+
+/** Reports each operation as it starts, for example as `sync log`. */
+function watch({ disk }: SimNode, onEvent: (event: `${SimDiskOperation} ${Target}`, path: string) => void): void {
+  const original = disk.run.bind(disk);
+  jest.spyOn(disk, 'run').mockImplementation((process, operation, path, ...rest) => {
+    const isBody = /\/(bodies|staging)\b/.test(path);
+    const bodyTarget = /\/[0-9a-f]{32}$/.test(path) ? 'shard' : 'directory';
+    onEvent(`${operation} ${isBody ? bodyTarget : path.endsWith(SEGMENT_SUFFIX) ? 'log' : 'other'}`, path);
+    return original(process, operation, path, ...rest);
+  });
+}
+
+test('shards are written in place, in the order of their IDs, and share their directory syncs and log writes', () =>
+  run(200, async ({ scenario, node, names, replace }) => {
+    const events: string[] = [];
+    const created: string[] = [];
+    let maxUnsynced = 0;
+    const count = (event: string): number => events.filter((other) => other === event).length;
+    watch(node, (event, path) => {
+      if (event === 'open shard') created.push(path);
+      if (created.length > 0 && count('sync shard') < names.length) events.push(event);
+      maxUnsynced = Math.max(maxUnsynced, created.length - count('sync shard'));
+    });
+    // The disk is slower than the sources.
+    node.setDiskLatency(50);
+    replace();
+    await scenario.waitUntil(() => count('sync shard') >= names.length, 'every shard is synced');
+    expect([created.length, count('sync shard'), count('rename shard')]).toEqual([names.length, names.length, 0]);
+    expect(count('sync log')).toBeLessThan(names.length / 15);
+    expect(count('sync-directory directory')).toBeLessThan(names.length / 15);
+    expect(created.filter((path, i) => path < (created[i - 1] ?? '')).length).toBeLessThan(names.length / 15);
+    expect(maxUnsynced).toBeLessThanOrEqual(2 * (MAX_BATCH_SHARDS + NODE_TUNING.downloads.downloadsMax));
+  }));
+
+test.each([
+  ['write shard', 20],
+  ['sync shard', 1],
+  ['sync shard', 20],
+  ['sync log', 1],
+  ['sync log', 2],
+  ['sync log', 3],
+])('a power cut at "%s" number %i of a rebuild leaves no logged shard that is incomplete', (crashEvent, number) =>
+  run(30, async ({ scenario, node, replace }) => {
+    let hasStarted = false;
+    let seen = 0;
+    watch(node, (event) => {
+      hasStarted ||= event === 'open shard';
+      if (hasStarted && event === crashEvent && ++seen === number) node.crash();
+    });
+    replace();
+    await scenario.waitUntil(() => seen >= number, 'the power is cut');
+    node.start();
+  }),
+);
+
+test('neither a stuck download nor a failed sync holds up the rest of its batch', () =>
+  run(30, async ({ scenario, node, names, replace }) => {
+    const stuckId = scenario.getSummary(node, 'object 0')?.bodyId;
+    const hold = scenario.hold((message) => message.kind === 'chunk-fetch' && message.bodyId === stuckId);
+    const created = new Set<string>();
+    watch(node, (event, path) => event === 'open shard' && created.add(path));
+    replace();
+    node.disk.failNext('sync', 'DHT_ERR_OVERLOADED', 3, '/bodies/');
+    await scenario.waitUntil(() => created.size > 0, 'the rebuild starts');
+    await scenario.sleep(MAX_BATCH_DELAY_MS + 300);
+    expect(node.disk.faultCount()).toBe(1);
+    expect(created.size).toBeGreaterThan(NODE_TUNING.downloads.downloadsMax);
+    expect(names.length - listMissing(scenario, node, names).length).toBe(created.size - 2);
+    hold.release();
+  }));
