@@ -382,9 +382,9 @@ export const settingsSchema = z.object({
   }),
   hashThreads: setting(integer(0, 64), null, {
     help:
-      'Maximum worker threads that hash uploads above 128 KiB. They start under load and exit when idle. With 0, ' +
-      'the main thread hashes everything.',
-    defaultText: '0 if the host has no more cores than nodes, otherwise 1 or 2',
+      'Maximum worker threads that hash uploads above 128 KiB and decode rebuilds. They start under load and exit ' +
+      'when idle. With 0, the main thread does both.',
+    defaultText: '1 or 2; uploads start none if the host has no more cores than nodes',
   }),
   indexMemory: setting(integer(16, 99_999_999, 'MIB'), null, {
     help:

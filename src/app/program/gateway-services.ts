@@ -31,6 +31,7 @@ import { SsoSessions } from '../../iam/oidc/sso-sessions.ts';
 import { Sessions } from '../../iam/sts/sessions.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { type Clock } from '../../common/ports/clock.ts';
+import type { DecoderWorkers } from '../../common/ports/digest-workers.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { KeyServiceSetting } from '../../common/ports/key-service.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -98,6 +99,7 @@ export interface GatewayServices extends S3Service {
   readonly fsckResults: FsckResultStore;
   readonly requestHistory: RequestHistory;
   readonly tracer: Tracer;
+  readonly decoderWorkers: DecoderWorkers;
   /** Returns the keys that wrap the keyring, the active one first. */
   readonly wrappingKeys: () => readonly Buffer[];
   /** Returns the keys that may have wrapped the keyring before the cluster had a secret. */
@@ -158,6 +160,11 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
   });
   const { keyring, kmsKeys, ciphers } = encryption;
   const isSingleNode = (): boolean => node()?.isSingleNode ?? false;
+  const digestWorkers = new DigestWorkerPool(log, {
+    // A rebuild saturates only its own node's main thread.
+    getThreadsMax: (isRebuild) =>
+      settings.hashThreads ?? getDefaultThreadCount(isRebuild ? 1 : countNodesOnHost(startedNode())),
+  });
   const store = new ObjectModel(
     {
       clusterTime,
@@ -174,9 +181,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
       confirmNoDownloads: async (upload) => (await node()?.confirmNoDownloads(upload)) ?? false,
       bucketDefaults: deps.bucketDefaults,
       ciphers,
-      digestWorkers: new DigestWorkerPool(log, {
-        getThreadsMax: () => settings.hashThreads ?? getDefaultThreadCount(countNodesOnHost(startedNode())),
-      }),
+      digestWorkers,
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
     },
     {
@@ -292,6 +297,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     wrappingKeys,
     formerKeys,
     fsckResults: new FsckResultStore({ registers, clock, meter }),
+    decoderWorkers: digestWorkers,
     tracer: new Tracer({
       clock,
       fetchChanges: async (feed, cursors) => (await startedNode()?.fetchChanges(feed, cursors)) ?? new Map(),

@@ -400,6 +400,7 @@ async function startNode(
     isDownloading: (name: string, uploadId: string) => services.store.uploadData.leases.isLeased(name, uploadId),
     controlDrive: supervisor?.controlDrive,
     siblingDrives: supervisor?.siblingDrives,
+    decoderWorkers: services.decoderWorkers,
     listDriveFaults: () => supervisor?.faults ?? [],
     rules: ALL_RULES,
     authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),

@@ -28,6 +28,13 @@ export interface ShardId {
   readonly index: number;
 }
 
+/** `size` and `digest` are those of the whole body. */
+export interface ShardSpec {
+  readonly size: number;
+  readonly digest: string;
+  readonly shard: ShardId;
+}
+
 export const CODE_SYNTAX = `K+M, with K at least 2, M from 1 to K, and K + M at most ${MAX_CODE_WIDTH}`;
 
 /** Parses text such as `4+2`. Returns null unless it matches `CODE_SYNTAX`. */

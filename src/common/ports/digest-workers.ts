@@ -1,5 +1,6 @@
-/** Computes the digests of large bodies off the main thread. The simulator has no workers and hashes in place. */
+/** Hashes large bodies and decodes rebuilds off the main thread. The simulator has no workers and does both in place. */
 import type { DigestAlgorithm, Digests } from '../domain/digests.ts';
+import type { ShardSpec } from '../domain/erasure-code.ts';
 
 /** The running digests of one body. Calls must not overlap. */
 export interface DigestStream {
@@ -21,4 +22,17 @@ export interface DigestWorkers {
    * @returns Null if the caller should hash in place, because no worker runs and the load does not justify one.
    */
   open(algorithms: readonly DigestAlgorithm[], size: number): DigestStream | null;
+}
+
+/** A `ShardDecoder` in a worker. Calls must not overlap. */
+export interface DecoderStream {
+  /** @throws DhtError DHT_ERR_INTERNAL if the worker failed or the stream was closed. */
+  decode(stripe: readonly { readonly index: number; readonly bytes: Buffer }[], output: Buffer): Promise<boolean>;
+  /** Frees the stream's state in the worker. Must be called. */
+  close(): void;
+}
+
+export interface DecoderWorkers {
+  /** Returns null if the caller should decode in place. */
+  openDecoder(spec: ShardSpec): DecoderStream | null;
 }

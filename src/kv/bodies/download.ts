@@ -25,6 +25,7 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { UNKNOWN_DIGEST } from '../../common/domain/stored-object.ts';
 import { getDigestAlgorithm } from '../../common/encoding/body-digest.ts';
 import type { WrongCellTest } from '../../common/encoding/shard-audit.ts';
+import type { DecoderWorkers } from '../../common/ports/digest-workers.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicasOf, isRemoved } from '../../cluster/ring/placement.ts';
@@ -44,7 +45,7 @@ import {
   type RebuildOutcome,
 } from './shard-rebuild.ts';
 import { ShardCommits } from './shard-commits.ts';
-import { StripeSource } from './stripe-source.ts';
+import { StripeSource, type Substitutes } from './stripe-source.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 
 export interface BodyDownloadDeps extends Pick<CellFetcherDeps, 'latencies'> {
@@ -55,6 +56,7 @@ export interface BodyDownloadDeps extends Pick<CellFetcherDeps, 'latencies'> {
   /** Charges transferred bytes to the background rate limit. Resolves when the transfer may continue. */
   readonly throttle: (bytes: number) => Promise<void>;
   readonly onBytes: (bytes: number) => void;
+  readonly decoderWorkers?: DecoderWorkers | undefined;
   /** Called after each attempt to rebuild a shard. */
   readonly onRebuild?: (result: RebuildResult) => void;
 }
@@ -310,9 +312,12 @@ export class BodyDownloads {
     isWrong?: WrongCellTest,
   ): Promise<RebuildOutcome> {
     const { dataShards } = shard;
-    const { stream, fetcher } = this.#openStripes(task, download, { offset: 0, length: Infinity }, isWrong);
+    const { size, digest } = task.body;
+    const substitutes: Substitutes = new WeakMap();
+    const range = { offset: 0, length: Infinity };
+    const { stream, fetcher } = this.#openStripes(task, download, range, isWrong, substitutes);
     const outcome = await this.#writeShard(task, download, shard, {
-      stream: new ShardEncoder(stream, task.body, shard),
+      stream: new ShardEncoder(stream, substitutes, { size, digest, shard }, this.#deps.decoderWorkers),
       amplification: dataShards,
       isUrgent: () => fetcher.countShards() <= dataShards,
     });
@@ -329,7 +334,10 @@ export class BodyDownloads {
     const { store } = this.#deps;
     const { bodyId, size, digest } = task.body;
     const writer = await store.openBody(task.key, bodyId, 'shard', getOrigin(task)).catch(() => 'busy' as const);
-    if (writer === 'busy') return 'failed';
+    if (writer === 'busy') {
+      transfer.stream.cancel();
+      return 'failed';
+    }
     download.bytes = 0;
     const outcome = await this.#copy(transfer, writer, download, classifyRebuildFailure);
     if (outcome !== 'copied') {
@@ -353,10 +361,12 @@ export class BodyDownloads {
     download: Download,
     range: ByteRange,
     isWrong?: WrongCellTest,
+    substitutes?: Substitutes,
   ): { readonly stream: BodyReader; readonly fetcher: CellFetcher } {
     const fetcher = new CellFetcher(this.#deps, { key, body, isWrong });
     const source = new StripeSource(fetcher, {
       ...this.#options,
+      substitutes,
       acceptsUnverified: body.digest !== UNKNOWN_DIGEST,
       shouldWaitFor: (nodeId) => this.#shouldWaitFor(download, nodeId),
     });

@@ -5,14 +5,13 @@
  * that is wrong despite its checksums never spreads to another. Source: docs/internals/erasure-coding.md#rebuild.
  */
 import { LRUCache } from 'lru-cache';
-import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
+import { allocateBuffer, allocateChunk, freeBody } from '../../common/domain/body-memory.ts';
+import { getShardSize, type ShardId, type ShardSpec } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyReader } from '../../common/domain/object-operation.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import { UNKNOWN_DIGEST } from '../../common/domain/stored-object.ts';
-import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import type { Cell } from '../../common/encoding/reed-solomon.ts';
 import {
   auditBody,
@@ -20,17 +19,21 @@ import {
   type HeldCell,
   type WrongCellTest,
 } from '../../common/encoding/shard-audit.ts';
+import { ShardDecoder } from '../../common/encoding/shard-decoder.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import type { DecoderStream, DecoderWorkers } from '../../common/ports/digest-workers.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicasOf, isRemoved } from '../../cluster/ring/placement.ts';
 import type { BodyIdentity } from '../../storage/register-store.ts';
 import type { ChunkSource, RemoteBodyReaderOptions } from './body-reader.ts';
 import { freeCells, type CellFetcher } from './cell-fetcher.ts';
-import { deriveCell } from './stripe-source.ts';
+import type { Substitutes } from './stripe-source.ts';
 
 /** How a download ended. `mismatch`: the cells were intact by their checksums, but are not the body. */
 export type RebuildOutcome = 'stored' | 'failed' | 'unavailable' | 'lost' | 'mismatch';
 
+/** Pool chunks would be written with direct I/O, apart from the trailer, which costs a small shard a second seek. */
+const MAX_CACHED_SHARD_BYTES = 4 * 2 ** 20;
 const MAX_SEARCH_DELAY_MS = 86_400_000;
 /** Forgetting a failure only costs another search. */
 const MAX_FAILED_SEARCHES = 100_000;
@@ -71,55 +74,52 @@ export function getPaddedSize({ size, dataShards = 1 }: BodyIdentity): number {
   return getShardSize(size, dataShards) * dataShards;
 }
 
-/** Turns the cells of a padded body into the cells of one shard. The caller must free them with `freeBody`. */
+/**
+ * Turns the cells of a padded body into the cells of one shard, in a worker thread if one is available. The caller must
+ * free them with `freeBody`, and must read to the end or cancel.
+ */
 export class ShardEncoder implements BodyReader {
   readonly #cells: BodyReader;
-  readonly #body: BodyIdentity;
-  readonly #shard: ShardId;
-  readonly #hasher: BodyHasher;
-  #offset = 0;
+  readonly #substitutes: Substitutes;
+  readonly #spec: ShardSpec;
+  readonly #decoder: DecoderStream | ShardDecoder;
 
-  constructor(cells: BodyReader, body: BodyIdentity, shard: ShardId) {
+  constructor(cells: BodyReader, substitutes: Substitutes, spec: ShardSpec, workers: DecoderWorkers | undefined) {
     this.#cells = cells;
-    this.#body = body;
-    this.#hasher = BodyHasher.like(body.digest);
-    this.#shard = shard;
+    this.#substitutes = substitutes;
+    this.#spec = spec;
+    this.#decoder = workers?.openDecoder(spec) ?? new ShardDecoder(spec);
   }
 
-  /** @throws DhtError DHT_ERR_DATA_DAMAGED, in place of the end, if the cells were not the body. */
+  /** @throws DhtError DHT_ERR_DATA_DAMAGED, in place of the last cell, if the cells were not the body. */
   async next(): Promise<Buffer | null> {
-    const { dataShards, index } = this.#shard;
+    const { size, shard } = this.#spec;
     const stripe: Cell[] = [];
-    let output: Buffer | undefined;
     try {
-      while (stripe.length < dataShards) {
+      while (stripe.length < shard.dataShards) {
         const bytes = await this.#cells.next();
-        if (bytes === null) return this.#verify();
-        stripe.push({ index: stripe.length, bytes });
-        const dataBytes = Math.max(0, this.#body.size - this.#offset);
-        this.#hasher.update(bytes.subarray(0, dataBytes));
-        this.#offset += bytes.length;
-        if (bytes.subarray(dataBytes).some((byte) => byte !== 0)) throw createMismatchError();
+        if (bytes === null) return this.#close();
+        stripe.push({ index: this.#substitutes.get(bytes) ?? stripe.length, bytes });
       }
-      return (output = stripe[index]?.bytes ?? deriveCell(stripe, index));
+      const allocate = size / shard.dataShards > MAX_CACHED_SHARD_BYTES ? allocateChunk : allocateBuffer;
+      const output = allocate(stripe[0]?.bytes.length ?? 0);
+      if (await this.#decoder.decode(stripe, output)) return output;
+      freeBody(output);
+      throw new DhtError('DHT_ERR_DATA_DAMAGED', 'the shards do not decode to the object data');
     } finally {
-      freeCells(stripe.filter(({ bytes }) => bytes !== output));
+      freeCells(stripe);
     }
   }
 
   cancel(): void {
     this.#cells.cancel();
+    this.#close();
   }
 
-  #verify(): null {
-    const { digest } = this.#body;
-    if (digest !== UNKNOWN_DIGEST && this.#hasher.digest() !== digest) throw createMismatchError();
+  #close(): null {
+    if (!(this.#decoder instanceof ShardDecoder)) this.#decoder.close();
     return null;
   }
-}
-
-function createMismatchError(): DhtError {
-  return new DhtError('DHT_ERR_DATA_DAMAGED', 'the shards do not decode to the object data');
 }
 
 type SearchResult = Exclude<RebuildOutcome, 'mismatch'>;

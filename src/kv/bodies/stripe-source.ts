@@ -11,6 +11,9 @@ import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
 import type { ChunkSource, FetchMiss, RemoteBodyReaderOptions } from './body-reader.ts';
 import { freeCells, type CellFetcher, type CellRequest } from './cell-fetcher.ts';
 
+/** The shard number of each cell that was supplied in place of a missing data cell. */
+export type Substitutes = WeakMap<Buffer, number>;
+
 export interface StripeSourceOptions extends Pick<RemoteBodyReaderOptions, 'chunkBytes' | 'callTimeoutMs'> {
   /** As a last resort, uses cells whose checksum is lost. The caller must verify the whole body. */
   readonly acceptsUnverified?: boolean;
@@ -18,7 +21,9 @@ export interface StripeSourceOptions extends Pick<RemoteBodyReaderOptions, 'chun
   readonly shouldWaitFor?: ((nodeId: NodeId) => boolean) | undefined;
   /** Wanted in place of the data shards of a whole stripe. */
   readonly preferredShards?: readonly number[];
-  /** Called for each fetch that needed other parity than that. */
+  /** If set, the caller decodes whole stripes itself. */
+  readonly substitutes?: Substitutes | undefined;
+  /** Called for each fetch that needed parity that was not preferred. */
   readonly onDecoded?: () => void;
 }
 
@@ -75,14 +80,22 @@ export class StripeSource implements ChunkSource {
     const { dataShards } = this.#fetcher;
     const sources = cells.slice(0, dataShards);
     const found = indexes.map((index) => cells.find((cell) => cell.index === index));
-    const chunks = indexes.map((index, i) => found[i]?.bytes ?? deriveCell(sources, index));
+    const spare = cells.filter((cell) => !found.includes(cell));
+    const substitutes = indexes.length === dataShards ? this.#options.substitutes : undefined;
+    const replace = (index: number): Buffer => {
+      const cell = substitutes && spare.shift();
+      if (cell === undefined) return deriveCell(sources, index);
+      substitutes?.set(cell.bytes, cell.index);
+      return cell.bytes;
+    };
+    const chunks = indexes.map((index, i) => found[i]?.bytes ?? replace(index));
     if (found.includes(undefined) && sources.some(({ index }) => !wanted.includes(index))) this.#options.onDecoded?.();
-    freeCells(cells.filter((cell) => !found.includes(cell)));
+    freeCells(spare);
     return chunks;
   }
 }
 
 /** Like `computeCell`, into a new chunk that the caller must free. */
-export function deriveCell(sources: readonly Cell[], index: number): Buffer {
+function deriveCell(sources: readonly Cell[], index: number): Buffer {
   return computeCell(sources, index, allocateChunk(sources[0]?.bytes.length ?? 0));
 }

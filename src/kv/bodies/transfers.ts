@@ -6,6 +6,7 @@ import { BackgroundThrottle, type BackgroundRateOptions } from '../../common/pac
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import type { DecoderWorkers } from '../../common/ports/digest-workers.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
@@ -22,6 +23,7 @@ export interface TransfersDeps {
   readonly store: RegisterStore;
   readonly views: ViewSource;
   readonly lostItems: LostItems;
+  readonly decoderWorkers?: DecoderWorkers | undefined;
 }
 
 export interface TransfersOptions extends BackgroundRateOptions {
@@ -59,7 +61,10 @@ export class Transfers {
   /** Options for streaming large bodies from other nodes. */
   readonly readerOptions: RemoteBodyReaderOptions;
 
-  constructor({ clock, meter, caller, store, views, lostItems }: TransfersDeps, options: TransfersOptions) {
+  constructor(
+    { clock, meter, caller, store, views, lostItems, decoderWorkers }: TransfersDeps,
+    options: TransfersOptions,
+  ) {
     this.#transferredBytes = meter.counter({
       name: 'dht_rebalance_transferred_bytes_total',
       help:
@@ -85,6 +90,7 @@ export class Transfers {
         views,
         sleeper: this.sleeper,
         latencies: this.latencies,
+        decoderWorkers,
         onBytes: this.recordReceived,
         onRebuild: (result) => rebuilds.add(1, { result }),
         throttle: this.rate.throttleReceive,

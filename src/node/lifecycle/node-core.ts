@@ -5,6 +5,7 @@
 import type { NodeActivity } from '../../common/domain/activity.ts';
 import type { ChangeReader } from '../../common/domain/change-feed.ts';
 import type { DownloadCheck } from '../../common/ports/download-probe.ts';
+import type { DecoderWorkers } from '../../common/ports/digest-workers.ts';
 import type { DriveControl } from '../../common/domain/drive-control.ts';
 import { LostItems } from '../../common/domain/lost-items.ts';
 import type { BodySweeper } from '../../kv/bodies/body-sweeper.ts';
@@ -42,6 +43,7 @@ export interface NodeCoreDeps extends Omit<RingMemberDeps, 'prepareJoin'> {
   readonly isDownloading?: DownloadCheck;
   readonly controlDrive?: DriveControl | undefined;
   readonly siblingDrives?: SiblingDrives | undefined;
+  readonly decoderWorkers?: DecoderWorkers | undefined;
   /** Absent if the store has no body sweeper. */
   readonly getSweeper?: () => BodySweeper;
   /** Returns this node's reply to a `capacity` request. */
@@ -88,7 +90,7 @@ export function buildCore(
   const sharedDeps = { clock, log, meter, rules, caller, store, views: member.driver, lostItems };
   const clockMonitor = new ClockMonitor(sharedDeps);
   const ballotClock = replaceWallTime(clock, () => clockMonitor.getEstimate());
-  const transfers = new Transfers(sharedDeps, tuning);
+  const transfers = new Transfers({ ...sharedDeps, decoderWorkers: deps.decoderWorkers }, tuning);
   const replication = new Replication(
     {
       ...sharedDeps,

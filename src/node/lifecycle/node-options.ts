@@ -5,6 +5,7 @@
 import type { NodeActivity } from '../../common/domain/activity.ts';
 import type { ChangeReader } from '../../common/domain/change-feed.ts';
 import type { DownloadCheck } from '../../common/ports/download-probe.ts';
+import type { DecoderWorkers } from '../../common/ports/digest-workers.ts';
 import type { WeightPolicy } from '../../common/domain/topology.ts';
 import type { DriveControl } from '../../common/domain/drive-control.ts';
 import type { DeploymentStyle } from '../../common/domain/deployment-style.ts';
@@ -53,6 +54,8 @@ export interface NodeDeps {
   readonly controlDrive?: DriveControl | undefined;
   /** Absent if the node has no drive supervisor. */
   readonly siblingDrives?: SiblingDrives | undefined;
+  /** Absent if rebuilds are decoded on the main thread. */
+  readonly decoderWorkers?: DecoderWorkers | undefined;
   /** Always `ALL_RULES`, except in tests. */
   readonly rules: Rules;
 }

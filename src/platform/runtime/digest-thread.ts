@@ -8,9 +8,11 @@
 import { Worker } from 'node:worker_threads';
 import { freeBuffer } from '../../common/domain/body-memory.ts';
 import type { DigestAlgorithm, Digests } from '../../common/domain/digests.ts';
+import type { ShardSpec } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { DigestStream } from '../../common/ports/digest-workers.ts';
+import type { DecoderStream, DigestStream } from '../../common/ports/digest-workers.ts';
 import type { Batch, BatchReply } from './digest-worker.ts';
+import { ThreadDecoders, type StripeReply } from './thread-decoders.ts';
 
 const BATCH_BYTES = 512 * 1024;
 /** A thread buffers at most 4 MiB, which takes about 10 ms to hash. */
@@ -48,6 +50,7 @@ export class DigestThread {
   readonly #idleTimer: NodeJS.Timeout;
   /** The streams for which the worker has not yet returned a result. */
   readonly #streams = new Map<number, Stream>();
+  readonly #decoders: ThreadDecoders;
   #nextStreamId = 0;
   /** At most one per stream. */
   readonly #writes: PendingWrite[] = [];
@@ -60,16 +63,19 @@ export class DigestThread {
   /** @throws If the thread cannot be created. */
   constructor({ workerUrl, idleTimeoutMs, onIdle, onFailure }: DigestThreadOptions) {
     this.#worker = new Worker(workerUrl, { name: 'digest' })
-      .on('message', (reply: BatchReply) => this.#onReply(reply))
+      .on('message', (reply: BatchReply | StripeReply) =>
+        'decoderId' in reply ? this.#decoders.onReply(reply) : this.#onReply(reply),
+      )
       .on('messageerror', onFailure)
       .on('error', onFailure);
+    this.#decoders = new ThreadDecoders(this.#worker, () => this.#unrefIfIdle());
     this.#idleTimer = setTimeout(() => {
-      if (this.#streams.size === 0) onIdle();
+      if (this.streamCount === 0) onIdle();
     }, idleTimeoutMs).unref();
   }
 
   get streamCount(): number {
-    return this.#streams.size;
+    return this.#streams.size + this.#decoders.size;
   }
 
   /** Must not be called after `stop`. */
@@ -95,10 +101,17 @@ export class DigestThread {
     };
   }
 
+  /** Must not be called after `stop`. */
+  openDecoder(spec: ShardSpec): DecoderStream {
+    this.#worker.ref();
+    return this.#decoders.open(spec);
+  }
+
   /** Terminates the thread, which fails its open streams. */
   async stop(): Promise<void> {
     clearTimeout(this.#idleTimer);
     this.#worker.removeAllListeners('message');
+    this.#decoders.stop();
     for (const { copied } of this.#writes.splice(0)) copied?.reject(createHashingError());
     for (const stream of this.#streams.values()) {
       stream.isEnded = true;
@@ -158,7 +171,11 @@ export class DigestThread {
       this.#streams.delete(streamId);
     }
     this.#fillBatches();
-    if (this.#streams.size > 0) return;
+    this.#unrefIfIdle();
+  }
+
+  #unrefIfIdle(): void {
+    if (this.streamCount > 0) return;
     this.#worker.unref();
     this.#idleTimer.refresh();
   }

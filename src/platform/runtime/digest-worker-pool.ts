@@ -1,12 +1,13 @@
 /**
- * Hashes streamed bodies in worker threads. Hash state cannot move between threads, so a body stays on one.
+ * Hashes and decodes streamed bodies in worker threads. Hash state cannot move between threads, so a body stays on one.
  *
  * Threads start under load and exit when idle. If one fails, open streams fail and later bodies are hashed in place.
  */
 import { availableParallelism } from 'node:os';
 import { extname } from 'node:path';
 import type { DigestAlgorithm } from '../../common/domain/digests.ts';
-import type { DigestStream, DigestWorkers } from '../../common/ports/digest-workers.ts';
+import type { ShardSpec } from '../../common/domain/erasure-code.ts';
+import type { DecoderStream, DecoderWorkers, DigestStream, DigestWorkers } from '../../common/ports/digest-workers.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { DigestThread } from './digest-thread.ts';
 
@@ -23,7 +24,7 @@ const WORKER_URL = new URL(`./digest-worker${extname(import.meta.url)}`, import.
 
 export interface DigestWorkerPoolOptions {
   /** Called whenever a thread could start. 0 disables the workers. */
-  readonly getThreadsMax: () => number;
+  readonly getThreadsMax: (isRebuild: boolean) => number;
   readonly idleTimeoutMs?: number;
   /** Tests substitute a faulty worker. */
   readonly workerUrl?: URL;
@@ -39,7 +40,7 @@ export function getDefaultThreadCount(nodeCount: number, coreCount = availablePa
   return Math.min(Math.ceil(coreCount / nodeCount) - 1, MAX_DEFAULT_THREADS);
 }
 
-export class DigestWorkerPool implements DigestWorkers {
+export class DigestWorkerPool implements DigestWorkers, DecoderWorkers {
   readonly #log: Log;
   readonly #options: Required<DigestWorkerPoolOptions>;
   readonly #threads = new Set<DigestThread>();
@@ -56,8 +57,13 @@ export class DigestWorkerPool implements DigestWorkers {
   }
 
   open(algorithms: readonly DigestAlgorithm[], size: number): DigestStream | null {
-    if (this.#findLeastBusy()?.streamCount !== 0) this.#recordDemand(size);
+    if (this.#findLeastBusy()?.streamCount !== 0) this.#recordDemand(size, false);
     return this.#findLeastBusy()?.open(algorithms) ?? null;
+  }
+
+  openDecoder(spec: ShardSpec): DecoderStream | null {
+    if (this.#findLeastBusy()?.streamCount !== 0) this.#recordDemand(spec.size, true);
+    return this.#findLeastBusy()?.openDecoder(spec) ?? null;
   }
 
   /** Terminates the threads, which fails all open streams. No further streams are opened. */
@@ -71,13 +77,13 @@ export class DigestWorkerPool implements DigestWorkers {
     return [...this.#threads].sort((a, b) => a.streamCount - b.streamCount)[0];
   }
 
-  #recordDemand(bytes: number): void {
+  #recordDemand(bytes: number, isRebuild: boolean): void {
     const nowMs = performance.now();
     if (nowMs - this.#demand.sinceMs > this.#options.idleTimeoutMs) this.#demand = { bytes: 0, sinceMs: nowMs };
     this.#demand.bytes += bytes;
     if (this.#demand.bytes < THREAD_START_BYTES) return;
     this.#demand = { bytes: 0, sinceMs: nowMs };
-    if (!this.#isStopped && this.#threads.size < this.#options.getThreadsMax()) this.#startThread();
+    if (!this.#isStopped && this.#threads.size < this.#options.getThreadsMax(isRebuild)) this.#startThread();
   }
 
   #startThread(): void {

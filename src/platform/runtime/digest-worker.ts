@@ -2,6 +2,7 @@
 import { parentPort } from 'node:worker_threads';
 import type { DigestAlgorithm, Digests } from '../../common/domain/digests.ts';
 import { DigestSet } from '../../common/encoding/digest-set.ts';
+import { handleDecoderRequest, type DecoderRequest } from './thread-decoders.ts';
 
 /** The next bytes of one stream. */
 export interface Segment {
@@ -26,7 +27,13 @@ export interface BatchReply {
 
 const streams = new Map<number, DigestSet>();
 
-parentPort?.on('message', ({ buffer, segments }: Batch) => {
+parentPort?.on('message', (message: Batch | DecoderRequest) => {
+  if (!('decoderId' in message)) return hashBatch(message);
+  const reply = handleDecoderRequest(message);
+  if (reply !== null) parentPort?.postMessage(reply, [reply.buffer]);
+});
+
+function hashBatch({ buffer, segments }: Batch): void {
   const results: [number, Digests][] = [];
   let offset = 0;
   for (const { streamId, algorithms, length, isLast } of segments) {
@@ -41,7 +48,7 @@ parentPort?.on('message', ({ buffer, segments }: Batch) => {
     }
   }
   parentPort?.postMessage({ buffer, results } satisfies BatchReply, [buffer]);
-});
+}
 
 // Skipping a batch would yield wrong digests.
 parentPort?.on('messageerror', (error) => {

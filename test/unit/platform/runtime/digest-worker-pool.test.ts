@@ -1,9 +1,9 @@
-import { randomBytes } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterEach, expect, test } from '@jest/globals';
+import { afterEach, describe, expect, test } from '@jest/globals';
 import { DIGEST_ALGORITHMS, type Digests } from '../../../../src/common/domain/digests.ts';
 import { DigestSet } from '../../../../src/common/encoding/digest-set.ts';
-import type { DigestStream } from '../../../../src/common/ports/digest-workers.ts';
+import type { DecoderStream, DigestStream } from '../../../../src/common/ports/digest-workers.ts';
 import {
   DigestWorkerPool,
   getDefaultThreadCount,
@@ -11,6 +11,7 @@ import {
   type DigestWorkerPoolOptions,
 } from '../../../../src/platform/runtime/digest-worker-pool.ts';
 import { RecordingLog } from '../../../support/recording-log.ts';
+import { computeReferenceShard } from '../../../support/reference-shards.ts';
 
 /** More than a thread buffers. */
 const BODY = randomBytes(4 * 2 ** 20 + 12_345);
@@ -150,4 +151,56 @@ test('stopping does not wait for open streams', async () => {
   await pool.stop();
   await expect(stream.finish()).rejects.toMatchObject(FAILURE);
   expect(log.lines).toEqual([]);
+});
+
+describe('a decoder', () => {
+  const CELL_BYTES = 1024;
+  /** With 3+2, two full stripes and a padded one. */
+  const DATA = BODY.subarray(0, 6 * CELL_BYTES + 100);
+  const getShard = (index: number): Buffer => computeReferenceShard(DATA, 3, index, CELL_BYTES);
+
+  function openDecoder(index: number, { size = DATA.length, digest = hash('sha256', DATA) } = {}): DecoderStream {
+    const shard = { dataShards: 3, index };
+    pool.openDecoder({ size: THREAD_START_BYTES, digest, shard })?.close();
+    const stream = pool.openDecoder({ size, digest, shard });
+    if (stream === null) throw new Error('Expected a worker stream.');
+    return stream;
+  }
+
+  /** Returns null on a mismatch. */
+  async function decode(stream: DecoderStream, sources: readonly number[]): Promise<Buffer | null> {
+    const shard = Buffer.alloc(getShard(0).length);
+    try {
+      for (let at = 0; at < shard.length; at += CELL_BYTES) {
+        const stripe = sources.map((index) => ({ index, bytes: getShard(index).subarray(at, at + CELL_BYTES) }));
+        if (!(await stream.decode(stripe, shard.subarray(at, at + CELL_BYTES)))) return null;
+      }
+      return shard;
+    } finally {
+      stream.close();
+    }
+  }
+
+  test('computes any shard beside other streams, after which the thread exits', async () => {
+    createPool({ idleTimeoutMs: 1, getThreadsMax: (isRebuild) => Number(isRebuild) });
+    expect(pool.open(['MD5'], THREAD_START_BYTES)).toBeNull();
+    const indexes = [0, 1, 2, 3, 4];
+    const shards = Promise.all(indexes.map((index) => decode(openDecoder(index), [3, 1, 4])));
+    expect(await hashInWorker(open(), BODY)).toEqual(hashInPlace(BODY));
+    expect(await shards).toEqual(indexes.map(getShard));
+    await waitForThreads(0);
+  });
+
+  test('rejects another digest, and padding that is not zero', async () => {
+    createPool();
+    expect(await decode(openDecoder(0, { digest: hash('sha256', 'other') }), [1, 2, 3])).toBeNull();
+    const shorter = { size: DATA.length - 20, digest: hash('sha256', DATA.subarray(0, -20)) };
+    expect(await decode(openDecoder(0, shorter), [1, 2, 3])).toBeNull();
+  });
+
+  test('fails if its worker crashes, and later shards are decoded in place', async () => {
+    createPool({ workerUrl: new URL('../../../support/faulty-digest-worker.ts', import.meta.url) });
+    await expect(decode(openDecoder(0), [1, 2, 3])).rejects.toMatchObject(FAILURE);
+    expect(() => openDecoder(0)).toThrow('Expected a worker stream.');
+  });
 });
