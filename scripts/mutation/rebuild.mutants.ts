@@ -45,7 +45,16 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/kv/repair/range-sync.ts', BATCHES, [
     ['shards are fetched in key order', 'sortByShardFile(records).flatMap', 'records.flatMap'],
+    ['only complete ranges count as progress', 'this.#task.onPage?.(end);', ''],
   ]),
+  ...createMutants(
+    'src/common/encoding/shard-decoder.ts',
+    ['test/unit/platform/runtime/digest-worker-pool.test.ts'],
+    [
+      ['a decoder ignores the padding', 'return isPaddingZero &&', 'return'],
+      ['a decoder ignores the digest', 'digest === UNKNOWN_DIGEST ||', 'true ||'],
+    ],
+  ),
   ...createMutants('src/kv/bodies/copy-source.ts', SIMULATION, [
     ['a fetch needs all of its chunks on one replica', 'if (isMissingSomewhere &&', 'if (false &&'],
   ]),

@@ -13,13 +13,20 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import type { Position } from '../../common/domain/ring-position.ts';
+import {
+  clockwiseDistance,
+  getKeyPosition,
+  getRingSize,
+  type ObjectKey,
+  type Position,
+} from '../../common/domain/ring-position.ts';
 import { majoritySize } from '../../common/domain/quorum.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { NodeStateStore } from '../../storage/register-store.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, getAllReplicaSets, toTarget } from '../../cluster/ring/placement.ts';
+import { getRangeShare } from '../../cluster/ring/shares.ts';
 import { holdsSystemRecords, takeBatch, type RangeBatch, type RangeTask } from './range-batch.ts';
 import { RangeSync, type RangeSyncOptions } from './range-sync.ts';
 import { needsShards, ShardCatchUp, type ShardCatchUpDeps } from './shard-catch-up.ts';
@@ -53,9 +60,9 @@ const MIN_THROUGHPUT_SAMPLE_BYTES = 8 * 2 ** 20;
 
 export interface CatchUpProgress {
   readonly rangesLeft: number;
-  /** Remaining body bytes, extrapolated from the completed ranges. 0 until the first completes. */
+  /** Remaining body bytes, extrapolated from the share of the ring that is copied. 0 until the first page is. */
   readonly bytesLeft: number;
-  /** Remaining time, extrapolated from the completed ranges. Null until the first completes. */
+  /** Remaining time, extrapolated likewise. Null until the first page is copied. */
   readonly estimatedSeconds: number | null;
 }
 
@@ -76,7 +83,10 @@ export class CatchUp {
   #reportTimer: Timer | null = null;
   #batchRangesMax = 1;
   #startedAt: MonotonicMs | null = null;
-  #rangesDone = 0;
+  /** The fraction of the ring in the finished ranges. */
+  #shareDone = 0;
+  /** The same for the copied pages of each unfinished batch, because a range of a large drive takes hours. */
+  #partialShares = new Map<RangeBatch, number>();
   #bytesCopied = 0;
   #bytesCopiedAtStart = 0;
   #throughput: number | null = null;
@@ -120,12 +130,15 @@ export class CatchUp {
 
   /** Returns null if no ranges remain. */
   progress(): CatchUpProgress | null {
-    if (this.#pendingRanges.size === 0 || this.#startedAt === null) return null;
+    if (this.#pendingRanges.size === 0 || this.#startedAt === null || this.#layout === null) return null;
     const runningMs = elapsedMs(this.#startedAt, this.#deps.clock.monotonicNow());
     const rangesLeft = this.#pendingRanges.size;
-    if (this.#rangesDone === 0) return { rangesLeft, bytesLeft: 0, estimatedSeconds: null };
-    const bytesLeft = Math.round(((this.#bytesCopied - this.#bytesCopiedAtStart) / this.#rangesDone) * rangesLeft);
-    return { rangesLeft, bytesLeft, estimatedSeconds: ((runningMs / this.#rangesDone) * rangesLeft) / 1000 };
+    const partialShare = this.#partialShares.values().reduce((sum, share) => sum + share, 0);
+    const shareDone = this.#shareDone + partialShare;
+    if (shareDone === 0) return { rangesLeft, bytesLeft: 0, estimatedSeconds: null };
+    const ratio = Math.max(0, sumShares(this.#pendingRanges.values(), this.#layout) - partialShare) / shareDone;
+    const bytesLeft = Math.round((this.#bytesCopied - this.#bytesCopiedAtStart) * ratio);
+    return { rangesLeft, bytesLeft, estimatedSeconds: (runningMs * ratio) / 1000 };
   }
 
   /** Called once a newer layout is durable and in effect. Replans any unfinished work. */
@@ -156,6 +169,7 @@ export class CatchUp {
     const completedRanges =
       layout.epoch === this.#deps.state.layout()?.epoch ? this.#deps.state.caughtUpRanges() : new Set<Position>();
     this.#pendingRanges = new Map();
+    this.#partialShares = new Map();
     if (!this.#deps.rules.retainedCatchUp) this.#markRetainedCaughtUp(layout, self);
     for (const range of getAllReplicaSets(layout)) {
       const isRangeMoving =
@@ -231,7 +245,7 @@ export class CatchUp {
       this.#isBehind = false;
       this.#measureThroughput();
       this.#startedAt = null;
-      this.#rangesDone = 0;
+      this.#shareDone = 0;
       this.#bytesCopiedAtStart = this.#bytesCopied;
       this.#deps.log.info('Catch-up complete', { epoch: this.#epoch, bytesCopied: this.#bytesCopied });
       return;
@@ -258,8 +272,14 @@ export class CatchUp {
       .sort((a, b) => Number(unreachable.has(a)) - Number(unreachable.has(b)))
       .map((nodeId) => toTarget(layout, nodeId));
     const { callTimeoutMs } = this.#options;
+    const { keyBits } = layout;
+    const partialShares = this.#partialShares;
+    const onPage = (key: ObjectKey): void => {
+      const distance = clockwiseDistance(batch.range.from, getKeyPosition(key, keyBits), keyBits);
+      partialShares.set(batch, distance / getRingSize(keyBits));
+    };
     let isComplete = true;
-    for (const range of splitWrappingRange(batch.range, layout.keyBits)) {
+    for (const range of splitWrappingRange(batch.range, keyBits)) {
       const shards = needsShards ? new ShardCatchUp(this.#deps, { layout, callTimeoutMs }) : null;
       const deps = shards === null ? this.#deps : { ...this.#deps, writeBack: shards.writeBack };
       const outcome = await new RangeSync(deps, this.#options, {
@@ -269,6 +289,7 @@ export class CatchUp {
         sources,
         requiredReplies: majoritySize(sets.old.length) - (sets.old.includes(self) ? 1 : 0),
         confirm: shards?.confirm.bind(shards),
+        onPage,
       }).run();
       if (runId !== this.#currentRunId) return;
       if (outcome === 'superseded') return;
@@ -281,7 +302,8 @@ export class CatchUp {
     }
     const ends = batch.tasks.map((task) => task.sets.end);
     for (const end of ends) this.#pendingRanges.delete(end);
-    this.#rangesDone += ends.length;
+    partialShares.delete(batch);
+    this.#shareDone += sumShares(batch.tasks, layout);
     this.#recordProgress(0);
     if (isRangeMoving) {
       const completedRanges = new Set([...this.#deps.state.caughtUpRanges(), ...ends]);
@@ -304,4 +326,8 @@ export class CatchUp {
     if (layout?.epoch !== this.#epoch || layout.phase !== 'moving') return;
     this.#deps.onCaughtUp(this.#epoch, [...this.#deps.state.caughtUpRanges()]);
   }
+}
+
+function sumShares(tasks: Iterable<RangeTask>, { keyBits }: Layout): number {
+  return [...tasks].reduce((sum, { sets }) => sum + getRangeShare(sets, keyBits), 0);
 }

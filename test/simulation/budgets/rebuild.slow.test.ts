@@ -2,7 +2,7 @@
 import { expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { MAX_BATCH_DELAY_MS, MAX_BATCH_SHARDS } from '../../../src/kv/bodies/shard-commits.ts';
-import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
+import { NODE_TUNING, type NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { SEGMENT_SUFFIX, type SimDiskOperation } from '../harness/sim-disk.ts';
 import type { SimNode } from '../harness/sim-node.ts';
@@ -18,8 +18,12 @@ interface Replacement {
 type Target = 'shard' | 'directory' | 'log' | 'other';
 
 /** Runs the script, after which the node must end up with an intact shard of every object. */
-async function run(count: number, script: (replacement: Replacement) => Promise<void>): Promise<void> {
-  const scenario = new CodedScenario('2+1');
+async function run(
+  count: number,
+  script: (replacement: Replacement) => Promise<void>,
+  tuning: Partial<NodeTuning> = {},
+): Promise<void> {
+  const scenario = new CodedScenario('2+1', { tuning });
   const violations = await scenario.runOnCluster(async (nodes) => {
     const [gateway, node] = [assertDefined(nodes[0], 'a node'), assertDefined(nodes[1], 'a node')];
     const names = Array.from({ length: count }, (_, i) => `object ${i}`);
@@ -108,3 +112,23 @@ test('neither a stuck download nor a failed sync holds up the rest of its batch'
     expect(names.length - listMissing(scenario, node, names).length).toBe(created.size - 2);
     hold.release();
   }));
+
+test('the status projects the duration before any range is complete', () =>
+  run(
+    90,
+    async ({ scenario, node, names, replace }) => {
+      node.disk.bodyWriteDelayMs = 900;
+      replace();
+      const waitForShare = (share: number): Promise<void> =>
+        scenario.waitUntil(() => listMissing(scenario, node, names).length <= names.length * (1 - share), 'progress');
+      await waitForShare(0.3);
+      const { coding, moves } = await scenario.getStatus(node);
+      const startedAt = scenario.sim.clock.monotonicNow();
+      await waitForShare(1);
+      const seconds = (scenario.sim.clock.monotonicNow() - startedAt) / 1000;
+      expect(moves.ranges).toBe(3);
+      expect(coding?.rebuild.estimatedSeconds).toBeGreaterThan(seconds / 2);
+      expect(coding?.rebuild.estimatedSeconds).toBeLessThan(seconds * 2);
+    },
+    { pageEntriesMax: 3, downloads: { ...NODE_TUNING.downloads, downloadsMax: 2 } },
+  ));
