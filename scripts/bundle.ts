@@ -3,7 +3,18 @@ import type { BuildOptions, Plugin } from 'esbuild-wasm';
 import manifest from '../package.json' with { type: 'json' };
 
 /** The packages that every server loads. The others are loaded from node_modules, on first use or for a binary. */
-const BUNDLED_PACKAGES = ['aws4', 'busboy', 'express', 'lru-cache', 'p-map', 'pino', 'prom-client', 'sax', 'zod'];
+const BUNDLED_PACKAGES = [
+  '@noble/hashes',
+  'aws4',
+  'busboy',
+  'express',
+  'lru-cache',
+  'p-map',
+  'pino',
+  'prom-client',
+  'sax',
+  'zod',
+];
 
 /** esbuild cannot drop the unused members of `z`. Its translations are the largest. */
 const dropZodLocales: Plugin = {

@@ -177,6 +177,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   '@msgpack/msgpack': ['minio'],
   '@nats-io/jetstream': ['runtime'],
   '@nats-io/transport-node': ['runtime'],
+  '@noble/hashes': ['encoding'],
   '@node-rs/crc32': ['encoding'],
   '@platformatic/kafka': ['runtime'],
   amqplib: ['runtime'],

@@ -1,11 +1,32 @@
 /** BLAKE3. The binary of @napi-rs/blake-hash is optional, like that of the CRC, and is loaded on first use. */
 import { createRequire } from 'node:module';
-import { PortableBlake3 } from './portable-blake3.ts';
+import { blake3 } from '@noble/hashes/blake3.js';
 
 export interface Blake3 {
   update(bytes: Uint8Array): void;
   /** Returns the hash of the input so far. More input may follow. */
   digestBuffer(): Buffer;
+}
+
+/** For what the native module cannot do: copy a running hash, and run without a binary. Ten times slower. */
+export class PortableBlake3 implements Blake3 {
+  readonly #state: ReturnType<typeof blake3.create>;
+
+  constructor(state = blake3.create()) {
+    this.#state = state;
+  }
+
+  update(bytes: Uint8Array): void {
+    this.#state.update(bytes);
+  }
+
+  copy(): PortableBlake3 {
+    return new PortableBlake3(this.#state.clone());
+  }
+
+  digestBuffer(): Buffer {
+    return Buffer.from(this.#state.clone().digest());
+  }
 }
 
 /** The package's own types ask for a Buffer, but it takes any Uint8Array. */

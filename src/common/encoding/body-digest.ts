@@ -6,9 +6,8 @@
 import { createHash, hash, type Hash } from 'node:crypto';
 import type { BodyAlgorithm } from '../domain/digests.ts';
 import { UNKNOWN_DIGEST } from '../domain/stored-object.ts';
-import { startBlake3, type Blake3 } from './blake3.ts';
+import { PortableBlake3, startBlake3, type Blake3 } from './blake3.ts';
 import type { Codec } from './field-codecs.ts';
-import { PortableBlake3 } from './portable-blake3.ts';
 
 const BLAKE3_PREFIX = 'blake3:';
 /** Precedes an encoded BLAKE3. Finding a SHA-256 that starts with these 16 bytes is as hard as finding a collision. */
