@@ -49,11 +49,32 @@ export function getRunningChecksums(bytes: Uint8Array): readonly number[] {
 export function combineChecksum(head: Uint8Array, body: Uint8Array): number {
   const headCrc = crc32(head);
   if (body.length < MIN_CACHED_BYTES) return body.length === 0 ? headCrc : crc32(body, headCrc);
-  if (body.length !== lastLength) {
-    lastFactor = computeShiftFactor(body.length);
-    lastLength = body.length;
+  return concatenate(headCrc, checksum(body), body.length);
+}
+
+/** Returns the CRC32 of each consecutive part. The same pass yields `checksum(bytes)`, which is cached. */
+export function checksumParts(bytes: Uint8Array, partBytes: number): readonly number[] {
+  if (bytes.length <= partBytes) return [checksumWhole(bytes)];
+  const isCached = bytes.length >= MIN_CACHED_BYTES && !cache.has(bytes);
+  const sums: number[] = [];
+  let whole = 0;
+  for (let offset = 0; offset < bytes.length; offset += partBytes) {
+    const part = bytes.subarray(offset, offset + partBytes);
+    const sum = crc32(part);
+    sums.push(sum);
+    if (isCached) whole = concatenate(whole, sum, part.length);
   }
-  return (multiply(lastFactor, headCrc) ^ checksum(body)) >>> 0;
+  if (isCached) cache.set(bytes, whole);
+  return sums;
+}
+
+/** Returns the CRC32 of two adjacent ranges, given that of each. */
+function concatenate(first: number, second: number, secondLength: number): number {
+  if (secondLength !== lastLength) {
+    lastFactor = computeShiftFactor(secondLength);
+    lastLength = secondLength;
+  }
+  return (multiply(lastFactor, first) ^ second) >>> 0;
 }
 
 /** Returns x^(8 * length), the factor that shifts a checksum by `length` bytes. */

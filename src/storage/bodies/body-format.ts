@@ -33,7 +33,7 @@ import { getLinkPrefix, isValidId } from '../../common/domain/ids.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { formatDigest, getDigestAlgorithm, getDigestHex } from '../../common/encoding/body-digest.ts';
-import { checksumWhole, CHECKSUM_BLOCK_BYTES } from '../../common/encoding/checksum.ts';
+import { checksumParts, CHECKSUM_BLOCK_BYTES } from '../../common/encoding/checksum.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { correctFrame } from '../log/damaged-batch.ts';
 import { catchUnreadable } from '../unreadable.ts';
@@ -308,10 +308,6 @@ export function verifyChunks(bytes: Buffer, first: number, { chunkBytes, table, 
   const matches = (sum: number, chunk: number): boolean =>
     sum === table.readUInt32BE(chunk * CHUNK_CHECKSUM_BYTES) ||
     (spareTables?.some((spare) => sum === spare.readUInt32BE(chunk * CHUNK_CHECKSUM_BYTES)) ?? false);
-  // `checksumWhole` caches its result, which is reused when the chunk is sent in an RPC frame.
-  if (bytes.length <= chunkBytes) return matches(checksumWhole(bytes), first);
-  for (let offset = 0, chunk = first; offset < bytes.length; offset += chunkBytes, chunk++) {
-    if (!matches(crc32(bytes.subarray(offset, offset + chunkBytes)), chunk)) return false;
-  }
-  return true;
+  // `checksumParts` caches the checksum of the whole, which is reused when the bytes are sent in an RPC frame.
+  return checksumParts(bytes, chunkBytes).every((sum, i) => matches(sum, first + i));
 }

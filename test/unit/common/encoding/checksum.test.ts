@@ -1,7 +1,7 @@
 import { randomFillSync } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { expect, test } from '@jest/globals';
-import { checksum, combineChecksum } from '../../../../src/common/encoding/checksum.ts';
+import { checksum, checksumParts, combineChecksum } from '../../../../src/common/encoding/checksum.ts';
 
 test.each([0, 1, 100, 32_767, 32_768, 32_769, 100_003, 262_144, 1_048_576])(
   'combineChecksum of a header and a %i-byte body equals the CRC32 of their concatenation',
@@ -11,5 +11,15 @@ test.each([0, 1, 100, 32_767, 32_768, 32_769, 100_003, 262_144, 1_048_576])(
       expect(combineChecksum(header, body)).toBe(crc32(Buffer.concat([header, body])));
       expect(checksum(body)).toBe(crc32(body));
     }
+  },
+);
+
+test.each([0, 100, 20_000, 40_000, 100_003])(
+  'checksumParts of %i bytes also yields the CRC32 of the whole',
+  (length) => {
+    const bytes = randomFillSync(Buffer.alloc(length));
+    const starts = Array.from({ length: Math.ceil(length / 20_000) || 1 }, (_, i) => i * 20_000);
+    expect(checksumParts(bytes, 20_000)).toEqual(starts.map((start) => crc32(bytes.subarray(start, start + 20_000))));
+    expect(checksum(bytes)).toBe(crc32(bytes));
   },
 );
