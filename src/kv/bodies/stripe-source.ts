@@ -72,6 +72,37 @@ export class StripeSource implements ChunkSource {
     };
   }
 
+  /**
+   * Fetches consecutive whole stripes with one call per shard. Returns false unless k shards supply the entire range.
+   *
+   * @param createTargets - Returns the places of the data cells, in body order. Called only once the cells are here.
+   */
+  async fetchStripes(
+    offset: number,
+    count: number,
+    isCanceled: () => boolean,
+    createTargets: () => readonly Buffer[],
+  ): Promise<boolean> {
+    const { dataShards } = this.#fetcher;
+    const { chunkBytes, callTimeoutMs: timeoutMs, preferredShards } = this.#options;
+    const wanted = preferredShards ?? Array.from({ length: dataShards }, (_, index) => index);
+    const range = { offset: offset / dataShards, length: count * chunkBytes };
+    const { cells } = await this.#fetcher.fetch({ wanted, ...range, timeoutMs, isCanceled });
+    if (cells === null) return false;
+    const sources = cells.slice(0, dataShards);
+    for (const [i, target] of createTargets().entries()) {
+      const start = Math.floor(i / dataShards) * chunkBytes;
+      const stripe = sources.map(({ index, bytes }) => ({ index, bytes: bytes.subarray(start, start + chunkBytes) }));
+      const cell = stripe.find(({ index }) => index === i % dataShards);
+      if (cell === undefined) computeCell(stripe, i % dataShards, target);
+      else target.set(cell.bytes);
+    }
+    if (sources.some(({ index }) => index >= dataShards) && sources.some(({ index }) => !wanted.includes(index)))
+      this.#options.onDecoded?.();
+    freeCells(cells);
+    return true;
+  }
+
   keepAlive(): Promise<void> {
     return this.#fetcher.keepAlive(this.#options.callTimeoutMs);
   }

@@ -26,7 +26,7 @@ import { CopySource, type CopyTask } from '../bodies/copy-source.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
 import { CellFetcher, freeCells, type CellRequest } from '../bodies/cell-fetcher.ts';
 import { DirectReader } from '../bodies/direct-reads.ts';
-import { DirectSource } from '../bodies/direct-source.ts';
+import { MultiStripeSource } from '../bodies/multi-stripe-source.ts';
 import { StripeSource, type StripeSourceOptions } from '../bodies/stripe-source.ts';
 import type { OperationContext } from './operation-context.ts';
 import { isFetchedWhole, joinShards, selectShards } from './small-coded-read.ts';
@@ -126,7 +126,7 @@ function openStripes(
     const { streams } = context.options;
     const { directReader, dataShards } = fetcher;
     const stripes = new StripeSource(fetcher, { ...streams, preferredShards, onDecoded, shouldWaitFor });
-    const source = directReader ? new DirectSource(stripes, directReader, dataShards, streams.chunkBytes) : stripes;
+    const source = new MultiStripeSource(stripes, directReader, dataShards, streams.chunkBytes);
     return openReader(context, name, body, range, source);
   };
 }

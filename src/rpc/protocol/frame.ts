@@ -13,7 +13,8 @@
  */
 import { copyToPooledBuffer, getU32, getU64, setU32, setU64 } from '../../common/encoding/bytes.ts';
 import { checksumWhole, combineChecksum } from '../../common/encoding/checksum.ts';
-import { allocateChunk, MIN_UNSHARED_BUFFER_BYTES } from '../../common/domain/body-memory.ts';
+import { allocateBuffer, allocateChunk, MIN_UNSHARED_BUFFER_BYTES } from '../../common/domain/body-memory.ts';
+import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 
 export const FRAME_HEADER_BYTES = 40;
 
@@ -184,7 +185,8 @@ export class FrameDecoder {
       };
     }
     const isPooled = this.#limits[buffer[offset + 3] ?? 0]?.freesBody === true;
-    const body = isPooled ? allocateChunk(bodyBytes) : Buffer.allocUnsafeSlow(bodyBytes);
+    const allocate = bodyBytes > CHUNK_BYTES ? allocateBuffer : allocateChunk;
+    const body = isPooled ? allocate(bodyBytes) : Buffer.allocUnsafeSlow(bodyBytes);
     return { headerAndMetadata: Buffer.allocUnsafe(headerAndMetadataBytes), body, filled: 0 };
   }
 

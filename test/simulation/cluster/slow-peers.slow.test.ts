@@ -19,7 +19,7 @@ class SlowCluster extends CodedScenario {
   readonly sendDelays = new Map<string, number>();
   /** The time for a read of a whole chunk. A disk serves one at a time. */
   readonly readDelays = new Map<string, number>();
-  /** Reads of whole chunks from disk, by node. */
+  /** The node of each whole chunk that was read from disk. */
   readonly chunkReads: string[] = [];
   readonly #text: string;
 
@@ -106,8 +106,10 @@ class SlowCluster extends CodedScenario {
     const read = file.read.bind(file);
     file.read = async (position, length) => {
       const delayMs = this.readDelays.get(name);
-      if (length === CHUNK) this.chunkReads.push(name);
-      if (length === CHUNK && delayMs !== undefined) await (queue.idle = queue.idle.then(() => this.sleep(delayMs)));
+      const chunkCount = length % CHUNK === 0 ? length / CHUNK : 0;
+      this.chunkReads.push(...new Array<string>(chunkCount).fill(name));
+      if (chunkCount > 0 && delayMs !== undefined)
+        await (queue.idle = queue.idle.then(() => this.sleep(chunkCount * delayMs)));
       return await read(position, length);
     };
     return file;

@@ -8,6 +8,7 @@ import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { ReadAheadBudget, RemoteBodyReader } from '../../../../src/kv/bodies/body-reader.ts';
 import { BodyDownloads } from '../../../../src/kv/bodies/download.ts';
 import { CellFetcher } from '../../../../src/kv/bodies/cell-fetcher.ts';
+import { MultiStripeSource } from '../../../../src/kv/bodies/multi-stripe-source.ts';
 import { StripeSource } from '../../../../src/kv/bodies/stripe-source.ts';
 import type { PeerCaller, PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
 import type { RequestOf } from '../../../../src/rpc/protocol/message.ts';
@@ -77,11 +78,13 @@ class Cluster {
   }
 
   /** Returns the bytes, or the error code. */
-  read(offset = 0, length = Infinity, { budget = this.budget } = {}): Promise<Buffer | string> {
+  read(offset = 0, length = Infinity, { budget = this.budget, stripesPerFetch = 1 } = {}): Promise<Buffer | string> {
     const { deps, body } = this.#connect(OUTSIDER);
-    const source = new StripeSource(new CellFetcher(deps, { key: KEY, body }), OPTIONS);
+    const stripes = new StripeSource(new CellFetcher(deps, { key: KEY, body }), OPTIONS);
+    const source = new MultiStripeSource(stripes, undefined, K, CHUNK);
+    const options = { ...OPTIONS, fetchBytes: (stripesPerFetch * K * CHUNK) / 2 };
     const task = { source, size: body.size, range: { offset, length }, isInFile: true };
-    const reader = new RemoteBodyReader({ ...deps, readAheadBudget: budget }, OPTIONS, task);
+    const reader = new RemoteBodyReader({ ...deps, readAheadBudget: budget }, options, task);
     const readAll = async (): Promise<Buffer> => {
       const chunks: Buffer[] = [];
       for (let chunk = await reader.next(); chunk !== null; chunk = await reader.next()) chunks.push(chunk);
@@ -141,8 +144,8 @@ class Cluster {
     if (state !== 'up') return { kind: 'no-reply', detail: state };
     const stripe = Math.floor(offset / CHUNK);
     const isUnverified = stripesWithoutChecksum.has(stripe);
-    if (file === null || corruptStripes.has(stripe) || (isUnverified && !wantsDamaged))
-      return { kind: 'reply', reply: ABSENT_REPLY };
+    const isCorrupt = [...corruptStripes].some((at) => at === stripe || (at > stripe && at * CHUNK < offset + length));
+    if (file === null || isCorrupt || (isUnverified && !wantsDamaged)) return { kind: 'reply', reply: ABSENT_REPLY };
     this.fetches.push({ node, offset, length });
     const body = Buffer.from(file.bytes.subarray(offset, offset + length));
     const shard = { dataShards: K, index: file.index };
@@ -233,6 +236,40 @@ describe('a read of a coded body', () => {
     for (const node of [0, 1]) cluster.peer(node).file = null;
     cluster.peer(2).state = 'busy';
     expect(await cluster.read()).toBe('DHT_ERR_OVERLOADED');
+  });
+});
+
+describe('a read of several stripes per fetch', () => {
+  const BATCHED = { stripesPerFetch: 4 };
+
+  test('takes one call per shard', async () => {
+    const cluster = new Cluster(STRIPE_COUNT * K * CHUNK);
+    expect(await cluster.read(0, Infinity, BATCHED)).toEqual(cluster.bytes);
+    expect(cluster.fetches.map(({ length }) => length)).toEqual(new Array(3 * K).fill(4 * CHUNK));
+  });
+
+  test('returns every range without any two shards', async () => {
+    for (const missing of listSubsets(SLOTS, 2)) {
+      const cluster = new Cluster();
+      for (const node of missing) cluster.peer(node).state = 'down';
+      for (const offset of [0, 5, K * CHUNK])
+        for (const length of [3 * K * CHUNK, 7 * K * CHUNK + 1, Infinity])
+          expect(await cluster.read(offset, length, BATCHED)).toEqual(cluster.bytes.subarray(offset, offset + length));
+    }
+  });
+
+  test('succeeds if no shard has the whole range, but each stripe has k cells', async () => {
+    const cluster = new Cluster();
+    for (let stripe = 0; stripe < STRIPE_COUNT; stripe++)
+      for (const node of [stripe % 6, (stripe + 3) % 6]) cluster.peer(node).corruptStripes.add(stripe);
+    expect(await cluster.read(0, Infinity, BATCHED)).toEqual(cluster.bytes);
+  });
+
+  test('fails if one stripe is lost, and returns its budget', async () => {
+    const cluster = new Cluster();
+    for (const node of [1, 2, 3]) cluster.peer(node).corruptStripes.add(5);
+    expect(await cluster.read(0, Infinity, BATCHED)).toBe('DHT_ERR_BODY_GONE');
+    expect(cluster.budget.tryAcquire(1000 * CHUNK)).toBe(true);
   });
 });
 
