@@ -422,6 +422,7 @@ describe('digest header', () => {
     ['content-md5', digest('md5')],
     ['content-digest', `sha-256=:${digest('sha256')}:`],
     ['repr-digest', `sha-512=:${digest('sha512')}:, sha-256=:${digest('sha256')}:`],
+    ['repr-digest', `blake3=:${blake3(body).toString('base64')}:`],
     ['content-digest', 'unixsum=:AAA=:'],
   ])('accepts %s: %s', async (header, value) => {
     expect((await put('x', body, { [header]: value })).status).toBe(201);
@@ -431,6 +432,7 @@ describe('digest header', () => {
     ['content-md5', digest('md5', 'other')],
     ['content-digest', `sha-256=:${digest('sha256', 'other')}:`],
     ['repr-digest', `sha-256=:${digest('sha256')}:, sha-512=:${digest('sha512', 'other')}:`],
+    ['repr-digest', `blake3=:${blake3('other').toString('base64')}:`],
   ])('rejects a mismatch of %s: %s', async (header, value) => {
     expect(await readProblem(await put('x', body, { [header]: value }))).toMatchObject({
       code: 'DHT_ERR_DIGEST_MISMATCH',

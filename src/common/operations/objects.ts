@@ -90,7 +90,7 @@ export const PutObject = defineOperation({
     ...WRITE_HEADERS,
     'If-None-Match': '"*" writes only if the object does not exist.',
     'Content-MD5': 'Verified before the write is committed.',
-    'Content-Digest': 'md5, sha-256 or sha-512. Verified before the write is committed.',
+    'Content-Digest': 'md5, sha-256, sha-512 or blake3. Verified before the write is committed.',
     'Repr-Digest': 'Same as Content-Digest.',
   },
   bodyType: '*/*',

@@ -28,6 +28,8 @@ export interface BodyDigests {
   readonly md5: string;
   /** Hex. May be null unless the input set `needsSha256`. */
   readonly sha256: string | null;
+  /** Hex. May be absent unless the input set `needsBlake3`. */
+  readonly blake3?: string | undefined;
   /** Null if no algorithm was requested. */
   readonly checksum: Checksum | null;
 }
@@ -38,6 +40,7 @@ export interface BodyInput {
   readonly checksumAlgorithm: ChecksumAlgorithm | null;
   /** Whether the caller needs the SHA-256, which costs several times as much as BLAKE3. */
   readonly needsSha256?: boolean;
+  readonly needsBlake3?: boolean;
   /** Called after the last byte, with the digests of the plaintext. Throwing ends the write, which stores nothing. */
   readonly verify?: (digests: BodyDigests) => void | Promise<void>;
 }
@@ -193,9 +196,10 @@ async function stageStream(
   }
 }
 
-function listAlgorithms({ checksumAlgorithm, needsSha256 }: BodyInput): DigestAlgorithm[] {
+function listAlgorithms({ checksumAlgorithm, needsSha256, needsBlake3 }: BodyInput): DigestAlgorithm[] {
   const algorithms: DigestAlgorithm[] = ['MD5'];
   if (needsSha256 === true) algorithms.push('SHA256');
+  if (needsBlake3 === true) algorithms.push('BLAKE3');
   if (checksumAlgorithm !== null) algorithms.push(checksumAlgorithm);
   return algorithms;
 }
@@ -212,5 +216,5 @@ function toBodyDigests(size: number, sums: Digests, algorithm: ChecksumAlgorithm
     type: 'FULL_OBJECT',
     value: Buffer.from(getDigest(sums, algorithm), 'hex').toString('base64'),
   };
-  return { size, md5: getDigest(sums, 'MD5'), sha256: sums.SHA256 ?? null, checksum };
+  return { size, md5: getDigest(sums, 'MD5'), sha256: sums.SHA256 ?? null, blake3: sums.BLAKE3, checksum };
 }

@@ -10,7 +10,7 @@ import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
 
 export interface DeclaredDigest {
   readonly header: string;
-  readonly algorithm: 'md5' | 'sha256' | 'sha512';
+  readonly algorithm: 'md5' | 'sha256' | 'sha512' | 'blake3';
   readonly base64: string;
 }
 
@@ -19,6 +19,8 @@ const ALGORITHMS: ReadonlyMap<string, { readonly algorithm: DeclaredDigest['algo
     ['md5', { algorithm: 'md5', bytes: 16 }],
     ['sha-256', { algorithm: 'sha256', bytes: 32 }],
     ['sha-512', { algorithm: 'sha512', bytes: 64 }],
+    // Not registered, but a read returns it, so a client that copies an object may send it back.
+    ['blake3', { algorithm: 'blake3', bytes: 32 }],
   ]);
 
 const NO_DIGESTS: readonly DeclaredDigest[] = [];
@@ -66,6 +68,7 @@ export function withDigests(data: BodyInput['data'], declared: readonly Declared
     checksumAlgorithm: declared.some(({ algorithm }) => algorithm === 'sha512') ? 'SHA512' : null,
     // The response reports it.
     needsSha256: true,
+    needsBlake3: declared.some(({ algorithm }) => algorithm === 'blake3'),
     verify: (digests) => {
       for (const { header, algorithm, base64 } of declared) {
         const actual =
