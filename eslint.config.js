@@ -333,7 +333,10 @@ export default defineConfig(
   // It loads the native module on first use.
   {
     files: ['src/common/encoding/blake3.ts'],
-    rules: { '@typescript-eslint/no-restricted-imports': restrictedImports({ allowed: ['module'] }) },
+    rules: {
+      '@typescript-eslint/no-restricted-imports': restrictedImports({ allowed: ['module'] }),
+      'no-restricted-globals': restrictedGlobals('process'),
+    },
   },
 
   // BlockList and the address validators do no I/O.

@@ -39,6 +39,8 @@ let addon: Addon | null | undefined;
 
 function loadAddon(): Addon | null {
   if (addon !== undefined) return addon;
+  // The package finds the C library with a diagnostic report, which otherwise blocks on DNS for each open socket.
+  Object.assign(process.report, { excludeNetwork: true });
   try {
     return (addon = createRequire(import.meta.url)('@napi-rs/blake-hash') as Addon);
   } catch {

@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { blake3 } from '@napi-rs/blake-hash';
 import { expect, test } from '@jest/globals';
@@ -22,6 +23,14 @@ const EMPTY_SHA256 = hash('sha256', EMPTY);
 test('the native module loads', () => {
   expect(isBlake3Accelerated()).toBe(true);
   expect(computeBodyDigest('BLAKE3', EMPTY)).toBe(`blake3:${EMPTY_BLAKE3}`);
+});
+
+test('loading it does not look up the names of open sockets', () => {
+  const script = `
+    const getReport = process.report.getReport;
+    process.report.getReport = () => (process.report.excludeNetwork || console.log('DNS'), getReport());
+    console.log(require('./src/common/encoding/blake3.ts').isBlake3Accelerated() ? 'loaded' : 'missing');`;
+  expect(execFileSync(process.execPath, ['-e', script], { encoding: 'utf8' })).toBe('loaded\n');
 });
 
 test.each([1, 63, 64, 65, 1024, 1025, 7000])(
