@@ -38,8 +38,16 @@ export const MUTANTS: readonly Mutant[] = [
     ['a batch is logged before it is synced', 'const sync = shard.sync();', 'const sync = Promise.resolve();'],
     ['a failed sync is logged', 'await settled[index]?.sync;', 'void [settled, index];'],
     ['a stuck download holds up its batch', "batch.delay = 'elapsed';", ''],
-    ['a batch has no size limit', 'shards.length >= MAX_BATCH_SHARDS', 'false'],
   ]),
+  ...createMutants(
+    'src/kv/bodies/shard-commits.ts',
+    ['test/unit/kv/bodies/shard-commits.test.ts'],
+    [
+      ['a batch has no size limit', 'shards.length >= MAX_BATCH_SHARDS', 'false'],
+      ['a batch has no byte limit', 'bytes >= MAX_BATCH_BYTES', 'false'],
+      ['a full batch admits downloads', 'if (!isFull(batch)) shard', 'shard'],
+    ],
+  ),
   ...createMutants('src/storage/bodies/body-files.ts', BATCHES, [
     ['a rebuilt shard is staged', "(isUpload || check === 'shard')", 'isUpload'],
   ]),

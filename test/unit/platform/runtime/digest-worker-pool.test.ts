@@ -2,7 +2,9 @@ import { hash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, test } from '@jest/globals';
 import { DIGEST_ALGORITHMS, type Digests } from '../../../../src/common/domain/digests.ts';
+import { computeBodyDigest } from '../../../../src/common/encoding/body-digest.ts';
 import { DigestSet } from '../../../../src/common/encoding/digest-set.ts';
+import { ShardDecoder } from '../../../../src/common/encoding/shard-decoder.ts';
 import type { DecoderStream, DigestStream } from '../../../../src/common/ports/digest-workers.ts';
 import {
   DigestWorkerPool,
@@ -191,11 +193,23 @@ describe('a decoder', () => {
     await waitForThreads(0);
   });
 
-  test('rejects another digest, and padding that is not zero', async () => {
+  // Mutants do not reach a worker.
+  function openInPlace(index: number, body: { size: number; digest: string }): DecoderStream {
+    const decoder = new ShardDecoder({ ...body, shard: { dataShards: 3, index } });
+    return { decode: (stripe, output) => Promise.resolve(decoder.decode(stripe, output)), close: () => undefined };
+  }
+
+  test.each(['SHA256', 'BLAKE3'] as const)('verifies a %s and the padding, on either thread', async (algorithm) => {
     createPool();
-    expect(await decode(openDecoder(0, { digest: hash('sha256', 'other') }), [1, 2, 3])).toBeNull();
-    const shorter = { size: DATA.length - 20, digest: hash('sha256', DATA.subarray(0, -20)) };
-    expect(await decode(openDecoder(0, shorter), [1, 2, 3])).toBeNull();
+    const describeBody = (bytes: Buffer): { size: number; digest: string } => ({
+      size: bytes.length,
+      digest: computeBodyDigest(algorithm, bytes),
+    });
+    for (const start of [openDecoder, openInPlace]) {
+      expect(await decode(start(0, describeBody(DATA)), [1, 2, 3])).toEqual(getShard(0));
+      expect(await decode(start(0, describeBody(Buffer.alloc(DATA.length))), [1, 2, 3])).toBeNull();
+      expect(await decode(start(0, describeBody(DATA.subarray(0, -20))), [1, 2, 3])).toBeNull();
+    }
   });
 
   test('fails if its worker crashes, and later shards are decoded in place', async () => {
