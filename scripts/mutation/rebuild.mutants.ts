@@ -53,7 +53,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/kv/repair/range-sync.ts', BATCHES, [
     ['shards are fetched in key order', 'sortByShardFile(records).flatMap', 'records.flatMap'],
-    ['only complete ranges count as progress', 'this.#task.onPage?.(end);', ''],
+    ['only complete ranges count as progress', 'if (!this.#isPartial) this.#task.onPage?.(end);', ''],
   ]),
   ...createMutants(
     'src/common/encoding/shard-decoder.ts',

@@ -83,8 +83,8 @@ export class CatchUp {
   #reportTimer: Timer | null = null;
   #batchRangesMax = 1;
   #startedAt: MonotonicMs | null = null;
-  /** The fraction of the ring in the finished ranges. */
-  #shareDone = 0;
+  /** The fraction of the ring in each finished range, by its end. A retry may compare such a range again. */
+  readonly #finishedShares = new Map<Position, number>();
   /** The same for the copied pages of each unfinished batch, because a range of a large drive takes hours. */
   #partialShares = new Map<RangeBatch, number>();
   #bytesCopied = 0;
@@ -134,9 +134,10 @@ export class CatchUp {
     const runningMs = elapsedMs(this.#startedAt, this.#deps.clock.monotonicNow());
     const rangesLeft = this.#pendingRanges.size;
     const partialShare = this.#partialShares.values().reduce((sum, share) => sum + share, 0);
-    const shareDone = this.#shareDone + partialShare;
+    const shareDone = this.#finishedShares.values().reduce((sum, share) => sum + share, partialShare);
     if (shareDone === 0) return { rangesLeft, bytesLeft: 0, estimatedSeconds: null };
-    const ratio = Math.max(0, sumShares(this.#pendingRanges.values(), this.#layout) - partialShare) / shareDone;
+    const unfinished = this.#pendingRanges.values().filter(({ sets }) => !this.#finishedShares.has(sets.end));
+    const ratio = Math.max(0, sumShares(unfinished, this.#layout) - partialShare) / shareDone;
     const bytesLeft = Math.round((this.#bytesCopied - this.#bytesCopiedAtStart) * ratio);
     return { rangesLeft, bytesLeft, estimatedSeconds: (runningMs * ratio) / 1000 };
   }
@@ -245,7 +246,7 @@ export class CatchUp {
       this.#isBehind = false;
       this.#measureThroughput();
       this.#startedAt = null;
-      this.#shareDone = 0;
+      this.#finishedShares.clear();
       this.#bytesCopiedAtStart = this.#bytesCopied;
       this.#deps.log.info('Catch-up complete', { epoch: this.#epoch, bytesCopied: this.#bytesCopied });
       return;
@@ -276,7 +277,7 @@ export class CatchUp {
     const partialShares = this.#partialShares;
     const onPage = (key: ObjectKey): void => {
       const distance = clockwiseDistance(batch.range.from, getKeyPosition(key, keyBits), keyBits);
-      partialShares.set(batch, distance / getRingSize(keyBits));
+      if (!this.#finishedShares.has(sets.end)) partialShares.set(batch, distance / getRingSize(keyBits));
     };
     let isComplete = true;
     for (const range of splitWrappingRange(batch.range, keyBits)) {
@@ -303,7 +304,7 @@ export class CatchUp {
     const ends = batch.tasks.map((task) => task.sets.end);
     for (const end of ends) this.#pendingRanges.delete(end);
     partialShares.delete(batch);
-    this.#shareDone += sumShares(batch.tasks, layout);
+    for (const task of batch.tasks) this.#finishedShares.set(task.sets.end, getRangeShare(task.sets, keyBits));
     this.#recordProgress(0);
     if (isRangeMoving) {
       const completedRanges = new Set([...this.#deps.state.caughtUpRanges(), ...ends]);

@@ -85,7 +85,7 @@ export interface RangeSyncTask {
   /** A further condition for each page that was copied from `sources`. If it fails, the sync is partial. */
   readonly confirm?:
     ((entries: readonly MergedEntry[], sources: readonly PeerTarget[]) => Promise<boolean>) | undefined;
-  /** Called with the last key of each page but the last, once the page is copied. */
+  /** Called with the last key of each page but the last, as long as no key was skipped. */
   readonly onPage?: (key: ObjectKey) => void;
 }
 
@@ -168,7 +168,7 @@ export class RangeSync {
       if (this.#task.confirm !== undefined) this.#isPartial ||= !(await this.#task.confirm(entries, sources));
       if (end === null || end === onlyKey) break;
       after = end;
-      this.#task.onPage?.(end);
+      if (!this.#isPartial) this.#task.onPage?.(end);
     }
     if (this.#isPartial) return 'partial';
     if (compareBallots(this.#watermark, this.#deps.store.getRangeWatermark(this.#task.range)) > 0)

@@ -139,3 +139,19 @@ test('the status projects the duration while the ranges are incomplete', () =>
     },
     { pageEntriesMax: 3, downloads: { ...NODE_TUNING.downloads, downloadsMax: 2 } },
   ));
+
+test('the projected duration does not shrink while the new drive is full', () =>
+  run(
+    90,
+    async ({ scenario, node, names, replace }) => {
+      node.disk.bodyWriteDelayMs = 200;
+      replace();
+      await scenario.waitUntil(() => listMissing(scenario, node, names).length <= names.length * 0.6, 'progress');
+      node.disk.setCapacity(node.disk.usedBytes());
+      await scenario.sleep(60_000);
+      const { coding } = await scenario.getStatus(node);
+      expect(coding?.rebuild.estimatedSeconds).toBeGreaterThan(30);
+      node.disk.setCapacity(2 ** 40);
+    },
+    { pageEntriesMax: 3, downloads: { ...NODE_TUNING.downloads, downloadsMax: 2 } },
+  ));
