@@ -70,8 +70,12 @@ const MAX_SMALL_SHARD_WRITES = 256;
  * uploads. A hard disk could not write more before a PREPARE times out. Also bounds their memory to 16 MiB.
  */
 const MAX_STRIPE_SHARD_WRITES = 64;
-/** How long stripes are uploaded after one has needed a quarter of a PREPARE's timeout to reach its quorum. */
-const STRIPE_PAUSE_MS = 30_000;
+/**
+ * How long stripes are uploaded after one has needed a quarter of a PREPARE's timeout to reach its quorum. The pause
+ * doubles while that recurs, so that a saturated disk is rarely tried, and a single delay costs little.
+ */
+const MIN_STRIPE_PAUSE_MS = 5000;
+const MAX_STRIPE_PAUSE_MS = 30_000;
 
 const CLIENT_ABORTED: NotApplied = {
   kind: 'not-applied',
@@ -104,7 +108,7 @@ export class BodyStager {
   /** An upload with a wide code counts as several. */
   #uploadCount = 0;
   #stripeShardWrites = 0;
-  #slowStripeAt: MonotonicMs | null = null;
+  #stripePause: { readonly startedAt: MonotonicMs; readonly durationMs: number } | null = null;
 
   constructor(
     context: OperationContext,
@@ -213,8 +217,8 @@ export class BodyStager {
 
   /** Returns the number of shards if a body of this size is one stripe that may travel with PREPARE, or else 0. */
   #countStripeShards(name: string, size: number): number {
-    const { views, options, clock } = this.#context;
-    if (this.#slowStripeAt !== null && elapsedMs(this.#slowStripeAt, clock.monotonicNow()) < STRIPE_PAUSE_MS) return 0;
+    const { views, options } = this.#context;
+    if (this.#getMsSinceStripePause() < 0) return 0;
     const { inlineBytesMax, chunkBytes } = options.bodies;
     const { code, replicas = 0 } = views.current()?.layout ?? {};
     const fits = (dataShards: number | null = null): boolean => size <= (dataShards ?? 0) * chunkBytes;
@@ -224,18 +228,34 @@ export class BodyStager {
     return isCandidate && hasRoom && fits(this.#planPreparedShards(name)) ? replicas : 0;
   }
 
+  /** Negative during a pause. */
+  #getMsSinceStripePause(): number {
+    const pause = this.#stripePause;
+    return pause === null
+      ? Infinity
+      : elapsedMs(pause.startedAt, this.#context.clock.monotonicNow()) - pause.durationMs;
+  }
+
+  #pauseStripes(): void {
+    const sinceMs = this.#getMsSinceStripePause();
+    if (sinceMs < 0) return;
+    const previousMs = this.#stripePause?.durationMs ?? 0;
+    const durationMs = sinceMs < previousMs ? Math.min(2 * previousMs, MAX_STRIPE_PAUSE_MS) : MIN_STRIPE_PAUSE_MS;
+    this.#stripePause = { startedAt: this.#context.clock.monotonicNow(), durationMs };
+  }
+
   async #stageStripe(
     name: string,
     source: BodySource,
     shardCount: number,
     algorithm: BodyAlgorithm,
   ): Promise<StageOutcome> {
-    const { largeBodies, options, clock } = this.#context;
+    const { largeBodies, options } = this.#context;
     const { promise: whenSettled, resolve: onSettled } = Promise.withResolvers<void>();
     this.#stripeShardWrites += shardCount;
     const collected = await readInline(source, source.size ?? 0);
     void largeBodies.sleeper.withTimeout(whenSettled, options.callTimeoutMs / 4).then((settled) => {
-      if (settled === null) this.#slowStripeAt = clock.monotonicNow();
+      if (settled === null) this.#pauseStripes();
       this.#stripeShardWrites -= shardCount;
     });
     if (collected.kind === 'small') {
