@@ -32,7 +32,7 @@ import type { RestoreProgress } from '../common/domain/restore.ts';
 import type { ObjectKey, Position, TokenRange } from '../common/domain/ring-position.ts';
 import type { Rules } from '../common/domain/rules.ts';
 import { type RecordBody, type ObjectRecord } from '../common/domain/stored-object.ts';
-import type { Clock } from '../common/ports/clock.ts';
+import type { Clock, Timer } from '../common/ports/clock.ts';
 import type { Disk, DiskLock } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
@@ -137,6 +137,9 @@ export interface PinnedRecord {
   readonly record: ObjectRecord | null;
 }
 
+/** How long a change waits for a commit that is expected but late. */
+export const MAX_COMMIT_DELAY_MS = 50;
+
 /** Stands in for an unknown key in a `discard-body` record. */
 const NO_KEY = '0'.repeat(40) as ObjectKey;
 
@@ -173,6 +176,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   #identityUpdate = Promise.resolve();
   #formatUpdate: { readonly format: DirectoryFormat; readonly done: Promise<void> } | null = null;
   #isHasLogRequested = false;
+  /** Commits the open batch if no change does so first. */
+  #commitTimer: Timer | null = null;
   /** The last layout whose members were passed to the identity file. */
   #persistedLayout: Layout | null = null;
   /** Peers whose last known log position has changed since the previous batch. */
@@ -245,6 +250,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         disk: deps.disk,
         onFailure: deps.onFailure,
         onSeal: () => {
+          this.#commitTimer?.cancel();
+          this.#commitTimer = null;
           this.#appendPeerPositions();
           this.#appendPromiseCeiling(this.#promiseCeiling.getNextCeiling(deps.clock.wallNow()));
         },
@@ -700,6 +707,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     ballot: Ballot,
     record: ObjectRecord,
     origin: WriteOrigin = 'replica',
+    joinsNextCommit = false,
   ): Promise<void> {
     const location = record.kind === 'object' ? this.#bodies.locate(key, record.body.bodyId) : null;
     const bodyAt = location?.at ?? 0;
@@ -710,6 +718,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       null,
       key,
       origin,
+      joinsNextCommit,
     );
     this.#onAccept?.(key, name);
     if (isLostRecord(record)) this.#deps.onCorruption('a rebalance moved a lost record here', key);
@@ -989,16 +998,23 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     body: Buffer | null,
     affectedKeys: ObjectKey | 'all' | 'none',
     origin: WriteOrigin = 'replica',
+    joinsNextCommit = false,
   ): Promise<void> {
     try {
       this.#apply(record, body, affectedKeys, origin);
     } catch (error) {
       return Promise.reject(error as Error);
     }
-    const commitPromise = this.#log.commit();
+    const commitPromise = joinsNextCommit ? this.#joinNextCommit() : this.#log.commit();
     this.#bodies.updateInlineMarks(record);
     this.#bodies.unlinkUnreferenced(this.#options.unlinkBeforeSync ? Promise.resolve() : commitPromise);
     return this.#options.resolveBeforeSync ? Promise.resolve() : commitPromise;
+  }
+
+  /** Resolves when the open batch, which must not be empty, is durable. Starts its commit only after a delay. */
+  #joinNextCommit(): Promise<void> {
+    this.#commitTimer ??= this.#deps.clock.after(MAX_COMMIT_DELAY_MS, () => void this.#log.commit().catch(() => null));
+    return this.#log.whenOpenBatchDurable();
   }
 
   /** Like `commitChange`, but leaves the fsync to a later change. `whenDurable` does not cover the record. */

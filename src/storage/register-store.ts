@@ -253,8 +253,19 @@ export interface RegisterStore {
     staged: { readonly bodyId: BodyId; readonly bytes: Buffer } | null,
     origin?: WriteOrigin,
   ): Promise<void>;
-  /** Accepts the record, setting `promised` and `accepted` to the ballot. Requires `isBodyStored` (R6). */
-  accept(key: ObjectKey, name: string, ballot: Ballot, record: ObjectRecord, origin?: WriteOrigin): Promise<void>;
+  /**
+   * Accepts the record, setting `promised` and `accepted` to the ballot. Requires `isBodyStored` (R6).
+   *
+   * @param joinsNextCommit - Gives another change, or a read of the key, up to 50 ms to start the fsync.
+   */
+  accept(
+    key: ObjectKey,
+    name: string,
+    ballot: Ballot,
+    record: ObjectRecord,
+    origin?: WriteOrigin,
+    joinsNextCommit?: boolean,
+  ): Promise<void>;
   /**
    * Stores an unreferenced body until STAGING_TTL_MS expires, unless the key's accepted record already has a copy. The
    * store takes ownership of the buffer.

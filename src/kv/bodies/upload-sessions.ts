@@ -93,6 +93,11 @@ export class UploadSessions {
     this.#smallCommits = new FairSemaphore(deps.sleeper.clock, MAX_SMALL_COMMITS);
   }
 
+  /** Whether a shard or link is being written, which a commit of the log will follow. */
+  get expectsCommit(): boolean {
+    return this.#singleSteps.size > 0;
+  }
+
   /** Appends a chunk. Resolves once it is written. */
   stage(request: StageRequest): Promise<StageReply | FaultReply> {
     const { bodyId, offset, body } = request;

@@ -533,11 +533,14 @@ export class Replica {
 
   async #storeAccepted(key: ObjectKey, request: AcceptRequest): Promise<void> {
     const { name, ballot, record } = request;
-    const { store, operations } = this.#deps;
+    const { store, operations, uploadSessions } = this.#deps;
     const startedAt = operations.begin();
+    // Coded writes share one log write per batch of shards. Other writes never wait for files.
+    const isCoded = record.kind === 'object' && record.body.dataShards !== undefined;
+    const joinsNextCommit = isCoded && uploadSessions.expectsCommit;
     let isOk = false;
     try {
-      await this.#waitDurable(store.accept(key, name, ballot, record, getAcceptOrigin(request)));
+      await this.#waitDurable(store.accept(key, name, ballot, record, getAcceptOrigin(request), joinsNextCommit));
       this.#hotKeyHistory.add(name, record.ops);
       this.#deps.lostBodies.refresh(key, name);
       isOk = true;

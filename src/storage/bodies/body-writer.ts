@@ -106,7 +106,10 @@ export class BodyFileWriter implements BodyWriter {
   #isClosed = false;
   /** Makes the directory entry of a file that is written in place durable. Null if the file is staged. */
   #syncInPlaceEntry: DirectorySync | null = null;
-  /** Whether each write includes its fsync, and runs concurrently with that of the directory. */
+  /**
+   * Whether each write includes its fsync. That of the directory follows: if it started first, a journaling file system
+   * would commit twice, and the rest of a batch would miss it.
+   */
   #writesDurably = false;
   /** True once a rename has been attempted, after which the file may be at either path. */
   #mayBeRenamed = false;
@@ -194,8 +197,6 @@ export class BodyFileWriter implements BodyWriter {
     const done = this.#lastWrite.then(() => {
       this.#nextBatch = null;
       if (!this.#writesDurably) return this.#file.write(position, chunks);
-      // `finish` awaits the same fsync, and reports its failure.
-      this.#syncInPlaceEntry?.().catch(() => undefined);
       return this.#awaitSync(this.#file.writeDurably(position, chunks));
     });
     this.#lastWrite = done.catch((error: unknown) => void this.#recordFailure(error));

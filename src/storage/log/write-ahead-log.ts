@@ -217,6 +217,11 @@ export class WriteAheadLog {
     return this.#inFlight?.done ?? DONE;
   }
 
+  /** Unlike `commit`, does not start the write. */
+  whenOpenBatchDurable(): Promise<void> {
+    return this.#openBatch.done;
+  }
+
   /** Leaves the appended records for the next commit, or commits now if they exceed MAX_DEFERRED_BYTES. */
   deferCommit(): void {
     if (this.#failure === null && this.#openBatch.writer.length > MAX_DEFERRED_BYTES) void this.commit();

@@ -1,13 +1,13 @@
 /** A new drive commits its shards in batches. Source: docs/internals/erasure-coding.md#rebuild. */
-import { expect, jest, test } from '@jest/globals';
+import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
 import type { BodyId } from '../../../src/common/domain/ids.ts';
 import { MAX_BATCH_DELAY_MS, MAX_BATCH_SHARDS } from '../../../src/kv/bodies/shard-commits.ts';
 import { NODE_TUNING, type NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
+import { watchDisk } from '../../support/disk-events.ts';
 import { KEY_BITS } from '../../support/scenario.ts';
-import { SEGMENT_SUFFIX, type SimDiskOperation } from '../harness/sim-disk.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 
 interface Replacement {
@@ -17,8 +17,6 @@ interface Replacement {
   /** Starts the node on an empty disk. */
   readonly replace: () => void;
 }
-
-type Target = 'shard' | 'directory' | 'log' | 'other';
 
 /** Runs the script, after which the node must end up with an intact shard of every object. */
 async function run(
@@ -46,17 +44,6 @@ function listMissing(scenario: CodedScenario, node: SimNode, names: readonly str
   return node.instance() === null ? names : names.filter((name) => !scenario.getSummary(node, name)?.bodyId);
 }
 
-/** Reports each operation as it starts, for example as `sync log`. */
-function watch({ disk }: SimNode, onEvent: (event: `${SimDiskOperation} ${Target}`, path: string) => void): void {
-  const original = disk.run.bind(disk);
-  jest.spyOn(disk, 'run').mockImplementation((process, operation, path, ...rest) => {
-    const isBody = /\/(bodies|staging)\b/.test(path);
-    const bodyTarget = /\/[0-9a-f]{32}$/.test(path) ? 'shard' : 'directory';
-    onEvent(`${operation} ${isBody ? bodyTarget : path.endsWith(SEGMENT_SUFFIX) ? 'log' : 'other'}`, path);
-    return original(process, operation, path, ...rest);
-  });
-}
-
 test('shards are written in place, in the order of their IDs, and share their directory syncs and log writes', () =>
   run(200, async ({ scenario, node, names, replace }) => {
     const counts = new Map<string, number>();
@@ -64,7 +51,7 @@ test('shards are written in place, in the order of their IDs, and share their di
     const opened = new Set<string>();
     let maxUnsynced = 0;
     const count = (event: string): number => counts.get(event) ?? 0;
-    watch(node, (event, path) => {
+    watchDisk(node, (event, path) => {
       if (event === 'open shard' && path.includes('/bodies/')) opened.add(path);
       if (event === 'write shard') written.add(path);
       if (written.size > 0 && count('sync shard') < names.length) counts.set(event, count(event) + 1);
@@ -91,7 +78,7 @@ test.each([
   run(30, async ({ scenario, node, replace }) => {
     let hasStarted = false;
     let seen = 0;
-    watch(node, (event) => {
+    watchDisk(node, (event) => {
       hasStarted ||= event === 'write shard';
       if (hasStarted && event === crashEvent && ++seen === number) node.crash();
     });
@@ -106,7 +93,7 @@ test('neither a stuck download nor a failed sync holds up the rest of its batch'
     const stuckId = scenario.getSummary(node, 'object 0')?.bodyId;
     const hold = scenario.hold((message) => message.kind === 'chunk-fetch' && message.bodyId === stuckId);
     const written = new Set<BodyId>();
-    watch(node, (event, path) => event === 'write shard' && written.add(path.slice(-32) as BodyId));
+    watchDisk(node, (event, path) => event === 'write shard' && written.add(path.slice(-32) as BodyId));
     replace();
     node.disk.failNext('sync', 'DHT_ERR_OVERLOADED', 3, '/bodies/');
     await scenario.waitUntil(() => written.size > 0, 'the rebuild starts');

@@ -5,7 +5,9 @@ import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/l
 import { SYSTEM_PREFIX } from '../../../src/common/domain/partition.ts';
 import type { Registers, StagedBody } from '../../../src/common/domain/register-update.ts';
 import { Documents } from '../../../src/documents/documents.ts';
+import { MAX_COMMIT_DELAY_MS } from '../../../src/storage/local-store.ts';
 import { CodedScenario, generateText, type CodedScenarioOptions } from '../../support/coded-scenario.ts';
+import { watchDisk } from '../../support/disk-events.ts';
 import {
   commitBody,
   copyToRow,
@@ -208,4 +210,135 @@ test('a coordinator keeps only 64 shards of stripes in memory, and uploads the o
     await scenario.sleep(100);
     registers.discardBody(await stageStream(registers, 'next', STRIPE));
     expect(countUploads()).toBe(0);
+  }));
+
+test('stalled clients fail no other stripe, and free their share when they abort', () =>
+  run('2+2', async ({ scenario, nodes, registers }) => {
+    const { promise: stall, reject: abort } = Promise.withResolvers<null>();
+    const stalled = Array.from({ length: 16 }, (_, i) =>
+      registers.stage(`${i}`, { next: () => stall, size: STRIPE.length }),
+    );
+    expect((await commitBody(registers, await stageStream(registers, 'x', STRIPE))).kind).toBe('written');
+    await scenario.sleep(5_000);
+    abort(new Error('aborted'));
+    await Promise.all(stalled);
+    await scenario.sleep(1);
+    const body = await stageStream(registers, 'y', STRIPE);
+    expect(findShardFile((nodes[1] as SimNode).disk, body.descriptor.bodyId)).toBeNull();
+    registers.discardBody(body);
+  }));
+
+test('a replica of release 0.4.0 gets its data or parity cell of a full stripe', async () => {
+  const scenario = new CodedScenario('2+2', { tuning: { bodies: BODY_LIMITS } });
+  for (const name of ['node:2', 'node:3', 'node:4']) scenario.protocolMax.set(name, 10);
+  const violations = await scenario.runOnCluster(async ([coordinator]) => {
+    const registers = scenario.getInstance(coordinator as SimNode).service.objects;
+    // The write needs a parity cell on another node.
+    const names = Array.from({ length: 100 }, (_, i) => `${i}`);
+    const name =
+      names.find((other) =>
+        scenario
+          .listReplicas(other)
+          .slice(0, 2)
+          .includes(coordinator as SimNode),
+      ) ?? '';
+    const text = generateText('a', 2 * CHUNK_BYTES);
+    const body = await stageStream(registers, name, text);
+    expect((await commitBody(registers, body)).kind).toBe('written');
+    await scenario.waitUntilComplete(name);
+    expect((await readRegister(registers, name)).record.body.bodyId).toBe(body.descriptor.bodyId);
+    expect((await readText(registers, name)).text === text).toBe(true);
+  });
+  expect(violations).toEqual([]);
+});
+
+test('concurrent writes share the fsyncs of the directory and the log', () =>
+  run('2+2', async ({ scenario, nodes, registers }) => {
+    await write(registers, 'first', TEXT);
+    for (const [i, node] of nodes.entries()) node.setDiskLatency(4 + i);
+    const events: string[] = [];
+    watchDisk(nodes[1] as SimNode, (event) => events.push(event));
+    const runClient = async (client: number): Promise<void> => {
+      await scenario.sleep(3 * client);
+      for (let i = 0; i < 4; i++) await write(registers, `${client} ${i}`, TEXT);
+    };
+    await Promise.all(Array.from({ length: 16 }, (_, client) => runClient(client)));
+    const count = (event: string): number => events.filter((other) => other === event).length;
+    expect(count('sync shard')).toBe(64);
+    expect(count('sync-directory directory')).toBeLessThanOrEqual(25);
+    expect(count('sync log')).toBeLessThanOrEqual(25);
+  }));
+
+test('a write waits only briefly for the hung file of another, and an inline one not at all', () =>
+  run('2+1', async ({ scenario, nodes, registers }) => {
+    const measure = async (writing: Promise<unknown>): Promise<number> => {
+      const startedAt = scenario.sim.clock.monotonicNow();
+      await writing;
+      return scenario.sim.clock.monotonicNow() - startedAt;
+    };
+    const uploaded = await registers.serialize('x', () => stageText(registers, 'x', TEXT));
+    for (const { disk } of nodes) disk.bodyWriteDelayMs = 1000;
+    const hung = write(registers, 'hung', TEXT);
+    await scenario.sleep(10);
+    expect(await measure(write(registers, 'inline', 'text'))).toBeLessThan(MAX_COMMIT_DELAY_MS);
+    expect(await measure(commitBody(registers, uploaded))).toBeLessThan(2 * MAX_COMMIT_DELAY_MS);
+    await hung;
+  }));
+
+test.each([1, 6, 13])('a power failure at acknowledgment %i of concurrent writes loses none of them', (number) =>
+  run('2+1', async ({ scenario, nodes, registers }) => {
+    for (const node of nodes) node.setDiskLatency(4);
+    const acknowledged: string[] = [];
+    const writeLater = async (i: number): Promise<void> => {
+      await scenario.sleep(3 * i);
+      if (acknowledged.length >= number) return;
+      await write(registers, `${i}`, TEXT);
+      if (acknowledged.push(`${i}`) === number) for (const node of nodes) node.crash();
+    };
+    for (let i = 0; i < 24; i++) writeLater(i).catch(() => undefined);
+    await scenario.waitUntil(() => acknowledged.length >= number, 'the power is cut');
+    for (const node of nodes) node.start();
+    await scenario.sleep(10_000);
+    for (const name of acknowledged)
+      expect((await readText(scenario.getInstance(nodes[0] as SimNode).service.objects, name)).text).toBe(TEXT);
+  }),
+);
+
+test.each([false, true])(
+  'a power failure between an upload and its round loses no write (copies: %s)',
+  (isReplicated) =>
+    run(
+      '2+1',
+      async ({ scenario, nodes }) => {
+        const replicas = scenario.listReplicas('x');
+        const registers = scenario.getInstance(nodes.find((node) => !replicas.includes(node)) as SimNode).service
+          .objects;
+        const body = await stageText(registers, 'x', STRIPE);
+        for (const node of replicas) node.crash();
+        for (const node of replicas) node.start();
+        await scenario.sleep(3_000);
+        expect((await commitBody(registers, body)).kind).toBe('written');
+        expect((await readText(registers, 'x')).text).toBe(STRIPE);
+      },
+      { isReplicated, nodeCount: 4 },
+    ),
+);
+
+test('stripes are uploaded for 5 s after a slow one, and for twice as long if the next is slow too', () =>
+  run('2+1', async ({ scenario, nodes, registers }) => {
+    const isUploaded = async (afterMs: number, delayMs = 0): Promise<boolean> => {
+      await scenario.sleep(afterMs);
+      const body = await stageStream(registers, 'x', STRIPE);
+      const file = findShardFile((nodes[1] as SimNode).disk, body.descriptor.bodyId);
+      await scenario.sleep(delayMs);
+      registers.discardBody(body);
+      return file !== null;
+    };
+    expect([await isUploaded(0, 600), await isUploaded(4000), await isUploaded(1000, 600)]).toEqual([
+      false,
+      true,
+      false,
+    ]);
+    expect([await isUploaded(9000), await isUploaded(1000)]).toEqual([true, false]);
+    expect([await isUploaded(10_000, 600), await isUploaded(5000)]).toEqual([false, false]);
   }));

@@ -6,7 +6,7 @@ import { RESERVE_BYTES } from '../../../src/common/domain/space-level.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import { BodyDirectories } from '../../../src/storage/bodies/body-directories.ts';
 import { getBodyDirectory, getBodyPath } from '../../../src/storage/bodies/body-format.ts';
-import type { LocalStore } from '../../../src/storage/local-store.ts';
+import { MAX_COMMIT_DELAY_MS, type LocalStore } from '../../../src/storage/local-store.ts';
 import type { BodyWriter } from '../../../src/storage/register-store.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import {
@@ -18,7 +18,7 @@ import {
   openStoreOrThrow,
   tombstone,
 } from './store-fixture.ts';
-import { createTestClock, createTestDisk, tick } from './test-disk.ts';
+import { createTestClock, createTestDisk, tick, type TestClock } from './test-disk.ts';
 
 const CHUNK_BYTES = 100;
 const bodies = { ...BODY_LIMITS, inlineBytesMax: 50, chunkBytes: CHUNK_BYTES, lagBytesMax: 400 };
@@ -144,6 +144,16 @@ describe('an upload', () => {
     await Promise.all([2, 3, 4].map((n) => upload(store, n)));
     const others = operations.filter((name) => name !== 'write' && name !== 'sync');
     expect(others).toEqual(['open', 'open', 'open', 'sync-directory']);
+  });
+
+  test('of a single chunk syncs its file, then its directory, then the log', async () => {
+    const operations: string[] = [];
+    const store = await openStoreOrThrow(createTestDisk('1', (name) => operations.push(name)).boot(), OPTIONS);
+    await uploadSingleChunk(store, 1);
+    await tick();
+    operations.length = 0;
+    await uploadSingleChunk(store, 2);
+    expect(operations.filter((name) => name.startsWith('sync'))).toEqual(['sync', 'sync-directory', 'sync']);
   });
 
   test('is logged by the fsync of its accept, or by its own if the record came first', async () => {
@@ -279,6 +289,30 @@ describe('an upload', () => {
     disk.setCapacity(disk.usedBytes() + RESERVE_BYTES / 2);
     clock.advance(1000);
     await expect(upload(store, 2)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+  });
+});
+
+describe('an accept that joins the next commit', () => {
+  const START_COMMIT: Record<string, (store: LocalStore, clock: TestClock) => unknown> = {
+    'another change': (store) => store.accept(buildKeyAt(2), 'other', ballot(9), tombstone(ballot(9))),
+    'a read of its key': (store) => store.whenDurable(key),
+    'the time limit': (_, clock) => clock.advance(MAX_COMMIT_DELAY_MS),
+  };
+
+  test.each(Object.keys(START_COMMIT))('is acknowledged once %s has made it durable', async (trigger) => {
+    const [disk, clock] = [createTestDisk('1'), createTestClock()];
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
+    for (const n of [1, 2]) {
+      await tick();
+      const accepting = store.accept(key, 'name', ballot(n), tombstone(ballot(n)), 'replica', true);
+      const getState = (): Promise<string> =>
+        Promise.race([accepting.then(() => 'acknowledged'), tick().then(() => 'waiting')]);
+      expect(await getState()).toBe('waiting');
+      START_COMMIT[trigger]?.(store, clock);
+      expect(await getState()).toBe('acknowledged');
+    }
+    disk.crash();
+    expect((await openStoreOrThrow(disk.boot(), OPTIONS)).getSummary(key)?.accepted).toEqual(ballot(2));
   });
 });
 

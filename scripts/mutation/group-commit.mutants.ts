@@ -1,0 +1,49 @@
+/** Mutants for the shards that travel with PREPARE, and for the fsyncs that they share. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const SHARDS = ['test/simulation/cluster/small-shards.slow.test.ts'];
+const UPLOADS = ['test/unit/storage/body-uploads.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/storage/local-store.ts', UPLOADS, [
+    [
+      'an accept does not wait for the commit that it joins',
+      'return this.#log.whenOpenBatchDurable();',
+      'return Promise.resolve();',
+    ],
+    ['a late commit is never started', 'void this.#log.commit().catch(() => null)', 'undefined'],
+    ['only the first late commit is started', 'this.#commitTimer = null;', ''],
+  ]),
+  ...createMutants('src/storage/bodies/body-writer.ts', UPLOADS, [
+    ['a single chunk is not synced', 'this.#file.writeDurably(position, chunks)', 'this.#file.write(position, chunks)'],
+    [
+      'a single chunk has no durable entry',
+      'syncEntry === null ? [] :',
+      'syncEntry === null || this.#writesDurably ? [] :',
+    ],
+  ]),
+  ...createMutants('src/storage/bodies/local-bodies.ts', UPLOADS, [
+    ['the file of an accepted record is logged late', "isNew && (check === 'upload'", "(check === 'upload'"],
+  ]),
+  ...createMutants('src/kv/replication/replica.ts', SHARDS, [
+    ['each accept has its own fsync', 'isCoded && uploadSessions.expectsCommit', 'false'],
+    ['an inline write waits for files', 'isCoded && uploadSessions.expectsCommit', 'uploadSessions.expectsCommit'],
+  ]),
+  ...createMutants(
+    'src/kv/bodies/inline-body.ts',
+    ['test/unit/kv/bodies/inline-body.test.ts'],
+    [['a body stays in the pool', ' && only.buffer !== poolMemory?.buffer', '']],
+  ),
+  ...createMutants('src/kv/bodies/small-shards.ts', SHARDS, [
+    ['parity is freed before release 0.4.0 gets it', " && getReply(outcome, 'prepare-reply') !== null", ''],
+  ]),
+  ...createMutants('src/kv/replication/body-stager.ts', SHARDS, [
+    ['stripes in memory have no limit', 'isCandidate && hasRoom', 'isCandidate'],
+    ['a stripe keeps its share', 'this.#stripeShardWrites -= shardCount;', ''],
+    ['a slow stripe causes no pause', 'if (settled === null) this.#pauseStripes();', ''],
+    ['the pause never grows', '2 * previousMs', 'previousMs'],
+  ]),
+  ...createMutants('src/kv/replication/quorum-write.ts', SHARDS, [
+    ['a late stripe is never uploaded', 'round.hasLateShard && this.#attempt > 1', 'false'],
+  ]),
+];
