@@ -18,10 +18,10 @@ import type { UploadFanOutDeps } from './upload-fan-out.ts';
 
 export interface LinkFanOutOptions {
   readonly callTimeoutMs: number;
-  /** How long to wait for a quorum after the first link. */
+  /** How long to wait for a quorum after the first link, or for a link after a quorum has made none. */
   readonly graceMs: number;
-  /** Replicas that are asked, but not waited for once another has linked. */
-  readonly suspected: ReadonlySet<NodeId> | null;
+  /** Replicas that are asked, but not waited for during that time. */
+  readonly suspected: ReadonlySet<NodeId>;
   /** The hosts and zones outside each of which k shards must be linked. */
   readonly domains: readonly FailureDomain[];
 }
@@ -37,7 +37,8 @@ export class LinkFanOut {
   readonly #calls = new Map<NodeId, Promise<void>>();
   readonly #linked: JointQuorum;
   readonly #withSpace: JointQuorum;
-  readonly #firstLink = Promise.withResolvers<void>();
+  readonly #withoutSource: JointQuorum;
+  readonly #graceStart = Promise.withResolvers<void>();
   readonly #quorumLinked = Promise.withResolvers<void>();
   #outOfSpace: WriteRejection | null = null;
 
@@ -57,16 +58,16 @@ export class LinkFanOut {
     // A copy needs no wait here, because a replica accepts the record only once it has the body.
     this.#linked = createShardQuorum(sets, dataShards, deps.rules, dataShards === 1 ? [] : options.domains);
     this.#withSpace = new JointQuorum(sets);
+    this.#withoutSource = new JointQuorum(sets);
   }
 
   /** Resolves to null if the body can be committed. Otherwise, removes the links that were made. Never rejects. */
   async run(): Promise<WriteRejection | null> {
     for (const nodeId of this.#sets.all) this.#calls.set(nodeId, this.#link(nodeId));
-    const allReplied = Promise.all(this.#calls.values());
-    await Promise.race([this.#firstLink.promise, allReplied]);
+    await Promise.race([this.#graceStart.promise, Promise.all(this.#calls.values())]);
     const { graceMs, suspected } = this.#options;
-    const awaited = suspected && Promise.all([...this.#calls].flatMap(([id, call]) => (suspected.has(id) ? [] : call)));
-    await this.#deps.sleeper.withTimeout(Promise.race([this.#quorumLinked.promise, awaited ?? allReplied]), graceMs);
+    const awaited = Promise.all([...this.#calls].flatMap(([id, call]) => (suspected.has(id) ? [] : call)));
+    await this.#deps.sleeper.withTimeout(Promise.race([this.#quorumLinked.promise, awaited]), graceMs);
     if (this.holders.length > 0 && !this.#withSpace.isImpossible()) return null;
     this.abort();
     return this.#outOfSpace ?? { code: 'DHT_ERR_NO_QUORUM', detail: 'no reachable replica has the data to be copied' };
@@ -91,10 +92,16 @@ export class LinkFanOut {
       this.#withSpace.recordFailure(nodeId);
       this.#outOfSpace = buildOutOfSpaceRejection(findMember(this.#layout, nodeId)?.name ?? nodeId, outOfSpace);
     }
-    if (reply?.kind !== 'link-reply' || !reply.isStored) return;
+    if (reply?.kind !== 'link-reply') return;
+    if (!reply.isStored) {
+      // The source has probably been replaced, and the key's other writes wait until the caller finds that out.
+      this.#withoutSource.recordVote(nodeId);
+      if (this.#withoutSource.isReached) this.#graceStart.resolve();
+      return;
+    }
     this.holders.push(nodeId);
     this.#linked.recordVote(nodeId);
-    this.#firstLink.resolve();
+    this.#graceStart.resolve();
     if (this.#linked.isReached) this.#quorumLinked.resolve();
   }
 }

@@ -396,8 +396,7 @@ export class BodyStager {
     const { caller, largeBodies, random, options, rules } = this.#context;
     const sourceBodyId = source.body.bodyId;
     const bodyId = rules.ownLink ? deriveLinkId(sourceBodyId, random.hex(8)) : sourceBodyId;
-    // Unlike a majority, k + 1 links can be out of reach for a whole outage.
-    const suspected = source.body.dataShards === undefined ? null : view.unreachable;
+    const suspected = view.unreachable;
     const domains = listWriteDomains(view, sets, getNamePosition(name, view.layout.keyBits), rules);
     const fanOut = new LinkFanOut(
       { caller, sleeper: largeBodies.sleeper, rules },

@@ -154,8 +154,7 @@ export class QuorumRead {
     const holders = prefetch?.holders ?? NO_HOLDERS;
     const order = this.#rankReplicas(view, sets, holders);
     const quorum = queriesAll ? order.length : Math.max(majoritySize(order.length), holders.length);
-    const requestsBody = this.#wantBody || (this.#copiesBody && order[0] !== view.self);
-    const bodyReplicaId = requestsBody ? (order[0] ?? null) : null;
+    const bodyReplicaId = this.#wantBody || this.#copiesBody ? (order[0] ?? null) : null;
     const round: Round = {
       view,
       sets,

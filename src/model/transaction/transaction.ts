@@ -148,7 +148,7 @@ export class Transactions {
 
   /** Reads the head for `TransactionRequest.earlyHead`. Never rejects: after a failure, the transaction reads it. */
   readHeadEarly(name: string): Promise<HeadSnapshot | null> {
-    return new KeyRegisters(this.#deps.registers, name).readHead().catch(() => null);
+    return new KeyRegisters(this.#deps.registers, name).readHeadToArchive().catch(() => null);
   }
 
   /** Fails early if the guard rejects the current version, which spares the client the upload of a large body. */

@@ -20,7 +20,7 @@ import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
 import { generateBytes, readAll, TestSource } from '../../../support/large-bodies.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { ballot, opId } from '../../../support/register-replica.ts';
-import { createSingleRangeLayout, flushMicrotasks, ReplicaCluster } from '../../../support/replica-cluster.ts';
+import { createSingleRangeLayout, flushMicrotasks, OPTIONS, ReplicaCluster } from '../../../support/replica-cluster.ts';
 
 const HEAD = 'n';
 const ROW = `${ROW_PREFIX}v${HEAD}${PARTITION_KEY_END}1`;
@@ -242,6 +242,28 @@ describe('links', () => {
     await flushMicrotasks();
     expect([countHolders(body), cluster.downloadedBytes]).toEqual([3, 0]);
   });
+  test.each([
+    ['is suspected', true, 0],
+    ['is not yet suspected', false, OPTIONS.callTimeoutMs],
+  ])('of a replaced body fail without a hung replica that %s', async (_, isSuspected, expectedMs) => {
+    await store(LARGE);
+    const request = await buildCopy();
+    await store(SMALL);
+    await flushMicrotasks();
+    const hung = cluster.node(2).id;
+    const { views } = cluster.node(3);
+    if (isSuspected) views.view = { ...views.view, unreachable: new Set([hung]) };
+    cluster.injectFault = (_from, to) => (to === hung ? 'hang' : undefined);
+    const startedAt = cluster.clock.nowMs;
+    expect(await settle(registers.copyBody(request))).toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
+    expect(cluster.clock.nowMs - startedAt).toBe(expectedMs);
+  });
+});
+
+test.each([0, 3])('a read for a copy returns the inline body on node %d, which may be replaced later', async (node) => {
+  await store(SMALL);
+  const request = { name: HEAD, consistency: 'linearizable', wantBody: false, copiesBody: true } as const;
+  expect(await settle(cluster.node(node).coordinator.get(request))).toMatchObject({ body: SMALL });
 });
 
 test.each([
