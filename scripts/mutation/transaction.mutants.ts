@@ -89,7 +89,23 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/model/transaction/key-registers.ts',
     ['test/unit/model/transaction/guards.test.ts'],
-    [['a commit clears the pending changes of a later one', 'isSameVersion && remaining', 'remaining']],
+    [
+      ['a commit clears the pending changes of a later one', 'isSameVersion && remaining', 'remaining'],
+      ['pending changes are cleared although they failed', 'let remaining = null as', 'let remaining = [] as'],
+    ],
+  ),
+  ...createMutants(
+    'src/kv/replication/register-writer.ts',
+    ['test/unit/kv/replication/write-scheduler.test.ts'],
+    [
+      ['an update stops waiting for its earlier step', 'return state.isSettled ? request', 'return true ? request'],
+      ['an update is dropped after a slow earlier step', '|| state.hasRunChange) return', '|| true) return'],
+      [
+        'a round waits for a step that needs the key',
+        'largeBodies.sleeper.withTimeout(settled, options.callTimeoutMs)',
+        'settled',
+      ],
+    ],
   ),
   ...createMutants(
     'src/model/transaction/key-registers.ts',
