@@ -244,9 +244,11 @@ test('a replica of release 0.4.0 gets its data or parity cell of a full stripe',
       ) ?? '';
     const text = generateText('a', 2 * CHUNK_BYTES);
     const body = await stageStream(registers, name, text);
+    // Restaging would change the ID.
+    const { bodyId } = body.descriptor;
     expect((await commitBody(registers, body)).kind).toBe('written');
     await scenario.waitUntilComplete(name);
-    expect((await readRegister(registers, name)).record.body.bodyId).toBe(body.descriptor.bodyId);
+    expect((await readRegister(registers, name)).record.body.bodyId).toBe(bodyId);
     expect((await readText(registers, name)).text === text).toBe(true);
   });
   expect(violations).toEqual([]);
