@@ -77,6 +77,8 @@ test('a coordinator reads the files of its siblings, and leaves bad files to the
   for (const [key, damage] of Object.entries(damages)) {
     const { shards, read } = await put(key, 2 * MIB);
     const intact = fs.readFileSync(shards[0]);
+    // The node's cached handle and footer must not hide the damage.
+    await read();
     damage(shards[0], shards[2]);
     await read();
     await waitFor(() => fs.existsSync(shards[0]) && fs.readFileSync(shards[0]).equals(intact));

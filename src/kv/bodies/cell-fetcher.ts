@@ -335,7 +335,9 @@ export class CellFetcher {
     const name = directReader && this.#findName(candidate);
     if (!directReader || name === undefined || candidate.isDisplaced === true || request.acceptsUnverified === true)
       return this.#sendCall(candidate, request);
-    return directReader.fetch(name, request, (range) => this.#sendCall(candidate, { ...request, ...range }));
+    return directReader.fetch(name, request, (range, reopensFile) =>
+      this.#sendCall(candidate, { ...request, ...range }, reopensFile),
+    );
   }
 
   #findName({ nodeId }: Candidate): string | undefined {
@@ -343,7 +345,11 @@ export class CellFetcher {
     return layout && findMember(layout, nodeId)?.name;
   }
 
-  #sendCall({ nodeId, index, isDisplaced }: Candidate, request: CellRequest): Promise<CallOutcome<'chunk-fetch'>> {
+  #sendCall(
+    { nodeId, index, isDisplaced }: Candidate,
+    request: CellRequest,
+    reopensFile = false,
+  ): Promise<CallOutcome<'chunk-fetch'>> {
     const { offset, length, timeoutMs, acceptsUnverified = false } = request;
     return fetchChunks(
       this.#deps.caller,
@@ -356,6 +362,7 @@ export class CellFetcher {
         length,
         wantsDamaged: acceptsUnverified && length > 0,
         preferredIndex: isDisplaced === true ? (index ?? null) : null,
+        reopensFile,
       },
       timeoutMs,
     );

@@ -89,14 +89,18 @@ export class DirectReader {
    *
    * @param call - Sends `chunk-fetch` to the member.
    */
-  async fetch(member: string, range: ByteRange, call: (range: ByteRange) => Promise<Outcome>): Promise<Outcome> {
+  async fetch(
+    member: string,
+    range: ByteRange,
+    call: (range: ByteRange, reopensFile?: boolean) => Promise<Outcome>,
+  ): Promise<Outcome> {
     const { clock, siblings, threads, chunkBytes, onRead } = this.#shared;
     const directory = siblings.findDirectory(member);
     // Opening a file costs more than sending a few bytes.
     if (directory === undefined || (range.length > 0 && range.length < chunkBytes / 4)) return await call(range);
-    const fallBack = (): Promise<Outcome> => {
+    const fallBack = (reopensFile = false): Promise<Outcome> => {
       onRead('fallback', range.length);
-      return call(range);
+      return call(range, reopensFile);
     };
     if (range.length > 0 && threads.isBlocked(directory)) return await fallBack();
     let lease = this.#leases.get(member);
@@ -112,7 +116,7 @@ export class DirectReader {
     const reply = getReply(outcome, 'chunk-fetch-reply');
     if (reply === null || lease.file === null) return await fallBack();
     const body = await lease.file.read(range);
-    if (body === null) return await fallBack();
+    if (body === null) return await fallBack(lease.file.takeSuspicion());
     onRead('direct', range.length);
     return { ...outcome, reply: { ...reply, body } };
   }
@@ -194,6 +198,7 @@ class ShardFile {
   #metadata: BodyFileMetadata | null = null;
   #idleTimer: Timer | null = null;
   #hasFailed = false;
+  #isSuspect = false;
 
   constructor(shared: DirectReads, member: string, directory: string, expected: ExpectedFile) {
     this.#shared = shared;
@@ -208,6 +213,13 @@ class ShardFile {
 
   get isUsable(): boolean {
     return !this.#hasFailed && !this.#shared.threads.isBlocked(this.#directory);
+  }
+
+  /** Returns true once if the file was missing or invalid, which its node cannot see through a cached handle. */
+  takeSuspicion(): boolean {
+    const isSuspect = this.#isSuspect;
+    this.#isSuspect = false;
+    return isSuspect;
   }
 
   /** Resolves to verified bytes, which the caller must free, or to null. */
@@ -227,8 +239,10 @@ class ShardFile {
       isRunning = true;
       const batch = this.#selectBatch();
       const buffers: Buffer[] = [];
-      const isValid = await this.#readBatch(batch, buffers).catch(() => false);
+      const isPermitted = this.#canRead();
+      const isValid = isPermitted && (await this.#readBatch(batch, buffers).catch(() => false));
       isRunning = false;
+      this.#isSuspect = isPermitted && !isValid;
       if (!isValid || this.#hasFailed) {
         for (const [i, bytes] of buffers.entries()) if (bytes !== batch[i]?.target) freeBody(bytes);
         return fail();
@@ -244,6 +258,13 @@ class ShardFile {
       if (!isRunning) this.#close();
     };
     this.#shared.threads.run(this.#directory, work, fail);
+  }
+
+  #canRead(): boolean {
+    const { siblings, openFileCounts } = this.#shared;
+    // The drive may have been taken offline while this read was queued.
+    if (siblings.findDirectory(this.#member) !== this.#directory) return false;
+    return this.#file !== null || (openFileCounts.get(this.#directory) ?? 0) < MAX_OPEN_FILES_PER_DRIVE;
   }
 
   /** Returns the oldest read, and if that is a whole cell, the adjacent ones behind it. */
@@ -263,11 +284,10 @@ class ShardFile {
 
   /** Adds a buffer for each read to `buffers`, and returns whether all of them are verified. */
   async #readBatch(batch: readonly Read[], buffers: Buffer[]): Promise<boolean> {
-    const { siblings, chunkBytes } = this.#shared;
+    const { chunkBytes } = this.#shared;
     const { size } = this.#expected;
     const [first] = batch;
-    // The drive may have been taken offline while this read was queued.
-    if (first === undefined || siblings.findDirectory(this.#member) !== this.#directory) return false;
+    if (first === undefined) return false;
     const file = (this.#file ??= await this.#open());
     if (file === null) return false;
     const span = { start: first.offset, end: getEnd(batch) };
@@ -299,8 +319,7 @@ class ShardFile {
   }
 
   async #open(): Promise<SiblingFile | null> {
-    const { siblings, openFileCounts } = this.#shared;
-    if ((openFileCounts.get(this.#directory) ?? 0) >= MAX_OPEN_FILES_PER_DRIVE) return null;
+    const { siblings } = this.#shared;
     this.#countOpenFiles(1);
     const file = await siblings.open(getBodyPath(this.#directory, this.#expected.bodyId)).catch(() => null);
     if (file === null) this.#countOpenFiles(-1);

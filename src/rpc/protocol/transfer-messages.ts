@@ -87,7 +87,7 @@ export const TRANSFER_MESSAGES = defineMessages({
       wantsDamaged: field.bool,
       /** If the receiver has the range in a displaced shard with this number, it returns that instead (C8). */
       preferredIndex: field.optional(field.u8),
-      /** For `dht fsck`, because a cached handle would hide a deleted file or a damaged footer. */
+      /** For `dht fsck` and failed direct reads: a cached handle would hide a deleted file or a damaged footer. */
       reopensFile: field.bool,
     },
   },

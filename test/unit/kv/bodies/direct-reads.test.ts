@@ -39,6 +39,7 @@ class Drive {
   readCount = 0;
   probeCount = 0;
   sentBytes = 0;
+  reopenCount = 0;
 
   async open(): Promise<SiblingFile> {
     const { file } = this;
@@ -55,8 +56,9 @@ class Drive {
     };
   }
 
-  readonly call = ({ offset, length }: ByteRange): Promise<CallOutcome<'chunk-fetch'>> => {
+  readonly call = ({ offset, length }: ByteRange, reopensFile = false): Promise<CallOutcome<'chunk-fetch'>> => {
     const { state } = this;
+    if (reopensFile) this.reopenCount++;
     if (length === 0) this.probeCount++;
     if (state === 'down') return Promise.resolve({ kind: 'no-reply', detail: state });
     this.sentBytes += length;
@@ -151,7 +153,7 @@ test('does not touch a drive that is not a serving sibling', async () => {
 test('limits the open files of a drive', async () => {
   const host = new Host();
   for (let i = 0; i < 70; i++) expect(await host.read([0], 0, host.createReader())).toEqual(getCell(0));
-  expect(host.drive()).toMatchObject({ openCount: 64, sentBytes: 6 * CHUNK });
+  expect(host.drive()).toMatchObject({ openCount: 64, sentBytes: 6 * CHUNK, reopenCount: 0 });
 });
 
 test.each([
@@ -161,12 +163,12 @@ test.each([
   ['is missing', null],
   ['has been replaced by another shard', encodeFile(OTHER_BYTES, 1)],
   ['belongs to another body', encodeFile(OTHER_BYTES, 0, 'c'.repeat(32) as BodyId)],
-])('asks the node if the file %s', async (_, file) => {
+])('asks the node, which must reopen the file once per stream, if it %s', async (_, file) => {
   const host = new Host();
   host.drive().file = file;
   expect(await host.read([0])).toEqual(getCell(0));
   expect(await host.read(CELLS, 0, host.createReader())).toEqual(SHARD);
-  expect(host.drive().sentBytes).toBe(CHUNK + SHARD.length);
+  expect(host.drive()).toMatchObject({ sentBytes: CHUNK + SHARD.length, reopenCount: 2 });
   await host.wait(IDLE_CLOSE_MS);
   expect(host.drive().openCount).toBe(0);
 });
@@ -226,7 +228,7 @@ describe('a frozen drive', () => {
     await flushMicrotasks();
     expect(await host.read()).toEqual(SHARD);
     await host.wait(IDLE_CLOSE_MS);
-    expect(drive).toMatchObject({ sentBytes: 2 * SHARD.length, openCount: 0 });
+    expect(drive).toMatchObject({ sentBytes: 2 * SHARD.length, openCount: 0, reopenCount: 0 });
   });
 
   test('and any number of others stay within the thread limit, and delay no healthy drive', async () => {
