@@ -1,4 +1,4 @@
-/** Hashes large bodies and decodes rebuilds off the main thread. The simulator has no workers and does both in place. */
+/** Hashes large bodies and decodes rebuilds off the main thread. The simulator does both in place. */
 import type { DigestAlgorithm, Digests } from '../domain/digests.ts';
 import type { ShardSpec } from '../domain/erasure-code.ts';
 

@@ -80,7 +80,9 @@ export class ThreadDecoders {
     for (const [i, { bytes }] of cells.entries()) getCell(buffer, i, cellBytes).set(bytes);
     const stripe = { spec, indexes: cells.map(({ index }) => index), cellBytes, buffer };
     this.#worker.postMessage({ decoderId, stripe } satisfies DecoderRequest, [buffer]);
-    const reply = await new Promise<StripeReply | null>((resolve) => this.#decoders.set(decoderId, resolve));
+    const reply = await new Promise<StripeReply | null>((resolve) => {
+      this.#decoders.set(decoderId, resolve);
+    });
     if (reply === null) throw createDecodingError();
     output.set(getCell(reply.buffer, cells.length, cellBytes));
     this.#freeBuffers.push(reply.buffer);
