@@ -44,6 +44,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['the pause never grows', '2 * previousMs', 'previousMs'],
   ]),
   ...createMutants('src/kv/replication/quorum-write.ts', SHARDS, [
-    ['a late stripe is never uploaded', 'round.hasLateShard && this.#attempt > 1', 'false'],
+    ['a late stripe is never uploaded', "isLarge && outcome.kind === 'no-reply'", 'false'],
+    ['a stripe gets no extra time', 'STRIPE_TIMEOUT_FACTOR = 2', 'STRIPE_TIMEOUT_FACTOR = 1'],
   ]),
 ];

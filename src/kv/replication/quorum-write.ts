@@ -128,6 +128,8 @@ const MAX_ACCEPT_ATTEMPTS = 3;
 /** Together, the attempts outlast the backoff of a dial that failed just before the replica started. */
 const REDIAL_WAIT_MS = 450;
 const MAX_BACKLOG_WAIT_MS = 250;
+/** A PREPARE with a large shard gets more time instead of a second attempt, which would queue behind the first. */
+const STRIPE_TIMEOUT_FACTOR = 2;
 
 export class QuorumWrite {
   readonly #context: OperationContext;
@@ -260,10 +262,11 @@ export class QuorumWrite {
     const { caller } = this.#context;
     const shards = this.#file?.shards;
     const slot = round.sets.slots?.get(id);
+    const isLarge = (shards?.bytes.length ?? 0) > this.#context.options.bodies.inlineBytesMax;
     const call =
       shards === undefined || slot === undefined
         ? caller.call<'prepare'>(target, request, this.#getCallTimeoutMs())
-        : shards.prepare(caller, target, slot, request, this.#getCallTimeoutMs());
+        : shards.prepare(caller, target, slot, request, this.#getCallTimeoutMs(isLarge ? STRIPE_TIMEOUT_FACTOR : 1));
     void (this.#task.holdUntil?.then(() => call) ?? call).then((outcome) => {
       const reply = getReply(outcome);
       if (reply?.kind === 'prepare-reply') this.#context.stalledReplicas.delete(id);
@@ -286,7 +289,6 @@ export class QuorumWrite {
         );
       else {
         if (outcome.kind === 'not-sent') round.unreachableReplicas = [...(round.unreachableReplicas ?? []), id];
-        const isLarge = (shards?.bytes.length ?? 0) > this.#context.options.bodies.inlineBytesMax;
         round.hasLateShard ||= isLarge && outcome.kind === 'no-reply';
         const rejection = parseOutOfSpace(reply);
         if (rejection !== null) round.outOfSpaceReplicas = [...(round.outOfSpaceReplicas ?? []), { id, rejection }];
@@ -389,15 +391,16 @@ export class QuorumWrite {
         this.#fetchHistories(round);
         return;
       case 'retry':
-        // An upload, unlike a round, can wait for a slow link or disk.
-        if (round.hasLateShard && this.#attempt > 1) void this.#restage([]);
+        // An upload, unlike a round, can wait for a slow link or disk, so it includes the late replicas.
+        if (round.hasLateShard) void this.#restage([]);
         else this.#retry(round, step.conflictingBallot);
         return;
       case 'too-few-shards':
         // Restaging rewrites the body, so a lost message or a shard that is just being synced gets a second chance.
-        if (this.#wasShortOfShards) void this.#restage(step.unresponsive);
+        if (round.hasLateShard) void this.#restage([]);
+        else if (this.#wasShortOfShards) void this.#restage(step.unresponsive);
         else this.#retry(round, round.ballot);
-        this.#wasShortOfShards = !this.#wasShortOfShards;
+        this.#wasShortOfShards = true;
         return;
       case 'finished': {
         const { view, sets, position } = round;
@@ -466,6 +469,7 @@ export class QuorumWrite {
     this.#operation.replaceBody(file.descriptor, file.skipsShardCount);
     this.#downloadProgress = null;
     this.#attempt = 0;
+    this.#wasShortOfShards = false;
     this.#startedAt = this.#context.clock.monotonicNow();
     this.#deadline = createDeadline(this.#context);
     this.begin(ZERO_BALLOT);
@@ -596,8 +600,9 @@ export class QuorumWrite {
     });
   }
 
-  #getCallTimeoutMs(): number {
-    return Math.max(1, Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)));
+  #getCallTimeoutMs(factor = 1): number {
+    const timeoutMs = factor * this.#context.options.callTimeoutMs;
+    return Math.max(1, Math.min(timeoutMs, getRemainingMs(this.#context, this.#deadline)));
   }
 }
 

@@ -200,6 +200,23 @@ test('a stripe is uploaded if its shards do not arrive within the timeout of a P
     expect(findShardFile((nodes[1] as SimNode).disk, bodyId)).not.toBeNull();
   }));
 
+test('a stripe that is late on one link keeps its k, and is not sent there again with PREPARE', () =>
+  run('2+1', async ({ scenario, registers }) => {
+    let lateCount = 0;
+    scenario.hold(({ kind }, _, to) => kind === 'prepare-shard' && to === 'node:3' && ++lateCount > 0);
+    expect((await commitBody(registers, await stageStream(registers, 'x', STRIPE))).kind).toBe('written');
+    expect([(await readText(registers, 'x')).dataShards, lateCount]).toEqual([2, 1]);
+  }));
+
+test('a stripe waits for disks that need longer than the timeout of other calls', () =>
+  run('2+1', async ({ nodes, registers }) => {
+    const body = await stageStream(registers, 'x', STRIPE);
+    const { bodyId } = body.descriptor;
+    for (const { disk } of nodes) disk.bodyWriteDelayMs = 3000;
+    expect((await commitBody(registers, body)).kind).toBe('written');
+    expect((await readRegister(registers, 'x')).record.body.bodyId).toBe(bodyId);
+  }));
+
 test('a coordinator keeps only 64 shards of stripes in memory, and uploads the others', () =>
   run('2+2', async ({ scenario, nodes, registers }) => {
     const countUploads = (): number => scenario.listShards(nodes[0] as SimNode).length;
