@@ -13,6 +13,7 @@ import type { ClusterId, NodeId } from '../../src/common/domain/ids.ts';
 import type { Layout, LayoutRange } from '../../src/common/domain/layout.ts';
 import { isSystemName } from '../../src/common/domain/partition.ts';
 import type { Position } from '../../src/common/domain/ring-position.ts';
+import { getDigestAlgorithm } from '../../src/common/encoding/body-digest.ts';
 import { getSlice } from '../../src/common/encoding/system-record-encoding.ts';
 import { Documents } from '../../src/documents/documents.ts';
 import { createEncryptionServices } from '../../src/model/encryption/encryption-services.ts';
@@ -86,8 +87,8 @@ async function replicate(nodes: readonly number[], isIncluded = (_name: string):
     entries.map(async ([name, { record, body }]) => {
       const key = objectKey(name, layout.keyBits);
       if (record.kind === 'object' && body.length > 0 && !store.hasBody(key, record.body.bodyId)) {
-        const { bodyId, where } = record.body;
-        const writer = where === 'file' ? await store.openBody(key, bodyId, 'SHA256') : null;
+        const { bodyId, where, digest } = record.body;
+        const writer = where === 'file' ? await store.openBody(key, bodyId, getDigestAlgorithm(digest)) : null;
         if (writer === null || writer === 'busy') await store.stage(key, bodyId, Buffer.from(body));
         else {
           for (let at = 0; at < body.length; at += CHUNK_BYTES)
