@@ -78,18 +78,19 @@ export class MultiStripeSource implements ChunkSource {
     const dataShards = this.#dataShards;
     const targets = this.#listCells(chunks);
     const lengths = Array.from({ length: dataShards }, () => this.#cellBytes);
-    const fetches = Array.from({ length: targets.length / dataShards }, async (_, stripe) => {
-      const cells = await this.#stripes.fetch(offset + stripe * this.#stripeBytes, lengths, isCanceled);
-      if (!Array.isArray(cells)) return [cells];
+    // One at a time: the link may be too slow to carry them all within the timeout, and a miss discards the others.
+    for (let first = 0; first < targets.length; first += dataShards) {
+      const cells = await this.#stripes.fetch(offset + first * this.#cellBytes, lengths, isCanceled);
+      if (!Array.isArray(cells)) {
+        for (const chunk of chunks) freeBody(chunk);
+        return cells;
+      }
       for (const [i, cell] of cells.entries()) {
-        targets[stripe * dataShards + i]?.set(cell);
+        targets[first + i]?.set(cell);
         freeBody(cell);
       }
-      return [];
-    });
-    const [miss] = (await Promise.all(fetches)).flat();
-    if (miss !== undefined) for (const chunk of chunks) freeBody(chunk);
-    return miss ?? chunks;
+    }
+    return chunks;
   }
 
   #listCells(chunks: readonly Buffer[]): Buffer[] {

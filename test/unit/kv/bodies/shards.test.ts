@@ -48,6 +48,9 @@ class Cluster {
   readonly fetches: { readonly node: number; readonly offset: number; readonly length: number }[] = [];
   readonly budget = new ReadAheadBudget(1000 * CHUNK);
   throttledBytes = 0;
+  /** If set, calls time out while more than this is requested at once. */
+  linkBytes: number | null = null;
+  #bytesInFlight = 0;
 
   constructor(size = STRIPE_COUNT * K * CHUNK - 19) {
     this.bytes = generateBytes(size);
@@ -139,6 +142,14 @@ class Cluster {
     const node = IDS.indexOf(assertDefined(nodeId, 'a node ID'));
     const { file, state, corruptStripes, stripesWithoutChecksum, hasDamagedTrailer } = this.peer(node);
     const { offset, length, wantsDamaged } = request;
+    if (this.linkBytes !== null) {
+      this.#bytesInFlight += length;
+      await new Promise<void>((resolve) => this.clock.after(1, resolve));
+      const isLate = this.#bytesInFlight > this.linkBytes;
+      await new Promise<void>((resolve) => this.clock.after(isLate ? timeoutMs : 1, resolve));
+      this.#bytesInFlight -= length;
+      if (isLate) return { kind: 'no-reply', detail: 'timeout' };
+    }
     if (state === 'hung') await new Promise<void>((resolve) => this.clock.after(timeoutMs, resolve));
     if (state === 'busy') return { kind: 'reply', reply: { kind: 'fault', code: 'DHT_ERR_OVERLOADED', detail: '' } };
     if (state !== 'up') return { kind: 'no-reply', detail: state };
@@ -262,6 +273,12 @@ describe('a read of several stripes per fetch', () => {
     const cluster = new Cluster();
     for (let stripe = 0; stripe < STRIPE_COUNT; stripe++)
       for (const node of [stripe % 6, (stripe + 3) % 6]) cluster.peer(node).corruptStripes.add(stripe);
+    expect(await cluster.read(0, Infinity, BATCHED)).toEqual(cluster.bytes);
+  });
+
+  test('succeeds on a link that carries only three stripes within the timeout', async () => {
+    const cluster = new Cluster();
+    cluster.linkBytes = 3 * K * CHUNK;
     expect(await cluster.read(0, Infinity, BATCHED)).toEqual(cluster.bytes);
   });
 
