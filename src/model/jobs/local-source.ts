@@ -1,5 +1,5 @@
 /** Reads the records in this node's spans from its own store, and tells from the index whether they have changed. */
-import { createHash } from 'node:crypto';
+import { createHash, type Hash } from 'node:crypto';
 import { describeUnreadableRecord } from '../../common/domain/lost-record.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
@@ -84,7 +84,7 @@ export class LocalSource {
 
   async *#list(prefix: string, first: string | null): AsyncGenerator<readonly LocalEntry[], undefined> {
     this.#fingerprints.delete(prefix);
-    let hash = null;
+    let hash: Hash | null = null;
     let after = first;
     do {
       const { entries, next } = this.#deps.localReplica.scanNames(prefix, after, PAGE_SIZE);
