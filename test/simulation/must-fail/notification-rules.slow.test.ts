@@ -17,9 +17,14 @@ test.each([1, 2, 3])('a broker receives exactly the changes that happened for se
 });
 
 test('a broker that confirms what it has not stored violates the invariant', async () => {
+  // A lost event that is sent again later shows as a wrong order instead, so not every violating seed will do.
+  const expected = /I32: target all:nats.*was never delivered/;
   let violation: string | null = null;
-  for (const seed of SEEDS) violation ??= (await runNotificationSimulation(seed, 'best-effort', null, true)).violation;
-  expect(violation).toMatch(/I32: target all:nats.*was never delivered/);
+  for (const seed of SEEDS) {
+    ({ violation } = await runNotificationSimulation(seed, 'best-effort', null, true));
+    if (expected.test(violation ?? '')) break;
+  }
+  expect(violation).toMatch(expected);
 });
 
 test.each([
