@@ -101,7 +101,9 @@ describe.each(['archive', 'npm'] as const)('installed from the %s file', (kind) 
     const [node = ''] = fs.globSync(`${root}/node_modules/node-*/bin/node`);
     const script = `
       const { dependencies } = require('./package.json');
-      Promise.all(Object.keys(dependencies).map((name) => import(name)))
+      // That package has no root module.
+      const names = Object.keys(dependencies).map((name) => name.replace('@noble/hashes', '$&/blake3.js'));
+      Promise.all(names.map((name) => import(name)))
         .then(() => console.log(typeof require('@node-rs/crc32').crc32));`;
     expect(await run(node, ['--input-type=commonjs', '-e', script], { cwd: root, env: bareEnvironment })).toBe(
       'function\n',
