@@ -138,7 +138,7 @@ export class BodyStager {
     if (collected.kind === 'aborted') return CLIENT_ABORTED;
     if (collected.kind === 'large') return await this.#stageFile(name, collected.source, algorithm);
     const { bytes } = collected;
-    return await this.#stageSmall(name, bytes, data.getDigest?.() ?? computeBodyDigest(algorithm, bytes));
+    return await this.#stageSmall(name, bytes, getSourceDigest(data, bytes, algorithm));
   }
 
   /** See `Registers.copyBody`. */
@@ -263,13 +263,7 @@ export class BodyStager {
       // The replicas may have changed while the body arrived.
       const dataShards = this.#planPreparedShards(name);
       if (dataShards !== null && bytes.length > 0 && bytes.length <= dataShards * options.bodies.chunkBytes)
-        return this.#stageInMemory(
-          name,
-          bytes,
-          dataShards,
-          onSettled,
-          source.getDigest?.() ?? computeBodyDigest(algorithm, bytes),
-        );
+        return this.#stageInMemory(name, bytes, dataShards, onSettled, getSourceDigest(source, bytes, algorithm));
     }
     onSettled();
     if (collected.kind === 'aborted') return CLIENT_ABORTED;
@@ -481,4 +475,9 @@ function isAvailable({ layout, unreachable, overload }: ClusterView, nodeId: Nod
 function toSource(bytes: Buffer): BodySource {
   const chunks = [bytes];
   return { next: () => Promise.resolve(chunks.shift() ?? null) };
+}
+
+/** @param bytes - All that the source has returned. They are hashed only if the source has not done so. */
+function getSourceDigest(source: BodySource, bytes: Buffer, algorithm: BodyAlgorithm): string {
+  return source.getDigest?.() ?? computeBodyDigest(algorithm, bytes);
 }
