@@ -10,7 +10,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 interface Estimate {
   /** Null until the first reply. */
   latencyMs: number | null;
-  /** A request has been hedged, and none has been answered since. */
+  /** A request has been hedged, and no reply has arrived since. */
   isOverdue: boolean;
   sampledAt: MonotonicMs;
   /** When the estimate was last updated, or a request was sent in order to update it. */

@@ -45,7 +45,7 @@ function getReaderOptions({ bodies, transferTimeoutMs }: TransfersOptions): Remo
 }
 
 export function getDownloadOptions(options: TransfersOptions): BodyDownloadOptions {
-  // Fetch one chunk per request, because the store writes one chunk at a time. The budget has no room for growth.
+  // Fetch one chunk per request, because the store writes one chunk at a time. The budget covers no larger window.
   const fetchBytes = options.bodies.chunkBytes;
   return { ...getReaderOptions(options), ...options.downloads, fetchBytes, grownWindowBytesMax: 0 };
 }

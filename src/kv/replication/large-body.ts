@@ -323,7 +323,7 @@ async function locateShards(
   if (bytes !== null) return { open: createMemoryBodyOpener(bytes), isDamaged: false, body: bytes };
   const probe = { wanted: fetcher.selectShards(), offset: 0, length: 0, timeoutMs };
   const probed = fetcher.fetch({ ...probe, sent: isWhole ? undefined : sent });
-  // Probes that were sent with the quorum read have been answered, so there is no round trip to save.
+  // Probes that were sent with the quorum read have already completed, so there is no round trip to save.
   const prefetch = sent === undefined ? range && new Prefetch(open, range) : null;
   if ((await probed).cells !== null) return { open: prefetch?.offer(context, open) ?? open, isDamaged: false };
   prefetch?.cancel();
