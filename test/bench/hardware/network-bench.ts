@@ -17,7 +17,7 @@ const METRICS = {
   overwrite: { label: 'Round trips: versioned PUT of 4 KiB, overwrite', max: 5 },
   create: { label: 'Round trips: CreateMultipartUpload', max: 4 },
   complete: { label: 'Round trips: CompleteMultipartUpload, 1 part', max: 12 },
-  completeMany: { label: 'Round trips: completion of an import, 1,000 parts', max: 12 },
+  completeMany: { label: 'Round trips: CompleteMultipartUpload, 1,000 parts', max: 12 },
   window: { label: 'MiB per round trip, one GET of 64 MiB', min: 6, guideLabel: 'MiB downloaded per round trip' },
   distant: { label: 'Percent of GETs that wait for one distant node', max: 4.9 },
 };
@@ -27,6 +27,7 @@ type Timed = (id: Id, send: () => Promise<{ readonly text: string }>) => Promise
 
 /** Long enough that the variation in CPU time is small beside it. */
 const ROUND_TRIP_MS = 200;
+const LONG_ROUND_TRIP_MS = 400;
 const DISTANT_MS = 300;
 /** The nodes listen here, and their proxies on the same ports of another address. MinIO finds itself by its port. */
 const NODE_HOST = '127.0.0.2';
@@ -50,15 +51,10 @@ async function measure(session: Session<Id>): Promise<void> {
     const body = Buffer.from('<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>');
     await client.send({ method: 'PUT', bucket: VERSIONED, key: '', query: 'versioning=', body });
 
-    const countRoundTrips = async (
-      samples: number,
-      run: (key: string, timed: Timed) => Promise<unknown>,
-    ): Promise<void> => {
-      const near = await sample(samples - 1, 0, setRoundTrip, run);
-      for (const [id, ms] of await sample(samples, ROUND_TRIP_MS, setRoundTrip, run))
-        record(id, Math.round((ms - (near.get(id) ?? NaN)) / ROUND_TRIP_MS));
-    };
-    await countRoundTrips(4, (key, timed) => sendOneOfEach(client, key, timed));
+    const run = (key: string, timed: Timed): Promise<void> => sendOneOfEach(client, key, timed);
+    const near = await sample(3, 0, setRoundTrip, run);
+    for (const [id, ms] of await sample(4, ROUND_TRIP_MS, setRoundTrip, run))
+      record(id, Math.round((ms - (near.get(id) ?? NaN)) / ROUND_TRIP_MS));
 
     setRoundTrip(0);
     const large = randomBytes(64 * MIB);
@@ -68,14 +64,16 @@ async function measure(session: Session<Id>): Promise<void> {
     record('window', ((large.length / MIB) * ROUND_TRIP_MS) / Math.min(...times));
 
     setRoundTrip(0);
-    // MinIO has no imports, and two of its nodes share one connection, which may bypass the distant one's proxy.
+    // Two of MinIO's nodes share one connection, which may bypass the distant one's proxy.
     if (program !== 'dht') return;
     record('distant', await measureDistantNode(nearClient, proxies.at(-1) as DelayProxy));
-    await countRoundTrips(2, async (key, timed) => {
-      setRoundTrip(0);
-      const completion = await uploadManyParts(client, `many-${key}`);
-      await timed('completeMany', () => client.send(completion));
-    });
+    setRoundTrip(0);
+    const completion = await uploadManyParts(client);
+    // The parts take too much space to repeat this without latency. A longer round trip exceeds the CPU time instead.
+    setRoundTrip(LONG_ROUND_TRIP_MS);
+    const startMs = performance.now();
+    await client.send(completion);
+    record('completeMany', Math.floor((performance.now() - startMs) / LONG_ROUND_TRIP_MS));
   } finally {
     await Promise.all([client.close(), nearClient.close()]);
   }
@@ -145,12 +143,12 @@ async function sendOneOfEach(client: S3Client, key: string, timed: Timed): Promi
   await timed('complete', () => client.send({ ...upload, query: `uploadId=${uploadId}`, body }));
 }
 
-/** Returns the request that completes the upload. An import shares the code of others, but needs no 5 MiB per part. */
-async function uploadManyParts(client: S3Client, key: string): Promise<S3Request> {
-  const uploadId = parseUploadId((await client.send({ method: 'POST', key, query: 'dht-import-uploads=' })).text);
-  const body = await uploadParts(client, key, uploadId, Array<Buffer>(1000).fill(SMALL));
-  const headers = { 'x-amz-dht-etag': 'etag-1000', 'x-amz-dht-last-modified': new Date().toISOString() };
-  return { method: 'POST', key, query: `dht-import-upload=${uploadId}&versionId=null`, headers, body };
+/** Returns the request that completes the upload. */
+async function uploadManyParts(client: S3Client): Promise<S3Request> {
+  const upload = { method: 'POST', key: 'many-parts' } as const;
+  const uploadId = parseUploadId((await client.send({ ...upload, query: 'uploads=' })).text);
+  const body = await uploadParts(client, upload.key, uploadId, Array<Buffer>(1000).fill(randomBytes(5 * MIB)));
+  return { ...upload, query: `uploadId=${uploadId}`, body };
 }
 
 /** Returns the document that lists the parts. */
@@ -159,7 +157,7 @@ async function uploadParts(client: S3Client, key: string, uploadId: string, part
     const { etag } = await put(client, { key, query: `partNumber=${i + 1}&uploadId=${uploadId}`, body });
     return `<Part><PartNumber>${i + 1}</PartNumber><ETag>${etag}</ETag></Part>`;
   };
-  const elements = await pMap(parts, uploadPart, { concurrency: 32 });
+  const elements = await pMap(parts, uploadPart, { concurrency: 8 });
   return Buffer.from(`<CompleteMultipartUpload>${elements.join('')}</CompleteMultipartUpload>`);
 }
 
