@@ -2,8 +2,8 @@ apiVersion: v2
 name: dht
 description: An S3-compatible, strongly consistent object store on a consistent-hashing ring
 type: application
-version: 0.4.0
-appVersion: "0.4.0"
+version: 0.5.0
+appVersion: "0.5.0"
 # The "-0" allows versions with a vendor suffix, such as 1.31.2-gke.1.
 kubeVersion: ">=1.29.0-0"
 keywords:

@@ -6,10 +6,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.4.0
+    helm.sh/chart: dht-0.5.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -27,10 +27,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.4.0
+    helm.sh/chart: dht-0.5.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 
@@ -44,10 +44,10 @@ metadata:
   name: dht-cluster
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.4.0
+    helm.sh/chart: dht-0.5.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -63,10 +63,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.4.0
+    helm.sh/chart: dht-0.5.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   # Nodes read the desired replica count with get. They never list or watch StatefulSets.
@@ -92,10 +92,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.4.0
+    helm.sh/chart: dht-0.5.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -114,10 +114,10 @@ metadata:
   name: dht-headless
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.4.0
+    helm.sh/chart: dht-0.5.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: peer
 spec:
@@ -146,10 +146,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.4.0
+    helm.sh/chart: dht-0.5.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: gateway
 spec:
@@ -176,10 +176,10 @@ metadata:
   name: dht
   namespace: dht
   labels:
-    helm.sh/chart: dht-0.4.0
+    helm.sh/chart: dht-0.5.0
     app.kubernetes.io/name: dht
     app.kubernetes.io/instance: dht
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: node
 spec:
@@ -245,7 +245,7 @@ spec:
               app.kubernetes.io/component: node
       containers:
         - name: dht
-          image: dht:0.4.0
+          image: dht:0.5.0
           imagePullPolicy: IfNotPresent
           # Run Node.js directly, because a shell or npm wrapper would swallow SIGTERM.
           command: ["node", "/opt/dht/bin/dht.js", "node"]
