@@ -2,6 +2,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import * as net from 'node:net';
 import { duplexPair } from 'node:stream';
+import * as consumers from 'node:stream/consumers';
 import * as tls from 'node:tls';
 import { afterEach, describe, expect, test } from '@jest/globals';
 import { collectBody } from '../../src/api/http/body-collector.ts';
@@ -112,6 +113,56 @@ describe.each([
     pending[1]?.respond();
     await client.ended;
     expect(client.received().match(/\/.;/g)).toEqual(['/a;', '/b;']);
+  });
+
+  test('accepts an upload that arrives while a large response is still being written', async () => {
+    const size = 100_000;
+    let connection: net.Socket | undefined;
+    server = await HttpServer.start(
+      (req, res) => {
+        connection = req.socket;
+        if (req.method === 'GET') return void res.end(Buffer.alloc(16 * 1024 * 1024));
+        void consumers.text(req).then(
+          (body) => res.end(`stored ${body.length}`),
+          () => undefined,
+        );
+      },
+      { ...OPTIONS, tls: isTls ? TLS : null },
+    );
+    const client = connect(isTls);
+    client.socket.pause().write(formatGet('/large'));
+    await waitUntil(() => connection?.writableNeedDrain === true);
+    client.socket.write(
+      `PUT / HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: ${size}\r\n\r\n${'a'.repeat(size)}`,
+    );
+    await waitUntil(() => connection?.isPaused() === true);
+    client.socket.resume();
+    await client.ended;
+    expect(client.received().slice(-30)).toContain(`stored ${size}`);
+  });
+
+  test.each([
+    ['in the read of two other requests', 2, 0],
+    ['while a large response is being written', 1, 16 * 1024 * 1024],
+  ])('does not read the body of an upload that was queued %s', async (_when, getCount, responseBytes) => {
+    let connection: net.Socket | undefined;
+    server = await HttpServer.start(
+      (req, res) => {
+        connection = req.socket;
+        res.write(Buffer.alloc(responseBytes));
+      },
+      { ...OPTIONS, tls: isTls ? TLS : null },
+    );
+    const { socket } = connect(isTls);
+    const put = 'PUT / HTTP/1.1\r\nHost: x\r\nContent-Length: 999999999\r\n\r\n';
+    socket.pause().write(formatGet('/').repeat(getCount) + (responseBytes === 0 ? put : ''));
+    await waitUntil(() => connection !== undefined);
+    if (responseBytes > 0) socket.write(put);
+    await waitUntil(() => connection?.isPaused() === true);
+    socket.write(Buffer.alloc(4 * 1024 * 1024));
+    await new Promise((resolve) => setTimeout(resolve, 200));
+    expect(connection?.bytesRead).toBeLessThan(1024 * 1024);
+    socket.destroy();
   });
 
   test('stops reading while requests are queued', async () => {

@@ -80,6 +80,17 @@ function stopParsing(socket: Socket): void {
   if (parser) parser.onIncoming = () => -1;
 }
 
+/**
+ * Node.js pauses the socket and its parser if a request arrives before the previous response has drained. TLS still
+ * delivers the records that it has already read, and the paused parser fails on them (HPE_PAUSED). The queue applies
+ * the same backpressure, so this undoes the pause through a private field. An integration test fails if that changes.
+ */
+function undoParserPause(socket: Socket & { _paused?: boolean }): void {
+  if (socket._paused !== true) return;
+  socket._paused = false;
+  socket.resume();
+}
+
 export class HttpConnection implements ChunkedConnection {
   readonly socket: Socket;
   readonly slot: ConnectionSlot;
@@ -98,7 +109,10 @@ export class HttpConnection implements ChunkedConnection {
     if ('encrypted' in socket) limitSmallRecords(socket, this);
     // The parser resumes the socket after each request.
     socket.on('resume', () => {
-      if (this.#queue.length > 0 || this.#errorResponse !== null || this.#isThrottled) socket.pause();
+      if (this.#queue.length === 0 && this.#errorResponse === null && !this.#isThrottled) return;
+      // "resume" is emitted a tick late, and Node.js starts reading on it even if the socket was paused meanwhile.
+      // `pause` then emits nothing, but only that event stops the reading.
+      socket.pause().emit('pause');
     });
     // After a TLS error, Node leaves the socket open and buffers all further input without limit. The server's
     // "clientError" event is no substitute: it does not report socket errors that follow a parse error.
@@ -116,6 +130,7 @@ export class HttpConnection implements ChunkedConnection {
   /** Serves the request, or queues it behind the current one. */
   enqueue(exchange: HttpExchange): void {
     if (this.socket.destroyed) return stopParsing(this.socket);
+    undoParserPause(this.socket);
     if (exchange.req.headers['transfer-encoding'] !== undefined) limitSmallChunks(exchange.req, this);
     if (this.#exchange === null) {
       this.#begin(exchange);
