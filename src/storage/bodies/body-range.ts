@@ -3,7 +3,8 @@
  *
  * Whole chunks are verified against the chunk table, which is in memory. For part of a chunk, only the blocks that
  * overlap the range are read, along with their checksums. If those do not match, the whole chunks decide, so a damaged
- * block checksum costs a longer read but never the file.
+ * block checksum costs a longer read but never the file. The last block checksum of each chunk must equal the table's,
+ * or a file that was overwritten while it was open would verify against its own checksums.
  *
  * Source: protocol#body-files.
  */
@@ -37,17 +38,20 @@ export async function readVerified(file: ReadableFile, metadata: BodyChecksums, 
 }
 
 async function readBlocks(file: ReadableFile, metadata: BodyChecksums, blocks: Span): Promise<Buffer | null> {
-  const { size, chunkBytes, blockBytes } = metadata;
+  const { size, chunkBytes, blockBytes, table } = metadata;
   // The checksum of the preceding block is the initial value for the first one.
   const first = Math.max(blocks.start / blockBytes - 1, 0);
-  const sumsBytes = (countChunks(blocks.end, blockBytes) - first) * CHUNK_CHECKSUM_BYTES;
+  const sumsBytes = (countChunks(align(blocks, chunkBytes, size).end, blockBytes) - first) * CHUNK_CHECKSUM_BYTES;
   const sums = await file.read(size + first * CHUNK_CHECKSUM_BYTES, sumsBytes);
   const bytes = await file.read(blocks.start, getLength(blocks));
   if (sums.length !== sumsBytes || bytes.length !== getLength(blocks)) return null;
   const getSumUpTo = (offset: number): number =>
     sums.readUInt32BE((countChunks(offset, blockBytes) - 1 - first) * CHUNK_CHECKSUM_BYTES);
   for (let { start } = blocks; start < blocks.end;) {
-    const end = Math.min(start - (start % chunkBytes) + chunkBytes, blocks.end);
+    const chunk = Math.floor(start / chunkBytes);
+    const chunkEnd = Math.min((chunk + 1) * chunkBytes, size);
+    if (getSumUpTo(chunkEnd) !== table.readUInt32BE(chunk * CHUNK_CHECKSUM_BYTES)) return null;
+    const end = Math.min(chunkEnd, blocks.end);
     const initial = start % chunkBytes === 0 ? 0 : getSumUpTo(start);
     if (crc32(slice(bytes, blocks, { start, end }), initial) !== getSumUpTo(end)) return null;
     start = end;

@@ -18,15 +18,17 @@ const BLOCK_TABLE_BYTES = 8 * 4;
 const ID = bodyId(1);
 const EXPECTED = { size: BODY.length, digest: hash('sha256', BODY, 'hex') };
 
-/** Returns the file that a store writes for BODY, in a transfer that is interrupted and resumed. */
-async function writeFile(): Promise<Buffer> {
+/** Returns the file that a store writes for a body, in a transfer that is interrupted and resumed. */
+async function writeFile(body = BODY): Promise<Buffer> {
   const disk = createTestDisk('range');
   const store = await openStoreOrThrow(disk.boot(), { bodies: { ...BODY_LIMITS, chunkBytes: CHUNK } });
-  for (const end of [CHUNK, BODY.length]) {
+  for (const end of [CHUNK, body.length]) {
     const writer = await store.openBody(buildKeyAt(1), ID, 'SHA256');
     if (typeof writer === 'string') throw new Error(writer);
-    while (writer.length < end) await writer.append(BODY.subarray(writer.length, writer.length + CHUNK));
-    await (end === CHUNK ? writer.abort('keep') : writer.finish(EXPECTED));
+    while (writer.length < end) await writer.append(body.subarray(writer.length, writer.length + CHUNK));
+    await (end === CHUNK
+      ? writer.abort('keep')
+      : writer.finish({ size: body.length, digest: hash('sha256', body, 'hex') }));
   }
   await store.close();
   return assertDefined([...disk.snapshot()].find(([path]) => path.endsWith(ID))?.[1], 'the body file');
@@ -48,15 +50,22 @@ function flipBit(offset: number): Buffer {
 }
 
 /** Returns whether the range was served, and how many bytes that took once the file was open. Wrong data fails. */
-async function readRange(content: Buffer, start: number, end: number): Promise<[isServed: boolean, bytes: number]> {
+async function readRange(
+  content: Buffer,
+  start: number,
+  end: number,
+  contentAtOpen = content,
+): Promise<[isServed: boolean, bytes: number]> {
   let diskBytes = 0;
+  let current = contentAtOpen;
   const read = (position: number, length: number): Promise<Buffer> => {
     diskBytes += length;
-    return Promise.resolve(content.subarray(position, position + length));
+    return Promise.resolve(current.subarray(position, position + length));
   };
   const file = { read, size: () => Promise.resolve(content.length) } as DiskFile;
   const metadata = await readBodyMetadata(file, ID);
   diskBytes = 0;
+  current = content;
   const bytes = metadata && (await readVerified(file, metadata, { start, end }));
   expect(bytes?.equals(BODY.subarray(start, end))).not.toBe(false);
   return [bytes !== null, diskBytes];
@@ -105,6 +114,14 @@ describe('body file format version 2', () => {
       for (let start = 0; start < BODY.length; start += BLOCK)
         expect((await readRange(content, start, start + 1))[0]).toBe(true);
     }
+  });
+
+  test.each([0, 1, 2])('rejects an open file that is overwritten with one whose chunk %i differs', async (chunk) => {
+    const offset = chunk * CHUNK + 1;
+    const other = await writeFile(flipBit(offset).subarray(0, BODY.length));
+    for (const start of EDGES.filter((edge) => edge <= offset))
+      for (const end of EDGES.filter((edge) => edge > offset))
+        expect((await readRange(other, start, end, FILE))[0]).toBe(false);
   });
 
   test('rejects a damaged chunk table or footer', async () => {
