@@ -15,7 +15,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/node/status/shard-health.test.ts'],
     [
       ['known gaps are ignored', 'if (gaps !== undefined) return gaps;', 'if (gaps !== undefined) return [];'],
-      ['missed writes are ignored', 'holders.filter((nodeId) => !behind.has(nodeId))', 'holders'],
+      ['missed writes are ignored', '!behind.has(nodeId) && !outdated', '!outdated'],
+      ['outdated reports count', 'report.bodies.rebuildShare > 0;', 'false;'],
     ],
   ),
   ...createMutants(

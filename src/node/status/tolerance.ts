@@ -194,15 +194,22 @@ function listDataMargins(
 ): Margin[] {
   // Nothing compares the replicas of an uncoded cluster during a rebalance.
   const isCompared = layout.phase === 'stable' || layout.code !== undefined;
-  const current = holders.filter((nodeId) => !behind.has(nodeId));
+  const outdated = holders.filter((nodeId) => predatesGaps(layout, reports.get(nodeId)));
+  const current = holders.filter((nodeId) => !behind.has(nodeId) && !outdated.includes(nodeId));
   const complete = isCompared ? current.filter((nodeId) => reports.get(nodeId)?.awaitsBody !== true) : [];
   // A restart forgets which ranges a node had yet to rebuild, and a rebalance may end with only k shards (C5).
-  const hasSpareShard = dataShards > 1 && !holders.some((nodeId) => reports.get(nodeId)?.isCatchingUp);
+  const hasSpareShard =
+    dataShards > 1 && outdated.length === 0 && !holders.some((nodeId) => reports.get(nodeId)?.isCatchingUp);
   const acknowledged = Math.min(old.length, Math.max(majoritySize(old.length), dataShards + Number(hasSpareShard)));
   return [
     { members: complete, spare: complete.length - dataShards },
     { members: holders, spare: acknowledged - (old.length - holders.length) - dataShards },
   ];
+}
+
+/** Whether the member is rebuilding, but reported before the end of the rebalance turned those ranges into gaps. */
+function predatesGaps({ phase }: Layout, report: MemberReport | undefined): boolean {
+  return phase === 'stable' && report?.gaps?.length === 0 && report.bodies.rebuildShare > 0;
 }
 
 /** A full replica cannot accept the write-back of a record that it has missed. A majority has not missed it. */

@@ -248,6 +248,14 @@ describe('tolerance by host', () => {
   });
 });
 
+test.each([
+  ['one drive', 1],
+  ['every drive', 4],
+])('does not count %s whose report of a rebuild predates the end of the rebalance', (_, count) => {
+  const outdated = Array<Deviation>(count).fill({ gaps: [], bodies: { rebuildShare: 1 } });
+  expect(getStatus(buildLayout('2+2'), outdated).tolerance).toMatchObject({ isAvailable: true, drives: { losses: 1 } });
+});
+
 test('is available with fewer than k nodes if no body is coded', () => {
   expect(getStatus(buildLayout('4+1'), [null, null], { byCode: [] }).tolerance.isAvailable).toBe(true);
 });
