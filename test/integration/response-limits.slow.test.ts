@@ -28,10 +28,12 @@ afterEach(async () => {
 test('a buffered response does not keep the rest of the object or a Buffer pool slab in memory', async () => {
   await gateway.send('PUT', '/files/medium', { body: 'x'.repeat(100_000) });
   const end = jest.spyOn(ServerResponse.prototype, 'end');
-  expect((await gateway.send('GET', '/files/medium', { headers: { range: 'bytes=1-1000' } })).status).toBe(206);
+  for (const range of ['bytes=1-1000', 'bytes=1-20000'])
+    expect((await gateway.send('GET', '/files/medium', { headers: { range } })).status).toBe(206);
   expect((await gateway.send('GET', '/files/missing')).status).toBe(404);
-  const bodies = end.mock.calls.map(([body]) => body as Buffer);
-  expect(bodies.map((body) => body.buffer.byteLength - body.length)).toEqual([0, 0]);
+  const countExcessBytes = (body: Buffer | string): number =>
+    typeof body === 'string' ? 0 : body.buffer.byteLength - body.length;
+  expect(end.mock.calls.map(([body]) => countExcessBytes(body as Buffer | string))).toEqual([0, 0, 0]);
 });
 
 /** Resolves once the request has a response, whose body is left unread. */

@@ -423,8 +423,11 @@ export class RequestContext implements EvictableRequest {
       this.audit?.finish({ requestId: this.requestId, status });
       this.res.writeHead(status);
     } else this.writeHead(status, headers);
-    if (body === null) this.res.end();
-    else this.res.end(compactBuffer(prologue === undefined ? body : body.subarray(Buffer.byteLength(prologue))));
+    const rest = prologue === undefined ? body : body?.subarray(Buffer.byteLength(prologue));
+    if (!rest) this.res.end();
+    // An unread response must not retain a larger buffer. For few bytes, a string is the cheapest copy.
+    else if (rest.length <= UNCOUNTED_BYTES) this.res.end(rest.toString('latin1'), 'latin1');
+    else this.res.end(compactBuffer(rest));
     this.recordCompletion(status);
   }
 
