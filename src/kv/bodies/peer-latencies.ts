@@ -35,9 +35,9 @@ const SLOW_MARGIN_MS = 50;
 const VERY_SLOW_FACTOR = 12;
 /** Longer than the hedge delay for records, because a cell queues behind the reader's own read-ahead. */
 const MIN_HEDGE_DELAY_MS = 200;
-/** Leaves room below 10% for the burst. */
-const HEDGES_PER_READ = 0.08;
-const HEDGE_BURST = 16;
+/** Stays below 10% even with the burst, which every node spends at once when the disks become saturated. */
+const HEDGES_PER_READ = 0.04;
+const HEDGE_BURST = 3;
 
 export class PeerLatencies {
   readonly #clock: Clock;
