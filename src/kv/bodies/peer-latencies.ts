@@ -37,7 +37,7 @@ const VERY_SLOW_FACTOR = 12;
 const MIN_HEDGE_DELAY_MS = 200;
 /** Stays below 10% even with the burst, which every node spends at once when the disks become saturated. */
 const HEDGES_PER_READ = 0.04;
-const HEDGE_BURST = 3;
+const HEDGE_BURST = 4;
 
 export class PeerLatencies {
   readonly #clock: Clock;
