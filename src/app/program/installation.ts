@@ -5,6 +5,7 @@ import { assertDefined } from '../../common/domain/assert.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { Installation } from '../../platform/kubernetes/installation.ts';
+import { KubernetesApi } from '../../platform/kubernetes/kubernetes-api.ts';
 import { KubernetesClusterInfo } from '../../platform/kubernetes/kubernetes-cluster-info.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
@@ -31,15 +32,15 @@ export async function loadInstallation(
 ): Promise<Installation | null> {
   const { kubernetesNamespace, kubernetesStatefulSet, kubernetesSecret } = settings;
   if (kubernetesNamespace === null || kubernetesStatefulSet === null || kubernetesSecret === null) return null;
-  const info = await KubernetesClusterInfo.load(
+  const api = await KubernetesApi.load(
     { ...deps, clock: deps.scope.clock, socketOptions: { lookup: lookupForSocket } },
-    {
-      namespace: kubernetesNamespace,
-      statefulSet: kubernetesStatefulSet,
-      secret: kubernetesSecret,
-      callTimeoutMs: KUBERNETES_CALL_TIMEOUT_MS,
-    },
+    KUBERNETES_CALL_TIMEOUT_MS,
   );
+  const info = new KubernetesClusterInfo(api, {
+    namespace: kubernetesNamespace,
+    statefulSet: kubernetesStatefulSet,
+    secret: kubernetesSecret,
+  });
   return new Installation(
     { ...deps, info, random: deps.random.fork('installation') },
     {

@@ -3,6 +3,7 @@
  * references between them.
  */
 import { describe, expect, test } from '@jest/globals';
+import { globSync } from 'node:fs';
 import path from 'node:path';
 import { readdirSync } from 'node:fs';
 import { COMMAND_LINE_ENVIRONMENT, SETTINGS } from '../../../src/app/config/settings.ts';
@@ -220,8 +221,8 @@ test('the Role grants exactly the API calls that the node makes', () => {
   const allowedCalls = rules
     .flatMap(({ resources, verbs }) => resources.flatMap((resource) => verbs.map((verb) => `${resource} ${verb}`)))
     .sort();
-  const source = readText(path.join(ROOT, 'src/platform/kubernetes/kubernetes-cluster-info.ts'));
-  const apiCalls = [...source.matchAll(/#call\('(\w+)', '(\w+)'/g)].map(
+  const source = globSync(path.join(ROOT, 'src/platform/kubernetes/*.ts')).map(readText).join('\n');
+  const apiCalls = [...source.matchAll(/\.call\('(\w+)', '(\w+)'/g)].map(
     ([, resource, verb]) => `${resource ?? ''} ${verb ?? ''}`,
   );
   // `kubernetes.zoneFromNode` enables this call and adds a ClusterRole for it (render.slow.test.ts).

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { ClusterAgreement } from '../../../../src/platform/kubernetes/cluster-agreement.ts';
+import { KubernetesApi } from '../../../../src/platform/kubernetes/kubernetes-api.ts';
 import { KubernetesClusterInfo } from '../../../../src/platform/kubernetes/kubernetes-cluster-info.ts';
 import { PromMeter } from '../../../../src/platform/metrics/prom-meter.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
@@ -17,12 +18,10 @@ let meter: PromMeter;
 let info: KubernetesClusterInfo;
 
 const load = (callTimeoutMs: number): Promise<KubernetesClusterInfo> =>
-  KubernetesClusterInfo.load(
-    { clock: new NodeClock(), meter },
-    { namespace: 'store', statefulSet: 'dht', secret: 'dht-cluster', callTimeoutMs },
-    (config) => {
-      config.loadFromClusterAndUser({ name: 'mock', server: api.url, skipTLSVerify: true }, { name: 'node' });
-    },
+  KubernetesApi.load({ clock: new NodeClock(), meter }, callTimeoutMs, (config) => {
+    config.loadFromClusterAndUser({ name: 'mock', server: api.url, skipTLSVerify: true }, { name: 'node' });
+  }).then(
+    (client) => new KubernetesClusterInfo(client, { namespace: 'store', statefulSet: 'dht', secret: 'dht-cluster' }),
   );
 
 beforeEach(async () => {

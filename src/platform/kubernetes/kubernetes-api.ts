@@ -1,0 +1,130 @@
+/**
+ * The connection to the Kubernetes API. It adds a timeout and metrics to the client library, which is large (60 MB on
+ * disk) and therefore imported lazily.
+ */
+import type { ApiException, AppsV1Api, CoreV1Api, KubeConfig } from '@kubernetes/client-node';
+import type { Clock } from '../../common/ports/clock.ts';
+import { declareLabels, type Counter, type Gauge, type Meter } from '../../common/ports/meter.ts';
+
+export interface KubernetesApiDeps {
+  readonly clock: Clock;
+  readonly meter: Meter;
+  /** Added to the options of each connection, such as its `lookup`. */
+  readonly socketOptions?: object;
+}
+
+export type ApiResult<T> =
+  | { readonly kind: 'ok'; readonly body: T }
+  | { readonly kind: 'http-error'; readonly code: number; readonly detail: string }
+  | { readonly kind: 'no-response'; readonly detail: string };
+
+export const NOT_FOUND = 404;
+export const CONFLICT = 409;
+
+const CODE_LABELS = ['200', '401', '403', '404', '409', '500', 'timeout', 'error'];
+const API_CALLS = [
+  ['statefulsets', 'get'],
+  ['secrets', 'get'],
+  ['secrets', 'update'],
+  ['persistentvolumeclaims', 'list'],
+] as const;
+type Resource = (typeof API_CALLS)[number][0] | 'nodes';
+type Verb = (typeof API_CALLS)[number][1];
+/** The resources that have a last-sync metric. */
+const SYNC_METRIC_RESOURCES: readonly Resource[] = ['statefulsets', 'secrets'];
+
+export class KubernetesApi {
+  readonly apps: AppsV1Api;
+  readonly core: CoreV1Api;
+  readonly #clock: Clock;
+  readonly #callTimeoutMs: number;
+  readonly #requests: Counter;
+  readonly #lastSync: Gauge;
+
+  private constructor(deps: KubernetesApiDeps, callTimeoutMs: number, clients: Pick<KubernetesApi, 'apps' | 'core'>) {
+    this.#clock = deps.clock;
+    this.#callTimeoutMs = callTimeoutMs;
+    this.apps = clients.apps;
+    this.core = clients.core;
+    this.#requests = deps.meter.counter({
+      name: 'dht_kubernetes_requests_total',
+      help: 'Kubernetes API requests. The code label is "timeout" or "error" if there was no response.',
+      labelNames: ['resource', 'verb', 'code'],
+      initial: API_CALLS.flatMap(([resource, verb]) => CODE_LABELS.map((code) => ({ resource, verb, code }))),
+    });
+    this.#lastSync = deps.meter.gauge({
+      name: 'dht_kubernetes_last_sync_timestamp_seconds',
+      help:
+        'Unix time of the last successful read or update of the resource through the Kubernetes API; 0 if none ' +
+        'yet.',
+      ...declareLabels({ resource: SYNC_METRIC_RESOURCES }),
+    });
+  }
+
+  /** @param configure - Configures API access. Defaults to the pod's service account. */
+  static async load(
+    deps: KubernetesApiDeps,
+    callTimeoutMs: number,
+    configure?: (config: KubeConfig) => void,
+  ): Promise<KubernetesApi> {
+    const library = await import('@kubernetes/client-node');
+    const config = new library.KubeConfig();
+    if (configure === undefined) config.loadFromCluster();
+    else configure(config);
+    const createOptions = config.createDispatcherOptions.bind(config);
+    config.createDispatcherOptions = (...args) => {
+      const created = createOptions(...args);
+      return created.type === 'agent'
+        ? { ...created, connect: { ...created.connect, ...deps.socketOptions } }
+        : created;
+    };
+    return new KubernetesApi(deps, callTimeoutMs, {
+      apps: config.makeApiClient(library.AppsV1Api),
+      core: config.makeApiClient(library.CoreV1Api),
+    });
+  }
+
+  /** Runs one request with the timeout, and counts it. Never rejects. */
+  async call<T>(resource: Resource, verb: Verb, run: () => Promise<T>): Promise<ApiResult<T>> {
+    const callTimeoutMs = this.#callTimeoutMs;
+    const timeout = Promise.withResolvers<ApiResult<T>>();
+    const timer = this.#clock.after(callTimeoutMs, () => {
+      timeout.resolve({
+        kind: 'no-response',
+        detail: `no response from the Kubernetes API within ${callTimeoutMs} ms`,
+      });
+    });
+    const result = await Promise.race([
+      timeout.promise,
+      run().then(
+        (body): ApiResult<T> => ({ kind: 'ok', body }),
+        (error: unknown): ApiResult<T> => toFailure(resource, verb, error),
+      ),
+    ]);
+    timer.cancel();
+    const code =
+      result.kind === 'ok'
+        ? '200'
+        : result.kind === 'http-error'
+          ? String(result.code)
+          : result.detail.startsWith('no response')
+            ? 'timeout'
+            : 'error';
+    this.#requests.add(1, { resource, verb, code: CODE_LABELS.includes(code) ? code : '500' });
+    const isSynced = result.kind === 'ok' || (result.kind === 'http-error' && result.code === NOT_FOUND);
+    if (isSynced && SYNC_METRIC_RESOURCES.includes(resource))
+      this.#lastSync.set(this.#clock.wallNow() / 1000, { resource });
+    return result;
+  }
+}
+
+/** Only the client library's ApiException carries an HTTP status. Any other error is a network failure. */
+function toFailure(resource: Resource, verb: Verb, error: unknown): ApiResult<never> {
+  const code = error instanceof Error && 'code' in error ? (error as ApiException<unknown>).code : null;
+  if (typeof code === 'number')
+    return { kind: 'http-error', code, detail: `the Kubernetes API returned ${code} for ${verb} ${resource}` };
+  return {
+    kind: 'no-response',
+    detail: `the Kubernetes API is unreachable: ${error instanceof Error ? error.message : String(error)}`,
+  };
+}
