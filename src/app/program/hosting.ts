@@ -123,9 +123,8 @@ function createKubernetesPlatform(statefulSet: string, namespace: string, port: 
       const ordinal = parseOrdinal(drive.split(':', 1)[0] ?? '', statefulSet);
       const pod = `${statefulSet}-${ordinal ?? 'N'}`;
       return (
-        'On Kubernetes, each pod has one volume. To replace it, check that "dht status" tolerates an outage, and run ' +
-        `"kubectl delete --namespace ${namespace} --wait=false pvc/data-${pod} pod/${pod}". ` +
-        'See docs/operations/kubernetes.md.'
+        `On Kubernetes, each pod has one volume. Evict the pod ${pod} before you delete its claim; ` +
+        'see docs/operations/kubernetes.md#replace-a-volume.'
       );
     },
     describeRemoval: (member, members) => {
