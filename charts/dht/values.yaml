@@ -30,8 +30,9 @@ image:
 # -- Image pull secrets.
 imagePullSecrets: []
 
-# -- Number of nodes. Set to null to manage it with `kubectl scale`.
-replicaCount: 3
+# -- Number of nodes. Empty keeps the live count, so that `kubectl scale` works, and means 3 at installation and under
+# `helm template`. null also keeps the live count, but fails if it cannot be read.
+replicaCount: ""
 
 cluster:
   # -- Existing Secret with a `secret` key of at least 32 bytes. The nodes add `clusterId` and `rootKey` to it. If empty,
@@ -39,6 +40,8 @@ cluster:
   existingSecret: ""
   # -- Replicas per object, capped at the number of nodes. For an existing cluster, run `dht topology replicas` first.
   replicationFactor: 3
+  # -- Lets replicaCount shrink the cluster below the replication factor, which leaves fewer copies of every object.
+  acceptFewerReplicas: false
   # -- Erasure code K+M, such as `4+2`, in place of replicationFactor. Needs at least K + M nodes. Applies only at
   # bootstrap; for an existing cluster, run `dht topology code` first. See docs/operations/erasure-coding.md.
   code: ""
@@ -311,7 +314,8 @@ persistence:
   # -- PVC data source.
   dataSource: {}
   retentionPolicy:
-    # -- Retain or Delete a volume on scale-down. Delete does not wait for the handoff, and scaling to zero deletes all data.
+    # -- Retain or Delete a volume on scale-down. Delete does not wait for the handoff, and `kubectl scale` to zero
+    # deletes all data.
     whenScaled: Retain
     # -- Retain or Delete the volumes on uninstall. The cluster Secret is kept either way.
     whenDeleted: Retain

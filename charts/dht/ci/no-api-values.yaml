@@ -1,4 +1,3 @@
 kubernetes: { enabled: false }
 cluster: { existingSecret: my-ring }
 gateway: { auth: { rootKeySecret: root-key } }
-replicaCount: null

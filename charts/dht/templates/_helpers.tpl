@@ -163,7 +163,7 @@ imagePullSecrets:
 {{- end -}}
 {{- with $text -}}
 {{- $code := include "dht.code" $ | fromJson -}}
-{{- $nodes := int (default 0 $.Values.replicaCount) -}}
+{{- $nodes := int (include "dht.replicas" $) -}}
 {{- if and (gt $nodes 0) (lt $nodes (int $code.width)) -}}
 {{- $errors = append $errors (printf "cluster.code %s needs at least %d nodes, but replicaCount is %d" . (int $code.width) $nodes) -}}
 {{- end -}}
@@ -248,6 +248,7 @@ true
 {{- define "dht.validate" -}}
 {{- include "dht.rejectOldRelease" . -}}
 {{- $errors := include "dht.codeErrors" . | fromJsonArray -}}
+{{- $errors = concat $errors (include "dht.scalingErrors" . | fromJsonArray) -}}
 {{- if ne .Values.podManagementPolicy "Parallel" -}}
 {{- $errors = append $errors "podManagementPolicy must be Parallel: OrderedReady deadlocks because the first pod is not ready until its peers start" -}}
 {{- end -}}

@@ -7,11 +7,9 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  {{- include "dht.metadata" (dict "root" . "name" (include "dht.fullname" .) "component" "node") | nindent 2 }}
+  {{- include "dht.metadata" (dict "root" . "name" (include "dht.fullname" .) "component" "node" "annotations" (include "dht.scalingAnnotations" . | fromYaml)) | nindent 2 }}
 spec:
-  {{- if not (kindIs "invalid" .Values.replicaCount) }}
-  replicas: {{ .Values.replicaCount }}
-  {{- end }}
+  replicas: {{ include "dht.replicas" . }}
   serviceName: {{ include "dht.headlessName" . }}
   podManagementPolicy: {{ .Values.podManagementPolicy }}
   revisionHistoryLimit: {{ .Values.revisionHistoryLimit }}

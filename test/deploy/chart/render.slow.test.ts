@@ -170,13 +170,6 @@ describeIfHelm('rendering', () => {
     expect(set?.metadata.name.length).toBeLessThanOrEqual(52);
   });
 
-  test('omits replicas when replicaCount is null', () => {
-    const set = parseManifests(renderOrThrow(['--set', 'replicaCount=null'])).find(
-      ({ kind }) => kind === 'StatefulSet',
-    );
-    expect(set?.['spec']).not.toHaveProperty('replicas');
-  });
-
   test('tolerates missing keys when --reuse-values carries over the values of chart version 0.1', () => {
     expect(
       renderOrThrow(

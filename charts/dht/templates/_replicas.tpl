@@ -1,0 +1,87 @@
+{{/*
+The number of pods that the release has now. Empty if unknown: `lookup` finds nothing without an API server.
+A volume expansion deletes the StatefulSet and leaves its pods, which are then counted instead.
+*/}}
+{{- define "dht.liveReplicas" -}}
+{{- $name := include "dht.fullname" . -}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- if $live -}}
+{{- int $live.spec.replicas -}}
+{{- else if .Release.IsUpgrade -}}
+{{- $count := 0 -}}
+{{- range (lookup "v1" "Pod" .Release.Namespace "").items -}}
+{{- if and (regexMatch (printf "^%s-[0-9]+$" $name) .metadata.name) (not .metadata.deletionTimestamp) -}}
+{{- $count = max $count (splitList "-" .metadata.name | last | add1) -}}
+{{- end -}}
+{{- end -}}
+{{- default "" $count -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Non-empty if replicaCount is a number. */}}
+{{- define "dht.hasReplicaCount" -}}
+{{- if not (has (kindOf .Values.replicaCount) (list "invalid" "string")) }}true{{ end -}}
+{{- end -}}
+
+{{/*
+The effective number of pods. It is always rendered, because Kubernetes resets a removed `replicas` field to 1.
+The default also keeps the live count: when Helm reuses values, a null that replaces an earlier value selects the default.
+*/}}
+{{- define "dht.replicas" -}}
+{{- if include "dht.hasReplicaCount" . -}}
+{{- int .Values.replicaCount -}}
+{{- else -}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "dht.fullname" .) -}}
+{{- if $live -}}
+{{- int $live.spec.replicas -}}
+{{- else if kindIs "string" .Values.replicaCount -}}
+{{- max 3 (int (include "dht.liveReplicas" .)) -}}
+{{- else -}}
+{{- fail (printf "\n\nreplicaCount=null keeps the live count, but the StatefulSet %s does not exist or cannot be read, as under `helm template`. Set replicaCount to the number of nodes.\n" (include "dht.fullname" .)) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Annotations of the StatefulSet. The consent names a count, so that it does not cover a later `kubectl scale`. */}}
+{{- define "dht.scalingAnnotations" -}}
+{{- if include "dht.hasReplicaCount" . }}
+dht/replica-count: {{ include "dht.replicas" . | quote }}
+{{- end }}
+{{- if .Values.cluster.acceptFewerReplicas }}
+dht/accept-fewer-replicas: {{ include "dht.replicas" . | quote }}
+{{- end }}
+{{- end -}}
+
+{{/* The errors of a change in the number of pods, as a JSON array. */}}
+{{- define "dht.scalingErrors" -}}
+{{- $errors := list -}}
+{{- $name := include "dht.fullname" . -}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | default dict -}}
+{{- $wanted := int (include "dht.replicas" .) -}}
+{{- $current := int (include "dht.liveReplicas" .) -}}
+{{- /* Lowering the value in the same upgrade does not lower the cluster's replication factor. */ -}}
+{{- $factor := int .Values.cluster.replicationFactor -}}
+{{- range dig "spec" "template" "spec" "containers" list $live -}}
+{{- range .env }}{{ if eq .name "DHT_REPLICAS" }}{{ $factor = max $factor (int .value) }}{{ end }}{{ end -}}
+{{- end -}}
+{{- if eq $wanted 0 -}}
+{{- if not .Values.persistence.enabled -}}
+{{- $errors = append $errors "replicaCount=0 would delete all data, because persistence.enabled is false" -}}
+{{- else if eq .Values.persistence.retentionPolicy.whenScaled "Delete" -}}
+{{- $errors = append $errors "replicaCount=0 would delete all data: set persistence.retentionPolicy.whenScaled=Retain" -}}
+{{- end -}}
+{{- else if and (lt $wanted $factor) (not .Values.cluster.code) (not .Values.cluster.acceptFewerReplicas) -}}
+{{- if lt $wanted $current -}}
+{{- $errors = append $errors (printf "replicaCount=%d shrinks the cluster from %d nodes to below its replication factor of %d: set cluster.acceptFewerReplicas=true to keep fewer copies of every object" $wanted $current $factor) -}}
+{{- else if and $live (eq $current 0) -}}
+{{- if lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-%d" $name $wanted) -}}
+{{- $errors = append $errors (printf "replicaCount=%d is below the replication factor of %d, and the stopped cluster has more volumes: resume with the previous count, or set cluster.acceptFewerReplicas=true if this is it" $wanted $factor) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- /* --reuse-values replaces a new null with the previous number, so an unchanged number may not be intended. */ -}}
+{{- if and (lt $wanted $current) (eq (toString $wanted) (dig "metadata" "annotations" "dht/replica-count" "" $live)) -}}
+{{- $errors = append $errors (printf "replicaCount is still %d, but the StatefulSet was scaled to %d outside Helm: keep that count with --set replicaCount=\"\", or scale it back first" $wanted $current) -}}
+{{- end -}}
+{{- toJson $errors -}}
+{{- end -}}
