@@ -441,13 +441,14 @@ podDisruptionBudget:
   unhealthyPodEvictionPolicy: ""
 
 topologySpread:
-  # -- Spreads pods across hosts: off, soft or hard.
+  # -- Spreads pods across hosts: off, soft or hard. soft prefers a host without another pod of the release. hard
+  # can leave a pod Pending if its volume is bound to a host.
   hostname: soft
-  # -- Spreads pods across zones: off, soft or hard.
+  # -- Spreads pods across zones: off, soft or hard. hard can leave a pod Pending if its volume is bound to a zone.
   zone: soft
-# -- Custom constraints that replace topologySpread.
+# -- Custom constraints that replace those of topologySpread.
 topologySpreadConstraints: []
-# -- Affinity of the pods.
+# -- Affinity of the pods. A preferred anti-affinity by host is added unless topologySpread.hostname is off.
 affinity: {}
 # -- Node selector of the pods.
 nodeSelector: {}

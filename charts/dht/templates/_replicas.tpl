@@ -85,3 +85,20 @@ dht/accept-fewer-replicas: {{ include "dht.replicas" . | quote }}
 {{- end -}}
 {{- toJson $errors -}}
 {{- end -}}
+
+{{/*
+The user's affinity, plus a preference for a host without another node. Topology spread alone loses to a less busy host,
+and has no effect on hosts without a zone label. A required rule could keep a pod from the host of its local volume.
+*/}}
+{{- define "dht.affinity" -}}
+{{- $affinity := deepCopy (default dict .Values.affinity) -}}
+{{- if ne .Values.topologySpread.hostname "off" -}}
+{{- $labels := set (include "dht.selectorLabels" . | fromYaml) "app.kubernetes.io/component" "node" -}}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" $labels) -}}
+{{- $rules := default dict $affinity.podAntiAffinity -}}
+{{- $key := "preferredDuringSchedulingIgnoredDuringExecution" -}}
+{{- $_ := set $rules $key (append (default list (get $rules $key)) (dict "weight" 100 "podAffinityTerm" $term)) -}}
+{{- $_ := set $affinity "podAntiAffinity" $rules -}}
+{{- end -}}
+{{- with $affinity }}{{ toYaml . }}{{ end -}}
+{{- end -}}

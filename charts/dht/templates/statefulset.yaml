@@ -84,9 +84,9 @@ spec:
       tolerations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.affinity }}
+      {{- with include "dht.affinity" . }}
       affinity:
-        {{- toYaml . | nindent 8 }}
+        {{- . | nindent 8 }}
       {{- end }}
       {{- if .Values.topologySpreadConstraints }}
       topologySpreadConstraints:
@@ -352,6 +352,10 @@ spec:
               path: {{ $path }}
               port: probes
             {{- toYaml (omit $values "enabled") | nindent 12 }}
+            {{- if ne $probe "readiness" }}
+            # A hung process ignores SIGTERM, and would otherwise be kept for the pod's whole grace period.
+            terminationGracePeriodSeconds: 30
+            {{- end }}
           {{- end }}
           {{- end }}
           resources:

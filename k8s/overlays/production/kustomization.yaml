@@ -1,4 +1,4 @@
-# Five nodes on separate hosts, with HTTPS and a NetworkPolicy. Create the TLS Secret first:
+# Five nodes with HTTPS and a NetworkPolicy. Create the TLS Secret first:
 #   kubectl -n dht create secret tls dht-gateway-tls --cert=tls.crt --key=tls.key
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
@@ -13,9 +13,6 @@ patches:
       - op: replace
         path: /spec/replicas
         value: 5
-      - op: replace
-        path: /spec/template/spec/topologySpreadConstraints/0/whenUnsatisfiable
-        value: DoNotSchedule
       - op: replace
         path: /spec/volumeClaimTemplates/0/spec/resources/requests/storage
         value: 100Gi

@@ -399,5 +399,6 @@ const HAS_KUBECTL = spawnSync('kubectl', ['version', '--client']).status === 0;
     expect(resources.find(({ kind }) => kind === 'StatefulSet')).toMatchObject({ spec: { replicas: 5 } });
     expect(resources.some(({ kind }) => kind === 'NetworkPolicy')).toBe(true);
     expect(JSON.stringify(resources)).toContain('DHT_TLS_CERT_FILE');
+    expect(JSON.stringify(resources)).not.toContain('DoNotSchedule');
   });
 });
