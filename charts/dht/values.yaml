@@ -130,6 +130,10 @@ gateway:
     annotations: {}
     # -- Load balancer class.
     loadBalancerClass: ""
+    # -- CIDR ranges that may connect to the LoadBalancer. Empty allows all.
+    loadBalancerSourceRanges: []
+    # -- Also publishes the console port on a LoadBalancer or NodePort Service.
+    publishConsole: false
     # -- External traffic policy.
     externalTrafficPolicy: ""
     # -- Traffic distribution, for instance PreferClose.
@@ -143,8 +147,8 @@ gateway:
     enabled: false
     # -- Ingress class name.
     className: ""
-    # -- Ingress annotations. Disable the controller's body size limit and buffering, for example with
-    # nginx.ingress.kubernetes.io/proxy-body-size: "0" and nginx.ingress.kubernetes.io/proxy-request-buffering: "off".
+    # -- Ingress annotations. They override the chart's defaults for ingress-nginx: no body size limit, no request
+    # buffering, and timeouts of an hour. Configure other controllers likewise.
     annotations: {}
     # -- Ingress hostnames.
     hosts: []
@@ -159,6 +163,10 @@ gateway:
     parentRefs: []
     # -- HTTPRoute hostnames.
     hostnames: []
+    timeouts:
+      # -- Time limit of a whole transfer, such as 2h. 0s disables it. Empty omits the field, for a Gateway that does not
+      # support it.
+      request: 0s
   auth:
     # -- Disables authentication, allowing anonymous reads and writes. By default, all requests except health checks and
     # metrics require an access key, and the first node generates the root key.
@@ -197,7 +205,7 @@ brokers: []
 brokersSecret: ""
 
 console:
-  # -- Web console port, on both the container and the client Service.
+  # -- Web console port, on the container and on the internal Service `<fullname>-console`.
   port: 9080
   # -- External gateway URL, such as https://files.example.org. The console uses it for presigned URLs.
   publicUrl: ""
@@ -206,8 +214,7 @@ console:
     enabled: false
     # -- Ingress class name.
     className: ""
-    # -- Ingress annotations. The console uploads parts of 16 MiB or more, so raise the body size limit as for
-    # gateway.ingress.
+    # -- Ingress annotations, with the same defaults as gateway.ingress. The console uploads parts of 16 MiB or more.
     annotations: {}
     # -- Ingress hostnames. Must differ from the gateway's, so that stored objects do not share an origin with the
     # console.
@@ -227,6 +234,8 @@ website:
   service:
     # -- Type of the website Service.
     type: ClusterIP
+    # -- CIDR ranges that may connect to the LoadBalancer. Empty allows all.
+    loadBalancerSourceRanges: []
     # -- Annotations of the website Service.
     annotations: {}
   # -- NetworkPolicy peers that may reach the website port. Empty allows all.

@@ -8,7 +8,7 @@ cluster:
   existingSecret: my-ring
 membership: { outAfterSeconds: 1200, reapAfterSeconds: 900 }
 gateway:
-  service: { type: LoadBalancer, port: 443, externalTrafficPolicy: Local, annotations: { example.org/lb: internal } }
+  service: { type: LoadBalancer, port: 443, loadBalancerSourceRanges: [192.0.2.0/24], externalTrafficPolicy: Local, annotations: { example.org/lb: internal } }
   ingress: { enabled: true, className: nginx, hosts: [files.example.org], annotations: { nginx.ingress.kubernetes.io/proxy-body-size: "0" } }
   httpRoute: { enabled: true, parentRefs: [{ name: public }], hostnames: [files.example.org] }
   auditLog: true

@@ -118,7 +118,7 @@ imagePullSecrets:
 {{- $names := list -}}
 {{- $svc := printf "%s.svc" .Release.Namespace -}}
 {{- range $domain := list "" (printf ".%s" .Release.Namespace) (printf ".%s" $svc) (printf ".%s.%s" $svc (trimSuffix "." .Values.cluster.domain)) -}}
-{{- range $host := list (include "dht.fullname" $) (include "dht.headlessName" $) (printf "*.%s" (include "dht.headlessName" $)) -}}
+{{- range $host := list (include "dht.fullname" $) (printf "%s-console" (include "dht.fullname" $)) (include "dht.headlessName" $) (printf "*.%s" (include "dht.headlessName" $)) -}}
 {{- $names = append $names (printf "%s%s" $host $domain) -}}
 {{- end -}}
 {{- end -}}
@@ -248,7 +248,7 @@ true
 {{- define "dht.validate" -}}
 {{- include "dht.rejectOldRelease" . -}}
 {{- $errors := include "dht.codeErrors" . | fromJsonArray -}}
-{{- $errors = concat $errors (include "dht.scalingErrors" . | fromJsonArray) -}}
+{{- $errors = concat $errors (include "dht.scalingErrors" . | fromJsonArray) (include "dht.sourceRangeErrors" . | fromJsonArray) -}}
 {{- if ne .Values.podManagementPolicy "Parallel" -}}
 {{- $errors = append $errors "podManagementPolicy must be Parallel: OrderedReady deadlocks because the first pod is not ready until its peers start" -}}
 {{- end -}}

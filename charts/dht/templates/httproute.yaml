@@ -16,6 +16,10 @@ spec:
         - path:
             type: PathPrefix
             value: /
+      {{- with dig "request" "0s" (default dict $route.timeouts) }}
+      timeouts:
+        request: {{ . }}
+      {{- end }}
       backendRefs:
         - name: {{ include "dht.fullname" . }}
           port: {{ .Values.gateway.service.port }}

@@ -1,11 +1,14 @@
 {{- range $port, $ingress := dict "http" .Values.gateway.ingress "console" .Values.console.ingress "website" (.Values.website).ingress }}
 {{- if ($ingress).enabled }}
-{{- $name := include "dht.fullname" $ }}
+{{- $name := printf "%s-%s" (include "dht.fullname" $) $port | trimSuffix "-http" }}
+{{- /* Websites take no uploads. */}}
+{{- $defaults := ternary dict (include "dht.transferAnnotations" $ | fromYaml) (eq $port "website") }}
+{{- $annotations := mergeOverwrite $defaults (default dict $.Values.commonAnnotations) (default dict $ingress.annotations) }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
-  {{- include "dht.metadata" (dict "root" $ "name" (ternary $name (printf "%s-%s" $name $port) (eq $port "http")) "annotations" $ingress.annotations) | nindent 2 }}
+  {{- include "dht.metadata" (dict "root" $ "name" $name "annotations" $annotations) | nindent 2 }}
 spec:
   {{- with $ingress.className }}
   ingressClassName: {{ . }}
@@ -22,7 +25,7 @@ spec:
             pathType: Prefix
             backend:
               service:
-                name: {{ ternary (printf "%s-website" $name) $name (eq $port "website") }}
+                name: {{ $name }}
                 port:
                   name: {{ $port }}
       {{- with . }}

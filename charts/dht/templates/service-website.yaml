@@ -6,6 +6,10 @@ metadata:
   {{- include "dht.metadata" (dict "root" . "name" (printf "%s-website" (include "dht.fullname" .)) "component" "website" "annotations" $service.annotations) | nindent 2 }}
 spec:
   type: {{ default "ClusterIP" $service.type }}
+  {{- with $service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   {{- with .Values.gateway.service.ipFamilyPolicy }}
   ipFamilyPolicy: {{ . }}
   {{- end }}

@@ -5,6 +5,10 @@ metadata:
   {{- include "dht.metadata" (dict "root" . "name" (include "dht.fullname" .) "component" "gateway" "annotations" $service.annotations) | nindent 2 }}
 spec:
   type: {{ $service.type }}
+  {{- with $service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   {{- with $service.loadBalancerClass }}
   loadBalancerClass: {{ . }}
   {{- end }}
@@ -31,7 +35,9 @@ spec:
       {{- if not (kindIs "invalid" $service.nodePort) }}
       nodePort: {{ $service.nodePort }}
       {{- end }}
+    {{- if or (eq $service.type "ClusterIP") $service.publishConsole }}
     - name: console
       port: {{ .Values.console.port }}
       targetPort: console
       appProtocol: {{ ternary "https" "http" (ne .Values.gateway.tls.existingSecret "") }}
+    {{- end }}

@@ -70,3 +70,67 @@ describeIfHelm('pods', () => {
     });
   });
 });
+
+describeIfHelm('exposure', () => {
+  test.each([
+    ['type=ClusterIP', ['http', 'console']],
+    ['type=NodePort', ['http']],
+    ['type=LoadBalancer', ['http']],
+    ['type=LoadBalancer,gateway.service.publishConsole=true', ['http', 'console']],
+  ])('the gateway Service with %s has the ports %j', (values, names) => {
+    const ports = names.map((name) => ({ name }));
+    expect(renderResource('Service', 'dht', `gateway.service.${values}`)).toMatchObject({ spec: { ports } });
+  });
+
+  test("the console's Ingress uses an internal Service", () => {
+    const values = 'gateway.service.type=LoadBalancer,console.ingress.enabled=true';
+    const port = { name: 'console' };
+    expect(renderResource('Ingress', 'dht-console', values)).toHaveProperty(
+      'spec.rules.0.http.paths.0.backend.service',
+      { name: 'dht-console', port },
+    );
+    expect(renderResource('Service', 'dht-console', values)).toMatchObject({
+      spec: { type: 'ClusterIP', ports: [port] },
+    });
+  });
+
+  test.each([
+    ['gateway', 'dht'],
+    ['website', 'dht-website'],
+  ])('the %s LoadBalancer takes valid source ranges', (key, name) => {
+    const renderRanges = (ranges: readonly string[], type = 'LoadBalancer') =>
+      renderResource(
+        'Service',
+        name,
+        `website.enabled=true,${key}.service.type=${type},${key}.service.loadBalancerSourceRanges={${ranges.join()}}`,
+      );
+    const valid = ['192.0.2.0/24', '0.0.0.0/0', '2001:DB8::/32', '::/0', '1:2:3:4:5:6:7:8/128'];
+    const invalid = ['10.0.0.1', '10.0.0.256/32', '10.0.0.0/33', '1::2::3/64', '1:2/64', '::/129'];
+    expect(renderRanges(valid)).toHaveProperty('spec.loadBalancerSourceRanges', valid);
+    expect(() => renderRanges(valid, 'NodePort')).toThrow('type=LoadBalancer');
+    expect(() => renderRanges(invalid)).toThrow(new RegExp(invalid.map((range) => `"${range}"`).join('.*'), 's'));
+  });
+
+  test('the HTTPRoute has no request timeout unless one is set', () => {
+    const renderRoute = (value: string) =>
+      renderResource('HTTPRoute', 'dht', `gateway.httpRoute.enabled=true,gateway.httpRoute.${value}`);
+    const field = 'spec.rules.0.timeouts';
+    for (const value of ['hostnames={a}', 'timeouts=null'])
+      expect(renderRoute(value)).toHaveProperty(field, { request: '0s' });
+    expect(renderRoute('timeouts.request=1h30m')).toHaveProperty(field, { request: '1h30m' });
+    expect(renderRoute('timeouts.request=')).not.toHaveProperty(field);
+    expect(() => renderRoute('timeouts.request=1d')).toThrow('request');
+  });
+
+  test.each([
+    ['gateway', 'dht'],
+    ['console', 'dht-console'],
+  ])("the %s Ingress allows long transfers, and the user's annotations win", (key, name) => {
+    const annotations = { 'nginx.ingress.kubernetes.io/proxy-read-timeout': '5' };
+    const values = `${key}.ingress=${JSON.stringify({ enabled: true, annotations })}`;
+    expect(renderResource('Ingress', name, values, '--set-json')?.metadata.annotations).toMatchObject({
+      'nginx.ingress.kubernetes.io/proxy-body-size': '0',
+      ...annotations,
+    });
+  });
+});
