@@ -182,7 +182,8 @@ declaration:
   # -- Must grow with every change. Defaults to the Helm release revision, which is always 1 under `helm template` and
   # Argo CD, so set it there.
   revision: null
-  # -- Buckets: `name`, `versioning`, `objectLock`, `encryption`, `quota`, `anonymous`, `policy`, `lifecycle`, `tags`.
+  # -- Buckets: `name`, `versioning`, `objectLock`, `encryption`, `quota`, `anonymous`, `policy`, `lifecycle`, `cors`,
+  # `tags`.
   buckets: []
   # -- Users: `name`, `policies`, `groups`, `grants`, `roles`, `mayCreateBuckets`, `disabled`, `webIdentities`, `keys`.
   # A key has `accessKey`, `existingSecret` and `existingSecretKey` (default `secretKey`).

@@ -55,6 +55,7 @@ extraObjects:
 declaration:
   buckets:
     - { name: gallery, versioning: true, quota: { bytes: 10737418240 }, anonymous: [read] }
+    - { name: uploads, cors: [{ origins: ["https://*.example.org"], methods: [PUT], headers: ["*"], exposedHeaders: [ETag], maxAgeSeconds: 600 }] }
   policies:
     - name: read-gallery
       document:

@@ -4,17 +4,18 @@
  */
 import type { IncomingMessage } from 'node:http';
 import type { Bucket, CorsRule } from '../../model/buckets/bucket.ts';
+import {
+  CORS_METHODS,
+  hasAtMostOneWildcard,
+  MAX_ALLOWED_HEADERS,
+  MAX_RESPONSE_LIST_BYTES,
+} from '../../model/buckets/cors-rules.ts';
 import { S3Error } from '../http/s3-error.ts';
 import type { S3Request, S3Service } from './s3-request.ts';
 import type { XmlElement, XmlNode } from './xml.ts';
 
 /** Bounds the work of an unauthenticated preflight, which compares each header with every AllowedHeader. */
 const MAX_PREFLIGHT_HEADERS = 100;
-/** In all rules together, for the same reason. */
-const MAX_ALLOWED_HEADERS = 1000;
-/** Limits the size of a rule's AllowedMethod and ExposeHeader lists, which every matching response includes. */
-const MAX_RESPONSE_LIST_BYTES = 4096;
-const METHODS = ['GET', 'PUT', 'POST', 'DELETE', 'HEAD'];
 /**
  * Otherwise a cache would reuse the response to an <img> element, which has no CORS headers, for a script. Buckets
  * without rules send it too, because they may get some while the response is cached.
@@ -34,7 +35,6 @@ export function parseCors(root: XmlElement): readonly CorsRule[] {
         if (isValid(text)) return text;
         throw new S3Error('InvalidRequest', `${name} "${text.slice(0, 100)}" ${requirement}.`);
       });
-    const hasAtMostOneWildcard = (text: string): boolean => text.indexOf('*') === text.lastIndexOf('*');
     const headerValues = [...rule.childrenNamed('AllowedMethod'), ...rule.childrenNamed('ExposeHeader')]
       .map(({ text }) => text)
       .join(', ');
@@ -46,7 +46,7 @@ export function parseCors(root: XmlElement): readonly CorsRule[] {
     return {
       id: rule.childText('ID'),
       origins: parseAll('AllowedOrigin', hasAtMostOneWildcard, 'can not have more than one wildcard'),
-      methods: parseAll('AllowedMethod', (text) => METHODS.includes(text), 'is an unsupported HTTP method'),
+      methods: parseAll('AllowedMethod', (text) => CORS_METHODS.includes(text), 'is an unsupported HTTP method'),
       headers: parseAll('AllowedHeader', hasAtMostOneWildcard, 'can not have more than one wildcard'),
       // These values are sent in a response header, so they must be printable ASCII.
       exposedHeaders: parseAll('ExposeHeader', (text) => /^[\x20-\x7e]*$/.test(text), 'is not a header name'),

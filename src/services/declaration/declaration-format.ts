@@ -24,6 +24,12 @@ import { parsePolicy } from '../../iam/access/policy.ts';
 import { RESERVED_USER_NAMES } from '../../iam/access/principal.ts';
 import { PROVIDER_NAME, SUBJECT, RECORD_NAME, RECORD_NAME_RULE } from '../../common/domain/identity-names.ts';
 import { isBucketName, type BucketSettings, type ObjectLock } from '../../model/buckets/bucket.ts';
+import {
+  CORS_METHODS,
+  hasAtMostOneWildcard,
+  MAX_ALLOWED_HEADERS,
+  MAX_RESPONSE_LIST_BYTES,
+} from '../../model/buckets/cors-rules.ts';
 import type { LifecycleRule } from '../../model/buckets/lifecycle-rules.ts';
 import { KEY_ID, USER_NAME, USER_NAME_RULE } from '../../iam/identity/identities.ts';
 import { isBuiltInPolicy, MAX_ATTACHED_POLICIES } from '../../iam/identity/policies.ts';
@@ -38,6 +44,7 @@ const MAX_EXPANDED_LENGTH = 8 * 2 ** 20;
 /** What a node counts toward that limit, in addition to its text. */
 const NODE_LENGTH = 16;
 const MAX_POLICY_BYTES = 20 * 1024;
+const MAX_CORS_BYTES = 64 * 1024;
 const MAX_RETENTION_DAYS = 36_500;
 const MAX_REPORTED_ISSUES = 5;
 const SIZE = /^(\d{1,15}) ?(?:([KMGTP])(i?)B?)?$/;
@@ -122,6 +129,33 @@ const lifecycleRule = object({
     'Uploads and delete markers have no tags to match',
   );
 
+const corsPatterns = z.array(text(1, 1024).refine(hasAtMostOneWildcard, 'Expected at most one wildcard')).max(1000);
+const corsRule = object({
+  id: text(1, 255).nullable().default(null),
+  origins: corsPatterns.min(1),
+  methods: z.array(z.enum(CORS_METHODS)).min(1).max(100),
+  headers: corsPatterns.default([]),
+  exposedHeaders: z
+    .array(z.string().regex(/^[!-~]+$/, 'Expected a header name'))
+    .max(1000)
+    .default([]),
+  maxAgeSeconds: z.int32().min(0).nullable().default(null),
+}).refine(
+  ({ methods, exposedHeaders }) => [...methods, ...exposedHeaders].join(', ').length <= MAX_RESPONSE_LIST_BYTES,
+  `Expected at most ${MAX_RESPONSE_LIST_BYTES} bytes of methods and exposedHeaders`,
+);
+const corsRules = z
+  .array(corsRule)
+  .max(100)
+  .refine(
+    (rules) => rules.flatMap(({ headers }) => headers).length <= MAX_ALLOWED_HEADERS,
+    `Expected at most ${MAX_ALLOWED_HEADERS} headers in all rules`,
+  )
+  .refine(
+    (rules) => Buffer.byteLength(JSON.stringify(rules)) <= MAX_CORS_BYTES,
+    `Expected at most ${MAX_CORS_BYTES} bytes`,
+  );
+
 const retentionMode = z.enum(['GOVERNANCE', 'COMPLIANCE']);
 const objectLock = z.union(
   [z.literal(true), object({ mode: retentionMode, days }), object({ mode: retentionMode, years: days.max(100) })],
@@ -141,6 +175,7 @@ const bucketFields = object({
   anonymous: subsetOf(['list', 'read', 'write', 'delete']).optional(),
   policy: policyText.optional(),
   lifecycle: listOf(lifecycleRule, ({ id }) => id, 100).optional(),
+  cors: corsRules.optional(),
   tags: tags(50).optional(),
   sandboxExemptHosts: hostListSchema.optional(),
 });
@@ -218,7 +253,15 @@ export interface DeclaredBucket {
   readonly settings: Partial<
     Pick<
       BucketSettings,
-      'versioning' | 'objectLock' | 'encryption' | 'quota' | 'policy' | 'lifecycle' | 'tags' | 'sandboxExemptHosts'
+      | 'versioning'
+      | 'objectLock'
+      | 'encryption'
+      | 'quota'
+      | 'policy'
+      | 'lifecycle'
+      | 'cors'
+      | 'tags'
+      | 'sandboxExemptHosts'
     >
   >;
   /** The IDs of the lifecycle rules that may expire objects which were stored before the rule. */
@@ -342,6 +385,7 @@ function toDeclaredBucket(fields: z.infer<typeof bucketFields>): DeclaredBucket 
     ...(anonymous !== undefined && { policy: toAnonymousPolicy(name, anonymous) }),
     ...(fields.policy !== undefined && { policy: fields.policy }),
     ...(lifecycle !== undefined && { lifecycle: lifecycle.map(toLifecycleRule) }),
+    ...(fields.cors !== undefined && { cors: fields.cors }),
     ...(fields.tags !== undefined && { tags: fields.tags }),
     ...(fields.sandboxExemptHosts !== undefined && { sandboxExemptHosts: fields.sandboxExemptHosts }),
   };

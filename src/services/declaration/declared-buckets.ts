@@ -25,6 +25,7 @@ const DEFAULTS = {
   quota: null,
   policy: null,
   lifecycle: [],
+  cors: [],
   tags: [],
   sandboxExemptHosts: [],
 } as const satisfies Partial<BucketSettings>;

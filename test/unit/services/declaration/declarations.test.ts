@@ -21,6 +21,12 @@ describe('the format', () => {
     expect(parseDeclaration(/```yaml\n([^`]+)/.exec(guide)?.[1] ?? '').buckets).toHaveLength(2);
   });
 
+  test('keeps the digest that release 0.5.0 computes', () => {
+    expect(parseDeclaration('{"revision":1,"buckets":[{"name":"photos"}]}').digest).toBe(
+      '36cf454bd3a6f6872dc78dbd65b00049b76f1cb86cf91b183de6196f443ff322',
+    );
+  });
+
   test('gives YAML and JSON with the same content the same digest', () => {
     const { digest } = parseDeclaration('# Comment\nbuckets:\n  - name: photos\nrevision: 1\n');
     expect(parseDeclaration('{"revision":1,"buckets":[{"name":"photos"}]}').digest).toBe(digest);
@@ -51,6 +57,13 @@ describe('the format', () => {
     [withBucket('lifecycle: [{ id: a }]'), 'Specify expireDays'],
     [withBucket('lifecycle: [{ id: a, expireDays: 0 }]'), 'expireDays'],
     [withBucket('lifecycle: [{ id: a, expireDays: 1, tags: { __proto__: b } }]'), '__proto__'],
+    [withBucket('cors: [{ origins: [], methods: [GET] }]'), 'origins'],
+    [withBucket('cors: [{ origins: ["*.*"], methods: [GET] }]'), 'one wildcard'],
+    [withBucket('cors: [{ origins: [a], methods: [PATCH] }]'), 'methods'],
+    [withBucket('cors: [{ origins: [a], methods: [GET], exposedHeaders: ["a\\nb"] }]'), 'header name'],
+    [withBucket(`cors: [{ origins: [a], methods: [GET], exposedHeaders: [${'a'.repeat(4096)}] }]`), '4096 bytes'],
+    [withBucket(`cors: [&a { origins: [a], methods: [GET], headers: [${'a,'.repeat(501)}] }, *a]`), '1000 headers'],
+    [withBucket(`cors: [{ origins: [${`${'a'.repeat(100)},`.repeat(700)}], methods: [GET] }]`), '65536 bytes'],
   ])('rejects case %#', (text, detail) => {
     expect(() => parseDeclaration(text)).toThrow(detail);
     expect(() => parseDeclaration(text)).not.toThrow('hunter2');

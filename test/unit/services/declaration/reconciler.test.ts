@@ -273,6 +273,18 @@ describe('secrets', () => {
 });
 
 describe('buckets', () => {
+  test('sets and removes CORS rules, and leaves undeclared ones alone', async () => {
+    const rule = { origins: ['https://*.example.org'], methods: ['PUT'], exposedHeaders: ['ETag'] };
+    const cors = [{ ...rule, id: null, headers: [], maxAgeSeconds: null }];
+    await declareBucket(1, { cors: [rule] });
+    expect((await readBucket())?.cors).toEqual(cors);
+    await declareBucket(2, {});
+    expect((await readBucket())?.cors).toEqual([]);
+    await node.deps.buckets.update('photos', () => ({ cors }));
+    await declareBucket(3, {});
+    expect((await readBucket())?.cors).toEqual(cors);
+  });
+
   test('restores the sandbox when the exemption leaves the declaration', async () => {
     await declareBucket(1, { sandboxExemptHosts: ['localhost:9000'] });
     expect(await readBucket()).toMatchObject({ sandboxExemptHosts: ['localhost:9000'] });
