@@ -7,7 +7,7 @@ import { formatShellCommand } from '../../cli/commands/dev-processes.ts';
 import { getAdvertisedAddress } from '../config/parse-settings.ts';
 import { DEFAULT_SETTINGS, type NodeSettings } from '../config/settings.ts';
 import { formatAddress, isLoopback, parseAddress } from '../../common/domain/node-address.ts';
-import type { DeploymentPlatform, NextNode } from '../../api/admin/membership-changes.ts';
+import type { DeploymentPlatform, NextNode, Removal } from '../../api/admin/membership-changes.ts';
 import { parseOrdinal } from '../../platform/kubernetes/ordinal.ts';
 import { SECRET_FILE } from '../../platform/runtime/drive-files.ts';
 
@@ -33,7 +33,7 @@ export function createDeploymentPlatform(
 ): DeploymentPlatform {
   const { kubernetesStatefulSet, kubernetesNamespace } = settings;
   if (kubernetesStatefulSet !== null)
-    return createKubernetesPlatform(kubernetesStatefulSet, kubernetesNamespace ?? 'default', settings.port);
+    return createKubernetesPlatform(kubernetesStatefulSet, kubernetesNamespace ?? 'default', settings);
   return {
     describeNextNode: (host, members) =>
       settings.isServer === true && !isLoopback(getAdvertisedAddress(settings).host) && settings.isDrive === true
@@ -104,12 +104,25 @@ function findSecretFile({ clusterSecret, clusterSecretFile, dataDir, isDrive }: 
   return isDrive === true && clusterSecret === null ? resolve(dataDir, SECRET_FILE) : null;
 }
 
-function createKubernetesPlatform(statefulSet: string, namespace: string, port: number): DeploymentPlatform {
+function createKubernetesPlatform(
+  statefulSet: string,
+  namespace: string,
+  { port, replicas, code }: NodeSettings,
+): DeploymentPlatform {
   const findHighestOrdinal = (members: readonly string[]): number =>
     Math.max(-1, ...members.map((name) => parseOrdinal(parseAddress(name)?.host ?? '', statefulSet) ?? -1));
   const formatScaleCommand = (count: number): string =>
     `helm upgrade ${statefulSet} ./charts/dht --namespace ${namespace} --reset-then-reuse-values ` +
     `--set replicaCount=${count}`;
+  const describeShrink = (count: number): Removal => {
+    if (count === 0) return { refusal: 'The last node cannot be removed.' };
+    if (code !== null || count >= replicas) return { command: formatScaleCommand(count) };
+    return {
+      refusal:
+        `Fewer nodes than the replication factor of ${replicas} would remain. To keep fewer copies of every object, ` +
+        `run "${formatScaleCommand(count)},cluster.acceptFewerReplicas=true".`,
+    };
+  };
   return {
     describeNextNode: (_, members) => {
       const ordinal = findHighestOrdinal(members) + 1;
@@ -129,8 +142,7 @@ function createKubernetesPlatform(statefulSet: string, namespace: string, port: 
     },
     describeRemoval: (member, members) => {
       const last = findHighestOrdinal(members);
-      if (parseOrdinal(parseAddress(member)?.host ?? '', statefulSet) === last)
-        return { command: formatScaleCommand(last) };
+      if (parseOrdinal(parseAddress(member)?.host ?? '', statefulSet) === last) return describeShrink(last);
       return {
         refusal:
           `Kubernetes would recreate this pod. Only the pod with the highest ordinal, ${statefulSet}-${last}, ` +

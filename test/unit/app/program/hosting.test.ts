@@ -64,7 +64,11 @@ test('pods are added and removed by scaling, highest ordinal first', () => {
     command: `${scaleCommand}4`,
     isElsewhere: false,
   });
-  expect(describeRemoval('dht-2:7400', members)).toEqual({ command: `${scaleCommand}2` });
+  expect(describeRemoval('dht-3:7400', [...members, 'dht-3:7400'])).toEqual({ command: `${scaleCommand}3` });
+  expect(describeRemoval('dht-2:7400', members)).toEqual({
+    refusal: expect.stringContaining(`${scaleCommand}2,cluster.acceptFewerReplicas=true`),
+  });
+  expect(describeRemoval('dht-0:7400', ['dht-0:7400'])).toEqual({ refusal: 'The last node cannot be removed.' });
   // `refusal` (the rejection reason) and `isElsewhere` (on another machine) are admin API field names.
   expect(describeRemoval('dht-0:7400', members)).toMatchObject({
     refusal: expect.stringContaining('highest ordinal, dht-2,'),
