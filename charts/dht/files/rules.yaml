@@ -137,6 +137,22 @@ groups:
           summary: "Some token ranges have a replica down."
           description: "{{ $value }} token ranges of {{ $labels.job }} have had a replica down for 30 minutes."
           runbook: docs/operations/runbooks/DhtRangesDegraded.md
+      # Nodes record the best tolerance only with Kubernetes API access. The second condition covers other clusters.
+      - alert: DhtHostToleranceReduced
+        expr: |
+          max by (namespace, job) (dht_cluster_tolerated_outages{job="dht",domain="host"})
+            and max by (namespace, job) (dht_cluster_health_cause{job="dht",cause="host-tolerance-reduced"}) == 1
+          or max by (namespace, job) (dht_cluster_tolerated_outages{job="dht",domain="host"})
+            < max by (namespace, job) (max_over_time(dht_cluster_tolerated_outages{job="dht",domain="host"}[1d]))
+            < max by (namespace, job) (dht_cluster_tolerated_outages{job="dht",domain="drive"})
+            unless max by (namespace, job) (dht_cluster_health{job="dht",status="healthy"}) == 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The placement tolerates fewer host outages than before."
+          description: "Replicas of {{ $labels.job }} share a host, so it now tolerates {{ $value }} host outages."
+          runbook: docs/operations/runbooks/DhtHostToleranceReduced.md
       - alert: DhtNodeNotServing
         expr: |
           max by (namespace, job, instance, drive) (dht_node_state{job="dht",state="serving"}) == 0

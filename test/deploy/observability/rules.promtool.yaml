@@ -824,6 +824,51 @@ tests:
       - { series: 'dht_canary_oldest_verified_timestamp_seconds{namespace="s",job="dht-canary",instance="a"}', values: '0+60x120' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtCanaryStalled",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtHostToleranceReduced fires while the nodes report it, without any history
+    interval: 1m
+    input_series:
+      - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="host"}', values: '0x60' }
+      - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="drive"}', values: '1x60' }
+      - { series: 'dht_cluster_health{namespace="s",job="dht",instance="a",status="healthy"}', values: '0x60' }
+      - { series: 'dht_cluster_health_cause{namespace="s",job="dht",instance="a",cause="host-tolerance-reduced"}', values: '1x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtHostToleranceReduced",alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtHostToleranceReduced fires if it falls in a healthy cluster
+    interval: 1m
+    input_series:
+      - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="host"}', values: '1x10 0x50' }
+      - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="drive"}', values: '1x60' }
+      - { series: 'dht_cluster_health{namespace="s",job="dht",instance="a",status="healthy"}', values: '1x60' }
+      - { series: 'dht_cluster_health_cause{namespace="s",job="dht",instance="a",cause="host-tolerance-reduced"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtHostToleranceReduced",alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtHostToleranceReduced does not fire on a single host
+    interval: 1m
+    input_series:
+      - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="host"}', values: '0x60' }
+      - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="drive"}', values: '1x60' }
+      - { series: 'dht_cluster_health{namespace="s",job="dht",instance="a",status="healthy"}', values: '1x60' }
+      - { series: 'dht_cluster_health_cause{namespace="s",job="dht",instance="a",cause="host-tolerance-reduced"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtHostToleranceReduced",alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtHostToleranceReduced does not fire after a shrink to a single node
+    interval: 1m
+    input_series:
+      - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="host"}', values: '1x10 0x50' }
+      - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="drive"}', values: '1x10 0x50' }
+      - { series: 'dht_cluster_health{namespace="s",job="dht",instance="a",status="healthy"}', values: '1x60' }
+      - { series: 'dht_cluster_health_cause{namespace="s",job="dht",instance="a",cause="host-tolerance-reduced"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtHostToleranceReduced",alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtHostToleranceReduced does not fire during a long rolling update
+    interval: 1m
+    input_series:
+      - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="host"}', values: '1x10 0x50' }
+      - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="drive"}', values: '2x10 1x50' }
+      - { series: 'dht_cluster_health{namespace="s",job="dht",instance="a",status="healthy"}', values: '1x10 0x50' }
+      - { series: 'dht_cluster_health_cause{namespace="s",job="dht",instance="a",cause="host-tolerance-reduced"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtHostToleranceReduced",alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtMembersFlapping fires
     interval: 15s
     input_series:
