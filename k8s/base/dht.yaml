@@ -107,6 +107,32 @@ subjects:
     namespace: dht
 
 ---
+# Source: dht/templates/service-console.yaml
+apiVersion: v1
+kind: Service
+metadata:
+  name: dht-console
+  namespace: dht
+  labels:
+    helm.sh/chart: dht-0.5.0
+    app.kubernetes.io/name: dht
+    app.kubernetes.io/instance: dht
+    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: console
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: dht
+    app.kubernetes.io/instance: dht
+    app.kubernetes.io/component: node
+  ports:
+    - name: console
+      port: 9080
+      targetPort: console
+      appProtocol: http
+
+---
 # Source: dht/templates/service-headless.yaml
 apiVersion: v1
 kind: Service
@@ -226,6 +252,17 @@ spec:
         runAsUser: 10001
         seccompProfile:
           type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/component: node
+                  app.kubernetes.io/instance: dht
+                  app.kubernetes.io/name: dht
+              topologyKey: kubernetes.io/hostname
+            weight: 100
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -285,7 +322,7 @@ spec:
             - name: DHT_HTTP_REQUESTS_MAX
               value: "512"
             - name: DHT_ALLOWED_HOSTS
-              value: "dht,dht-headless,*.dht-headless,dht.dht,dht-headless.dht,*.dht-headless.dht,dht.dht.svc,dht-headless.dht.svc,*.dht-headless.dht.svc,dht.dht.svc.cluster.local,dht-headless.dht.svc.cluster.local,*.dht-headless.dht.svc.cluster.local"
+              value: "dht,dht-console,dht-headless,*.dht-headless,dht.dht,dht-console.dht,dht-headless.dht,*.dht-headless.dht,dht.dht.svc,dht-console.dht.svc,dht-headless.dht.svc,*.dht-headless.dht.svc,dht.dht.svc.cluster.local,dht-console.dht.svc.cluster.local,dht-headless.dht.svc.cluster.local,*.dht-headless.dht.svc.cluster.local"
             - name: DHT_ADMIN_LISTEN
               value: "::"
             - name: DHT_ADMIN_PORT
@@ -362,6 +399,8 @@ spec:
             failureThreshold: 6
             periodSeconds: 10
             timeoutSeconds: 5
+            # A hung process ignores SIGTERM, and would otherwise be kept for the pod's whole grace period.
+            terminationGracePeriodSeconds: 30
           readinessProbe:
             httpGet:
               path: /readyz
@@ -376,6 +415,8 @@ spec:
             failureThreshold: 120
             periodSeconds: 5
             timeoutSeconds: 5
+            # A hung process ignores SIGTERM, and would otherwise be kept for the pod's whole grace period.
+            terminationGracePeriodSeconds: 30
           resources:
             limits:
               memory: 1Gi

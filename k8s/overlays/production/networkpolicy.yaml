@@ -50,3 +50,5 @@ spec:
     - ports:
         - port: 443
         - port: 6443
+
+
