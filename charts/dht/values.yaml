@@ -82,8 +82,9 @@ shutdown:
   httpDrainSeconds: 30
   # -- Seconds reserved for the final flush to disk.
   flushSeconds: 15
-# -- Maximum shutdown time. Only a leaving node needs more than a minute, because it hands off its data first.
-terminationGracePeriodSeconds: 3600
+# -- Maximum shutdown time. A pod needs more than a minute only if it hands off its data, or if a rolling update must wait
+# for another pod's rebuild.
+terminationGracePeriodSeconds: 86400
 
 kubernetes:
   # -- Lets nodes use the Kubernetes API to detect scale-downs and generate the cluster secret and root key. If false,
@@ -419,8 +420,7 @@ serviceAccount:
   # -- ServiceAccount annotations.
   annotations: {}
 rbac:
-  # -- Creates a Role and RoleBinding that allow reading the StatefulSet, reading and updating the cluster Secret, and
-  # listing PVCs.
+  # -- Creates the Role and RoleBinding of the nodes. docs/reference/kubernetes.md lists the permissions.
   create: true
 
 networkPolicy:
@@ -441,13 +441,15 @@ networkPolicy:
     - 6443
 
 podDisruptionBudget:
-  # -- Creates a PodDisruptionBudget if there is more than one node.
+  # -- Creates the PodDisruptionBudgets through which the nodes admit the drain of one host at a time.
   enabled: true
-  # -- Maximum pods evicted at a time. Keep it at 1 for a replication factor of 3; 5 replicas and the code 4+2 allow 2.
+  # -- 0 forbids evictions. Any other value matters only with kubernetes.enabled=false, as the maximum pods evicted at a
+  # time: keep it at 1 for a replication factor of 3; 5 replicas and the code 4+2 allow 2.
   maxUnavailable: 1
-  # -- Minimum available pods. Mutually exclusive with maxUnavailable.
+  # -- Minimum available pods, as an alternative to maxUnavailable.
   minAvailable: null
-  # -- Eviction policy for unready pods. Empty uses the Kubernetes default.
+  # -- Eviction policy for unready pods. Empty allows those that the cluster can spare. AlwaysAllow can lose data if an
+  # evicted pod loses its volume.
   unhealthyPodEvictionPolicy: ""
 
 topologySpread:

@@ -1,5 +1,7 @@
 ---
 # Source: dht/templates/poddisruptionbudget.yaml
+# The nodes move pods between these budgets with the label dht/eviction, so the budgets themselves never change.
+# Kubernetes counts the pods that this one does not select as unavailable: a single labeled pod closes it.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -13,11 +15,38 @@ metadata:
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
       app.kubernetes.io/name: dht
       app.kubernetes.io/instance: dht
       app.kubernetes.io/component: node
+    matchExpressions:
+      - key: dht/eviction
+        operator: NotIn
+        values: [blocked, allowed]
+
+---
+# Source: dht/templates/poddisruptionbudget.yaml
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: dht-blocked
+  namespace: dht
+  labels:
+    helm.sh/chart: dht-0.5.0
+    app.kubernetes.io/name: dht
+    app.kubernetes.io/instance: dht
+    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/managed-by: Helm
+spec:
+  maxUnavailable: 0
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: dht
+      app.kubernetes.io/instance: dht
+      app.kubernetes.io/component: node
+      dht/eviction: blocked
 
 ---
 # Source: dht/templates/serviceaccount.yaml
@@ -83,6 +112,38 @@ rules:
   - apiGroups: [""]
     resources: ["persistentvolumeclaims"]
     verbs: ["list"]
+  # Nodes label their pods for the disruption budgets, and delete a broken pod that a rolling update cannot reach.
+  # The spare names leave room for `kubectl scale`.
+  - apiGroups: [""]
+    resources: ["pods"]
+    resourceNames:
+      - dht-0
+      - dht-1
+      - dht-2
+      - dht-3
+      - dht-4
+      - dht-5
+      - dht-6
+      - dht-7
+      - dht-8
+      - dht-9
+      - dht-10
+      - dht-11
+      - dht-12
+      - dht-13
+      - dht-14
+      - dht-15
+    verbs: ["patch", "delete"]
+  - apiGroups: [""]
+    resources: ["pods"]
+    verbs: ["list"]
+  - apiGroups: ["policy"]
+    resources: ["poddisruptionbudgets"]
+    resourceNames: ["dht-blocked"]
+    verbs: ["get"]
+  - apiGroups: [""]
+    resources: ["events"]
+    verbs: ["create"]
 
 ---
 # Source: dht/templates/rolebinding.yaml
@@ -242,7 +303,7 @@ spec:
       # Keeps the node from being PID 1, for which the kernel drops SIGTERM until a handler is installed. Otherwise, a
       # pod deleted during startup would run until its grace period expires.
       shareProcessNamespace: true
-      terminationGracePeriodSeconds: 3600
+      terminationGracePeriodSeconds: 86400
       
       securityContext:
         fsGroup: 10001

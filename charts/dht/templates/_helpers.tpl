@@ -149,6 +149,15 @@ imagePullSecrets:
 {{- ternary (div (add (mul (int (trimSuffix "%" $text)) .total) 99) 100) (int $text) (hasSuffix "%" $text) -}}
 {{- end -}}
 
+{{/* The evictions that podDisruptionBudget permits at a time. Takes a dict with budget and total. */}}
+{{- define "dht.countEvictions" -}}
+{{- if kindIs "invalid" .budget.minAvailable -}}
+{{- include "dht.countPods" (dict "value" (dig "maxUnavailable" 1 .budget) "total" .total) -}}
+{{- else -}}
+{{- sub .total (int (include "dht.countPods" (dict "value" .budget.minAvailable "total" .total))) -}}
+{{- end -}}
+{{- end -}}
+
 {{/* The errors of cluster.code, alone and in combination with other values, as a JSON array. */}}
 {{- define "dht.codeErrors" -}}
 {{- $errors := list -}}
@@ -172,10 +181,7 @@ imagePullSecrets:
 {{- end -}}
 {{- $budget := $.Values.podDisruptionBudget -}}
 {{- $total := max $nodes (int $code.width) -}}
-{{- $evicted := int (include "dht.countPods" (dict "value" $budget.maxUnavailable "total" $total)) -}}
-{{- if not (kindIs "invalid" $budget.minAvailable) -}}
-{{- $evicted = sub $total (int (include "dht.countPods" (dict "value" $budget.minAvailable "total" $total))) -}}
-{{- end -}}
+{{- $evicted := int (include "dht.countEvictions" (dict "budget" $budget "total" $total)) -}}
 {{- if and $budget.enabled (gt (int $evicted) (int $code.tolerance)) -}}
 {{- $errors = append $errors (printf "podDisruptionBudget allows %d evictions at a time, but with cluster.code %s only %d may be down" $evicted . (int $code.tolerance)) -}}
 {{- end -}}

@@ -1,9 +1,48 @@
 {{- $budget := .Values.podDisruptionBudget }}
-{{- if and $budget.enabled (gt (int (default 2 .Values.replicaCount)) 1) }}
+{{- $name := include "dht.fullname" . }}
+{{- $replicas := int (include "dht.replicas" .) }}
+{{- if and $budget.enabled .Values.kubernetes.enabled }}
+{{- if not .Values.probes.readiness.enabled }}
+{{- fail "\n\npodDisruptionBudget requires probes.readiness.enabled: without the probe, a pod that has no data yet counts as available\n" }}
+{{- end }}
+{{- $isFrozen := and (gt $replicas 1) (le (int (include "dht.countEvictions" (dict "budget" $budget "total" $replicas))) 0) }}
+# The nodes move pods between these budgets with the label dht/eviction, so the budgets themselves never change.
+# Kubernetes counts the pods that this one does not select as unavailable: a single labeled pod closes it.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  {{- include "dht.metadata" (dict "root" . "name" (include "dht.fullname" .)) | nindent 2 }}
+  {{- include "dht.metadata" (dict "root" . "name" $name) | nindent 2 }}
+spec:
+  maxUnavailable: {{ ternary 0 1 $isFrozen }}
+  unhealthyPodEvictionPolicy: {{ default "AlwaysAllow" $budget.unhealthyPodEvictionPolicy }}
+  selector:
+    matchLabels:
+      {{- include "dht.selectorLabels" . | nindent 6 }}
+      app.kubernetes.io/component: node
+    matchExpressions:
+      - key: dht/eviction
+        operator: NotIn
+        values: [blocked{{ if not $isFrozen }}, allowed{{ end }}]
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  {{- include "dht.metadata" (dict "root" . "name" (printf "%s-blocked" $name)) | nindent 2 }}
+spec:
+  maxUnavailable: 0
+  {{- with $budget.unhealthyPodEvictionPolicy }}
+  unhealthyPodEvictionPolicy: {{ . }}
+  {{- end }}
+  selector:
+    matchLabels:
+      {{- include "dht.selectorLabels" . | nindent 6 }}
+      app.kubernetes.io/component: node
+      dht/eviction: blocked
+{{- else if and $budget.enabled (gt $replicas 1) }}
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  {{- include "dht.metadata" (dict "root" . "name" $name) | nindent 2 }}
 spec:
   {{- if not (kindIs "invalid" $budget.minAvailable) }}
   minAvailable: {{ $budget.minAvailable }}

@@ -18,4 +18,23 @@ rules:
   - apiGroups: [""]
     resources: ["persistentvolumeclaims"]
     verbs: ["list"]
+  # Nodes label their pods for the disruption budgets, and delete a broken pod that a rolling update cannot reach.
+  # The spare names leave room for `kubectl scale`.
+  - apiGroups: [""]
+    resources: ["pods"]
+    resourceNames:
+      {{- range until (int (max 16 (mul 2 (include "dht.replicas" .)))) }}
+      - {{ include "dht.fullname" $ }}-{{ . }}
+      {{- end }}
+    verbs: ["patch", "delete"]
+  - apiGroups: [""]
+    resources: ["pods"]
+    verbs: ["list"]
+  - apiGroups: ["policy"]
+    resources: ["poddisruptionbudgets"]
+    resourceNames: ["{{ include "dht.fullname" . }}-blocked"]
+    verbs: ["get"]
+  - apiGroups: [""]
+    resources: ["events"]
+    verbs: ["create"]
 {{- end }}

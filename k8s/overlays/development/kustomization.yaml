@@ -20,12 +20,3 @@ patches:
         value:
           name: data
           emptyDir: {}
-  - target:
-      kind: PodDisruptionBudget
-      name: dht
-    patch: |
-      $patch: delete
-      apiVersion: policy/v1
-      kind: PodDisruptionBudget
-      metadata:
-        name: dht

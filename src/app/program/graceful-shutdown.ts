@@ -2,7 +2,7 @@
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import type { Installation } from '../../platform/kubernetes/installation.ts';
-import { decideShutdown } from '../../platform/kubernetes/shutdown-decision.ts';
+import { decideShutdown, type ShutdownDecision } from '../../platform/kubernetes/shutdown-decision.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { HttpServer } from '../../platform/runtime/http-server.ts';
@@ -37,7 +37,7 @@ export class GracefulShutdown {
     website?.drain();
     const drainDelay = scope.wait(this.#settings.drainDelay * 1000);
     // Not a task of the scope, which would only log a failure. Here it must end the process.
-    void Promise.all([this.#chooseShutdownAction(), drainDelay]).then(async ([decision]) => {
+    void Promise.all([this.#waitForShutdownAction(), drainDelay]).then(async ([decision]) => {
       if (!scope.isStopped) await this.#executeShutdownAction(decision);
     });
   }
@@ -48,16 +48,34 @@ export class GracefulShutdown {
     return this.#stopPromise;
   }
 
-  #chooseShutdownAction(): Promise<ReturnType<typeof decideShutdown>> {
+  async #waitForShutdownAction(): Promise<ShutdownDecision> {
+    const { scope, log } = this.#deps;
+    for (let loggedReason = ''; ; await scope.wait(LEAVE_POLL_MS)) {
+      const decision = await this.#chooseShutdownAction();
+      if (decision.kind !== 'wait' || scope.isStopped) return decision;
+      if (decision.reason !== loggedReason) log.warn('Delaying the shutdown', { reason: decision.reason });
+      loggedReason = decision.reason;
+    }
+  }
+
+  #chooseShutdownAction(): Promise<ShutdownDecision> {
     const { node, installation } = this.#deps;
-    const ring = { isEveryRangeAvailable: node.hasLiveReplicas(), memberCount: node.ring().members.length };
+    const { members, replicas, coding } = node.ring();
+    const { nodeId, state } = node.summary();
+    const ring = {
+      isEveryRangeAvailable: node.hasLiveReplicas(),
+      memberCount: members.length,
+      replicationFactor: replicas,
+      isCoded: coding !== undefined,
+      isStarting: state === 'starting' || members.some((it) => it.nodeId === nodeId && it.state === 'joining'),
+    };
     if (installation !== null) return installation.decideShutdownAction(ring);
     const desired = { kind: 'unknown', detail: 'not running in a StatefulSet' } as const;
     const { leavePolicy: policy } = this.#settings;
-    return Promise.resolve(decideShutdown({ ...ring, policy, ordinal: null, uidAtStart: null, desired }));
+    return Promise.resolve(decideShutdown({ ...ring, policy, ordinal: null, hasOtherOwner: false, desired }));
   }
 
-  async #executeShutdownAction({ kind, reason }: ReturnType<typeof decideShutdown>): Promise<void> {
+  async #executeShutdownAction({ kind, reason }: ShutdownDecision): Promise<void> {
     this.#deps.log.info('Shutdown action chosen', { decision: kind, reason });
     if (kind === 'leave' && (await this.#startLeave())) await this.#waitForLeave();
     else await this.stop();

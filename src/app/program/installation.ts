@@ -4,15 +4,19 @@ import { EXIT } from '../../cli/commands/exit-code.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../config/settings.ts';
+import { DisruptionGuard, type DisruptionGuardDeps } from '../../platform/kubernetes/disruption-guard.ts';
+import { trackHostTolerance } from '../../platform/kubernetes/host-tolerance-record.ts';
 import { Installation } from '../../platform/kubernetes/installation.ts';
 import { KubernetesApi } from '../../platform/kubernetes/kubernetes-api.ts';
 import { KubernetesClusterInfo } from '../../platform/kubernetes/kubernetes-cluster-info.ts';
+import { KubernetesPodControl } from '../../platform/kubernetes/kubernetes-pod-control.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
 import { lookupForSocket } from '../../platform/runtime/name-resolver.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
+import { isInKubernetesPod } from '../../platform/runtime/process-manager.ts';
 import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
 import { readIfPresent, withRootKey } from './credentials.ts';
 
@@ -41,8 +45,12 @@ export async function loadInstallation(
     statefulSet: kubernetesStatefulSet,
     secret: kubernetesSecret,
   });
+  const pods = new KubernetesPodControl(api, deps.scope.clock, {
+    namespace: kubernetesNamespace,
+    statefulSet: kubernetesStatefulSet,
+  });
   return new Installation(
-    { ...deps, info, random: deps.random.fork('installation') },
+    { ...deps, info, pods, random: deps.random.fork('installation') },
     {
       podName: settings.host,
       statefulSet: kubernetesStatefulSet,
@@ -91,10 +99,23 @@ export function monitorInstallation(installation: Installation, node: DhtNode, s
     exitProcess(EXIT.ERROR);
   });
   node.setExpectedMembers(() => installation.desiredMembers);
+  trackHostTolerance(installation.api.info, node, scope);
   installation.watchOrphans(
-    () => node.listMemberDowntimes(),
+    () => ({ members: node.listMemberDowntimes(), replicationFactor: node.ring().replicas }),
     (names) => {
       node.reportOrphans(names);
     },
   );
+}
+
+/** Returns null unless the node runs in a pod of the chart, which sets the probe port even without API access. */
+export function startDisruptionGuard(
+  settings: NodeSettings,
+  installation: Installation | null,
+  deps: Omit<DisruptionGuardDeps, 'api'>,
+): DisruptionGuard | null {
+  if (installation === null && (settings.probePort === null || !isInKubernetesPod())) return null;
+  const guard = new DisruptionGuard({ ...deps, api: installation?.api ?? null }, settings.host);
+  guard.start();
+  return guard;
 }

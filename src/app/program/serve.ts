@@ -43,7 +43,13 @@ import {
   loadRootKey,
 } from './credentials.ts';
 import type { SupervisorLink } from './drives/supervisor-link.ts';
-import { loadInstallation, loadInstallationRootKey, monitorInstallation, resolveZone } from './installation.ts';
+import {
+  loadInstallation,
+  loadInstallationRootKey,
+  monitorInstallation,
+  resolveZone,
+  startDisruptionGuard,
+} from './installation.ts';
 import { rejectDriveOfCluster, rejectUnmountedVolume } from './foreign-volume.ts';
 import { createInitialBuckets } from './initial-buckets.ts';
 import { getEffectiveConnectionLimits } from './limits.ts';
@@ -73,6 +79,7 @@ const HEALTH_SAMPLE_MS = 200;
 
 const INITIAL_STATE = {
   node: null,
+  guard: null,
   waitReason: null,
   blockedReason: null,
   drainReason: null,
@@ -198,6 +205,11 @@ export async function serve(
   node.setPorts(ports);
   node.setFsckSource(() => services.fsckResults.getCached());
   state.node = node;
+  // A client's retries reuse its connection, which outlasts the pod's removal from the Service.
+  const onCutOff = (isCutOff: boolean): void =>
+    [gateway, website, servers.console].forEach((it) => it?.drain(isCutOff));
+  if (supervisor === null)
+    state.guard = startDisruptionGuard(settings, installation, { node, onCutOff, scope, random, log });
   const onMaintenance = (reason: string | null): void => {
     state.maintenanceReason = reason;
     node.setMaintenanceReason(reason);
@@ -222,12 +234,14 @@ export async function serve(
   };
   startBackgroundWork(settings, node, { ...provisioning, onProvisioned, refuse, options }, { scope, log });
   const shutdown = new GracefulShutdown(settings, { scope, log, node, gateway, website, installation });
-  onSignal = (signal) => {
+  const beginShutdown = (signal: string): void => {
     state.drainReason = 'draining: the node received a stop signal';
     services.notifications.listeners.stop();
     services.tracer.stop();
     shutdown.begin(signal);
   };
+  onSignal = (signal) =>
+    state.guard === null ? beginShutdown(signal) : state.guard.delayShutdown(() => beginShutdown(signal));
   const whenStopped = exitWhenStopped(node, { options, supervisor, processScope, shutdown, servers, audit, log });
   const refusal = await Promise.race([whenStopped, whenRefused]);
   if (refusal !== undefined) throw refusal;

@@ -52,6 +52,7 @@ import { NODE_HEAP } from '../../platform/runtime/node-heap.ts';
 import { getProgramCommand } from '../../platform/runtime/program-command.ts';
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 import { createMinioFilesReader } from './conversion/state-files.ts';
+import type { DisruptionGuard } from '../../platform/kubernetes/disruption-guard.ts';
 import { createSupervisorMetrics } from './drives/drive-metrics.ts';
 import { createDeploymentPlatform } from './hosting.ts';
 import type { GatewayServices } from './gateway-services.ts';
@@ -61,6 +62,8 @@ import { ADMIN_DRAIN_MS, HTTP_STALL_THRESHOLDS } from './limits.ts';
 export interface ServerState {
   /** Null until the node has started. */
   node: DhtNode | null;
+  /** Null until the node has started, and outside Kubernetes. */
+  guard: DisruptionGuard | null;
   /** The prerequisite that the process is waiting for before it starts the node, if any. */
   waitReason: string | null;
   /** Why the node's startup is blocked, if it is. */
@@ -274,15 +277,18 @@ function createApps(
 ): Record<'gateway' | 'admin' | 'console' | 'website' | 'probes', App> {
   const { settings, state, clock, random, meter, version } = context;
   const { authMode } = context.services;
-  const mayHaveToExit = (): boolean =>
-    needsClusterKey(authMode.access) && authMode.mode === 'unknown' && state.node?.readiness().isOk === true;
+  const explainUnreadiness = (): string | null => {
+    if (state.node?.readiness().isOk !== true) return null;
+    if (needsClusterKey(authMode.access) && authMode.mode === 'unknown')
+      return 'checking that the cluster requires authentication';
+    return state.guard?.unreadyReason ?? null;
+  };
   const health: HealthDeps = {
     clock,
     node: () => state.node,
     waitReason: () => state.waitReason,
     startupDelayReason: () => state.blockedReason,
-    drainReason: () =>
-      state.drainReason ?? (mayHaveToExit() ? 'checking that the cluster requires authentication' : null),
+    drainReason: () => state.drainReason ?? explainUnreadiness(),
     maintenanceReason: () => state.maintenanceReason,
   };
   const common = { node: () => state.node, clock, access: createAuthenticator(context) };

@@ -520,6 +520,7 @@ export const HEALTH_CAUSE_CODES = [
   'catching-up',
   'shards-unverified',
   'too-few-replicas',
+  'host-tolerance-reduced',
 ] as const;
 
 const healthCauseSchema = z.object({

@@ -6,17 +6,27 @@
  * Source: protocol#bootstrap; [K8s StatefulSet] "Deployment and Scaling Guarantees".
  */
 
+export interface StatefulSetState {
+  readonly kind: 'known';
+  /** Changes when the StatefulSet is recreated, by a reinstall or a volume expansion. */
+  readonly uid: string;
+  readonly replicas: number;
+  /** Ordinal of the first node. */
+  readonly firstOrdinal: number;
+  readonly isDeleting: boolean;
+  /** Whether the operator has consented to this replica count even if it is below the replication factor. */
+  readonly acceptsFewerReplicas: boolean;
+  /** Whether a pod's data outlives its removal by a scale-down. */
+  readonly retainsVolumes: boolean;
+  /** The revision of the current pod template, or null until the controller has observed the latest change. */
+  readonly updateRevision: string | null;
+  /** How many of the first pods a rolling update skips. Null if the update strategy is OnDelete. */
+  readonly partition: number | null;
+}
+
 /** The desired node count, from an uncached read. */
 export type DesiredNodes =
-  | {
-      readonly kind: 'known';
-      /** UID of the StatefulSet. A recreated set with the same name is a different installation. */
-      readonly uid: string;
-      readonly replicas: number;
-      /** Ordinal of the first node. */
-      readonly firstOrdinal: number;
-      readonly isDeleting: boolean;
-    }
+  | StatefulSetState
   /** The StatefulSet does not exist. */
   | { readonly kind: 'gone' }
   /** The request timed out, was forbidden, or returned an invalid response. */
@@ -28,6 +38,8 @@ export interface ClusterRecord {
   readonly clusterId: string | null;
   /** UID of the StatefulSet in which cluster `clusterId` last started. */
   readonly statefulSetUid: string | null;
+  /** The most host outages that the placement has tolerated, as COUNT:CLUSTER_ID. */
+  readonly hostTolerance: string | null;
   /** ACCESS_KEY:SECRET_KEY. */
   readonly rootKey: string | null;
   /** The gateway tokens of release 0.3.0. Never written. */

@@ -46,6 +46,8 @@ import type {
   TopologyRequest,
 } from '../status/node-service.ts';
 import { indexReports } from '../status/report-collector.ts';
+import type { StopSafety } from '../status/stop-safety.ts';
+import { countPlacedOutages } from '../status/tolerance.ts';
 import { registerRepairGauges } from '../status/repair-gauges.ts';
 import { registerClockMetrics } from '../status/clock-report.ts';
 import { registerClusterHealthMetrics } from '../status/cluster-health-metrics.ts';
@@ -556,6 +558,27 @@ export class DhtNode implements NodeService {
   /** Sets the source of the orchestrator's desired member count (null if unknown). It is read on each scrape. */
   setExpectedMembers(getCount: () => number | null): void {
     this.#layoutMetrics.setExpectedMembers(getCount);
+  }
+
+  /** Fetches the members' reports. Returns null unless the node is running and has joined a cluster. */
+  fetchStopSafety(): Promise<StopSafety | null> {
+    return this.#status.fetchStopSafety();
+  }
+
+  /** Replaces the warnings that the orchestrator adds to this node's cluster status. */
+  setPlatformWarnings(warnings: readonly string[]): void {
+    this.#status.platformWarnings = warnings;
+  }
+
+  /** Returns the host outages that the placement tolerates, or null unless the layout is stable. */
+  countPlacedHostOutages(): number | null {
+    const layout = this.#components.member.driver.current()?.layout;
+    return layout?.phase === 'stable' ? countPlacedOutages(layout).hosts : null;
+  }
+
+  /** The health is degraded while the placement tolerates fewer host outages than this. */
+  setExpectedHostOutages(count: number): void {
+    this.#status.expectedHostOutages = count;
   }
 
   #onLayout(layout: Layout): void {

@@ -41,6 +41,7 @@ import { checkReplicas, type ReplicaQuery } from '../status/replica-check.ts';
 import { indexReports } from '../status/report-collector.ts';
 import { isLive, buildRingReport } from '../status/ring-report.ts';
 import { checkShards, createScanCache, type ShardQuery } from '../status/shard-check.ts';
+import { assessStopSafety, type StopSafety } from '../status/stop-safety.ts';
 import { buildStorageView } from '../status/storage-view.ts';
 import { findMaxDataShards, isRangeAvailable } from '../status/tolerance.ts';
 import type { NodeComponents } from './node-assembly.ts';
@@ -59,6 +60,8 @@ export class StatusReporter {
   readonly #isLeaving: () => boolean;
   readonly #scans = createScanCache();
   #maintenanceReason: string | null = null;
+  platformWarnings: readonly string[] = [];
+  expectedHostOutages = 0;
 
   constructor(node: NodeContext, isLeaving: () => boolean) {
     this.#node = node;
@@ -111,12 +114,11 @@ export class StatusReporter {
   }
 
   getRingView(): RingView {
-    const { collector, reporter, configuration } = this.#components;
+    const { configuration } = this.#components;
     const layout = this.#components.member.driver.current()?.layout ?? null;
     const catchUp = this.#components.repair.catchUp.progress();
     const cleanup = this.#components.repair.cleanup.progress();
     const { detail } = this.getStorageView();
-    const reports = [reporter.buildReport(), ...collector.reports];
     return buildRingReport({
       layout,
       keyBits: this.#node.options.ring.keyBits,
@@ -126,7 +128,7 @@ export class StatusReporter {
       drives: this.#components.drives?.list() ?? new Map(),
       fork: this.#components.member.membership.fork,
       overload: this.#components.member.driver.current()?.overload ?? NO_OVERLOAD,
-      localWarnings: configuration.listWarnings(),
+      localWarnings: [...configuration.listWarnings(), ...this.platformWarnings],
       storageProblem: detail === 'ok' ? null : detail,
       moves: {
         ranges: catchUp?.rangesLeft ?? 0,
@@ -135,7 +137,8 @@ export class StatusReporter {
         estimatedSeconds: catchUp?.estimatedSeconds ?? null,
       },
       repair: this.getRepairView(),
-      reports: indexReports(this.#node.deps.rules.statusCountsData ? reports : reports.map(assumeComplete)),
+      reports: this.#indexReports([this.#components.reporter.buildReport(), ...this.#components.collector.reports]),
+      expectedHostOutages: this.expectedHostOutages,
       maintenanceReason: this.#maintenanceReason,
       deployment: this.#node.options.deployment,
       conflict: this.#components.conflicts.conflict,
@@ -143,6 +146,24 @@ export class StatusReporter {
       listedDrives: this.#node.options.deployment?.command === 'server' ? this.#node.options.join.length : 0,
       expectsPeers: this.#components.store.hasHadPeers || isConfiguredForPeers(this.#node.options),
     });
+  }
+
+  async fetchStopSafety(): Promise<StopSafety | null> {
+    const { collector, reporter, member } = this.#components;
+    await collector.refresh();
+    const view = member.driver.current();
+    if (view === null || this.#node.getTermination() !== null) return null;
+    // A collector may still have a report from before this node restarted, or before a member became unreachable.
+    const reports = collector.reports.filter(({ nodeId }) => !view.unreachable.has(nodeId));
+    const own = reporter.buildReport();
+    const collected = reports.find(({ nodeId }) => nodeId === view.self);
+    // Ages are comparable only within one poll.
+    const ages = collected && { syncAgeMs: collected.syncAgeMs, hintLossAgeMs: collected.hintLossAgeMs };
+    return assessStopSafety(view.layout, view.self, this.#indexReports([...reports, { ...own, ...ages }]));
+  }
+
+  #indexReports(reports: readonly MemberReport[]): ReadonlyMap<NodeId, MemberReport> {
+    return indexReports(this.#node.deps.rules.statusCountsData ? reports : reports.map(assumeComplete));
   }
 
   /** Whether this node could hand off its data. A restarting replica counts, so that it cannot prevent a scale-down. */

@@ -18,6 +18,7 @@ import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { adviseOnJoin, adviseOnReplacement, adviseOnStoppedDrives, formatSetting } from './advice.ts';
 import { describeConflict, type ClusterConflict } from './cluster-conflict.ts';
 import { DriveNames, formatNames } from './drive-names.ts';
+import { checkHostTolerance } from './host-tolerance.ts';
 import { countLostItems } from './lost-item-pages.ts';
 import type { HealthCause, Liveness, RingView } from './node-service.ts';
 import { buildCodingView } from './shard-health.ts';
@@ -41,6 +42,8 @@ export interface HealthInput {
   readonly expectsPeers: boolean;
   /** How many drives the arguments of `dht server` list. Those that are not members join by themselves. */
   readonly listedDrives?: number;
+  /** The most host outages that the placement has tolerated. Known only on Kubernetes. */
+  readonly expectedHostOutages?: number;
   readonly drives?: ReadonlyMap<NodeId, MemberDrive>;
   readonly deployment?: DeploymentStyle | undefined;
 }
@@ -197,6 +200,7 @@ const CHECKS: readonly ((cluster: Cluster) => HealthCause | null)[] = [
   checkMissingWrites,
   checkLostRepairs,
   checkReplicaCount,
+  checkHostTolerance,
 ];
 
 function checkMaintenance({ maintenanceReason }: Cluster): HealthCause | null {

@@ -127,6 +127,19 @@ export function countCompleteReplicas(input: Evidence): number {
   );
 }
 
+/** Returns the outages that a stable layout tolerates when all members are up and complete. */
+export function countPlacedOutages(layout: Layout): { readonly drives: number; readonly hosts: number } {
+  const margins = getAllReplicaSets(layout).map(({ old, end }) => {
+    const needed = Math.max(majoritySize(old.length), end === SYSTEM_POSITION ? 1 : getNewDataShards(layout));
+    return { members: old, spare: Math.max(0, old.length - needed) };
+  });
+  const hosts = new Map(layout.members.map((member) => [member.nodeId, getMachineKey(member)]));
+  return {
+    drives: margins.reduce((min, { spare }) => Math.min(min, spare), Infinity),
+    hosts: margins.reduce((min, margin) => Math.min(min, countLosses(margin, hosts)), Infinity),
+  };
+}
+
 /** Anti-entropy compares only the old replicas of a moving range. */
 function findUnverifiedRecipients(layout: Layout, reports: Reports): ReadonlySet<NodeId> {
   if (![...reports.values()].some(({ bodies }) => bodies.hasLostRepairs)) return new Set();

@@ -10,14 +10,16 @@ import { getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterInfo, DesiredNodes, HostZone, BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
+import type { PodControl } from '../../common/ports/pod-control.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { ClusterAgreement } from './cluster-agreement.ts';
 import { parseOrdinal } from './ordinal.ts';
 import { ORPHAN_CHECK_INTERVAL_MS, findOrphanMembers, type OrphanCheckInput } from './orphan-members.ts';
-import { decideShutdown, type LeavePolicy, type ShutdownDecision } from './shutdown-decision.ts';
+import { decideShutdown, type LeavePolicy, type ShutdownDecision, type ShutdownRing } from './shutdown-decision.ts';
 
 export interface InstallationDeps {
   readonly info: ClusterInfo;
+  readonly pods: PodControl;
   readonly scope: TaskScope;
   readonly random: Random;
   readonly log: Log;
@@ -30,6 +32,8 @@ export interface InstallationOptions {
   readonly orphanRemovalDelayMs: number;
 }
 
+type OrphanRing = Pick<OrphanCheckInput, 'members' | 'replicationFactor'>;
+
 const MAX_BOOTSTRAP_NODES = 3;
 const MAX_SHUTDOWN_READ_ATTEMPTS = 3;
 /** If all attempts fail, the node falls back to --bootstrap-expect. */
@@ -40,15 +44,23 @@ export class Installation {
   readonly #deps: InstallationDeps;
   readonly #options: InstallationOptions;
   readonly #agreement: ClusterAgreement;
-  #uidAtStart: string | null = null;
+  /** UID of the StatefulSet that owns this pod, or null if it could not be read. */
+  #ownerUid: string | null = null;
+  /** Set once the Secret is known to record this node's cluster. */
+  #clusterId: string | null = null;
   /** The previous read of the StatefulSet. A member counts as orphaned only if two consecutive reads agree. */
   #previousRead: DesiredNodes | null = null;
   #desiredMembers: number | null = null;
+  #shutdownDecision: ShutdownDecision | null = null;
 
   constructor(deps: InstallationDeps, options: InstallationOptions) {
     this.#deps = deps;
     this.#options = options;
     this.#agreement = new ClusterAgreement(deps);
+  }
+
+  get api(): Pick<InstallationDeps, 'info' | 'pods'> & Pick<InstallationOptions, 'statefulSet'> {
+    return { info: this.#deps.info, pods: this.#deps.pods, statefulSet: this.#options.statefulSet };
   }
 
   /** Returns the cluster secret, waiting until it is stored in the Secret. */
@@ -68,7 +80,7 @@ export class Installation {
   async readBootstrapCount(code: ErasureCode | null = null): Promise<number | null> {
     const desiredNodes = await this.#readDesiredWithRetry(MAX_STARTUP_READ_ATTEMPTS);
     if (desiredNodes.kind !== 'known') return null;
-    this.#uidAtStart = desiredNodes.uid;
+    this.#ownerUid = desiredNodes.uid;
     return code === null ? Math.max(1, Math.min(MAX_BOOTSTRAP_NODES, desiredNodes.replicas)) : getCodeWidth(code);
   }
 
@@ -83,12 +95,13 @@ export class Installation {
 
   /** Requests permission to bootstrap a cluster. The new cluster's ID is `nodeId`. */
   claimBootstrap(nodeId: string): Promise<BootstrapAuthorization> {
-    return this.#agreement.claimBootstrap(nodeId, this.#uidAtStart);
+    return this.#agreement.claimBootstrap(nodeId, this.#ownerUid);
   }
 
   /** Returns null if `clusterId` matches the ID in the Secret. Otherwise returns a description of the mismatch. */
   async checkClusterId(clusterId: string): Promise<string | null> {
-    const recordedId = await this.#agreement.recordMember(clusterId, this.#uidAtStart);
+    const recordedId = await this.#agreement.recordMember(clusterId, this.#ownerUid);
+    if (recordedId === clusterId) this.#clusterId = clusterId;
     return recordedId === clusterId
       ? null
       : `the data on this volume belongs to cluster ${clusterId}, but the Secret records cluster ${recordedId}; ` +
@@ -104,33 +117,30 @@ export class Installation {
   }
 
   /** Decides whether to leave the cluster or restart, based on a fresh read of the StatefulSet. */
-  async decideShutdownAction(ring: {
-    readonly isEveryRangeAvailable: boolean;
-    readonly memberCount: number;
-  }): Promise<ShutdownDecision> {
+  async decideShutdownAction(ring: ShutdownRing): Promise<ShutdownDecision> {
     const { podName, statefulSet, leavePolicy } = this.#options;
     const desiredNodes =
       leavePolicy === 'auto'
         ? await this.#readDesiredWithRetry(MAX_SHUTDOWN_READ_ATTEMPTS)
         : ({ kind: 'unknown', detail: 'the StatefulSet was not read' } as const);
-    return decideShutdown({
+    // A surplus pod that is waiting for its handoff must not stop because of a failed read.
+    if (desiredNodes.kind === 'unknown' && this.#shutdownDecision?.kind === 'wait') return this.#shutdownDecision;
+    this.#shutdownDecision = decideShutdown({
       policy: leavePolicy,
       ordinal: parseOrdinal(podName, statefulSet),
-      uidAtStart: this.#uidAtStart,
+      hasOtherOwner: desiredNodes.kind === 'known' && !(await this.#isOwnedBy(desiredNodes.uid)),
       desired: desiredNodes,
       ...ring,
     });
+    return this.#shutdownDecision;
   }
 
   /** Periodically reports orphans (down members whose pods were removed by a scale-down). */
-  watchOrphans(members: () => OrphanCheckInput['members'], onOrphans: (names: readonly string[]) => void): void {
-    this.#deps.scope.every(ORPHAN_CHECK_INTERVAL_MS, 'orphan-check', () => this.#checkForOrphans(members, onOrphans));
+  watchOrphans(getRing: () => OrphanRing, onOrphans: (names: readonly string[]) => void): void {
+    this.#deps.scope.every(ORPHAN_CHECK_INTERVAL_MS, 'orphan-check', () => this.#checkForOrphans(getRing, onOrphans));
   }
 
-  async #checkForOrphans(
-    members: () => OrphanCheckInput['members'],
-    onOrphans: (names: readonly string[]) => void,
-  ): Promise<void> {
+  async #checkForOrphans(getRing: () => OrphanRing, onOrphans: (names: readonly string[]) => void): Promise<void> {
     const { statefulSet, orphanRemovalDelayMs } = this.#options;
     const latestRead = await this.#readDesiredNodes();
     const orphans = findOrphanMembers({
@@ -138,12 +148,24 @@ export class Installation {
       orphanRemovalDelayMs,
       latestRead,
       previousRead: this.#previousRead,
-      uidAtStart: this.#uidAtStart,
-      members: members(),
+      ...getRing(),
     });
     this.#previousRead = latestRead;
-    if (latestRead.kind === 'known') this.#uidAtStart ??= latestRead.uid;
+    if (latestRead.kind !== 'known' || !(await this.#isOwnedBy(latestRead.uid))) return;
     if (orphans.length > 0) onOrphans(orphans);
+    if (latestRead.uid === this.#ownerUid) return;
+    this.#ownerUid = latestRead.uid;
+    // With the old UID in the Secret, the loss of all volumes would pass for a reinstall.
+    if (this.#clusterId !== null) await this.#agreement.recordMember(this.#clusterId, latestRead.uid);
+  }
+
+  /** A StatefulSet that is recreated around running pods adopts them, so that is assumed if the pod cannot be read. */
+  async #isOwnedBy(uid: string): Promise<boolean> {
+    if (uid === this.#ownerUid) return true;
+    const pods = await this.#deps.pods.listPods();
+    return (
+      pods.kind !== 'ok' || pods.value.some(({ name, ownerUid }) => name === this.#options.podName && ownerUid === uid)
+    );
   }
 
   async #readDesiredNodes(): Promise<DesiredNodes> {

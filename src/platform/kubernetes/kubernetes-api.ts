@@ -2,7 +2,7 @@
  * The connection to the Kubernetes API. It adds a timeout and metrics to the client library, which is large (60 MB on
  * disk) and therefore imported lazily.
  */
-import type { ApiException, AppsV1Api, CoreV1Api, KubeConfig } from '@kubernetes/client-node';
+import type { ApiException, AppsV1Api, CoreV1Api, KubeConfig, PolicyV1Api } from '@kubernetes/client-node';
 import type { Clock } from '../../common/ports/clock.ts';
 import { declareLabels, type Counter, type Gauge, type Meter } from '../../common/ports/meter.ts';
 
@@ -27,6 +27,11 @@ const API_CALLS = [
   ['secrets', 'get'],
   ['secrets', 'update'],
   ['persistentvolumeclaims', 'list'],
+  ['pods', 'list'],
+  ['pods', 'patch'],
+  ['pods', 'delete'],
+  ['poddisruptionbudgets', 'get'],
+  ['events', 'create'],
 ] as const;
 type Resource = (typeof API_CALLS)[number][0] | 'nodes';
 type Verb = (typeof API_CALLS)[number][1];
@@ -36,16 +41,22 @@ const SYNC_METRIC_RESOURCES: readonly Resource[] = ['statefulsets', 'secrets'];
 export class KubernetesApi {
   readonly apps: AppsV1Api;
   readonly core: CoreV1Api;
+  readonly policy: PolicyV1Api;
   readonly #clock: Clock;
   readonly #callTimeoutMs: number;
   readonly #requests: Counter;
   readonly #lastSync: Gauge;
 
-  private constructor(deps: KubernetesApiDeps, callTimeoutMs: number, clients: Pick<KubernetesApi, 'apps' | 'core'>) {
+  private constructor(
+    deps: KubernetesApiDeps,
+    callTimeoutMs: number,
+    clients: Pick<KubernetesApi, 'apps' | 'core' | 'policy'>,
+  ) {
     this.#clock = deps.clock;
     this.#callTimeoutMs = callTimeoutMs;
     this.apps = clients.apps;
     this.core = clients.core;
+    this.policy = clients.policy;
     this.#requests = deps.meter.counter({
       name: 'dht_kubernetes_requests_total',
       help: 'Kubernetes API requests. The code label is "timeout" or "error" if there was no response.',
@@ -81,6 +92,7 @@ export class KubernetesApi {
     return new KubernetesApi(deps, callTimeoutMs, {
       apps: config.makeApiClient(library.AppsV1Api),
       core: config.makeApiClient(library.CoreV1Api),
+      policy: config.makeApiClient(library.PolicyV1Api),
     });
   }
 

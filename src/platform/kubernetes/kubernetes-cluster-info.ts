@@ -2,8 +2,7 @@
  * Implements the ClusterInfo port with the Kubernetes API. It reads the StatefulSet, reads and conditionally updates
  * the Secret that stores the cluster's identity, and lists volume claims before a new cluster is bootstrapped.
  *
- * There is no watch or cache, because a stale replica count is dangerous and watches can fail silently. The count is
- * needed only at SIGTERM, and once a minute to detect members that were scaled away.
+ * There is no watch or cache, because a stale replica count is dangerous and watches can fail silently.
  */
 import type { V1Secret, V1StatefulSet } from '@kubernetes/client-node';
 import type {
@@ -26,6 +25,7 @@ export interface KubernetesClusterInfoOptions {
 
 /** Name of the chart's volume claim template. */
 const DATA_CLAIM_TEMPLATE = 'data';
+const CONSENT_ANNOTATION = 'dht/accept-fewer-replicas';
 const ZONE_LABEL = 'topology.kubernetes.io/zone';
 
 export class KubernetesClusterInfo implements ClusterInfo {
@@ -41,7 +41,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
     const result = await this.#readStatefulSet();
     if (result.kind === 'http-error' && result.code === NOT_FOUND) return { kind: 'gone' };
     if (result.kind !== 'ok') return { kind: 'unknown', detail: result.detail };
-    const { metadata, spec } = result.body;
+    const { metadata, spec, status } = result.body;
     if (metadata?.uid === undefined || spec?.replicas === undefined)
       return { kind: 'unknown', detail: 'the StatefulSet has no uid or no replicas' };
     return {
@@ -50,6 +50,12 @@ export class KubernetesClusterInfo implements ClusterInfo {
       replicas: spec.replicas,
       firstOrdinal: spec.ordinals?.start ?? 0,
       isDeleting: metadata.deletionTimestamp !== undefined,
+      acceptsFewerReplicas: metadata.annotations?.[CONSENT_ANNOTATION] === String(spec.replicas),
+      retainsVolumes:
+        (spec.volumeClaimTemplates ?? []).length > 0 &&
+        spec.persistentVolumeClaimRetentionPolicy?.whenScaled !== 'Delete',
+      updateRevision: status?.observedGeneration === metadata.generation ? (status?.updateRevision ?? null) : null,
+      partition: spec.updateStrategy?.type === 'OnDelete' ? null : (spec.updateStrategy?.rollingUpdate?.partition ?? 0),
     };
   }
 
@@ -93,6 +99,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
       secret: decodeEntry(data?.['secret']),
       clusterId: decodeEntry(data?.['clusterId']),
       statefulSetUid: decodeEntry(data?.['statefulSetUid']),
+      hostTolerance: decodeEntry(data?.['hostTolerance']),
       rootKey: decodeEntry(data?.['rootKey']),
       tokens: decodeEntry(data?.['tokens']),
       tokensMigrated: decodeEntry(data?.['tokensMigrated']),

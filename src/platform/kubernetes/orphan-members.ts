@@ -7,6 +7,7 @@
  */
 import type { DesiredNodes } from '../../common/ports/cluster-info.ts';
 import { parseOrdinal } from './ordinal.ts';
+import { mayShrink } from './shutdown-decision.ts';
 
 /** Minimum interval between the two reads. */
 export const ORPHAN_CHECK_INTERVAL_MS = 60_000;
@@ -17,16 +18,16 @@ export interface OrphanCheckInput {
   readonly latestRead: DesiredNodes;
   /** At least ORPHAN_CHECK_INTERVAL_MS older than `latestRead`. Null if there has been only one read. */
   readonly previousRead: DesiredNodes | null;
-  readonly uidAtStart: string | null;
+  readonly replicationFactor: number;
   readonly members: readonly { readonly host: string; readonly name: string; readonly downMs: number | null }[];
 }
 
 /** Returns the names of the members that may be removed now. */
 export function findOrphanMembers(input: OrphanCheckInput): readonly string[] {
-  const { latestRead, previousRead, uidAtStart, statefulSet, orphanRemovalDelayMs, members } = input;
+  const { latestRead, previousRead, replicationFactor, statefulSet, orphanRemovalDelayMs, members } = input;
   const ordinalLimits = [latestRead, previousRead].map((desired) => {
     if (desired?.kind !== 'known' || desired.isDeleting || desired.replicas === 0) return null;
-    if (uidAtStart !== null && desired.uid !== uidAtStart) return null;
+    if (!mayShrink(desired, replicationFactor)) return null;
     return desired.firstOrdinal + desired.replicas;
   });
   return members

@@ -1,57 +1,81 @@
 /**
  * Decides whether a stopping node leaves the cluster or expects to restart.
  *
- * A rolling update, a node drain, an uninstall and a scale-down all send the same SIGTERM. Leaving is only an
- * optimization: an incomplete or mistaken leave wastes time but never loses data. The node therefore leaves only if a
- * fresh read of the StatefulSet shows that a scale-down removed this pod, other members remain, and every token range
- * has a quorum. In all other cases the node keeps its data and membership.
+ * A rolling update, a node drain, an uninstall and a scale-down all send the same SIGTERM. The node leaves only if a
+ * fresh read of the pod's owner shows that a scale-down removed this pod. Such a pod will not return, so it waits until
+ * it can hand off its data. In all other cases the node keeps its data and membership.
  *
  * Rejected alternatives: preStop hooks (skipped on a crash, may run twice), owner references on the volume claim (set
  * only with whenScaled=Delete), and cached or watched reads (may be stale during a scale-down).
  */
-import type { DesiredNodes } from '../../common/ports/cluster-info.ts';
+import type { DesiredNodes, StatefulSetState } from '../../common/ports/cluster-info.ts';
 
 /** "auto" consults the StatefulSet; "never" and "always" ignore it. */
-
 export type LeavePolicy = 'auto' | 'never' | 'always';
 
-export interface ShutdownInput {
-  readonly policy: LeavePolicy;
-  /** Null if the pod name has no ordinal. */
-  readonly ordinal: number | null;
-  /** UID of the StatefulSet when this process started, or null if it could not be read. */
-  readonly uidAtStart: string | null;
-  readonly desired: DesiredNodes;
+export interface ShutdownRing {
   /** Whether every token range has a live quorum. */
   readonly isEveryRangeAvailable: boolean;
   readonly memberCount: number;
+  /** The configured number of replicas or shards. */
+  readonly replicationFactor: number;
+  readonly isCoded: boolean;
+  /** Whether this node is a member that has yet to finish joining or starting. */
+  readonly isStarting: boolean;
+}
+
+export interface ShutdownInput extends ShutdownRing {
+  readonly policy: LeavePolicy;
+  /** Null if the pod name has no ordinal. */
+  readonly ordinal: number | null;
+  /** Whether the pod is known not to belong to the StatefulSet that `desired` describes. */
+  readonly hasOtherOwner: boolean;
+  readonly desired: DesiredNodes;
 }
 
 export interface ShutdownDecision {
-  readonly kind: 'leave' | 'restart';
+  /** `wait`: keep serving, and decide again later. */
+  readonly kind: 'leave' | 'restart' | 'wait';
   readonly reason: string;
 }
 
 export function decideShutdown(input: ShutdownInput): ShutdownDecision {
-  const { policy, ordinal, uidAtStart, desired, isEveryRangeAvailable, memberCount } = input;
+  const { policy, ordinal, desired, isEveryRangeAvailable, memberCount } = input;
   if (policy === 'never') return restart('the leave policy is "never"');
-  if (policy === 'auto') {
-    if (ordinal === null) return restart('the pod name has no ordinal');
-    if (desired.kind === 'gone') return restart('the StatefulSet was deleted; an uninstall keeps the data');
-    if (desired.kind === 'unknown') return restart(`the desired replica count is unknown: ${desired.detail}`);
-    if (desired.isDeleting) return restart('the StatefulSet is being deleted; an uninstall keeps the data');
-    if (desired.replicas === 0) return restart('the StatefulSet is scaled to zero; the data is kept');
-    if (uidAtStart !== null && desired.uid !== uidAtStart) return restart('the StatefulSet was recreated');
-    if (ordinal < desired.firstOrdinal + desired.replicas)
-      return restart(`ordinal ${ordinal} is within the ${desired.replicas} desired replicas`);
-  }
   if (memberCount <= 1) return restart('this is the last member; the data is kept');
-  if (!isEveryRangeAvailable) return restart('a token range has no quorum; the data stays on this volume');
-  return {
-    kind: 'leave',
-    reason:
-      policy === 'always' ? 'the leave policy is "always"' : `ordinal ${ordinal ?? ''} is beyond the desired replicas`,
-  };
+  if (policy === 'always')
+    return isEveryRangeAvailable
+      ? { kind: 'leave', reason: 'the leave policy is "always"' }
+      : restart('a token range has no quorum; the data stays on this volume');
+  if (ordinal === null) return restart('the pod name has no ordinal');
+  if (desired.kind === 'gone') return restart('the StatefulSet was deleted; an uninstall keeps the data');
+  if (desired.kind === 'unknown') return restart(`the desired replica count is unknown: ${desired.detail}`);
+  if (desired.isDeleting) return restart('the StatefulSet is being deleted; an uninstall keeps the data');
+  if (desired.replicas === 0) return restart('the StatefulSet is scaled to zero; the data is kept');
+  if (input.hasOtherOwner) return restart('the pod belongs to an earlier StatefulSet');
+  if (ordinal < desired.firstOrdinal + desired.replicas)
+    return restart(`ordinal ${ordinal} is within the ${desired.replicas} desired replicas`);
+  return decideScaleDown(input, desired);
+}
+
+/** Whether the cluster may shrink to the StatefulSet's replica count. */
+export function mayShrink(desired: StatefulSetState, replicationFactor: number): boolean {
+  return desired.replicas >= replicationFactor || desired.acceptsFewerReplicas || !desired.retainsVolumes;
+}
+
+function decideScaleDown(ring: ShutdownRing, desired: StatefulSetState): ShutdownDecision {
+  const { replicationFactor } = ring;
+  if (ring.isCoded && desired.replicas < replicationFactor) {
+    const reason = `the code needs ${replicationFactor} members`;
+    return desired.retainsVolumes
+      ? restart(reason)
+      : { kind: 'wait', reason: `${reason}, and Kubernetes would delete this volume; scale up again` };
+  }
+  if (!mayShrink(desired, replicationFactor))
+    return restart(`fewer than ${replicationFactor} members would remain, and cluster.acceptFewerReplicas is not set`);
+  if (ring.isStarting) return { kind: 'wait', reason: 'the node must finish joining before it can hand off its data' };
+  if (!ring.isEveryRangeAvailable) return { kind: 'wait', reason: 'the handoff needs a quorum for every token range' };
+  return { kind: 'leave', reason: `the pod is beyond the ${desired.replicas} desired replicas` };
 }
 
 function restart(reason: string): ShutdownDecision {

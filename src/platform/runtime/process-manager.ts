@@ -35,6 +35,10 @@ export function detectProcessManager(
   return container || CONTAINER_FILES.some((path) => read(path) !== null) ? { kind: 'container' } : null;
 }
 
+export function isInKubernetesPod(): boolean {
+  return Boolean(process.env['KUBERNETES_SERVICE_HOST']);
+}
+
 function readOptional(path: string): string | null {
   try {
     return readFileSync(path, 'utf8');

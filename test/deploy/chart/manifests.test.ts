@@ -3,9 +3,8 @@
  * references between them.
  */
 import { describe, expect, test } from '@jest/globals';
-import { globSync } from 'node:fs';
 import path from 'node:path';
-import { readdirSync } from 'node:fs';
+import { globSync, readdirSync } from 'node:fs';
 import { COMMAND_LINE_ENVIRONMENT, SETTINGS } from '../../../src/app/config/settings.ts';
 import { parseSettings } from '../../../src/app/config/parse-settings.ts';
 import { BASE_MANIFEST_PATH, ROOT, parseManifests, readText, readValues, type Manifest } from './chart-files.ts';
@@ -227,8 +226,10 @@ test('the Role grants exactly the API calls that the node makes', () => {
   );
   // `kubernetes.zoneFromNode` enables this call and adds a ClusterRole for it (render.slow.test.ts).
   expect([...new Set(apiCalls)].filter((call) => call !== 'nodes get').sort()).toEqual(allowedCalls);
-  expect(rules.filter(({ resourceNames }) => resourceNames?.length !== 1)).toMatchObject([
+  expect(rules.filter(({ resourceNames }) => !resourceNames?.length)).toMatchObject([
     { resources: ['persistentvolumeclaims'], verbs: ['list'] },
+    { resources: ['pods'], verbs: ['list'] },
+    { resources: ['events'], verbs: ['create'] },
   ]);
 });
 

@@ -181,10 +181,18 @@ describeIfHelm('rendering', () => {
     ).toBe(renderOrThrow([]));
   });
 
-  test('omits the PodDisruptionBudget for a single node, where it would block drains', () => {
-    expect(
-      parseManifests(renderOrThrow(['--set', 'replicaCount=1'])).some(({ kind }) => kind === 'PodDisruptionBudget'),
-    ).toBe(false);
+  test.each([
+    ['replicaCount=1', [1, 0]],
+    ['replicaCount=5,podDisruptionBudget.maxUnavailable=2', [1, 0]],
+    ['podDisruptionBudget.maxUnavailable=null,podDisruptionBudget.minAvailable=1', [1, 0]],
+    ['podDisruptionBudget.maxUnavailable=0', [0, 0]],
+    ['podDisruptionBudget.enabled=false', []],
+    ['kubernetes.enabled=false,cluster.existingSecret=own,gateway.auth.anonymous=true', [1]],
+  ])('with %s, the disruption budgets allow %j evictions', (values, counts) => {
+    const budgets = parseManifests(renderOrThrow(['--set', values])).filter(
+      ({ kind }) => kind === 'PodDisruptionBudget',
+    );
+    expect(budgets).toMatchObject(counts.map((maxUnavailable) => ({ spec: { maxUnavailable } })));
   });
 
   test('a code replaces the replication factor, and makes K + M pods bootstrap the cluster', () => {
@@ -198,6 +206,7 @@ describeIfHelm('rendering', () => {
 
   test.each([
     ...['none', '1+1', '2+0', '2+3', '13+4'].map((code) => [`cluster.code=${code}`, `must be ${CODE_SYNTAX}`]),
+    ['probes.readiness.enabled=false', 'podDisruptionBudget requires probes.readiness.enabled'],
     ['cluster.code=4+2', 'needs at least 6 nodes'],
     ['cluster.replicationFactor=10', 'at most 9 without cluster.code'],
     ['cluster.code=2+1,cluster.replicationFactor=5', 'remove cluster.replicationFactor'],
@@ -387,9 +396,8 @@ const HAS_KUBECTL = spawnSync('kubectl', ['version', '--client']).status === 0;
     for (const manifest of renderOverlay(name)) expect(validateManifest(manifest)).toEqual([]);
   });
 
-  test('development has one node without a volume and without a disruption budget', () => {
+  test('development has one node without a volume', () => {
     const resources = renderOverlay('development');
-    expect(resources.some(({ kind }) => kind === 'PodDisruptionBudget')).toBe(false);
     expect(resources.find(({ kind }) => kind === 'StatefulSet')).toMatchObject({ spec: { replicas: 1 } });
     expect(resources.find(({ kind }) => kind === 'StatefulSet')?.['spec']).not.toHaveProperty('volumeClaimTemplates');
   });

@@ -191,11 +191,15 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   const scaleMethods: [string, (replicas: number) => Promise<void>][] = [
-    ['helm upgrade', (replicas) => installRelease(RELEASE, `replicaCount=${replicas}`)],
+    [
+      'helm upgrade',
+      (replicas) => installRelease(RELEASE, `replicaCount=${replicas}`, `cluster.acceptFewerReplicas=${replicas < 3}`),
+    ],
   ];
   if (IS_LONG_RUN) scaleMethods.push(['kubectl scale', (replicas) => client.scale(RELEASE, replicas)]);
   test.each(scaleMethods)('scales up and down with %s without data loss', async (method, scale) => {
-    for (const replicas of SCALE_STEPS) {
+    // Only Helm can give the consent to shrink below the replication factor.
+    for (const replicas of method === 'helm upgrade' ? SCALE_STEPS : [5, 3]) {
       const before = new Set(
         (await client.core.listNamespacedPersistentVolumeClaim({ namespace: client.namespace })).items.map(
           ({ metadata }) => metadata?.name,
@@ -269,12 +273,13 @@ describe('Helm chart on Kubernetes', () => {
       expect((await fetchAdminJson<NodeView>(pods[2]?.ip ?? '', '/v1/node')).clusterId).toBe(original.clusterId);
     });
 
-  test('allows only one eviction at a time', async () => {
-    const evict = (name: string): Promise<number> =>
+  test('allows no second eviction until a replaced volume has been rebuilt', async () => {
+    const evict = (name: string, dryRun?: 'All'): Promise<number> =>
       client.core
         .createNamespacedPodEviction({
           namespace: client.namespace,
           name,
+          ...(dryRun && { dryRun }),
           body: { metadata: { name, namespace: client.namespace } },
         })
         .then(
@@ -283,7 +288,11 @@ describe('Helm chart on Kubernetes', () => {
         );
     await runUnderLoad('drain', async () => {
       const initial = await client.listPods(RELEASE);
-      expect(await evict(`${RELEASE}-0`)).toBe(201);
+      await pollUntil(async () => (await evict(`${RELEASE}-0`)) === 201, READY_TIMEOUT_MS, 'the first pod is evicted');
+      await client.core.deleteNamespacedPersistentVolumeClaim({
+        namespace: client.namespace,
+        name: `data-${RELEASE}-0`,
+      });
       expect(await evict(`${RELEASE}-1`)).toBe(429);
       await pollUntil(
         async () =>
@@ -291,7 +300,14 @@ describe('Helm chart on Kubernetes', () => {
         TERMINATION_TIMEOUT_MS,
         'the evicted pod is replaced',
       );
-      await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
+      await pollUntil(async () => (await evict(`${RELEASE}-1`, 'All')) === 201, READY_TIMEOUT_MS, 'the budget opens');
+      const ring = await fetchAdminJson<RingView>(initial[1]?.ip ?? '', '/v1/ring');
+      expect([ring.phase, ring.members.length]).toEqual(['stable', 3]);
+      const { items } = await client.core.listNamespacedEvent({
+        namespace: client.namespace,
+        fieldSelector: 'reason=DrainBlocked',
+      });
+      expect(items.map(({ message }) => message).join()).toContain(`${RELEASE}-0 is`);
     });
     await waitUntilStable(3);
   });

@@ -43,7 +43,7 @@ test('the zone is the label of the Kubernetes node, and a failed read is not an 
 
 describe('desired replica count', () => {
   test('is read from the StatefulSet spec on every call', async () => {
-    expect(await info.getDesiredNodes()).toEqual({
+    expect(await info.getDesiredNodes()).toMatchObject({
       kind: 'known',
       uid: 'u1',
       replicas: 3,
@@ -55,13 +55,30 @@ describe('desired replica count', () => {
       spec: { replicas: 5, ordinals: { start: 2 } },
       status: { replicas: 9 },
     };
-    expect(await info.getDesiredNodes()).toEqual({
+    expect(await info.getDesiredNodes()).toMatchObject({
       kind: 'known',
       uid: 'u1',
       replicas: 5,
       firstOrdinal: 2,
       isDeleting: true,
     });
+  });
+
+  test.each([
+    [{ metadata: { annotations: { 'dht/accept-fewer-replicas': '2' } } }, { acceptsFewerReplicas: true }],
+    [{ metadata: { annotations: { 'dht/accept-fewer-replicas': '3' } } }, { acceptsFewerReplicas: false }],
+    [{}, { retainsVolumes: true, updateRevision: 'r1', partition: 0 }],
+    [{ spec: { volumeClaimTemplates: [] } }, { retainsVolumes: false }],
+    [{ spec: { persistentVolumeClaimRetentionPolicy: { whenScaled: 'Delete' } } }, { retainsVolumes: false }],
+    [{ spec: { updateStrategy: { type: 'OnDelete' } } }, { partition: null }],
+    [{ metadata: { generation: 2 } }, { updateRevision: null }],
+  ])('with %j has %j', async ({ metadata, spec }: { metadata?: object; spec?: object }, expected) => {
+    api.statefulSet = {
+      metadata: { uid: 'u1', generation: 1, ...metadata },
+      spec: { replicas: 2, volumeClaimTemplates: [{}], ...spec },
+      status: { observedGeneration: 1, updateRevision: 'r1' },
+    };
+    expect(await info.getDesiredNodes()).toMatchObject(expected);
   });
 
   test('updates the last-sync metric only on success', async () => {

@@ -1,9 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
 import { findOrphanMembers, type OrphanCheckInput } from '../../../../src/platform/kubernetes/orphan-members.ts';
 import { parseOrdinal } from '../../../../src/platform/kubernetes/ordinal.ts';
-import type { DesiredNodes } from '../../../../src/common/ports/cluster-info.ts';
+import { buildStatefulSet } from '../../../support/stateful-set-state.ts';
 
-const THREE_REPLICAS: DesiredNodes = { kind: 'known', uid: 'u', replicas: 3, firstOrdinal: 0, isDeleting: false };
+const THREE_REPLICAS = buildStatefulSet();
 const createMember = (ordinal: number, downMs: number | null): OrphanCheckInput['members'][number] => ({
   host: `dht-${ordinal}`,
   name: `dht-${ordinal}:7400`,
@@ -14,7 +14,7 @@ const createInput = (overrides: Partial<OrphanCheckInput> = {}): OrphanCheckInpu
   orphanRemovalDelayMs: 600_000,
   latestRead: THREE_REPLICAS,
   previousRead: THREE_REPLICAS,
-  uidAtStart: 'u',
+  replicationFactor: 3,
   members: [
     createMember(0, 900_000),
     createMember(2, null),
@@ -41,7 +41,7 @@ describe('no member is an orphan if', () => {
       'the StatefulSet is scaled to zero',
       { latestRead: { ...THREE_REPLICAS, replicas: 0 }, previousRead: { ...THREE_REPLICAS, replicas: 0 } },
     ],
-    ['the StatefulSet was recreated', { latestRead: { ...THREE_REPLICAS, uid: 'other' } }],
+    ['the cluster would shrink below the replication factor without consent', { replicationFactor: 5 }],
   ])('%s', (_name, overrides) => {
     expect(findOrphanMembers(createInput(overrides))).toEqual([]);
   });

@@ -1,0 +1,134 @@
+/** The decisions of the disruption guard, as pure functions. Source: protocol#disruptions. */
+import { majoritySize } from '../../common/domain/quorum.ts';
+import type { EvictionLabel, Pod } from '../../common/ports/pod-control.ts';
+import type { MemberCondition, StopSafety } from '../../node/status/stop-safety.ts';
+
+export interface DisruptionState {
+  readonly cluster: StopSafety;
+  readonly pods: readonly Pod[];
+  /** The names of the pods within the StatefulSet's replica count. */
+  readonly desiredPods: readonly string[];
+}
+
+/** A member that is not complete, or whose pod is not ready. */
+interface Disruption extends MemberCondition {
+  /** Whether the member has stopped or is about to. */
+  readonly isAway: boolean;
+  readonly description: string;
+}
+
+const REBALANCING = 'a rebalance is in progress';
+const MAX_LISTED_REASONS = 3;
+
+/** Returns the label that a pod must have. */
+export function decideEviction(state: DisruptionState, pod: Pod): EvictionLabel {
+  const { cluster, pods } = state;
+  if (isSinglePod(state)) return null;
+  const released = pods
+    .filter((other) => other.eviction === 'allowed' || isStopping(state, other))
+    .map(({ name }) => name);
+  const allowIfSpare = (names: readonly string[]): EvictionLabel =>
+    cluster.canSpare([...names, ...released]) ? 'allowed' : 'blocked';
+  const member = cluster.members.find(({ host }) => host === pod.name);
+  if (member === undefined) return pod.isReady ? 'blocked' : 'allowed';
+  const neighbors = listNeighbors(cluster, pod.name);
+  if (!pod.isReady) {
+    // A broken pod stays evictable if another fails after it, because its eviction may be what ends the outage.
+    if (pod.eviction === 'allowed' && !cluster.canSpare([])) return 'allowed';
+    const isSource = cluster.members.some(({ host, condition }) => condition === 'rebuilding' && host !== pod.name);
+    return isSource ? 'blocked' : allowIfSpare([pod.name]);
+  }
+  if (cluster.isRebalancing) return 'blocked';
+  const disruptions = listDisruptions(state);
+  if (disruptions.length === 0) return cluster.canSpare([pod.name]) ? null : 'blocked';
+  if (disruptions.some(({ host }) => !neighbors.includes(host))) return 'blocked';
+  if (disruptions.some(({ isAway }) => isAway)) return allowIfSpare(neighbors);
+  return member.condition === 'complete' ? 'blocked' : allowIfSpare(disruptions.map(({ host }) => host));
+}
+
+/** Returns why the drain of some host would wait, or null. */
+export function explainDrainWait(state: DisruptionState): string | null {
+  const { cluster, desiredPods } = state;
+  if (isSinglePod(state)) return null;
+  const members = cluster.members.map(({ host }) => host);
+  const reasons = [
+    ...listDisruptions(state).map(({ description }) => description),
+    ...desiredPods.filter((name) => !members.includes(name)).map((name) => `${name} has not joined`),
+  ];
+  if (reasons.length > 0) return formatList(reasons);
+  if (cluster.isRebalancing) return REBALANCING;
+  const critical = members.filter((name) => !cluster.canSpare([name]));
+  return critical.length === 0 ? null : `the cluster has too few replicas to serve without ${formatList(critical)}`;
+}
+
+/**
+ * Returns why a terminating pod must keep serving, or null if it can stop. Once all others are complete, it stops even
+ * if the cluster tolerates no outage, because waiting would not help.
+ */
+export function explainStopWait(state: DisruptionState, self: string): string | null {
+  const { cluster, pods } = state;
+  const stopping = pods.filter((pod) => isStopping(state, pod)).map(({ name }) => name);
+  const others = cluster.members.filter(
+    ({ host, condition }) => host !== self && (condition !== 'complete' || stopping.includes(host)),
+  );
+  const neighbors = listNeighbors(cluster, self);
+  // A full member does not recover by itself, and the update may be its remedy.
+  const isTolerable = ({ host, condition }: MemberCondition): boolean =>
+    condition === 'down' || stopping.includes(host) ? neighbors.includes(host) : condition === 'full';
+  if (others.length === 0) return cluster.isRebalancing ? REBALANCING : null;
+  if (!cluster.isRebalancing && others.every(isTolerable) && cluster.canSpare([self, ...stopping])) return null;
+  return formatList(
+    others.map(({ host, condition }) => `${host} is ${stopping.includes(host) ? 'terminating' : condition}`),
+  );
+}
+
+/** Whether all pods have been deleted. A rolling update or a drain always leaves a ready one. */
+export function isFullRestart(pods: readonly Pod[]): boolean {
+  return pods.every(({ deletion, isReady }) => (deletion === null ? !isReady : !deletion.isEviction));
+}
+
+export function hasMajority({ members }: StopSafety): boolean {
+  return members.filter(({ isReachable }) => isReachable).length >= majoritySize(members.length);
+}
+
+/** Whether a majority of the members is serving beyond this node's reach. */
+export function hasMajorityElsewhere({ cluster: { members }, pods }: DisruptionState): boolean {
+  const serving = pods.filter(({ isReady, isInMinority }) => isReady && !isInMinority).map(({ name }) => name);
+  return members.filter(({ host }) => serving.includes(host)).length >= majoritySize(members.length);
+}
+
+/** Returns the pods on the same machine as this one, including itself. */
+function listNeighbors({ members }: StopSafety, pod: string): readonly string[] {
+  const own = members.find(({ host }) => host === pod)?.machine;
+  return members.filter(({ machine }) => machine === own).map(({ host }) => host);
+}
+
+function isSinglePod({ cluster, desiredPods }: DisruptionState): boolean {
+  return cluster.members.length === 1 && desiredPods.length <= 1;
+}
+
+/** A terminating pod that is labeled `blocked` is waiting, and changes its label before it stops. */
+function isStopping({ desiredPods }: DisruptionState, { name, deletion, eviction }: Pod): boolean {
+  return deletion !== null && (eviction !== 'blocked' || !desiredPods.includes(name));
+}
+
+function listDisruptions({ cluster, pods, desiredPods }: DisruptionState): readonly Disruption[] {
+  return cluster.members.flatMap((member) => {
+    const pod = pods.find(({ name }) => name === member.host);
+    const describe = (text: string, isAway: boolean): Disruption => ({
+      ...member,
+      isAway,
+      description: `${member.host} is ${text}`,
+    });
+    if (member.condition === 'down') return describe('down', true);
+    if (pod !== undefined && !desiredPods.includes(pod.name)) return describe('being removed', false);
+    if (pod?.deletion) return describe('terminating', true);
+    if (member.condition !== 'complete') return describe(member.condition, false);
+    return pod?.isReady === false ? describe('not ready', false) : [];
+  });
+}
+
+function formatList(items: readonly string[]): string {
+  const omitted = items.length - MAX_LISTED_REASONS;
+  return items.toSorted().slice(0, MAX_LISTED_REASONS).join(', ') + (omitted > 0 ? ` and ${omitted} more` : '');
+}

@@ -1,0 +1,115 @@
+/** Implements the PodControl port with the Kubernetes API. The chart's disruption budgets select on the same label. */
+import type { V1Pod } from '@kubernetes/client-node';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Pod, PodControl, PodMarks, PodResult } from '../../common/ports/pod-control.ts';
+import { NOT_FOUND, type ApiResult, type KubernetesApi } from './kubernetes-api.ts';
+import { parseOrdinal } from './ordinal.ts';
+
+export interface KubernetesPodControlOptions {
+  readonly namespace: string;
+  readonly statefulSet: string;
+}
+
+const EVICTION_LABEL = 'dht/eviction';
+const MINORITY_ANNOTATION = 'dht/minority';
+const NODE_SELECTOR = 'app.kubernetes.io/component=node';
+const DENIED_CODES = [401, 403];
+
+export class KubernetesPodControl implements PodControl {
+  readonly #api: KubernetesApi;
+  readonly #clock: Clock;
+  readonly #namespace: string;
+  readonly #statefulSet: string;
+
+  constructor(api: KubernetesApi, clock: Clock, { namespace, statefulSet }: KubernetesPodControlOptions) {
+    this.#api = api;
+    this.#clock = clock;
+    this.#namespace = namespace;
+    this.#statefulSet = statefulSet;
+  }
+
+  async listPods(): Promise<PodResult<readonly Pod[]>> {
+    const request = { namespace: this.#namespace, labelSelector: NODE_SELECTOR };
+    const result = toResult(await this.#api.call('pods', 'list', () => this.#api.core.listNamespacedPod(request)));
+    if (result.kind !== 'ok') return result;
+    return {
+      kind: 'ok',
+      value: result.value.items.map(toPod).filter(({ name }) => parseOrdinal(name, this.#statefulSet) !== null),
+    };
+  }
+
+  async hasBudget(): Promise<PodResult<boolean>> {
+    const request = { namespace: this.#namespace, name: `${this.#statefulSet}-blocked` };
+    const response = await this.#api.call('poddisruptionbudgets', 'get', () =>
+      this.#api.policy.readNamespacedPodDisruptionBudget(request),
+    );
+    if (response.kind === 'http-error' && response.code === NOT_FOUND) return { kind: 'ok', value: false };
+    const result = toResult(response);
+    return result.kind === 'ok' ? { kind: 'ok', value: true } : result;
+  }
+
+  async markPod({ name, version }: Pod, { eviction, isInMinority }: PodMarks): Promise<PodResult> {
+    const metadata = {
+      resourceVersion: version,
+      labels: { [EVICTION_LABEL]: eviction },
+      annotations: { [MINORITY_ANNOTATION]: isInMinority ? 'true' : null },
+    };
+    const request = { namespace: this.#namespace, name, body: { metadata } };
+    const { PatchStrategy, setHeaderOptions } = await import('@kubernetes/client-node');
+    const options = setHeaderOptions('Content-Type', PatchStrategy.MergePatch);
+    return toResult(await this.#api.call('pods', 'patch', () => this.#api.core.patchNamespacedPod(request, options)));
+  }
+
+  async deletePod({ name, version }: Pod, graceMs: number): Promise<PodResult> {
+    const body = { gracePeriodSeconds: graceMs / 1000, preconditions: { resourceVersion: version } };
+    const request = { namespace: this.#namespace, name, body };
+    return toResult(await this.#api.call('pods', 'delete', () => this.#api.core.deleteNamespacedPod(request)));
+  }
+
+  async createEvent({ name, uid }: Pod, reason: string, message: string): Promise<PodResult> {
+    const namespace = this.#namespace;
+    const now = new Date(this.#clock.wallNow());
+    const body = {
+      metadata: { generateName: `${name}.` },
+      involvedObject: { apiVersion: 'v1', kind: 'Pod', namespace, name, uid },
+      type: 'Normal',
+      reason,
+      message,
+      source: { component: 'dht' },
+      count: 1,
+      firstTimestamp: now,
+      lastTimestamp: now,
+    };
+    return toResult(
+      await this.#api.call('events', 'create', () => this.#api.core.createNamespacedEvent({ namespace, body })),
+    );
+  }
+}
+
+function toResult<T>(result: ApiResult<T>): PodResult<T> {
+  if (result.kind === 'ok') return { kind: 'ok', value: result.body };
+  const isDenied = result.kind === 'http-error' && DENIED_CODES.includes(result.code);
+  return { kind: isDenied ? 'denied' : 'unknown', detail: result.detail };
+}
+
+function toPod({ metadata = {}, status }: V1Pod): Pod {
+  const conditions = status?.conditions?.filter((condition) => condition.status === 'True') ?? [];
+  const label = metadata.labels?.[EVICTION_LABEL];
+  return {
+    name: metadata.name ?? '',
+    uid: metadata.uid ?? '',
+    version: metadata.resourceVersion ?? '',
+    ownerUid: metadata.ownerReferences?.find(({ controller }) => controller)?.uid ?? null,
+    revision: metadata.labels?.['controller-revision-hash'] ?? '',
+    isReady: conditions.some(({ type }) => type === 'Ready'),
+    eviction: label === 'blocked' || label === 'allowed' ? label : null,
+    isInMinority: metadata.annotations?.[MINORITY_ANNOTATION] === 'true',
+    deletion:
+      metadata.deletionTimestamp === undefined
+        ? null
+        : {
+            graceMs: (metadata.deletionGracePeriodSeconds ?? 0) * 1000,
+            isEviction: conditions.some(({ type }) => type === 'DisruptionTarget'),
+          },
+  };
+}

@@ -1,0 +1,111 @@
+import { expect, test } from '@jest/globals';
+import type { ClusterInfo, ClusterRecord, DesiredNodes } from '../../../../src/common/ports/cluster-info.ts';
+import type { PodControl } from '../../../../src/common/ports/pod-control.ts';
+import { trackHostTolerance } from '../../../../src/platform/kubernetes/host-tolerance-record.ts';
+import { Installation } from '../../../../src/platform/kubernetes/installation.ts';
+import { Simulation } from '../../../simulation/harness/simulation.ts';
+import { silentLog } from '../../../support/silent-log.ts';
+import { buildStatefulSet } from '../../../support/stateful-set-state.ts';
+import { createTestScope } from '../../../support/test-scope.ts';
+
+const RING = { isEveryRangeAvailable: true, memberCount: 5, replicationFactor: 3, isCoded: false, isStarting: false };
+
+/** The installation as the pod dht-4 sees it. */
+class Fixture {
+  readonly sim = new Simulation({ seed: 1, durationMsMax: 600_000, eventsMax: 10_000, linesMax: 10 });
+  readonly scope = createTestScope(this.sim.clock);
+  desired: DesiredNodes = buildStatefulSet({ replicas: 5 });
+  /** Null if pods cannot be listed. */
+  ownerUid: string | null = 'u1';
+  record: Partial<ClusterRecord> = { clusterId: null };
+  readonly info = {
+    getDesiredNodes: () => Promise.resolve(this.desired),
+    readRecord: () => Promise.resolve({ kind: 'record', record: this.record, version: '1' }),
+    updateRecord: (entries: Partial<ClusterRecord>) => {
+      this.record = { ...this.record, ...entries };
+      return Promise.resolve({ kind: 'updated' });
+    },
+  } as unknown as ClusterInfo;
+  readonly pods = {
+    listPods: () =>
+      Promise.resolve({
+        kind: this.ownerUid === null ? 'denied' : 'ok',
+        value: [{ name: 'dht-4', ownerUid: this.ownerUid }],
+      }),
+  } as unknown as PodControl;
+  readonly installation = new Installation(
+    { info: this.info, pods: this.pods, scope: this.scope, random: this.sim.random, log: silentLog },
+    { podName: 'dht-4', statefulSet: 'dht', leavePolicy: 'auto', orphanRemovalDelayMs: 600_000 },
+  );
+}
+
+async function run(script: (fixture: Fixture) => Promise<void>): Promise<void> {
+  const fixture = new Fixture();
+  const { violations } = await fixture.sim.run(async () => {
+    await fixture.installation.readBootstrapCount();
+    await fixture.installation.checkClusterId('c1');
+    fixture.installation.watchOrphans(
+      () => ({ members: [], replicationFactor: 3 }),
+      () => undefined,
+    );
+    await script(fixture);
+    fixture.scope.stop();
+  });
+  expect(violations).toEqual([]);
+}
+
+test('the desired member count follows the latest StatefulSet read, and is null if that read failed', () =>
+  run(async (fixture) => {
+    expect(fixture.installation.desiredMembers).toBe(5);
+    for (const [next, expected] of [
+      [{ kind: 'unknown', detail: 'no response' }, null],
+      [buildStatefulSet(), 3],
+      [{ kind: 'gone' }, null],
+    ] as const) {
+      fixture.desired = next;
+      await fixture.sim.clock.sleep(61_000);
+      expect([next.kind, fixture.installation.desiredMembers]).toEqual([next.kind, expected]);
+    }
+  }));
+
+test.each([
+  ['follows a recreated StatefulSet that has adopted it', 'u2', 'leave', 'u2'],
+  ['follows a recreated StatefulSet if it cannot read its owner', null, 'leave', 'u2'],
+  ['ignores the StatefulSet of a reinstall', 'u1', 'restart', 'u1'],
+])('a pod %s', (_, ownerUid, kind, recordedUid) =>
+  run(async (fixture) => {
+    fixture.desired = buildStatefulSet({ uid: 'u2' });
+    fixture.ownerUid = ownerUid;
+    expect(await fixture.installation.decideShutdownAction(RING)).toMatchObject({ kind });
+    await fixture.sim.clock.sleep(61_000);
+    expect(fixture.record.statefulSetUid).toBe(recordedUid);
+  }),
+);
+
+test('a surplus pod keeps waiting for its handoff during an API outage', () =>
+  run(async (fixture) => {
+    for (const desired of [buildStatefulSet(), { kind: 'unknown', detail: 'no response' } as const]) {
+      fixture.desired = desired;
+      expect(await fixture.installation.decideShutdownAction({ ...RING, isStarting: true })).toMatchObject({
+        kind: 'wait',
+      });
+    }
+  }));
+
+test('the best host tolerance of this cluster is expected until its entry is removed', () =>
+  run(async (fixture) => {
+    let [placed, expected] = [1, 0];
+    const getExpectation = (): Promise<number> => fixture.sim.clock.sleep(30_000).then(() => expected);
+    fixture.record = { ...fixture.record, hostTolerance: '2:earlier-cluster' };
+    const node = {
+      clusterId: 'c1',
+      countPlacedHostOutages: () => placed,
+      setExpectedHostOutages: (count: number) => (expected = count),
+    };
+    trackHostTolerance(fixture.info, node, fixture.scope);
+    expect(await getExpectation()).toBe(1);
+    placed = 0;
+    expect(await getExpectation()).toBe(1);
+    fixture.record = { ...fixture.record, hostTolerance: null };
+    expect(await getExpectation()).toBe(0);
+  }));
