@@ -226,7 +226,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   kube: {
     description:
-      'long chart tests and the Helm upgrade; needs Helm, kubectl, a cluster, DHT_TEST_IMAGE and DHT_TEST_OLD_IMAGE',
+      'long chart tests and Helm upgrades; needs Helm, kubectl, a cluster, DHT_TEST_IMAGE and images of older releases',
     usesKubernetes: true,
     checkPrerequisites: () => {
       requireCommand('helm', 'version');
@@ -234,6 +234,8 @@ const SUITES: Readonly<Record<string, Suite>> = {
       requireOldCommit();
       if ((process.env['DHT_TEST_OLD_IMAGE'] ?? '') === '')
         throw new Error('Set DHT_TEST_OLD_IMAGE to an image of release 0.4.0.');
+      if ((process.env['DHT_TEST_PREVIOUS_IMAGE'] ?? '') === '')
+        throw new Error('Set DHT_TEST_PREVIOUS_IMAGE to an image of release 0.5.0.');
     },
     commands: [
       [...JEST, '--selectProjects', 'kube'],
@@ -243,6 +245,16 @@ const SUITES: Readonly<Record<string, Suite>> = {
       [...JEST, 'upgrade.release'],
     ],
     environment: { LONG_RUN: '1' },
+  },
+  'kube-drill': {
+    description:
+      'maintenance procedures in random order under load; needs Helm, kubectl, three hosts and DHT_TEST_IMAGE',
+    usesKubernetes: true,
+    checkPrerequisites: () => {
+      requireCommand('helm', 'version');
+      requireCommand('kubectl', 'version');
+    },
+    commands: [['test/deploy/kube/drill-main.ts']],
   },
   'coded-kube': {
     description: 'installs 2+1, scales it and kills pods under k6; needs Helm, k6, a cluster and DHT_TEST_IMAGE',

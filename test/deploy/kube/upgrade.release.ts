@@ -1,15 +1,20 @@
 /**
- * Upgrades from the chart and the image (DHT_TEST_OLD_IMAGE) of release 0.4.0, and rolls back. Needs kubectl on the
- * PATH and the full git history. The tests share one release, in order.
+ * Upgrades from the charts and images of earlier releases, and rolls back. Needs kubectl on the PATH and the full git
+ * history. The tests of each release share one installation, in order.
  */
 import * as s3 from '@aws-sdk/client-s3';
-import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
+import type { RingView } from '../../../src/node/status/node-service.ts';
+import { KubernetesCluster } from '../../e2e/chaos/kubernetes-cluster.ts';
 import { OLD_COMMIT } from '../../e2e/upgrade/old-build.ts';
-import { BackgroundLoad, requestWithRetry, setBearerToken, sha256Hex } from '../../support/retrying-load.ts';
+import { SimRandom } from '../../simulation/harness/sim-random.ts';
+import { setBearerToken, sha256Hex } from '../../support/retrying-load.ts';
 import { CHART, ROOT } from '../chart/chart-files.ts';
+import { fetchAdminJson } from './cluster-monitor.ts';
+import { replaceAllVolumes } from './drill-steps.ts';
 import {
   buildImageArguments,
   findMissingPrerequisite,
@@ -18,25 +23,32 @@ import {
   runCommand,
   runHelm,
 } from './kube-client.ts';
+import { VerifiedLoad } from './verified-load.ts';
 
-const OLD_IMAGE = process.env['DHT_TEST_OLD_IMAGE'] ?? '';
+const OLD_RELEASES = [
+  { version: '0.4.0', commit: OLD_COMMIT, imageVariable: 'DHT_TEST_OLD_IMAGE', protocol: 10 },
+  { version: '0.5.0', commit: '6160790a', imageVariable: 'DHT_TEST_PREVIOUS_IMAGE', protocol: 11 },
+];
+/** Enough for a rebuild to outlast the start of a pod. */
+const OBJECT_COUNT = 1000;
 const RELEASE = 'dht';
 const REPLICAS = 3;
 const TIMEOUT_MS = 300_000;
 const Bucket = 'photos';
 const OBJECT = { Bucket, Key: 'encrypted' };
 
-const missingPrerequisite = OLD_IMAGE === '' ? 'DHT_TEST_OLD_IMAGE is not set' : findMissingPrerequisite();
+const missingPrerequisite = findMissingPrerequisite();
 if (missingPrerequisite !== null) throw new Error(missingPrerequisite);
 
-const client = new KubeClient(`dht-upgrade-${randomBytes(3).toString('hex')}`);
-const { namespace } = client;
-const directory = await mkdtemp(`${tmpdir()}/dht-old-chart-`);
+let client: KubeClient;
+let load: VerifiedLoad;
+let secretDigests: string[] = [];
 let rootKey = '';
 let url = '';
 
-const helm = (...args: readonly string[]): Promise<string> => runHelm(...args, '--namespace', namespace);
-const kubectl = (...args: readonly string[]): Promise<string> => runCommand('kubectl', ['-n', namespace, ...args]);
+const helm = (...args: readonly string[]): Promise<string> => runHelm(...args, '--namespace', client.namespace);
+const kubectl = (...args: readonly string[]): Promise<string> =>
+  runCommand('kubectl', ['-n', client.namespace, ...args]);
 /** Resets the image first, because --reuse-values would keep the old one if DHT_TEST_IMAGE is not set. */
 const upgrade = (): Promise<string> =>
   helm(
@@ -76,14 +88,23 @@ async function replacePods(action: () => Promise<string>): Promise<void> {
   await client.waitUntilReady(RELEASE, REPLICAS, TIMEOUT_MS);
 }
 
-/** Like `replacePods`, but checks that a client sees no failure and loses no write meanwhile. */
-async function replacePodsUnderLoad(prefix: string, action: () => Promise<string>): Promise<void> {
-  const load = new BackgroundLoad(url, `${Bucket}/${prefix}`, 1);
-  await replacePods(action).finally(async () => {
-    expect((await load.stop()).failures).toEqual([]);
-  });
-  for (const [name, digest] of load.acknowledged)
-    expect(sha256Hex((await requestWithRetry('GET', `${url}/v1/objects/${name}`, null)).body)).toBe(digest);
+/** Checks that a client sees no failure during the action, and that no write or delete is lost. */
+async function runUnderLoad(action: () => Promise<void>): Promise<void> {
+  load.start();
+  await action().finally(() => load.stop());
+  await load.audit();
+  expect(load.failures).toEqual([]);
+}
+
+/** Returns digests, so that a failed assertion prints no secret. */
+function hashSecretEntries(): Promise<string[]> {
+  return Promise.all(
+    ['secret', 'rootKey', 'clusterId'].map(async (entry) => {
+      const value = await client.readSecretEntry(`${RELEASE}-cluster`, entry);
+      if (value === null) throw new Error(`The Secret has no entry ${entry}`);
+      return `${entry} ${sha256Hex(Buffer.from(value))}`;
+    }),
+  );
 }
 
 async function expectDataAndKey(): Promise<void> {
@@ -91,45 +112,75 @@ async function expectDataAndKey(): Promise<void> {
   expect(await Body?.transformToString()).toBe('plaintext');
   expect(await listStatuses(rootKey)).toEqual([200]);
   expect(await listStatuses(null)).toEqual([401]);
+  expect(await hashSecretEntries()).toEqual(secretDigests);
 }
 
-beforeAll(async () => {
-  await runCommand('git', ['-C', ROOT, 'archive', '--output', `${directory}/chart.tar`, OLD_COMMIT, 'charts/dht']);
+async function installOldRelease(commit: string, image: string, protocol: number): Promise<void> {
+  const directory = await mkdtemp(`${tmpdir()}/dht-old-chart-`);
+  await runCommand('git', ['-C', ROOT, 'archive', '--output', `${directory}/chart.tar`, commit, 'charts/dht']);
   await runCommand('tar', ['-xf', `${directory}/chart.tar`, '-C', directory]);
   await client.createNamespace();
-  const values = ['--set', 'minReadySeconds=2,shutdown.drainDelaySeconds=3,probes.readiness.periodSeconds=1'];
-  await helm('install', RELEASE, `${directory}/charts/dht`, ...buildImageArguments(OLD_IMAGE), ...values);
-  await client.waitUntilReady(RELEASE, REPLICAS, TIMEOUT_MS);
-  url = await client.getServiceUrl(RELEASE);
-  rootKey = await client.readRootKey(RELEASE);
-  setBearerToken(rootKey);
-  await waitForStatus(rootKey, 200);
-  await connect(rootKey).send(new s3.CreateBucketCommand({ Bucket }));
-  const put = new s3.PutObjectCommand({ ...OBJECT, Body: 'plaintext', ServerSideEncryption: 'AES256' });
-  await pollUntil(() => connect(rootKey).send(put).then(Boolean), TIMEOUT_MS, 'the object is stored');
-});
-afterAll(async () => {
-  await client.deleteNamespace();
+  const values = [
+    '--set=minReadySeconds=2,shutdown.drainDelaySeconds=3',
+    '--set=probes.startup.periodSeconds=1,probes.readiness.periodSeconds=1',
+    // Keeps a rollback possible; see docs/operations/upgrade.md#rollback.
+    `--set-string=extraEnv[0].name=DHT_PROTOCOL_MAX,extraEnv[0].value=${protocol}`,
+  ];
+  await helm('install', RELEASE, `${directory}/charts/dht`, ...buildImageArguments(image), ...values);
   await rm(directory, { recursive: true });
-});
+  await client.waitUntilReady(RELEASE, REPLICAS, TIMEOUT_MS);
+}
 
-test('the chart refuses an upgrade from 0.3.0 before anything changes', async () => {
-  const setChartLabel = (version: string): Promise<string> =>
-    kubectl('label', 'statefulset', RELEASE, '--overwrite', `helm.sh/chart=dht-${version}`);
-  await setChartLabel('0.3.0');
-  const message = await upgrade().catch(String);
-  await setChartLabel('0.4.0');
-  expect(message).toContain('Upgrade to release 0.4.0 first');
-  expect(await helm('history', RELEASE, '--output', 'json')).not.toContain('"revision":2');
-});
+describe.each(OLD_RELEASES)('from release $version', ({ version, commit, imageVariable, protocol }) => {
+  beforeAll(async () => {
+    client = new KubeClient(`dht-upgrade-${randomBytes(3).toString('hex')}`);
+    const image = process.env[imageVariable] ?? '';
+    if (image === '') throw new Error(`${imageVariable} is not set`);
+    await installOldRelease(commit, image, protocol);
+    url = await client.getServiceUrl(RELEASE);
+    rootKey = await client.readRootKey(RELEASE);
+    setBearerToken(rootKey);
+    await waitForStatus(rootKey, 200);
+    await connect(rootKey).send(new s3.CreateBucketCommand({ Bucket }));
+    const put = new s3.PutObjectCommand({ ...OBJECT, Body: 'plaintext', ServerSideEncryption: 'AES256' });
+    await pollUntil(() => connect(rootKey).send(put).then(Boolean), TIMEOUT_MS, 'the object is stored');
+    secretDigests = await hashSecretEntries();
+    load = new VerifiedLoad(url, `${Bucket}/`, new SimRandom('load'));
+    await load.preload(OBJECT_COUNT);
+  });
+  afterAll(() => client.deleteNamespace());
 
-test('helm upgrade keeps the data and the root key', async () => {
-  await replacePodsUnderLoad('upgrade', upgrade);
-  await expectDataAndKey();
-  expect(await helm('test', RELEASE)).toContain('Succeeded');
-});
+  test('the chart refuses an upgrade from 0.3.0 before anything changes', async () => {
+    const setChartLabel = (label: string): Promise<string> =>
+      kubectl('label', 'statefulset', RELEASE, '--overwrite', `helm.sh/chart=dht-${label}`);
+    await setChartLabel('0.3.0');
+    const message = await upgrade().catch(String);
+    await setChartLabel(version);
+    expect(message).toContain('Upgrade to release 0.4.0 first');
+    expect(await helm('history', RELEASE, '--output', 'json')).not.toContain('"revision":2');
+  });
 
-test('helm rollback restores release 0.4.0', async () => {
-  await replacePodsUnderLoad('rollback', () => helm('rollback', RELEASE));
-  await expectDataAndKey();
+  test('helm upgrade keeps the data, the cluster secret and the root key', async () => {
+    await runUnderLoad(() => replacePods(upgrade));
+    await expectDataAndKey();
+    expect(await helm('test', RELEASE)).toContain('Succeeded');
+  });
+
+  test('evictions wait for rebuilds after the upgrade', async () => {
+    const pods = await client.listPods(RELEASE);
+    for (const { ip } of pods)
+      expect((await fetchAdminJson<RingView>(ip, '/v1/ring')).warnings.join()).not.toContain('not guarded');
+    const cluster = new KubernetesCluster(client, RELEASE, REPLICAS, []);
+    const hosts = [...new Set(pods.map(({ node }) => node))];
+    await runUnderLoad(async () => {
+      await replaceAllVolumes({ cluster, hosts, timeoutMs: TIMEOUT_MS, log: () => {} }, new SimRandom('hosts'));
+      await cluster.waitUntilHealthy(TIMEOUT_MS);
+    });
+    await expectDataAndKey();
+  });
+
+  test('helm rollback restores the old release', async () => {
+    await runUnderLoad(() => replacePods(() => helm('rollback', RELEASE)));
+    await expectDataAndKey();
+  });
 });
