@@ -35,8 +35,8 @@ imagePullSecrets: []
 replicaCount: ""
 
 cluster:
-  # -- Existing Secret with a `secret` key of at least 32 bytes. The nodes add `clusterId` and `rootKey` to it. If empty,
-  # the chart creates `<fullname>-cluster` and the first pod populates it.
+  # -- Existing Secret with a `secret` key of at least 32 bytes. It is never written. If empty, the first pod generates
+  # the secret in `<fullname>-cluster`. Like every Secret name in these values, it can be a template.
   existingSecret: ""
   # -- Replicas per object, capped at the number of nodes. For an existing cluster, run `dht topology replicas` first.
   replicationFactor: 3
@@ -180,14 +180,15 @@ gateway:
 
 # Buckets, users, groups and policies that the nodes reconcile without a restart. See docs/guides/declarations.md.
 declaration:
-  # -- Must grow with every change. Defaults to the Helm release revision, which is always 1 under `helm template` and
-  # Argo CD, so set it there.
+  # -- Change it to apply an unchanged declaration again. With kubernetes.enabled=false, it must grow with every change.
+  # Defaults to the Helm release revision.
   revision: null
   # -- Buckets: `name`, `versioning`, `objectLock`, `encryption`, `quota`, `anonymous`, `policy`, `lifecycle`, `cors`,
   # `tags`.
   buckets: []
   # -- Users: `name`, `policies`, `groups`, `grants`, `roles`, `mayCreateBuckets`, `disabled`, `webIdentities`, `keys`.
-  # A key has `accessKey`, `existingSecret` and `existingSecretKey` (default `secretKey`).
+  # A key has `accessKey`, and either `generatedSecret` (a Secret to create, with AWS_* entries) or `existingSecret` and
+  # `existingSecretKey` (default `secretKey`).
   users: []
   # -- Groups: `name`, `policies`.
   groups: []

@@ -85,6 +85,28 @@ metadata:
 type: Opaque
 
 ---
+# Source: dht/templates/configmap-declaration.yaml
+# The nodes reload this file. It is rendered even if empty, so that removing the last user takes effect.
+apiVersion: v1
+kind: ConfigMap
+data:
+  declaration.json: |
+    {
+      "empty": true,
+      "revision": 1
+    }
+# After the data, because a tool that trims the document would otherwise change the file's checksum.
+metadata:
+  name: dht-declaration
+  namespace: dht
+  labels:
+    helm.sh/chart: dht-0.5.0
+    app.kubernetes.io/name: dht
+    app.kubernetes.io/instance: dht
+    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/managed-by: Helm
+
+---
 # Source: dht/templates/role.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -269,6 +291,8 @@ metadata:
     app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: node
+  annotations:
+    dht/declaration-checksum: d1a01a568f0e3591ff470eb0524c6556aca12aa02cac71277fb2ed1d6a463d03
 spec:
   replicas: 3
   serviceName: dht-headless
@@ -384,6 +408,8 @@ spec:
               value: "512"
             - name: DHT_ALLOWED_HOSTS
               value: "dht,dht-console,dht-headless,*.dht-headless,dht.dht,dht-console.dht,dht-headless.dht,*.dht-headless.dht,dht.dht.svc,dht-console.dht.svc,dht-headless.dht.svc,*.dht-headless.dht.svc,dht.dht.svc.cluster.local,dht-console.dht.svc.cluster.local,dht-headless.dht.svc.cluster.local,*.dht-headless.dht.svc.cluster.local"
+            - name: DHT_DECLARATION_FILE
+              value: /etc/dht/declaration/declaration.json
             - name: DHT_ADMIN_LISTEN
               value: "::"
             - name: DHT_ADMIN_PORT
@@ -492,6 +518,9 @@ spec:
             - name: cluster
               mountPath: /etc/dht/cluster
               readOnly: true
+            - name: declaration
+              mountPath: /etc/dht/declaration
+              readOnly: true
       volumes:
         - name: tmp
           emptyDir:
@@ -499,6 +528,11 @@ spec:
         - name: cluster
           secret:
             secretName: dht-cluster
+        # Optional, like its Secrets, so that a missing one cannot keep the nodes from starting.
+        - name: declaration
+          configMap:
+            name: dht-declaration
+            optional: true
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -15,6 +15,14 @@ export const MUTANTS: readonly Mutant[] = [
     ['other content passes as the same revision', 'digest === record.digest', 'true'],
     ['a retry reapplies every entry', 'record.retries.includes(hashEntry(entry))', 'true'],
   ]),
+  ...createMutants(
+    `${DIRECTORY}/revision-record.ts`,
+    ['test/unit/services/declaration/declaration-source.test.ts'],
+    [
+      ['an unconfirmed file gets a revision', '!(await isCurrent())', 'false'],
+      ['a revision is assigned unconditionally', '? ifUnchanged(document)', "? { kind: 'none' }"],
+    ],
+  ),
   ...createMutants(`${DIRECTORY}/pass.ts`, TESTS, [
     [
       'a write does not check the revision',

@@ -78,14 +78,30 @@ kustomize.toolkit.fluxcd.io/prune: disabled
 {{- end -}}
 {{- end -}}
 
+{{/* The Secret that the nodes write. It is never cluster.existingSecret, even if that has the usual name. */}}
 {{- define "dht.secretName" -}}
-{{- default (printf "%s-cluster" (include "dht.fullname" .)) .Values.cluster.existingSecret -}}
+{{- $name := printf "%s-cluster" (include "dht.fullname" .) -}}
+{{- $isTaken := eq $name (include "dht.resolveSecret" (list $ .Values.cluster.existingSecret)) -}}
+{{- ternary (printf "%s-state" (include "dht.fullname" .)) $name $isTaken -}}
+{{- end -}}
+
+{{/* Non-empty if Helm is connected to a cluster, where even an empty list is an object. Empty under `helm template`. */}}
+{{- define "dht.isConnected" -}}
+{{- if lookup "apps/v1" "StatefulSet" .Release.Namespace "" }}true{{ end -}}
+{{- end -}}
+
+{{/*
+Non-empty if the test pods are rendered. kubectl would start them at once and fail to update them later, so
+`helm template` includes them only with --api-versions helm.sh/test.
+*/}}
+{{- define "dht.hasTestPods" -}}
+{{- if and .Values.tests.enabled (or (.Capabilities.APIVersions.Has "helm.sh/test") (include "dht.isConnected" .)) }}true{{ end -}}
 {{- end -}}
 
 {{/* Name of the Secret that holds `rootKey`. Empty if authentication is disabled. */}}
 {{- define "dht.rootKeySecretName" -}}
 {{- if not .Values.gateway.auth.anonymous -}}
-{{- default (include "dht.secretName" .) .Values.gateway.auth.rootKeySecret -}}
+{{- default (include "dht.secretName" .) (include "dht.resolveSecret" (list $ .Values.gateway.auth.rootKeySecret)) -}}
 {{- end -}}
 {{- end -}}
 
@@ -103,7 +119,7 @@ kustomize.toolkit.fluxcd.io/prune: disabled
 {{- with concat (default (list) .Values.global.imagePullSecrets) (default (list) .Values.imagePullSecrets) }}
 imagePullSecrets:
   {{- range . }}
-  - name: {{ if kindIs "map" . }}{{ .name }}{{ else }}{{ . }}{{ end }}
+  - name: {{ if kindIs "map" . }}{{ include "dht.resolveSecret" (list $ .name) }}{{ else }}{{ include "dht.resolveSecret" (list $ .) }}{{ end }}
   {{- end }}
 {{- end }}
 {{- end -}}
@@ -237,8 +253,8 @@ true
 {{/* The names of the Secrets that declared keys refer to, as a JSON array. Sorted, to keep the pod template stable. */}}
 {{- define "dht.declaredSecrets" -}}
 {{- $names := list -}}
-{{- range (.Values.declaration).users }}{{ range .keys }}{{ $names = append $names .existingSecret }}{{ end }}{{ end -}}
-{{- $names | uniq | sortAlpha | toJson -}}
+{{- range (.Values.declaration).users }}{{ range .keys }}{{ $names = append $names (include "dht.resolveSecret" (list $ .existingSecret)) }}{{ end }}{{ end -}}
+{{- $names | compact | uniq | sortAlpha | toJson -}}
 {{- end -}}
 
 {{/* Fails an upgrade from a chart before 0.4.0. Without an API server to query, `lookup` finds nothing. */}}
@@ -303,7 +319,7 @@ Set isClient to mount the root key and certificate.
 */}}
 {{- define "dht.testPod" -}}
 {{- $rootKey := ternary (include "dht.rootKeySecretName" .root) "" (default false .isClient) -}}
-{{- $certificate := ternary .root.Values.gateway.tls.existingSecret "" (default false .isClient) -}}
+{{- $certificate := ternary (include "dht.resolveSecret" (list .root .root.Values.gateway.tls.existingSecret)) "" (default false .isClient) -}}
 restartPolicy: Never
 automountServiceAccountToken: false
 enableServiceLinks: false

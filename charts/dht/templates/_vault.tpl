@@ -1,4 +1,4 @@
-{{/* Each of these templates takes .Values.vault. */}}
+{{/* Each of these templates takes .Values.vault, except dht.vaultVolume, which takes the root. */}}
 {{- define "dht.validateVault" -}}
 {{- if not .address }}
 {{- if or .tokenSecret .kubernetes.role .caSecret .namespace }}
@@ -34,20 +34,20 @@
 - name: vault
   projected:
     sources:
-      {{- if .tokenSecret }}
+      {{- with include "dht.resolveSecret" (list $ .Values.vault.tokenSecret) }}
       - secret:
-          name: {{ .tokenSecret | quote }}
+          name: {{ . | quote }}
           optional: true
           items:
             - key: token
               path: token
       {{- else }}
       - serviceAccountToken:
-          audience: {{ .kubernetes.audience | quote }}
+          audience: {{ .Values.vault.kubernetes.audience | quote }}
           expirationSeconds: 3600
           path: token
       {{- end }}
-      {{- with .caSecret }}
+      {{- with include "dht.resolveSecret" (list $ .Values.vault.caSecret) }}
       - secret:
           name: {{ . | quote }}
           items:

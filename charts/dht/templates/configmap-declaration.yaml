@@ -1,20 +1,12 @@
-{{- if include "dht.isDeclared" . }}
-{{- $declaration := deepCopy .Values.declaration }}
-{{- $_ := set $declaration "revision" (int64 (default .Release.Revision $declaration.revision)) }}
-{{- range $user := $declaration.users }}
-{{- $keys := list }}
-{{- range $user.keys }}
-{{- $file := printf "/etc/dht/declared-secrets/%s/%s" .existingSecret (default "secretKey" .existingSecretKey) }}
-{{- $keys = append $keys (dict "accessKey" .accessKey "secretKeyFile" $file) }}
-{{- end }}
-{{- $_ := set $user "keys" $keys }}
-{{- end -}}
-# The pods have no checksum of this file, because the nodes reload it. Secret keys appear only as paths.
+{{- $declaration := include "dht.declaration" . }}
+{{- if not (include "dht.hasOwnDeclarationFile" .) -}}
+# The nodes reload this file. It is rendered even if empty, so that removing the last user takes effect.
 apiVersion: v1
 kind: ConfigMap
-metadata:
-  {{- include "dht.metadata" (dict "root" . "name" (include "dht.declarationName" .)) | nindent 2 }}
 data:
   declaration.json: |
-    {{- toPrettyJson $declaration | nindent 4 }}
+    {{- $declaration | nindent 4 }}
+# After the data, because a tool that trims the document would otherwise change the file's checksum.
+metadata:
+  {{- include "dht.metadata" (dict "root" . "name" (include "dht.declarationName" .)) | nindent 2 }}
 {{- end }}

@@ -1,6 +1,6 @@
 {{- $canary := .Values.canary }}
 {{- if $canary.enabled }}
-{{- $keySecret := default (include "dht.rootKeySecretName" .) $canary.accessKeySecret }}
+{{- $keySecret := default (include "dht.rootKeySecretName" .) (include "dht.resolveSecret" (list $ $canary.accessKeySecret)) }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -108,7 +108,7 @@ spec:
         {{- if $canary.caSecret }}
         - name: gateway-ca
           secret:
-            secretName: {{ $canary.caSecret }}
+            secretName: {{ include "dht.resolveSecret" (list $ $canary.caSecret) }}
         {{- end }}
           {{- end }}
 {{- end }}

@@ -13,7 +13,8 @@ spec:
   {{- with $ingress.className }}
   ingressClassName: {{ . }}
   {{- end }}
-  {{- with $ingress.tls }}
+  {{- with deepCopy (default (list) $ingress.tls) }}
+  {{- range . }}{{ if .secretName }}{{ $_ := set . "secretName" (include "dht.resolveSecret" (list $ .secretName)) }}{{ end }}{{ end }}
   tls:
     {{- toYaml . | nindent 4 }}
   {{- end }}

@@ -1,4 +1,4 @@
-{{- if not .Values.cluster.existingSecret }}
+{{- if .Values.kubernetes.enabled }}
 # Rendered empty and filled by the first pod, so renders are reproducible and upgrades leave the data alone.
 # Like the volumes, it outlives the release: encrypted objects and access keys cannot be read without it.
 apiVersion: v1

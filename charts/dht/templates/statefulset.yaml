@@ -2,12 +2,14 @@
 {{- include "dht.validateVault" .Values.vault }}
 {{- $probesPort := default 9465 .Values.probes.port }}
 {{- $hasOidc := or .Values.oidc.kubernetes.enabled .Values.oidc.providers }}
-{{- $isDeclared := include "dht.isDeclared" . }}
+{{- $mountsDeclaration := not (include "dht.hasOwnDeclarationFile" .) }}
+{{- $suppliedSecret := include "dht.resolveSecret" (list $ .Values.cluster.existingSecret) }}
 {{- $declaredSecrets := include "dht.declaredSecrets" . | fromJsonArray }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  {{- include "dht.metadata" (dict "root" . "name" (include "dht.fullname" .) "component" "node" "annotations" (include "dht.scalingAnnotations" . | fromYaml)) | nindent 2 }}
+  {{- $annotations := merge (include "dht.scalingAnnotations" . | fromYaml) (include "dht.declarationAnnotations" . | fromYaml) }}
+  {{- include "dht.metadata" (dict "root" . "name" (include "dht.fullname" .) "component" "node" "annotations" $annotations) | nindent 2 }}
 spec:
   replicas: {{ include "dht.replicas" . }}
   serviceName: {{ include "dht.headlessName" . }}
@@ -170,7 +172,7 @@ spec:
             {{- if .Values.vault.address }}
             {{- include "dht.vaultEnv" .Values.vault | trim | nindent 12 }}
             {{- end }}
-            {{- if $isDeclared }}
+            {{- if $mountsDeclaration }}
             - name: DHT_DECLARATION_FILE
               value: /etc/dht/declaration/declaration.json
             {{- end }}
@@ -292,7 +294,7 @@ spec:
             {{- $_ := set $entry "authToken" (printf "$(WEBHOOK_TOKEN_%d)" $index) }}
             - name: WEBHOOK_TOKEN_{{ $index }}
               valueFrom:
-                secretKeyRef: {{ toJson . }}
+                secretKeyRef: {{ dict "name" (include "dht.resolveSecret" (list $ .name)) "key" .key | toJson }}
             {{- end }}
             {{- $webhooks = append $webhooks $entry }}
             {{- end }}
@@ -327,7 +329,7 @@ spec:
             {{- end }}
           {{- with .Values.extraEnvFrom }}
           envFrom:
-            {{- toYaml . | nindent 12 }}
+            {{- tpl (toYaml .) $ | nindent 12 }}
           {{- end }}
           ports:
             - name: peer
@@ -365,7 +367,14 @@ spec:
               mountPath: /var/lib/dht
             - name: tmp
               mountPath: /tmp
+            {{- if and $suppliedSecret .Values.kubernetes.enabled }}
             - name: cluster
+              mountPath: /etc/dht/cluster-supplied
+              readOnly: true
+            - name: cluster-merged
+            {{- else }}
+            - name: cluster
+            {{- end }}
               mountPath: /etc/dht/cluster
               readOnly: true
             {{- if .Values.gateway.auth.rootKeySecret }}
@@ -397,7 +406,7 @@ spec:
               mountPath: /etc/dht/vault
               readOnly: true
             {{- end }}
-            {{- if $isDeclared }}
+            {{- if $mountsDeclaration }}
             - name: declaration
               mountPath: /etc/dht/declaration
               readOnly: true
@@ -423,8 +432,18 @@ spec:
         {{- end }}
         - name: cluster
           secret:
-            secretName: {{ include "dht.secretName" . }}
-        {{- with .Values.gateway.auth.rootKeySecret }}
+            secretName: {{ default (include "dht.secretName" .) $suppliedSecret }}
+        {{- if and $suppliedSecret .Values.kubernetes.enabled }}
+        # The later source takes precedence.
+        - name: cluster-merged
+          projected:
+            sources:
+              - secret:
+                  name: {{ include "dht.secretName" . }}
+              - secret:
+                  name: {{ $suppliedSecret }}
+        {{- end }}
+        {{- with include "dht.resolveSecret" (list $ .Values.gateway.auth.rootKeySecret) }}
         - name: root-key
           secret:
             secretName: {{ . }}
@@ -432,12 +451,12 @@ spec:
               - key: rootKey
                 path: rootKey
         {{- end }}
-        {{- with .Values.gateway.tls.existingSecret }}
+        {{- with include "dht.resolveSecret" (list $ .Values.gateway.tls.existingSecret) }}
         - name: gateway-tls
           secret:
             secretName: {{ . }}
         {{- end }}
-        {{- with .Values.brokersSecret }}
+        {{- with include "dht.resolveSecret" (list $ .Values.brokersSecret) }}
         - name: brokers
           secret:
             secretName: {{ . | quote }}
@@ -447,15 +466,15 @@ spec:
           configMap:
             name: {{ include "dht.fullname" . }}-oidc
         {{- end }}
-        {{- with .Values.oidc.existingSecret }}
+        {{- with include "dht.resolveSecret" (list $ .Values.oidc.existingSecret) }}
         - name: oidc-secret
           secret:
             secretName: {{ . }}
         {{- end }}
         {{- if .Values.vault.address }}
-        {{- include "dht.vaultVolume" .Values.vault | nindent 8 }}
+        {{- include "dht.vaultVolume" . | nindent 8 }}
         {{- end }}
-        {{- if $isDeclared }}
+        {{- if $mountsDeclaration }}
         # Optional, like its Secrets, so that a missing one cannot keep the nodes from starting.
         - name: declaration
           configMap:
@@ -469,7 +488,7 @@ spec:
             optional: true
         {{- end }}
         {{- with .Values.extraVolumes }}
-        {{- toYaml . | nindent 8 }}
+        {{- tpl (toYaml .) $ | nindent 8 }}
         {{- end }}
   {{- if .Values.persistence.enabled }}
   volumeClaimTemplates:

@@ -20,7 +20,8 @@ import { implementMembershipChanges, type DeploymentPlatform } from './membershi
 import { implementMetrics, type MetricsSource } from './metrics-app.ts';
 import { implementActivity, implementChecks, implementStatus, type StatusServices } from './status-handlers.ts';
 
-export interface AdminDeps extends HealthDeps, Pick<StatusServices, 'readMinioFiles' | 'minioDrives'> {
+export interface AdminDeps
+  extends HealthDeps, Pick<StatusServices, 'readMinioFiles' | 'minioDrives' | 'listDeclarationWarnings'> {
   readonly metrics: MetricsSource;
   readonly store: ObjectModel;
   readonly fsckResults: FsckResultStore;

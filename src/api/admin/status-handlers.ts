@@ -35,6 +35,7 @@ export interface StatusServices {
   readonly clock: Clock;
   readonly maintenanceReason: () => string | null;
   readonly listDriveWarnings?: () => readonly string[];
+  readonly listDeclarationWarnings?: () => readonly string[];
   /** Absent unless the command is `dht server`. Never rejects. */
   readonly readMinioFiles?: () => Promise<RingJson['minioFiles']>;
   readonly minioDrives?: RingJson['minioDrives'];
@@ -78,6 +79,7 @@ export function implementStatus(services: StatusServices): Implementation[] {
           ...warnings,
           ...ring.warnings,
           ...slashWarnings,
+          ...(services.listDeclarationWarnings?.() ?? []),
         ],
       };
     }),

@@ -344,7 +344,9 @@ export const settingsSchema = z.object({
       'or with --anonymous, does not use "rootKey".',
   }),
   kubernetesSecretDir: setting(FILE, null, {
-    help: 'Directory at which --kubernetes-secret is mounted, so that a restart can read the root key without the API.',
+    help:
+      'Directory at which --kubernetes-secret is mounted, so that a restart can read the root key without the API. ' +
+      'A read-only Secret mounted at the same path plus "-supplied" can provide "rootKey" and "clusterId".',
   }),
   kubernetesZone: setting(BOOLEAN, false, {
     help:

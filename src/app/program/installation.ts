@@ -4,12 +4,17 @@ import { EXIT } from '../../cli/commands/exit-code.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../config/settings.ts';
+import { SUPPLIED_ENTRIES, type SuppliedEntries } from '../../platform/kubernetes/cluster-agreement.ts';
 import { DisruptionGuard, type DisruptionGuardDeps } from '../../platform/kubernetes/disruption-guard.ts';
 import { trackHostTolerance } from '../../platform/kubernetes/host-tolerance-record.ts';
 import { Installation } from '../../platform/kubernetes/installation.ts';
 import { KubernetesApi } from '../../platform/kubernetes/kubernetes-api.ts';
 import { KubernetesClusterInfo } from '../../platform/kubernetes/kubernetes-cluster-info.ts';
 import { KubernetesPodControl } from '../../platform/kubernetes/kubernetes-pod-control.ts';
+import {
+  CHART_DECLARATION_FILE,
+  KubernetesDeclarationSource,
+} from '../../platform/kubernetes/kubernetes-declaration-source.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -18,7 +23,7 @@ import { lookupForSocket } from '../../platform/runtime/name-resolver.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
 import { isInKubernetesPod } from '../../platform/runtime/process-manager.ts';
 import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
-import { readIfPresent, withRootKey } from './credentials.ts';
+import { createSettingFiles, readIfPresent, withRootKey } from './credentials.ts';
 
 /** Short enough for three API calls to finish during the shutdown delay (--drain-delay). */
 const KUBERNETES_CALL_TIMEOUT_MS = 3_000;
@@ -45,12 +50,16 @@ export async function loadInstallation(
     statefulSet: kubernetesStatefulSet,
     secret: kubernetesSecret,
   });
-  const pods = new KubernetesPodControl(api, deps.scope.clock, {
-    namespace: kubernetesNamespace,
-    statefulSet: kubernetesStatefulSet,
-  });
+  const names = { namespace: kubernetesNamespace, statefulSet: kubernetesStatefulSet };
+  const pods = new KubernetesPodControl(api, deps.scope.clock, names);
+  const declarationSource =
+    settings.declarationFile === CHART_DECLARATION_FILE
+      ? new KubernetesDeclarationSource(api, deps.random, names)
+      : null;
+  const files = createSettingFiles(settings, deps.scope.clock);
+  const readSupplied = (): Promise<SuppliedEntries> => readSuppliedEntries(settings, files);
   return new Installation(
-    { ...deps, info, pods, random: deps.random.fork('installation') },
+    { ...deps, info, pods, declarationSource, readSupplied, random: deps.random.fork('installation') },
     {
       podName: settings.host,
       statefulSet: kubernetesStatefulSet,
@@ -58,6 +67,21 @@ export async function loadInstallation(
       orphanRemovalDelayMs: settings.reapAfter * 1000,
     },
   );
+}
+
+/** Reads the user's own Secret, which the chart mounts next to the Secret of the nodes. */
+async function readSuppliedEntries(
+  { kubernetesSecretDir }: NodeSettings,
+  files: SettingFiles,
+): Promise<SuppliedEntries> {
+  const entries: SuppliedEntries = {};
+  if (kubernetesSecretDir === null) return entries;
+  for (const name of SUPPLIED_ENTRIES) {
+    const file = path.join(`${kubernetesSecretDir}-supplied`, name);
+    const value = (await readIfPresent(files, file, MAX_ENTRY_BYTES))?.toString('utf8').trim();
+    if (value) entries[name] = value;
+  }
+  return entries;
 }
 
 /**

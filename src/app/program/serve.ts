@@ -226,7 +226,7 @@ export async function serve(
   if (installation !== null) monitorInstallation(installation, node, scope, log);
 
   const dropSecondSecret = (): void => network.dropSecondSecret();
-  const provisioning = { services, hasSecret: secret !== null, whenRestored, dropSecondSecret };
+  const provisioning = { services, hasSecret: secret !== null, whenRestored, dropSecondSecret, installation };
   const onProvisioned = (): void => {
     state.isProvisioned = true;
     supervisor?.reportProvisioned();
@@ -250,6 +250,7 @@ export async function serve(
 interface Provisioning {
   readonly services: GatewayServices;
   readonly hasSecret: boolean;
+  readonly installation?: Installation | null;
   /** Resolves once any restore from snapshots is complete. Until then, the registers are off limits. */
   readonly whenRestored: Promise<void>;
   /** Stops accepting peer connections with the second cluster secret. */
@@ -267,6 +268,7 @@ export function startBackgroundWork(
   {
     services,
     hasSecret,
+    installation,
     whenRestored,
     dropSecondSecret,
     onProvisioned,
@@ -290,7 +292,8 @@ export function startBackgroundWork(
     const bucketDeps = { buckets: store.buckets, files: createServerFiles(), scope, log };
     await createInitialBuckets(bucketDeps, buckets, options.conversionKey ? [] : options.volumes);
     store.keyNames.startMigration();
-    if (declarationFile !== null) services.declarations.watch(declarationFile, createFileReader(scope.clock));
+    if (declarationFile !== null)
+      services.declarations.watch(declarationFile, createFileReader(scope.clock), installation?.declarationSource);
   };
   const provisionWhenReady = async (): Promise<void> => {
     for (; await waitUntilReady(node, scope); await scope.wait(RETRY_MS)) {

@@ -312,6 +312,7 @@ function createApps(
       platform,
       signInLinks,
       listDriveWarnings,
+      listDeclarationWarnings: () => context.services.declarations.listWarnings(),
       minioDrives: context.options.minioDrives,
       ...(context.options.command === 'server' && { readMinioFiles: createMinioFilesReader(settings.dataDir, clock) }),
     },

@@ -42,6 +42,9 @@ export interface ClusterRecord {
   readonly hostTolerance: string | null;
   /** ACCESS_KEY:SECRET_KEY. */
   readonly rootKey: string | null;
+  /** Copies of the two parts of `rootKey`, for clients. */
+  readonly rootAccessKey: string | null;
+  readonly rootSecretKey: string | null;
   /** The gateway tokens of release 0.3.0. Never written. */
   readonly tokens: string | null;
   /** Set by release 0.4.0 once it has replaced `tokens` with `rootKey`. Never written. */
@@ -50,7 +53,7 @@ export interface ClusterRecord {
 
 export type ClusterRecordOutcome =
   | { readonly kind: 'record'; readonly record: ClusterRecord; readonly version: string }
-  | { readonly kind: 'unknown'; readonly detail: string };
+  | { readonly kind: 'unknown' | 'forbidden'; readonly detail: string };
 
 export type RecordUpdateOutcome =
   | { readonly kind: 'updated' }

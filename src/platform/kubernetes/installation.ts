@@ -9,15 +9,17 @@
 import { getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterInfo, DesiredNodes, HostZone, BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
+import type { DeclarationSource } from '../../common/ports/declaration-source.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { PodControl } from '../../common/ports/pod-control.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { ClusterAgreement } from './cluster-agreement.ts';
+import { ClusterAgreement, type ClusterAgreementDeps } from './cluster-agreement.ts';
 import { parseOrdinal } from './ordinal.ts';
 import { ORPHAN_CHECK_INTERVAL_MS, findOrphanMembers, type OrphanCheckInput } from './orphan-members.ts';
 import { decideShutdown, type LeavePolicy, type ShutdownDecision, type ShutdownRing } from './shutdown-decision.ts';
 
-export interface InstallationDeps {
+export interface InstallationDeps extends Pick<ClusterAgreementDeps, 'readSupplied'> {
+  readonly declarationSource?: DeclarationSource | null;
   readonly info: ClusterInfo;
   readonly pods: PodControl;
   readonly scope: TaskScope;
@@ -61,6 +63,11 @@ export class Installation {
 
   get api(): Pick<InstallationDeps, 'info' | 'pods'> & Pick<InstallationOptions, 'statefulSet'> {
     return { info: this.#deps.info, pods: this.#deps.pods, statefulSet: this.#options.statefulSet };
+  }
+
+  /** Null unless the declaration file is the chart's. */
+  get declarationSource(): DeclarationSource | null {
+    return this.#deps.declarationSource ?? null;
   }
 
   /** Returns the cluster secret, waiting until it is stored in the Secret. */

@@ -18,6 +18,7 @@ export type ApiResult<T> =
   | { readonly kind: 'http-error'; readonly code: number; readonly detail: string }
   | { readonly kind: 'no-response'; readonly detail: string };
 
+export const FORBIDDEN = 403;
 export const NOT_FOUND = 404;
 export const CONFLICT = 409;
 

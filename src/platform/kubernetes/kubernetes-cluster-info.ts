@@ -14,7 +14,7 @@ import type {
   RecordUpdateOutcome,
   RetainedClaims,
 } from '../../common/ports/cluster-info.ts';
-import { CONFLICT, NOT_FOUND, type ApiResult, type KubernetesApi } from './kubernetes-api.ts';
+import { CONFLICT, FORBIDDEN, NOT_FOUND, type ApiResult, type KubernetesApi } from './kubernetes-api.ts';
 import { parseOrdinal } from './ordinal.ts';
 
 export interface KubernetesClusterInfoOptions {
@@ -91,6 +91,8 @@ export class KubernetesClusterInfo implements ClusterInfo {
 
   async readRecord(): Promise<ClusterRecordOutcome> {
     const secretResult = await this.#readSecret();
+    if (secretResult.kind === 'http-error' && secretResult.code === FORBIDDEN)
+      return { kind: 'forbidden', detail: secretResult.detail };
     if (secretResult.kind !== 'ok') return { kind: 'unknown', detail: secretResult.detail };
     const { data, metadata } = secretResult.body;
     const version = metadata?.resourceVersion;
@@ -101,6 +103,8 @@ export class KubernetesClusterInfo implements ClusterInfo {
       statefulSetUid: decodeEntry(data?.['statefulSetUid']),
       hostTolerance: decodeEntry(data?.['hostTolerance']),
       rootKey: decodeEntry(data?.['rootKey']),
+      rootAccessKey: decodeEntry(data?.['rootAccessKey']),
+      rootSecretKey: decodeEntry(data?.['rootSecretKey']),
       tokens: decodeEntry(data?.['tokens']),
       tokensMigrated: decodeEntry(data?.['tokensMigrated']),
     };

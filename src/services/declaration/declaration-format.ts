@@ -199,7 +199,15 @@ const policy = object({
 
 const key = object({
   accessKey: z.string().regex(KEY_ID, 'Expected 3 to 128 letters, digits and _ . @ -'),
-  secretKeyFile: z.string('Expected the path of a file; a declaration contains no secrets').min(1).max(4096),
+  secretKeyFile: z.string().min(1).max(4096).optional(),
+  generatedSecret: z
+    .string()
+    .regex(/^[a-z0-9][a-z0-9.-]{0,252}$/, 'Expected the name of a Kubernetes Secret')
+    .optional(),
+}).refine(({ secretKeyFile, generatedSecret }) => (secretKeyFile === undefined) !== (generatedSecret === undefined), {
+  message: 'Specify either secretKeyFile or generatedSecret; a declaration contains no secrets',
+  // Also after an unrecognized property, which may be a secret key.
+  when: ({ value }) => typeof value === 'object' && value !== null,
 });
 
 const grant = object({
@@ -231,17 +239,19 @@ const group = object({ name: recordName, policies: names(MAX_ATTACHED_POLICIES) 
 
 const declarationSchema = object({
   revision: z.int('Expected a positive integer that grows with every change').min(1),
+  empty: z.boolean().default(false),
   policies: listOf(policy, byName).default([]),
   groups: listOf(group, byName).default([]),
   users: listOf(user, byName).default([]),
   buckets: listOf(bucket, byName).default([]),
-}).superRefine(({ policies, groups, users, buckets }, context) => {
+}).superRefine(({ empty, policies, groups, users, buckets }, context) => {
   const keyIds = users.flatMap(({ keys }) => keys.map(({ accessKey }) => accessKey));
   const duplicate = findDuplicate(keyIds);
   if (duplicate !== undefined) context.addIssue(`Access key "${duplicate}" is listed twice`);
   const count = [policies, groups, users, buckets, keyIds].flat().length;
   // A template that failed to render must not delete every user.
-  if (count === 0) context.addIssue('It declares nothing');
+  if (count === 0 && !empty) context.addIssue('It declares nothing. If that is intended, set empty: true');
+  if (count > 0 && empty) context.addIssue('It has entries despite empty: true');
   if (count > MAX_ENTRIES) context.addIssue(`It has more than ${MAX_ENTRIES} entries`);
 });
 

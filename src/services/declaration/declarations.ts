@@ -1,4 +1,5 @@
 /** Watches a node's declaration file, and reconciles the cluster with it. Source: docs/guides/declarations.md. */
+import { createHash } from 'node:crypto';
 import path from 'node:path';
 import {
   DECLARATION_STATES,
@@ -8,13 +9,14 @@ import {
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { MAX_DECLARATION_BYTES } from '../../common/domain/limits.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import type { DeclarationSource } from '../../common/ports/declaration-source.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { declareLabels, type Meter } from '../../common/ports/meter.ts';
 import type { Declaration } from './declaration-format.ts';
 import type { Secrets } from './declared-keys.ts';
 import type { NodeStatus, Reconciler, ReconcilerDeps } from './reconciler.ts';
-import { readRevision } from './revision-record.ts';
+import { assignRevision, claimUndeclared, readRevision, UNDECLARED_REVISION } from './revision-record.ts';
 
 export interface DeclarationsDeps extends ReconcilerDeps {
   readonly log: Log;
@@ -23,6 +25,8 @@ export interface DeclarationsDeps extends ReconcilerDeps {
 }
 
 type Files = Pick<LocalFiles, 'read'>;
+/** `checksum` is the SHA-256 of the file's bytes. */
+type DeclarationFile = Declaration & { readonly checksum: string };
 
 const POLL_MS = 5_000;
 /** A change counts once two reads this far apart agree, because a half-written file can be valid too. */
@@ -35,7 +39,7 @@ export class Declarations {
   readonly #deps: DeclarationsDeps;
   #status: NodeStatus = { state: 'off', revision: null, detail: null };
   #reconciler: Reconciler | null = null;
-  #parsed: { readonly text: string; readonly result: Declaration | Error } | null = null;
+  #parsed: { readonly text: string; readonly result: DeclarationFile | Error } | null = null;
   #lastContent: string | null = null;
   /** Null if the current content has yet to be reconciled. */
   #reconciledAt: MonotonicMs | null = null;
@@ -57,19 +61,34 @@ export class Declarations {
     });
   }
 
-  /** Polls the file and the secret files that it names, until the scope stops. */
-  watch(file: string, files: Files): void {
+  /**
+   * Polls the file and the secret files that it names, until the scope stops.
+   *
+   * @param source - Says which file is current. Without it, the revisions in the files do.
+   */
+  watch(file: string, files: Files, source: DeclarationSource | null = null): void {
     this.#status = { state: 'pending', revision: null, detail: null };
     const poll = (): Promise<number | void> =>
-      this.#poll(file, files).catch((error: unknown) => {
+      this.#poll(file, files, source).catch((error: unknown) => {
+        // With nothing declared, an unavailable cluster leaves nothing unapplied.
+        if (this.#status.state === 'off') return;
         this.#report({ ...this.#status, state: 'pending', detail: toError(error).message });
       });
     this.#deps.scope.every(POLL_MS, 'declaration', poll, { startsNow: true });
   }
 
+  /** Omits the detail, which can name users and is for administrators only. */
+  listWarnings(): string[] {
+    const { state, detail } = this.#status;
+    return detail === null
+      ? []
+      : [`The declaration is not applied on this node (${state}). Run "dht declaration status".`];
+  }
+
   /** @throws DhtError if no quorum is available. */
   async getStatus(): Promise<DeclarationStatusJson> {
     const record = await readRevision(this.#deps.documents);
+    if (record?.revision === UNDECLARED_REVISION) return { cluster: null, node: this.#status };
     return {
       cluster: record && {
         revision: record.revision,
@@ -92,7 +111,7 @@ export class Declarations {
   }
 
   /** Returns the delay until the next poll. */
-  async #poll(file: string, files: Files): Promise<number> {
+  async #poll(file: string, files: Files, source: DeclarationSource | null): Promise<number> {
     const { clock } = this.#deps;
     const declaration = await this.#read(file, files).catch(toError);
     if (declaration instanceof Error) {
@@ -100,7 +119,7 @@ export class Declarations {
       this.#report({ state: 'invalid', revision: null, detail: declaration.message });
       return POLL_MS;
     }
-    const secrets = await readSecrets(declaration, path.dirname(file), files);
+    const secrets = await readSecrets(declaration, path.dirname(file), files, source);
     const content = JSON.stringify([declaration.digest, ...secrets]);
     if (content !== this.#lastContent) {
       [this.#lastContent, this.#reconciledAt] = [content, null];
@@ -108,15 +127,41 @@ export class Declarations {
       return SETTLE_MS;
     }
     if (this.#reconciledAt !== null && elapsedMs(this.#reconciledAt, clock.monotonicNow()) < RECHECK_MS) return POLL_MS;
-    this.#report(await (await this.#loadReconciler()).reconcile(declaration, secrets));
+    this.#report(await this.#reconcile(declaration, secrets, source));
     this.#reconciledAt = clock.monotonicNow();
     return POLL_MS;
   }
 
-  async #read(file: string, files: Files): Promise<Declaration | Error> {
+  async #reconcile(file: DeclarationFile, secrets: Secrets, source: DeclarationSource | null): Promise<NodeStatus> {
+    if (file.empty && (await claimUndeclared(this.#deps.documents)))
+      return { state: 'off', revision: null, detail: null };
+    const revision = source === null ? file.revision : await this.#resolveRevision(file, source);
+    if (revision !== null) return await (await this.#loadReconciler()).reconcile({ ...file, revision }, secrets);
+    const detail = "The file does not match the StatefulSet's checksum. The kubelet can take two minutes to update it.";
+    return { state: 'older', revision: null, detail };
+  }
+
+  /** Returns the revision under which to apply the file, or null if the file is outdated. */
+  async #resolveRevision(file: DeclarationFile, source: DeclarationSource): Promise<number | null> {
+    // A file that the cluster has already accepted needs no confirmation, so an outage does not interrupt it.
+    const checksum = await source.readChecksum().catch(() => file.checksum);
+    if (checksum === null) return file.revision;
+    if (checksum !== file.checksum) return null;
+    return await assignRevision(
+      this.#deps.documents,
+      file,
+      async () => (await source.readChecksum()) === file.checksum,
+    );
+  }
+
+  async #read(file: string, files: Files): Promise<DeclarationFile | Error> {
     const text = (await files.read(file, MAX_DECLARATION_BYTES)).toString('utf8');
     if (this.#parsed?.text !== text) {
-      const parsing = import('./declaration-format.ts').then(({ parseDeclaration }) => parseDeclaration(text));
+      const checksum = createHash('sha256').update(text).digest('hex');
+      const parsing = import('./declaration-format.ts').then(({ parseDeclaration }) => ({
+        ...parseDeclaration(text),
+        checksum,
+      }));
       this.#parsed = { text, result: await parsing.catch(toError) };
     }
     return this.#parsed.result;
@@ -132,16 +177,24 @@ export class Declarations {
     const { state, revision, detail } = status;
     const isRepeated = state === this.#status.state && detail === this.#status.detail;
     this.#status = status;
-    if (isRepeated) return;
+    if (isRepeated || state === 'off') return;
     if (state === 'applied') this.#deps.log.info('Declaration applied', { revision });
     else this.#deps.log.warn('Declaration not applied', { state, revision, detail });
   }
 }
 
 /** Omits the keys whose file is unreadable. */
-async function readSecrets({ users }: Declaration, directory: string, files: Files): Promise<Secrets> {
-  const secrets = new Map<string, string>();
-  for (const { accessKey, secretKeyFile } of users.flatMap(({ keys }) => keys)) {
+async function readSecrets(
+  { users }: Declaration,
+  directory: string,
+  files: Files,
+  source: DeclarationSource | null,
+): Promise<Secrets> {
+  const secrets = new Map<string, string | (() => Promise<string>)>();
+  for (const { accessKey, secretKeyFile, generatedSecret } of users.flatMap(({ keys }) => keys)) {
+    if (generatedSecret !== undefined && source !== null)
+      secrets.set(accessKey, () => source.ensureSecretKey(generatedSecret, accessKey));
+    if (secretKeyFile === undefined) continue;
     const bytes = await files.read(path.resolve(directory, secretKeyFile), MAX_SECRET_FILE_BYTES).catch(() => null);
     if (bytes !== null) secrets.set(accessKey, bytes.toString('utf8').trim());
   }

@@ -1,6 +1,7 @@
 /**
  * Reconciles access keys. A secret file has no revision, so a secret is replaced in only two cases: by the first node
  * that applies a new revision to the key, and by a node that has seen its own file change from the stored secret.
+ * A generated secret is read from its source after the key's record, so it is never older and always replaces it.
  */
 import type { Clock } from '../../common/ports/clock.ts';
 import { ROOT_USER } from '../../iam/access/principal.ts';
@@ -20,8 +21,8 @@ import type { Declaration } from './declaration-format.ts';
 import { createConflict, toConflict, type Pass, type PassDeps, type Write } from './pass.ts';
 import type { Conflict } from './revision-record.ts';
 
-/** The contents of the readable secret files, by access key ID. */
-export type Secrets = ReadonlyMap<string, string>;
+/** By access key ID, the content of a readable secret file, or a function that fetches a generated secret. */
+export type Secrets = ReadonlyMap<string, string | (() => Promise<string>)>;
 
 export interface DeclaredKeysDeps extends PassDeps {
   readonly identities: Identities;
@@ -89,7 +90,7 @@ export class DeclaredKeys {
     if (document !== null && key?.userId !== userId)
       return { action: 'delete', isPartial: true, commit: () => identities.deleteKeyIfUnchanged(document, 'orphaned') };
     if (key?.declared?.revision === revision) return null;
-    const credential = await this.#requireSecret(id, secrets);
+    const credential = await this.#requireSecret(id, await resolveSecret(id, secrets));
     if (document !== null) return await this.#planSecret(document, credential, revision);
     const declared = { revision: INERT_REVISION, secretMac: await this.#computeMac(credential) };
     const inert = { ...credential, user, userId, createdMs: this.#deps.clock.wallNow(), expiresMs: 0, declared };
@@ -103,15 +104,16 @@ export class DeclaredKeys {
     const key = (document?.value ?? null) as StoredKey | null;
     if (document === null || key?.declared?.revision !== revision) return;
     const stored = await keyring.decrypt(key.secret, toSecretContext(id));
-    if (stored !== secrets.get(id)) {
-      const credential = await this.#requireSecret(id, secrets);
-      if (stored !== this.#agreed.get(id))
+    const secret = await resolveSecret(id, secrets);
+    if (stored !== secret) {
+      const credential = await this.#requireSecret(id, secret);
+      if (typeof secrets.get(id) === 'string' && stored !== this.#agreed.get(id))
         throw createConflict("This node's secret file differs from the stored secret. Raise the revision to apply it.");
       const { commit } = await this.#planSecret(document, credential, revision);
       if (!(await commit())) return await this.#rotate(revision, id, secrets);
       onChange({ kind: 'access-key', name: id, revision, action: 'update', fields: ['secret'], outcome: 'success' });
     }
-    this.#agreed.set(id, secrets.get(id) ?? stored);
+    this.#agreed.set(id, secret ?? stored);
   }
 
   async #planSecret(document: Document, credential: Credential, revision: number): Promise<Write> {
@@ -137,9 +139,8 @@ export class DeclaredKeys {
   }
 
   /** Call after reading the key: a revocation is recorded before the deletion, so this order cannot miss both. */
-  async #requireSecret(id: string, secrets: Secrets): Promise<Credential> {
+  async #requireSecret(id: string, secret: string | undefined): Promise<Credential> {
     const { documents, keyring } = this.#deps;
-    const secret = secrets.get(id);
     if (secret === undefined) throw createConflict('Its secretKeyFile is missing, unreadable or too large.');
     validateSecret(secret);
     const imported = (await keyring.listFormerMasterKeys()).map((key) => deriveKey(key, MAC_LABEL, id, secret));
@@ -152,6 +153,11 @@ export class DeclaredKeys {
   async #computeMac({ id, secret }: Credential): Promise<string> {
     return (await this.#deps.keyring.derive('encrypt', MAC_LABEL, id, secret)).toString('hex');
   }
+}
+
+async function resolveSecret(id: string, secrets: Secrets): Promise<string | undefined> {
+  const secret = secrets.get(id);
+  return typeof secret === 'function' ? await secret() : secret;
 }
 
 /** Maps access key IDs to user names. */

@@ -1,7 +1,7 @@
 /** The system record that orders declarations. It holds the highest revision that any node has accepted. */
 import { createHash } from 'node:crypto';
 import type { DeclarationEntryJson } from '../../common/domain/api-types.ts';
-import type { Documents } from '../../documents/documents.ts';
+import { ifUnchanged, type Documents } from '../../documents/documents.ts';
 import { DECLARATION_NAME } from '../../documents/reserved-names.ts';
 
 export type Entry = Pick<DeclarationEntryJson, 'kind' | 'name'>;
@@ -21,6 +21,9 @@ export interface RevisionRecord extends Revision {
   /** The first of those entries. */
   readonly conflicts: readonly Conflict[];
 }
+
+/** The revision of a cluster whose declaration has always been empty. */
+export const UNDECLARED_REVISION = 0;
 
 const MAX_STORED_CONFLICTS = 50;
 
@@ -48,6 +51,39 @@ export async function acceptRevision(documents: Documents, { revision, digest }:
     if (record !== null) return record as RevisionRecord;
     if (await documents.write(DECLARATION_NAME, accepted, { kind: 'absent' })) return accepted;
   }
+}
+
+/**
+ * Makes a file the cluster's newest revision if the deployment confirms it, whatever revision the file has. The check
+ * lies between the read and the compare-and-swap, so a file never replaces one that was confirmed later.
+ *
+ * @returns The revision under which the cluster has the file, or null if the file is outdated.
+ */
+export async function assignRevision(
+  documents: Documents,
+  { revision, digest }: Revision,
+  isCurrent: () => Promise<boolean>,
+): Promise<number | null> {
+  for (;;) {
+    const document = await documents.read(DECLARATION_NAME);
+    const record = document?.value as RevisionRecord | undefined;
+    if (record?.digest === digest) return record.revision;
+    if (!(await isCurrent())) return null;
+    // At least the file's own revision, by which nodes of release 0.5.0 order their files.
+    const next = Math.max(revision, (record?.revision ?? 0) + 1);
+    const accepted: RevisionRecord = { revision: next, digest, appliedMs: null, retries: [], conflicts: [] };
+    if (await documents.write(DECLARATION_NAME, accepted, document ? ifUnchanged(document) : { kind: 'absent' }))
+      return next;
+  }
+}
+
+/**
+ * Returns whether nothing has ever been declared. That is recorded, because a configuration import would otherwise
+ * bring its own revision, and the empty declaration would then delete the imported users.
+ */
+export async function claimUndeclared(documents: Documents): Promise<boolean> {
+  const { revision } = await acceptRevision(documents, { revision: UNDECLARED_REVISION, digest: '' });
+  return revision === UNDECLARED_REVISION;
 }
 
 /** A revision is applied to each entry once, so that it does not undo what an administrator does afterwards. */

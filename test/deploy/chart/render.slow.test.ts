@@ -25,7 +25,7 @@ const describeIfHelm = HELM === null ? describe.skip : describe;
 if (HELM === null) console.warn('Skipping chart rendering tests: helm is not on the PATH');
 
 function renderOrThrow(args: readonly string[], release = 'dht'): string {
-  const outcome = render(release, 'dht', args);
+  const outcome = render(release, 'dht', ['--api-versions', 'helm.sh/test', ...args]);
   if (outcome.kind === 'failed') throw new Error(outcome.message);
   return outcome.text;
 }
@@ -107,7 +107,7 @@ describeIfHelm('rendering', () => {
       const [, json = ''] = /declaration\.json: \|\n((?: {4}.*\n)+)/.exec(text) ?? [];
       return {
         declaration: parseDeclaration(json),
-        pods: parseManifests(text).find((it) => it.kind === 'StatefulSet'),
+        pods: parseManifests(text).find((it) => it.kind === 'StatefulSet')?.['spec'],
       };
     };
     const [first, second] = [renderWith(), renderWith('--set', 'declaration.revision=20261226120000')];

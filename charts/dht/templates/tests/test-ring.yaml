@@ -1,4 +1,4 @@
-{{- if .Values.tests.enabled }}
+{{- if include "dht.hasTestPods" . }}
 apiVersion: v1
 kind: Pod
 metadata:

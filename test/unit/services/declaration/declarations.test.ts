@@ -35,6 +35,7 @@ describe('the format', () => {
   test.each([
     ['', 'It is empty'],
     ['revision: 1', 'declares nothing'],
+    [`revision: 1\nempty: true\nusers:\n${ANNA}`, 'despite empty'],
     [`users:\n${ANNA}`, 'revision: Expected a positive integer'],
     ['revision: 1\nusers: [ "hunter2', 'Invalid YAML in line 2'],
     ['revision: 1\nrevision: 2', 'DUPLICATE_KEY'],

@@ -1,0 +1,65 @@
+/** Reads the checksum of the chart's declaration, and fills in the Secrets that the chart creates for declared keys. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { DeclarationSource } from '../../common/ports/declaration-source.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { CONFLICT, type KubernetesApi } from './kubernetes-api.ts';
+
+export interface KubernetesDeclarationSourceOptions {
+  readonly namespace: string;
+  readonly statefulSet: string;
+}
+
+/** Where the chart mounts its declaration. The checksum says nothing about any other file. */
+export const CHART_DECLARATION_FILE = '/etc/dht/declaration/declaration.json';
+
+const CHECKSUM_ANNOTATION = 'dht/declaration-checksum';
+const ACCESS_KEY_ENTRY = 'AWS_ACCESS_KEY_ID';
+const SECRET_KEY_ENTRY = 'AWS_SECRET_ACCESS_KEY';
+const SECRET_KEY_BYTES = 20;
+const MAX_ATTEMPTS = 5;
+
+export class KubernetesDeclarationSource implements DeclarationSource {
+  readonly #api: KubernetesApi;
+  readonly #random: Random;
+  readonly #options: KubernetesDeclarationSourceOptions;
+
+  constructor(api: KubernetesApi, random: Random, options: KubernetesDeclarationSourceOptions) {
+    this.#api = api;
+    this.#random = random;
+    this.#options = options;
+  }
+
+  async readChecksum(): Promise<string | null> {
+    const api = this.#api;
+    const { namespace, statefulSet: name } = this.#options;
+    const result = await api.call('statefulsets', 'get', () => api.apps.readNamespacedStatefulSet({ namespace, name }));
+    if (result.kind === 'ok') return result.body.metadata?.annotations?.[CHECKSUM_ANNOTATION] ?? null;
+    throw new DhtError('DHT_ERR_NOT_READY', `Cannot check that the file is current: ${result.detail}.`);
+  }
+
+  async ensureSecretKey(name: string, accessKey: string): Promise<string> {
+    const api = this.#api;
+    const { namespace } = this.#options;
+    const createError = (detail: string) => new DhtError('DHT_ERR_CONFLICT', `Cannot use Secret ${name}: ${detail}.`);
+    for (let attempt = 1; ; attempt++) {
+      const read = await api.call('secrets', 'get', () => api.core.readNamespacedSecret({ namespace, name }));
+      if (read.kind !== 'ok') throw createError(read.detail);
+      const { data } = read.body;
+      const decode = (entry: string): string =>
+        Buffer.from(data?.[entry] ?? '', 'base64')
+          .toString('utf8')
+          .trim();
+      if (decode(ACCESS_KEY_ENTRY) !== accessKey) throw createError(`its ${ACCESS_KEY_ENTRY} is not ${accessKey}`);
+      if (decode(SECRET_KEY_ENTRY) !== '') return decode(SECRET_KEY_ENTRY);
+      const secretKey = this.#random.hex(SECRET_KEY_BYTES);
+      // The resourceVersion in the body makes this a compare-and-swap.
+      const body = { ...read.body, data: { ...data, [SECRET_KEY_ENTRY]: Buffer.from(secretKey).toString('base64') } };
+      const write = await api.call('secrets', 'update', () =>
+        api.core.replaceNamespacedSecret({ namespace, name, body }),
+      );
+      if (write.kind === 'ok') return secretKey;
+      if (write.kind !== 'http-error' || write.code !== CONFLICT || attempt === MAX_ATTEMPTS)
+        throw createError(write.detail);
+    }
+  }
+}
