@@ -256,6 +256,21 @@ const SUITES: Readonly<Record<string, Suite>> = {
     },
     commands: [['test/deploy/kube/drill-main.ts']],
   },
+  'kube-guide': {
+    description: 'the commands of the Kubernetes guide; needs Helm, kubectl, aws, k6, Prometheus and three hosts',
+    usesKubernetes: true,
+    checkPrerequisites: () => {
+      requireCommand('helm', 'version');
+      requireCommand('kubectl', 'version', '--client');
+      requireCommand('prometheus', '--version');
+      requireProgram('aws');
+      const k6 = findK6(process.env);
+      if (k6.kind === 'missing') throw new Error(k6.reason);
+      if (['DHT_TEST_NODE_KILL', 'DHT_TEST_NODE_START'].some((name) => (process.env[name] ?? '') === ''))
+        throw new Error('Set DHT_TEST_NODE_KILL and DHT_TEST_NODE_START; see test/e2e/chaos/README.md.');
+    },
+    commands: [[...JEST, 'kube/guide.release']],
+  },
   'coded-kube': {
     description: 'installs 2+1, scales it and kills pods under k6; needs Helm, k6, a cluster and DHT_TEST_IMAGE',
     usesKubernetes: true,

@@ -90,7 +90,7 @@ export class Guide {
     await once(shell, 'close');
     if (shell.exitCode === 0) return output;
     const reason = shell.killed ? `Timed out after ${timeoutMs} ms` : `Exit code ${String(shell.exitCode)}`;
-    throw new Error(`${reason}:\n${blocks.join('')}\n${output}`);
+    throw new Error(`${reason}:\n${blocks.join('\n')}\n${output}`);
   }
 
   #buildWrappers({ helmArguments = [] }: RunOptions): string {

@@ -1,0 +1,38 @@
+/** Which code blocks of the Kubernetes guide run as tests. */
+import { type CodeBlock, listCodeBlocks } from './guide.ts';
+
+/** How many blocks of each section guide.release.ts runs. It checks these counts, and follows this order. */
+export const TESTED_SECTIONS = {
+  Install: 1,
+  'Put and get': 2,
+  'Watch it in Grafana': 1,
+  'Load it with k6': 1,
+  'Kill a pod': 2,
+  'Give an application a bucket and credentials': 2,
+  'Drain a host': 2,
+  'If the drain waits': 2,
+  'Replace a volume': 1,
+  'Move a pod to another host': 1,
+  'Expand volumes': 1,
+  Scale: 1,
+  Upgrade: 1,
+  'Restart all pods': 1,
+  'All at once': 1,
+  'Recover from a failed host': 2,
+  'Volume loss': 1,
+  'Rotate the root key': 1,
+  Uninstall: 2,
+  GitOps: 1,
+} as const;
+
+export type Section = keyof typeof TESTED_SECTIONS;
+
+export const UNTESTED_STEPS = [
+  { start: 'docker build', reason: 'Loading an image depends on the distribution; DHT_TEST_IMAGE names a loaded one.' },
+  { start: 'helm install monitoring', reason: 'The test cluster cannot download charts or pull images.' },
+  { start: 'kubectl -n monitoring get secret', reason: 'Grafana comes from that chart.' },
+] as const;
+
+export function listRunnableBlocks(): CodeBlock[] {
+  return listCodeBlocks().filter(({ text }) => !UNTESTED_STEPS.some(({ start }) => text.startsWith(start)));
+}

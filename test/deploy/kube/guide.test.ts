@@ -1,0 +1,30 @@
+import { expect, test } from '@jest/globals';
+import { listRunnableBlocks, TESTED_SECTIONS, UNTESTED_STEPS } from './guide-coverage.ts';
+import { Guide, listCodeBlocks } from './guide.ts';
+
+const guide = new Guide('unused');
+
+test('every code block of the Kubernetes guide is either tested or listed as untested', () => {
+  const expected = Object.entries(TESTED_SECTIONS).flatMap(([heading, count]) => Array<string>(count).fill(heading));
+  expect(
+    listRunnableBlocks()
+      .map(({ heading }) => heading)
+      .sort(),
+  ).toEqual(expected.sort());
+});
+
+test.each([...UNTESTED_STEPS])('the untested step "$start" is exactly one block', ({ start }) => {
+  expect(listCodeBlocks().filter(({ text }) => text.startsWith(start))).toHaveLength(1);
+});
+
+test('a variable replaces the example value', async () => {
+  expect(await guide.runBlocks(['POD=dht-2\nSIZE=1', 'echo $POD $SIZE'], { variables: { POD: 'a' } })).toBe('a 1\n');
+});
+
+test.each(['false; true', 'false && true', 'false | true'])('the block "%s" fails the run', async (block) => {
+  await expect(guide.runBlocks([block, 'true'])).rejects.toThrow('Exit code 1');
+});
+
+test('the time limit also stops child processes', async () => {
+  await expect(guide.runBlocks(['sleep 600'], { timeoutMs: 100 })).rejects.toThrow('Timed out');
+});
