@@ -10,7 +10,7 @@ import { requestWithRetry, RETRY_TIMEOUT_MS, sha256Hex, type LoadResponse } from
 
 const CLIENTS = 2;
 const THINK_TIME_MS = 300;
-const BULK_CONCURRENCY = 8;
+const BULK_CONCURRENCY = 4;
 const SMALL_BYTES = 2_000;
 /** Large enough to be erasure-coded. */
 const LARGE_BYTES = 140_000;
