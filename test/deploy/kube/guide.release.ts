@@ -1,5 +1,5 @@
 /**
- * Runs docs/operations/kubernetes.md, one test per section; select some with `-t`. Needs a disposable cluster with three
+ * Runs docs/operations/kubernetes.md, one test per section; select with `-t`. Needs a disposable cluster with three
  * schedulable hosts and expandable local volumes, and the local ports 8080 and 9080. It cordons and powers off hosts.
  */
 import { afterAll, afterEach, beforeAll, expect, test } from '@jest/globals';
