@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { listRunnableBlocks, TESTED_SECTIONS, UNTESTED_STEPS } from './guide-coverage.ts';
-import { Guide, listCodeBlocks } from './guide.ts';
+import { Guide, listCodeBlocks, readCommands } from './guide.ts';
 
 const guide = new Guide('unused');
 
@@ -16,6 +16,18 @@ test('every code block of the Kubernetes guide is either tested or listed as unt
 test.each([...UNTESTED_STEPS])('the untested step "$start" is exactly one block', ({ start }) => {
   expect(listCodeBlocks().filter(({ text }) => text.startsWith(start))).toHaveLength(1);
 });
+
+test.each(['Replace a volume', 'Move a pod to another host'])(
+  '"%s" keeps the volume of a single pod',
+  async (heading) => {
+    const run = (replicas: number): Promise<string> => {
+      const stub = `kubectl() { if [ "$1" = get ]; then echo ${replicas}; else echo "called $*"; fi; }`;
+      return guide.runBlocks([stub, ...readCommands(heading)]).catch(String);
+    };
+    expect(await run(3)).toContain('called delete pvc');
+    expect(await run(1)).not.toContain('called delete');
+  },
+);
 
 test('a variable replaces the example value', async () => {
   expect(await guide.runBlocks(['POD=dht-2\nSIZE=1', 'echo $POD $SIZE'], { variables: { POD: 'a' } })).toBe('a 1\n');
