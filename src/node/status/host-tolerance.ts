@@ -26,6 +26,7 @@ export function checkHostTolerance({
     summary:
       `The tolerated host outages have fallen from ${expected} to ${hosts}: ` +
       `${formatNames(nodes)} share host ${crowded[0]?.machine ?? ''}.`,
-    nextStep: `Move ${nodes.at(-1) ?? ''} to another host. See docs/operations/kubernetes.md#move-a-pod-to-another-host.`,
+    nextStep:
+      `Move ${nodes.at(-1) ?? ''} to another host. ` + 'See docs/operations/kubernetes.md#move-a-pod-to-another-host.',
   };
 }

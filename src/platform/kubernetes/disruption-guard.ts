@@ -344,5 +344,8 @@ function describeStoppedSurplus({ cluster, desiredPods }: DisruptionState): stri
     condition === 'down' && !desiredPods.includes(host) ? host : [],
   );
   if (names.length === 0) return null;
-  return `A scale-down stopped ${names.sort().join(', ')} without a handoff. Keep the volumes, and scale up again. See ${GUIDE}#scale.`;
+  return (
+    `A scale-down stopped ${names.sort().join(', ')} without a handoff. ` +
+    `Keep the volumes, and scale up again. See ${GUIDE}#scale.`
+  );
 }

@@ -1,6 +1,6 @@
 /**
- * Remembers the most host outages that the placement has tolerated, in the Secret's `hostTolerance` entry. The scheduler
- * can put replicas together at any time, and only this history distinguishes that from a cluster with few hosts.
+ * Remembers the most host outages that the placement has tolerated, in the Secret's `hostTolerance` entry. The
+ * scheduler can put replicas together at any time. Only this history distinguishes that from a cluster with few hosts.
  */
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterInfo } from '../../common/ports/cluster-info.ts';
