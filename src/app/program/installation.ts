@@ -45,12 +45,8 @@ export async function loadInstallation(
     { ...deps, clock: deps.scope.clock, socketOptions: { lookup: lookupForSocket } },
     KUBERNETES_CALL_TIMEOUT_MS,
   );
-  const info = new KubernetesClusterInfo(api, {
-    namespace: kubernetesNamespace,
-    statefulSet: kubernetesStatefulSet,
-    secret: kubernetesSecret,
-  });
   const names = { namespace: kubernetesNamespace, statefulSet: kubernetesStatefulSet };
+  const info = new KubernetesClusterInfo(api, { ...names, secret: kubernetesSecret });
   const pods = new KubernetesPodControl(api, deps.scope.clock, names);
   const declarationSource =
     settings.declarationFile === CHART_DECLARATION_FILE

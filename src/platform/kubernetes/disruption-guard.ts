@@ -157,9 +157,9 @@ export class DisruptionGuard {
     this.#mayTurnReady = !this.#isCutOff && (this.#mayTurnReady || isLabeled || hasAllData || this.#isDenied);
     if (state !== null) await this.#labelBrokenPods(state);
     if (seen !== null) await this.#replaceBrokenPods(seen, cluster);
-    await this.#report(state, seen !== null);
-    const isOpen =
-      isLabeled && explainDrainWait(state) === null && state.pods.every(({ eviction }) => eviction === null);
+    const drainWait = state && explainDrainWait(state);
+    await this.#report(state, drainWait, seen !== null);
+    const isOpen = isLabeled && drainWait === null && state.pods.every(({ eviction }) => eviction === null);
     this.#checksUntilRead = isOpen || (this.#isDenied && isComplete(cluster)) ? IDLE_CHECKS_PER_READ : 0;
     return getIntervalMs(cluster);
   }
@@ -269,11 +269,14 @@ export class DisruptionGuard {
     );
   }
 
-  async #report(state: (Observation & DisruptionState) | null, isApiReachable: boolean): Promise<void> {
+  async #report(
+    state: (Observation & DisruptionState) | null,
+    drainWait: string | null,
+    isApiReachable: boolean,
+  ): Promise<void> {
     const { node } = this.#deps;
     const problem = this.#readDenial ?? this.#markDenial ?? (state && (await this.#checkBudget(state.control)));
-    const reason = state && explainDrainWait(state);
-    let warning = reason && `Drains wait: ${reason}`;
+    let warning = drainWait && `Drains wait: ${drainWait}`;
     if (problem !== null) warning = `Drains are not guarded: ${problem}`;
     else if (!isApiReachable) warning = `Drains may wait: ${this.#podName} cannot read the Kubernetes API`;
     const message = warning && `${warning}. See ${GUIDE}#drain-a-host.`;
