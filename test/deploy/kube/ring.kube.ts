@@ -161,9 +161,11 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   test('requires the root key generated at install', async () => {
-    expect((await sendRequest('GET', `${url}/v1/objects`)).status).toBe(401);
+    // kube-proxy routes the Service up to a second after the pods turn ready.
+    const anonymous = await requestWithRetry('GET', `${url}/v1/objects`, null).catch(String);
     setBearerToken(await client.readRootKey(RELEASE));
-    expect((await sendRequest('GET', `${url}/v1/objects`)).status).toBe(200);
+    expect(anonymous).toMatchObject({ status: 401 });
+    expect((await requestWithRetry('GET', `${url}/v1/objects`, null)).status).toBe(200);
   });
 
   test('serves objects written through the Service from every pod', async () => {
