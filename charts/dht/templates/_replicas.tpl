@@ -31,11 +31,11 @@ The default also keeps the live count: when Helm reuses values, a null that repl
 {{- if include "dht.hasReplicaCount" . -}}
 {{- int .Values.replicaCount -}}
 {{- else -}}
-{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "dht.fullname" .) -}}
+{{- $live := include "dht.liveReplicas" . -}}
 {{- if $live -}}
-{{- int $live.spec.replicas -}}
+{{- $live -}}
 {{- else if kindIs "string" .Values.replicaCount -}}
-{{- max 3 (int (include "dht.liveReplicas" .)) -}}
+3
 {{- else -}}
 {{- fail (printf "\n\nreplicaCount=null keeps the live count, but the StatefulSet %s does not exist or cannot be read, as under `helm template`. Set replicaCount to the number of nodes.\n" (include "dht.fullname" .)) -}}
 {{- end -}}

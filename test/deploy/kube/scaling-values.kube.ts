@@ -58,12 +58,12 @@ test('a small installation upgrades, stops, resumes and grows without consent', 
   for (const count of [1, 1, 0, 1, 2]) expect(await apply(`replicaCount=${count}`)).toBe(count);
 });
 
-test('the count and its guard survive the deletion of the StatefulSet in a volume expansion', async () => {
+test.each([2, 5])('a count of %i and its guard survive a volume expansion', async (count) => {
   await apply();
-  await client.scale('dht', 5);
-  await waitForPods(5);
+  await client.scale('dht', count);
+  await waitForPods(count);
   await client.apps.deleteNamespacedStatefulSet({ ...getTarget(), propagationPolicy: 'Orphan' });
   await pollUntil(async () => (await readStatefulSet().catch(() => null)) === null, TIMEOUT_MS, 'it is deleted');
-  await expect(apply('replicaCount=2')).rejects.toThrow(CONSENT);
-  expect(await apply('persistence.size=20Gi')).toBe(5);
+  await expect(apply('replicaCount=1')).rejects.toThrow(CONSENT);
+  expect(await apply('persistence.size=20Gi')).toBe(count);
 });
