@@ -5,6 +5,8 @@ import { formatNames } from './drive-names.ts';
 import type { HealthCause } from './node-service.ts';
 import { countPlacedOutages } from './tolerance.ts';
 
+const PROCEDURE = 'docs/operations/kubernetes.md#move-a-pod-to-another-host';
+
 export function checkHostTolerance({
   layout,
   expectedHostOutages = 0,
@@ -26,7 +28,6 @@ export function checkHostTolerance({
     summary:
       `The tolerated host outages have fallen from ${expected} to ${hosts}: ` +
       `${formatNames(nodes)} share host ${crowded[0]?.machine ?? ''}.`,
-    nextStep:
-      `Move ${nodes.at(-1) ?? ''} to another host. ` + 'See docs/operations/kubernetes.md#move-a-pod-to-another-host.',
+    nextStep: `Move ${nodes.at(-1) ?? ''} to another host. See ${PROCEDURE}.`,
   };
 }

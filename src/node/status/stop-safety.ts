@@ -7,8 +7,8 @@ import { findBehindMembers } from './health-verdict.ts';
 import { computeTolerance, isAvailableWithout, isFull } from './tolerance.ts';
 
 export interface MemberCondition {
-  /** The host part of the member's name. On Kubernetes, it is the pod name. */
-  readonly host: string;
+  /** The member's name without its port. */
+  readonly podName: string;
   readonly machine: string;
   /** A member that is starting or does not report is `down`. */
   readonly condition: 'complete' | 'catching up' | 'rebuilding' | 'full' | 'down';
@@ -20,8 +20,8 @@ export interface StopSafety {
   /** Omits a member whose replacement is joining under the same name. */
   readonly members: readonly MemberCondition[];
   readonly isRebalancing: boolean;
-  /** Whether all data is known to stay readable, and every quorum reachable, without the members with these hosts. */
-  readonly canSpare: (hosts: readonly string[]) => boolean;
+  /** Whether all data is known to stay readable, and every quorum reachable, without these pods. */
+  readonly canSpare: (podNames: readonly string[]) => boolean;
 }
 
 /** @param reports - Omits the members that did not report. */
@@ -45,20 +45,20 @@ export function assessStopSafety(layout: Layout, self: NodeId, reports: Readonly
     members: layout.members
       .filter(({ name, state }) => state === 'joining' || !joining.has(name))
       .map((member) => ({
-        host: getHost(member),
+        podName: getPodName(member),
         machine: member.machine,
         condition: getCondition(member),
         isReachable: reports.get(self)?.unreachable.includes(member.nodeId) !== true,
       })),
     isRebalancing: layout.phase === 'moving',
-    canSpare: (hosts) =>
+    canSpare: (podNames) =>
       isAvailableWithout(
         evidence,
-        new Set(layout.members.flatMap((it) => (hosts.includes(getHost(it)) ? it.nodeId : []))),
+        new Set(layout.members.flatMap((it) => (podNames.includes(getPodName(it)) ? it.nodeId : []))),
       ),
   };
 }
 
-function getHost({ name }: LayoutMember): string {
+function getPodName({ name }: LayoutMember): string {
   return parseAddress(name)?.host ?? name;
 }

@@ -321,7 +321,7 @@ export class DisruptionGuard {
 }
 
 function getCondition(cluster: StopSafety | null, pod: string): StopSafety['members'][number]['condition'] {
-  return cluster?.members.find(({ host }) => host === pod)?.condition ?? 'down';
+  return cluster?.members.find(({ podName }) => podName === pod)?.condition ?? 'down';
 }
 
 function isComplete(cluster: StopSafety | null): boolean {
@@ -343,8 +343,8 @@ function listBrokenPods({ pods, self }: Observation, cluster: StopSafety | null)
 
 /** The usual advice, to start the members that are down, does not say how. */
 function describeStoppedSurplus({ cluster, desiredPods }: DisruptionState): string | null {
-  const names = cluster.members.flatMap(({ host, condition }) =>
-    condition === 'down' && !desiredPods.includes(host) ? host : [],
+  const names = cluster.members.flatMap(({ podName, condition }) =>
+    condition === 'down' && !desiredPods.includes(podName) ? podName : [],
   );
   if (names.length === 0) return null;
   return (

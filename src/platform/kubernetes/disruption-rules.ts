@@ -29,28 +29,30 @@ export function decideEviction(state: DisruptionState, pod: Pod): EvictionLabel 
     .map(({ name }) => name);
   const allowIfSpare = (names: readonly string[]): EvictionLabel =>
     cluster.canSpare([...names, ...released]) ? 'allowed' : 'blocked';
-  const member = cluster.members.find(({ host }) => host === pod.name);
+  const member = cluster.members.find(({ podName }) => podName === pod.name);
   if (member === undefined) return pod.isReady ? 'blocked' : 'allowed';
   const neighbors = listNeighbors(cluster, pod.name);
   if (!pod.isReady) {
     // A broken pod stays evictable if another fails after it, because its eviction may be what ends the outage.
     if (pod.eviction === 'allowed' && !cluster.canSpare([])) return 'allowed';
-    const isSource = cluster.members.some(({ host, condition }) => condition === 'rebuilding' && host !== pod.name);
+    const isSource = cluster.members.some(
+      ({ podName, condition }) => condition === 'rebuilding' && podName !== pod.name,
+    );
     return isSource ? 'blocked' : allowIfSpare([pod.name]);
   }
   if (cluster.isRebalancing) return 'blocked';
   const disruptions = listDisruptions(state);
   if (disruptions.length === 0) return cluster.canSpare([pod.name]) ? null : 'blocked';
-  if (disruptions.some(({ host }) => !neighbors.includes(host))) return 'blocked';
+  if (disruptions.some(({ podName }) => !neighbors.includes(podName))) return 'blocked';
   if (disruptions.some(({ isAway }) => isAway)) return allowIfSpare(neighbors);
-  return member.condition === 'complete' ? 'blocked' : allowIfSpare(disruptions.map(({ host }) => host));
+  return member.condition === 'complete' ? 'blocked' : allowIfSpare(disruptions.map(({ podName }) => podName));
 }
 
 /** Returns why the drain of some host would wait, or null. */
 export function explainDrainWait(state: DisruptionState): string | null {
   const { cluster, desiredPods } = state;
   if (isSinglePod(state)) return null;
-  const members = cluster.members.map(({ host }) => host);
+  const members = cluster.members.map(({ podName }) => podName);
   const reasons = [
     ...listDisruptions(state).map(({ description }) => description),
     ...desiredPods.filter((name) => !members.includes(name)).map((name) => `${name} has not joined`),
@@ -69,16 +71,16 @@ export function explainStopWait(state: DisruptionState, self: string): string | 
   const { cluster, pods } = state;
   const stopping = pods.filter((pod) => isStopping(state, pod)).map(({ name }) => name);
   const others = cluster.members.filter(
-    ({ host, condition }) => host !== self && (condition !== 'complete' || stopping.includes(host)),
+    ({ podName, condition }) => podName !== self && (condition !== 'complete' || stopping.includes(podName)),
   );
   const neighbors = listNeighbors(cluster, self);
   // A full member does not recover by itself, and the update may be its remedy.
-  const isTolerable = ({ host, condition }: MemberCondition): boolean =>
-    condition === 'down' || stopping.includes(host) ? neighbors.includes(host) : condition === 'full';
+  const isTolerable = ({ podName, condition }: MemberCondition): boolean =>
+    condition === 'down' || stopping.includes(podName) ? neighbors.includes(podName) : condition === 'full';
   if (others.length === 0) return cluster.isRebalancing ? REBALANCING : null;
   if (!cluster.isRebalancing && others.every(isTolerable) && cluster.canSpare([self, ...stopping])) return null;
   return formatList(
-    others.map(({ host, condition }) => `${host} is ${stopping.includes(host) ? 'terminating' : condition}`),
+    others.map(({ podName, condition }) => `${podName} is ${stopping.includes(podName) ? 'terminating' : condition}`),
   );
 }
 
@@ -94,13 +96,13 @@ export function hasMajority({ members }: StopSafety): boolean {
 /** Whether a majority of the members is serving beyond this node's reach. */
 export function hasMajorityElsewhere({ cluster: { members }, pods }: DisruptionState): boolean {
   const serving = pods.filter(({ isReady, isInMinority }) => isReady && !isInMinority).map(({ name }) => name);
-  return members.filter(({ host }) => serving.includes(host)).length >= majoritySize(members.length);
+  return members.filter(({ podName }) => serving.includes(podName)).length >= majoritySize(members.length);
 }
 
 /** Returns the pods on the same machine as this one, including itself. */
 function listNeighbors({ members }: StopSafety, pod: string): readonly string[] {
-  const own = members.find(({ host }) => host === pod)?.machine;
-  return members.filter(({ machine }) => machine === own).map(({ host }) => host);
+  const own = members.find(({ podName }) => podName === pod)?.machine;
+  return members.filter(({ machine }) => machine === own).map(({ podName }) => podName);
 }
 
 function isSinglePod({ cluster, desiredPods }: DisruptionState): boolean {
@@ -114,11 +116,11 @@ function isStopping({ desiredPods }: DisruptionState, { name, deletion, eviction
 
 function listDisruptions({ cluster, pods, desiredPods }: DisruptionState): readonly Disruption[] {
   return cluster.members.flatMap((member) => {
-    const pod = pods.find(({ name }) => name === member.host);
+    const pod = pods.find(({ name }) => name === member.podName);
     const describe = (text: string, isAway: boolean): Disruption => ({
       ...member,
       isAway,
-      description: `${member.host} is ${text}`,
+      description: `${member.podName} is ${text}`,
     });
     if (member.condition === 'down') return describe('down', true);
     if (pod !== undefined && !desiredPods.includes(pod.name)) return describe('being removed', false);
