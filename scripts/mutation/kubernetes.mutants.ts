@@ -1,10 +1,15 @@
 /**
- * Mutants of the checks that stop a reinstall from bootstrapping an empty cluster while old volumes still hold data.
+ * Mutants of the checks that keep a reinstall, an eviction, an update or a scale-down from losing data.
  * Each entry is [description of the bug, original code, replacement].
  */
 import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/unit/platform/kubernetes/kubernetes-cluster-info.test.ts'];
+const GUARD_TESTS = ['test/simulation/cluster/disruptions.slow.test.ts'];
+const SCALING_TESTS = [
+  'test/unit/platform/kubernetes/shutdown-decision.test.ts',
+  'test/unit/platform/kubernetes/orphan-members.test.ts',
+];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/platform/kubernetes/cluster-agreement.ts', TESTS, [
@@ -24,5 +29,27 @@ export const MUTANTS: readonly Mutant[] = [
       "if (claims.kind !== 'ok') return { kind: 'unknown', detail: claims.detail };",
       "if (claims.kind !== 'ok') return { kind: 'known', statefulSetUid: uid, names: [] };",
     ],
+  ]),
+  ...createMutants('src/platform/kubernetes/disruption-guard.ts', GUARD_TESTS, [
+    ['an incomplete pod turns ready without its label', 'isLabeled || hasAllData', 'true'],
+    ['an update does not wait', 'cluster !== null && this.#isShutdownGuarded(shutdown, cluster, seen)', 'false'],
+    ['a broken pod is deleted under OnDelete', '|| partition === null', ''],
+    ['a broken pod is deleted below the partition', '&& seen.desiredPods.indexOf(pod.name) >= partition', ''],
+    [
+      'an outdated pod deletes a broken one',
+      'seen.self.revision !== updateRevision && seen.self.deletion === null',
+      'false',
+    ],
+  ]),
+  ...createMutants('src/platform/kubernetes/disruption-rules.ts', GUARD_TESTS, [
+    ['a pod that the rest cannot spare is released', 'cluster.canSpare([...names, ...released])', 'true'],
+    ['the budget opens without a spare replica', "cluster.canSpare([pod.name]) ? null : 'blocked'", 'null'],
+  ]),
+  ...createMutants('src/platform/kubernetes/shutdown-decision.ts', SCALING_TESTS, [
+    ['a shrink needs no consent', 'desired.acceptsFewerReplicas', 'true'],
+    ['a pod whose volume will be deleted keeps its data', '|| !desired.retainsVolumes', ''],
+  ]),
+  ...createMutants('src/platform/kubernetes/orphan-members.ts', SCALING_TESTS, [
+    ['stopped members are removed without consent', '!mayShrink(desired, replicationFactor)', 'false'],
   ]),
 ];

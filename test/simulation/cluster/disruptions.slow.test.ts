@@ -184,6 +184,26 @@ test.each([[[0]], [[0, 1]], [[0, 1, 2]]])('an update replaces the broken pods %j
   }),
 );
 
+test.each([2, null])('an update with the partition %s leaves a broken pod outside it alone', (partition) =>
+  run(COPIES, async (maintenance, kube, scenario) => {
+    const pod = maintenance.breakPod(0);
+    kube.partition = partition;
+    kube.revision = 'r2';
+    kube.delete(kube.getPod(2), 60_000);
+    await scenario.sleep(60_000);
+    expect([pod.state.revision, kube.getPod(2).state.revision]).toEqual(['r1', 'r2']);
+  }),
+);
+
+test('a revision that cannot start does not spread to a pod that crashes later', () =>
+  run(COPIES, async (maintenance, kube, scenario) => {
+    kube.getPod(2).brokenRevision = kube.revision = 'r2';
+    await scenario.waitUntil(() => kube.getPod(2).state.revision === 'r2', 'the first pod is replaced');
+    const pod = maintenance.breakPod(0);
+    await scenario.sleep(60_000);
+    expect(pod.state.revision).toBe('r1');
+  }));
+
 test.each([
   ['a shorter grace period', (kube: SimKubernetes) => kube.delete(kube.getPod(2), 60_000)],
   ['deleting all pods', (kube: SimKubernetes) => kube.pods.forEach((pod) => kube.delete(pod))],

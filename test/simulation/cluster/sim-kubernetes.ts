@@ -36,6 +36,8 @@ export class SimKubernetes {
   readonly cordonedHosts = new Set<string>();
   readonly events: string[] = [];
   revision = 'r1';
+  /** The lowest ordinal that an update replaces. Null stands for the strategy `OnDelete`. */
+  partition: number | null = 0;
   readonly #scenario: Scenario;
   readonly #scope: TaskScope;
   readonly #seeds: readonly string[];
@@ -54,7 +56,9 @@ export class SimKubernetes {
     });
     this.#scope.every(SYNC_MS, 'control-plane', () => {
       for (const pod of this.pods) this.#syncPod(pod);
-      const next = this.pods.findLast(({ state }) => state.revision !== this.revision || !isHealthy(state));
+      const next = this.pods
+        .slice(this.partition ?? Infinity)
+        .findLast(({ state }) => state.revision !== this.revision || !isHealthy(state));
       if (next?.state.deletion === null && next.state.revision !== this.revision) this.delete(next);
     });
   }
@@ -131,7 +135,9 @@ export class SimKubernetes {
       statefulSet: 'dht',
       info: {
         getDesiredNodes: () =>
-          Promise.resolve(buildStatefulSet({ replicas: this.pods.length, updateRevision: this.revision })),
+          Promise.resolve(
+            buildStatefulSet({ replicas: this.pods.length, updateRevision: this.revision, partition: this.partition }),
+          ),
       },
       pods: {
         listPods: () => call(() => this.pods.map(({ state }) => state)),
