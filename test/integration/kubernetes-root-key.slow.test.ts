@@ -56,9 +56,6 @@ async function restart(...flags: readonly string[]): Promise<void> {
   }
   launch(...flags);
   await cluster.waitUntilReady(node, READY_TIMEOUT_MS);
-  // Unlike /readyz, this probe also waits until the cluster has recorded the root key, which revokes the previous one.
-  const isProvisioned = async (): Promise<boolean> => (await fetch(`${node.url}/minio/health/ready`)).ok;
-  await waitUntil(isProvisioned, READY_TIMEOUT_MS, 'the root key is recorded');
 }
 
 function listStatuses(...keys: readonly (string | null)[]): Promise<number[]> {
@@ -66,6 +63,17 @@ function listStatuses(...keys: readonly (string | null)[]): Promise<number[]> {
     (await fetch(`${node.url}/v1/objects`, { headers: key === null ? {} : { authorization: `Bearer ${key}` } })).status;
   return Promise.all(keys.map(getStatus));
 }
+
+test(
+  'a pod has stored its initial buckets when it turns ready',
+  async () => {
+    const buckets = Array.from({ length: 50 }, (_, i) => `bucket-${i}`);
+    await restart('--buckets', buckets.join());
+    const headers = { authorization: `Bearer ${readSecretEntry('rootKey')}` };
+    expect(await (await fetch(`${node.url}/v1/buckets`, { headers })).text()).toContain(buckets.at(-1));
+  },
+  READY_TIMEOUT_MS,
+);
 
 test(
   'the first pod generates a root key, and emptying entries of the Secret rotates it instead of opening the cluster',

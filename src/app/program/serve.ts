@@ -74,6 +74,8 @@ import { loadKeyService } from './vault.ts';
 const READY_POLL_MS = 50;
 /** Delay before provisioning is retried. */
 const RETRY_MS = 2_000;
+/** Provisioning needs a quorum. A pod that has none must still turn ready, so that its status stays reachable. */
+const MAX_PROVISIONING_WAIT_MS = 10_000;
 /** Sampling interval for event loop delay, which the node uses to assess its own health. */
 const HEALTH_SAMPLE_MS = 200;
 
@@ -85,6 +87,7 @@ const INITIAL_STATE = {
   drainReason: null,
   maintenanceReason: null,
   isProvisioned: false,
+  isProvisioningOverdue: false,
   operatorToken: null,
 };
 
@@ -217,7 +220,7 @@ export async function serve(
   const whenRestored = completeRestore(node, { onMaintenance, scope, log });
   const { host, port, nodeId } = node.view();
   log.info('Node listening', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
-  monitorStartup(settings, node, { scope, log });
+  monitorStartup(settings, node, state, { scope, log });
   scope.run('parity-check', async () => {
     if (options.parity === null || !(await waitUntilReady(node, scope))) return;
     const error = checkParity(options.parity, getParity(node.ring()), log);
@@ -435,7 +438,9 @@ async function startNode(
   await rejectChangedHostName(deps.disk, nodeOptions);
   const onBlocked = (detail: string | null): void => void (state.blockedReason = detail);
   const onRestoreProgress = (detail: string | null): void => void (state.waitReason = detail);
-  const start = (): Promise<DhtNode> => DhtNode.start(deps, nodeOptions, onBlocked, onRestoreProgress);
+  const open = (): Promise<DhtNode> => DhtNode.start(deps, nodeOptions, onBlocked, onRestoreProgress);
+  const start = (): Promise<DhtNode> =>
+    installation?.protectStartup(open, (node) => node.view().clusterId !== null) ?? open();
   if (options.peerPort === 'configured') return await withPortHint('--port', start());
   // The node records its port in the volume before it binds it.
   if (options.peerPort === 'unrecorded')
@@ -447,10 +452,14 @@ async function startNode(
 function monitorStartup(
   settings: NodeSettings,
   node: DhtNode,
+  state: ServerState,
   { scope, log }: { readonly scope: TaskScope; readonly log: Log },
 ): void {
   scope.run('readiness-log', async () => {
-    if (await waitUntilReady(node, scope)) log.info('Ready', { reason: node.readiness().reason });
+    if (!(await waitUntilReady(node, scope))) return;
+    log.info('Ready', { reason: node.readiness().reason });
+    await scope.wait(MAX_PROVISIONING_WAIT_MS);
+    state.isProvisioningOverdue = true;
   });
   warnIfMembersMissing(node, { scope, log }, settings.dataDir);
   warnIfHostsUnresolved(settings, { scope, log, resolve: resolveHost });

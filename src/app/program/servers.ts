@@ -74,6 +74,8 @@ export interface ServerState {
   maintenanceReason: string | null;
   /** Whether the root key and the configured buckets are stored. */
   isProvisioned: boolean;
+  /** Whether a pod's readiness has stopped waiting for that. */
+  isProvisioningOverdue: boolean;
   operatorToken: string | null;
 }
 
@@ -281,7 +283,10 @@ function createApps(
     if (state.node?.readiness().isOk !== true) return null;
     if (needsClusterKey(authMode.access) && authMode.mode === 'unknown')
       return 'checking that the cluster requires authentication';
-    return state.guard?.unreadyReason ?? null;
+    if (state.guard === null) return null;
+    // Automation sends its first request as soon as `helm install --wait` returns.
+    if (!state.isProvisioned && !state.isProvisioningOverdue) return 'storing the root key and the initial buckets';
+    return state.guard.unreadyReason;
   };
   const health: HealthDeps = {
     clock,

@@ -117,6 +117,14 @@ export class ClusterAgreement {
     return record.clusterId ?? '';
   }
 
+  /** Records that another StatefulSet has adopted the running pods of cluster `clusterId`. */
+  async recordOwner(clusterId: string, statefulSetUid: string): Promise<void> {
+    if ((await this.#readFallbackClusterId()) !== null) return;
+    await this.#update('statefulSetUid', (stored) =>
+      stored.clusterId === clusterId && stored.statefulSetUid !== statefulSetUid ? { statefulSetUid } : null,
+    );
+  }
+
   /**
    * Returns the root key as ACCESS_KEY:SECRET_KEY, generating it if it does not exist.
    *

@@ -17,6 +17,7 @@ import { ClusterAgreement, type ClusterAgreementDeps } from './cluster-agreement
 import { parseOrdinal } from './ordinal.ts';
 import { ORPHAN_CHECK_INTERVAL_MS, findOrphanMembers, type OrphanCheckInput } from './orphan-members.ts';
 import { decideShutdown, type LeavePolicy, type ShutdownDecision, type ShutdownRing } from './shutdown-decision.ts';
+import { protectStartup } from './startup-protection.ts';
 
 export interface InstallationDeps extends Pick<ClusterAgreementDeps, 'readSupplied'> {
   readonly declarationSource?: DeclarationSource | null;
@@ -100,6 +101,11 @@ export class Installation {
     return null;
   }
 
+  /** Blocks this pod's eviction while `start` runs. See `protectStartup`. */
+  protectStartup<T>(start: () => Promise<T>, isMember: (node: T) => boolean): Promise<T> {
+    return protectStartup({ ...this.#deps, podName: this.#options.podName }, start, isMember);
+  }
+
   /** Requests permission to bootstrap a cluster. The new cluster's ID is `nodeId`. */
   claimBootstrap(nodeId: string): Promise<BootstrapAuthorization> {
     return this.#agreement.claimBootstrap(nodeId, this.#ownerUid);
@@ -163,7 +169,7 @@ export class Installation {
     if (latestRead.uid === this.#ownerUid) return;
     this.#ownerUid = latestRead.uid;
     // With the old UID in the Secret, the loss of all volumes would pass for a reinstall.
-    if (this.#clusterId !== null) await this.#agreement.recordMember(this.#clusterId, latestRead.uid);
+    if (this.#clusterId !== null) await this.#agreement.recordOwner(this.#clusterId, latestRead.uid);
   }
 
   /** A StatefulSet that is recreated around running pods adopts them, so that is assumed if the pod cannot be read. */

@@ -8,11 +8,11 @@ import { KubernetesCluster } from '../../e2e/chaos/kubernetes-cluster.ts';
 import { PodWatch } from '../../e2e/chaos/pod-watch.ts';
 import { shuffled, SimRandom } from '../../simulation/harness/sim-random.ts';
 import { pollUntilHealthy } from '../../support/cluster-health.ts';
-import { sendRequest, setBearerToken } from '../../support/retrying-load.ts';
+import { setBearerToken } from '../../support/retrying-load.ts';
 import { fetchAdminJson } from './cluster-monitor.ts';
 import { STEPS, type DrillContext } from './drill-steps.ts';
 import { Guide } from './guide.ts';
-import { KubeClient, pollUntil, runCommand } from './kube-client.ts';
+import { KubeClient, runCommand } from './kube-client.ts';
 import { VerifiedLoad } from './verified-load.ts';
 
 const RELEASE = 'dht';
@@ -62,7 +62,6 @@ export async function runDrill(seed: number, options: DrillOptions): Promise<rea
     await client.waitUntilReady(RELEASE, cluster.replicas, timeoutMs);
     setBearerToken(await client.readRootKey(RELEASE));
     await cluster.waitUntilHealthy(timeoutMs);
-    await waitForBucket(client, timeoutMs);
     log(`store ${options.objectCount} objects`);
     const load = new VerifiedLoad(await client.getServiceUrl(RELEASE), `${BUCKET}/`, random.fork('load'));
     await load.preload(options.objectCount);
@@ -80,15 +79,6 @@ export async function runDrill(seed: number, options: DrillOptions): Promise<rea
   if (failures.length > 0) await saveState(client, directory, failures).catch(recordFailure);
   await cleanUp(client, hosts).catch(recordFailure);
   return failures;
-}
-
-/** The nodes create the bucket shortly after they first turn ready. */
-async function waitForBucket(client: KubeClient, timeoutMs: number): Promise<void> {
-  for (const { name, ip } of await client.listPods(RELEASE)) {
-    const url = `http://${ip}:8080/v1/objects/${BUCKET}/${name}`;
-    const canWrite = async (): Promise<boolean> => (await sendRequest('PUT', url, Buffer.from(name))).status < 300;
-    await pollUntil(canWrite, timeoutMs, `${name} has the bucket`);
-  }
 }
 
 async function runSteps(context: DrillContext, steps: typeof STEPS, random: SimRandom): Promise<void> {

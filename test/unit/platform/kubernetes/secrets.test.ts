@@ -56,6 +56,12 @@ describe('a supplied Secret that release 0.5.0 has filled', () => {
     expect(await createAgreement().recordMember('second', 'u1')).toBe('first');
   });
 
+  test('does not undo a rotation of the root key when a running node records its new owner', async () => {
+    api.updateSecret({ ...SUPPLIED, rootKey: 'root:rotated' });
+    await createAgreement(SUPPLIED).recordOwner('first', 'u2');
+    expect([readEntry('statefulSetUid'), readEntry('rootKey')]).toEqual(['u2', 'root:rotated']);
+  });
+
   test('does not prevent a reinstall on new volumes', async () => {
     api.statefulSet = { metadata: { uid: 'u2', creationTimestamp: '2026-01-01T00:00:00Z' }, spec: { replicas: 3 } };
     expect(await createAgreement(SUPPLIED).claimBootstrap('second', 'u2')).toEqual({ kind: 'authorized' });
