@@ -43,7 +43,10 @@ export function decideEviction(state: DisruptionState, pod: Pod): EvictionLabel 
   if (cluster.isRebalancing) return 'blocked';
   const disruptions = listDisruptions(state);
   if (disruptions.length === 0) return cluster.canSpare([pod.name]) ? null : 'blocked';
-  if (disruptions.some(({ podName }) => !neighbors.includes(podName))) return 'blocked';
+  const isNeighbor = ({ podName }: Disruption): boolean => neighbors.includes(podName);
+  // An update waits until a drained host returns, so the rest of that drain must not wait for the update.
+  const isDraining = disruptions.some((it) => isNeighbor(it) && it.isAway && !isWaiting(state, it));
+  if (disruptions.some((it) => !isNeighbor(it) && !(isDraining && isWaiting(state, it)))) return 'blocked';
   if (disruptions.some(({ isAway }) => isAway)) return allowIfSpare(neighbors);
   return member.condition === 'complete' ? 'blocked' : allowIfSpare(disruptions.map(({ podName }) => podName));
 }
@@ -112,6 +115,11 @@ function isSinglePod({ cluster, desiredPods }: DisruptionState): boolean {
 /** A terminating pod that is labeled `blocked` is waiting, and changes its label before it stops. */
 function isStopping({ desiredPods }: DisruptionState, { name, deletion, eviction }: Pod): boolean {
   return deletion !== null && (eviction !== 'blocked' || !desiredPods.includes(name));
+}
+
+function isWaiting(state: DisruptionState, { podName, condition }: MemberCondition): boolean {
+  const pod = state.pods.find(({ name, deletion }) => name === podName && deletion !== null);
+  return condition === 'complete' && pod !== undefined && !isStopping(state, pod);
 }
 
 function listDisruptions({ cluster, pods, desiredPods }: DisruptionState): readonly Disruption[] {

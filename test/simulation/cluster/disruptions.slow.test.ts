@@ -155,6 +155,18 @@ test.each([
   }),
 );
 
+test('an update that waits for a drained host does not block the rest of that drain', () =>
+  run(CODED, async (maintenance, kube) => {
+    kube.cordonedHosts.add('h0');
+    await kube.evict(kube.getPod(0));
+    expect(await maintenance.staysSafe(5_000)).toBe(true);
+    kube.revision = 'r2';
+    expect(await maintenance.staysSafe(10_000)).toBe(true);
+    await kube.evict(kube.getPod(3));
+    expect(await maintenance.staysSafe(10_000)).toBe(true);
+    expect(kube.getPod(3).node.isUp()).toBe(false);
+  }));
+
 test('a broken pod can be evicted, also after a second one has broken', () =>
   run(COPIES, async (maintenance, kube, scenario) => {
     for (const ordinal of [0, 1]) {
