@@ -42,10 +42,19 @@ The default also keeps the live count: when Helm reuses values, a null that repl
 {{- end -}}
 {{- end -}}
 
+{{/* The number of pods that the release last ran with. Empty if unknown, as after `kubectl scale` to zero. */}}
+{{- define "dht.lastReplicas" -}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "dht.fullname" .) | default dict -}}
+{{- int (include "dht.liveReplicas" .) | default (dig "metadata" "annotations" "dht/stopped-replicas" "" $live) -}}
+{{- end -}}
+
 {{/* Annotations of the StatefulSet. The consent names a count, so that it does not cover a later `kubectl scale`. */}}
 {{- define "dht.scalingAnnotations" -}}
 {{- if include "dht.hasReplicaCount" . }}
 dht/replica-count: {{ include "dht.replicas" . | quote }}
+{{- end }}
+{{- if and (eq (include "dht.replicas" .) "0") (include "dht.lastReplicas" .) }}
+dht/stopped-replicas: {{ include "dht.lastReplicas" . | quote }}
 {{- end }}
 {{- if .Values.cluster.acceptFewerReplicas }}
 dht/accept-fewer-replicas: {{ include "dht.replicas" . | quote }}
@@ -70,6 +79,8 @@ dht/accept-fewer-replicas: {{ include "dht.replicas" . | quote }}
 {{- else if eq .Values.persistence.retentionPolicy.whenScaled "Delete" -}}
 {{- $errors = append $errors "replicaCount=0 would delete all data: set persistence.retentionPolicy.whenScaled=Retain" -}}
 {{- end -}}
+{{- else if and (eq $current 0) (lt $wanted (int (include "dht.lastReplicas" .))) -}}
+{{- $errors = append $errors (printf "replicaCount=%d omits nodes that hold data, because the cluster was stopped with %s: resume with the previous count, and then scale down" $wanted (include "dht.lastReplicas" .)) -}}
 {{- else if and (lt $wanted $factor) (not .Values.cluster.code) (not .Values.cluster.acceptFewerReplicas) -}}
 {{- if lt $wanted $current -}}
 {{- $errors = append $errors (printf "replicaCount=%d shrinks the cluster from %d nodes to below its replication factor of %d: set cluster.acceptFewerReplicas=true to keep fewer copies of every object" $wanted $current $factor) -}}

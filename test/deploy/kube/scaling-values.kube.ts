@@ -54,6 +54,12 @@ test('a shrink below the replication factor needs consent, also by way of zero',
   expect((await readStatefulSet()).metadata?.annotations).not.toHaveProperty('dht/accept-fewer-replicas');
 });
 
+test('a stopped cluster does not resume with fewer pods, which could not hand off', async () => {
+  for (const count of [5, 0, 0]) await apply(`replicaCount=${count}`);
+  await expect(apply('replicaCount=3')).rejects.toThrow('stopped with 5');
+  for (const count of [5, 3, 0, 3]) expect(await apply(`replicaCount=${count}`)).toBe(count);
+});
+
 test('a small installation upgrades, stops, resumes and grows without consent', async () => {
   for (const count of [1, 1, 0, 1, 2]) expect(await apply(`replicaCount=${count}`)).toBe(count);
 });
