@@ -37,7 +37,9 @@ export class GracefulShutdown {
     website?.drain();
     const drainDelay = scope.wait(this.#settings.drainDelay * 1000);
     // Not a task of the scope, which would only log a failure. Here it must end the process.
-    void Promise.all([this.#waitForShutdownAction(), drainDelay]).then(async ([decision]) => {
+    void Promise.all([this.#waitForShutdownAction(), drainDelay]).then(async ([first]) => {
+      // A scale-down sends no second signal to a pod that is already terminating.
+      const decision = first.kind === 'leave' || scope.isStopped ? first : await this.#waitForShutdownAction();
       if (!scope.isStopped) await this.#executeShutdownAction(decision);
     });
   }
@@ -65,6 +67,7 @@ export class GracefulShutdown {
     const ring = {
       isEveryRangeAvailable: node.hasLiveReplicas(),
       memberCount: members.length,
+      downCount: node.listMemberDowntimes().filter(({ downMs }) => downMs !== null).length,
       replicationFactor: replicas,
       isCoded: coding !== undefined,
       isStarting: state === 'starting' || members.some((it) => it.nodeId === nodeId && it.state === 'joining'),
@@ -81,13 +84,24 @@ export class GracefulShutdown {
     else await this.stop();
   }
 
-  /** A completed leave ends the process by itself. Another member's leave can cancel this one instead. */
+  /** A completed leave ends the process by itself. */
   async #waitForLeave(): Promise<void> {
-    const { scope, log, node } = this.#deps;
+    const { scope, log } = this.#deps;
     await this.#closeGateway();
-    if (!(await scope.waitUntil(() => node.summary().state === 'serving', LEAVE_POLL_MS))) return;
-    log.warn('Stopping without leaving the cluster', { detail: 'too few members would remain' });
-    await this.stop();
+    for (; !scope.isStopped; await scope.wait(LEAVE_POLL_MS)) {
+      const detail = await this.#explainAbandonedLeave();
+      if (detail === null) continue;
+      log.warn('Stopping without leaving the cluster', { detail });
+      return await this.stop();
+    }
+  }
+
+  /** Returns why the leave will never complete, or null. Another member's leave can cancel it. */
+  async #explainAbandonedLeave(): Promise<string | null> {
+    const { node, installation } = this.#deps;
+    if (node.summary().state === 'serving') return 'too few members would remain';
+    const isAlone = !node.hasLiveReplicas() && (await installation?.isStopped()) === true;
+    return isAlone ? 'the other pods have been stopped; resume with the previous replica count' : null;
   }
 
   /** A scale-down is forced, because the pod will not return: staying would turn it into a down member. */

@@ -29,8 +29,8 @@ export type DesiredNodes =
   | StatefulSetState
   /** The StatefulSet does not exist. */
   | { readonly kind: 'gone' }
-  /** The request timed out, was forbidden, or returned an invalid response. */
-  | { readonly kind: 'unknown'; readonly detail: string };
+  /** The request timed out, was denied, or returned an invalid response. */
+  | { readonly kind: 'unknown'; readonly detail: string; readonly isDenied?: boolean };
 
 /** State shared by the nodes of one installation. It survives an uninstall. Unset entries are null. */
 export interface ClusterRecord {

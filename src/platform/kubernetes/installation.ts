@@ -16,7 +16,13 @@ import type { Random } from '../../common/ports/random.ts';
 import { ClusterAgreement, type ClusterAgreementDeps } from './cluster-agreement.ts';
 import { parseOrdinal } from './ordinal.ts';
 import { ORPHAN_CHECK_INTERVAL_MS, findOrphanMembers, type OrphanCheckInput } from './orphan-members.ts';
-import { decideShutdown, type LeavePolicy, type ShutdownDecision, type ShutdownRing } from './shutdown-decision.ts';
+import {
+  decideShutdown,
+  isReleaseStopped,
+  type LeavePolicy,
+  type ShutdownDecision,
+  type ShutdownRing,
+} from './shutdown-decision.ts';
 import { protectStartup } from './startup-protection.ts';
 
 export interface InstallationDeps extends Pick<ClusterAgreementDeps, 'readSupplied'> {
@@ -42,6 +48,8 @@ const MAX_SHUTDOWN_READ_ATTEMPTS = 3;
 /** If all attempts fail, the node falls back to --bootstrap-expect. */
 const MAX_STARTUP_READ_ATTEMPTS = 5;
 const RETRY_DELAY_MS = 500;
+/** A volume expansion looks like an uninstall until it recreates the StatefulSet. A waiting pod reads once a second. */
+const MAX_EXPANSION_READS = 60;
 
 export class Installation {
   readonly #deps: InstallationDeps;
@@ -54,6 +62,9 @@ export class Installation {
   /** The previous read of the StatefulSet. A member counts as orphaned only if two consecutive reads agree. */
   #previousRead: DesiredNodes | null = null;
   #desiredMembers: number | null = null;
+  /** As of the last successful read. */
+  #retainsVolumes = true;
+  #stoppedReads = 0;
   #shutdownDecision: ShutdownDecision | null = null;
 
   constructor(deps: InstallationDeps, options: InstallationOptions) {
@@ -136,8 +147,13 @@ export class Installation {
       leavePolicy === 'auto'
         ? await this.#readDesiredWithRetry(MAX_SHUTDOWN_READ_ATTEMPTS)
         : ({ kind: 'unknown', detail: 'the StatefulSet was not read' } as const);
-    // A surplus pod that is waiting for its handoff must not stop because of a failed read.
-    if (desiredNodes.kind === 'unknown' && this.#shutdownDecision?.kind === 'wait') return this.#shutdownDecision;
+    const isStopped = isReleaseStopped(desiredNodes);
+    const isOutage = leavePolicy === 'auto' && desiredNodes.kind === 'unknown' && !isStopped;
+    this.#stoppedReads = isStopped ? this.#stoppedReads + 1 : 0;
+    const mayBeExpansion = isStopped && ring.isEveryRangeAvailable && this.#stoppedReads <= MAX_EXPANSION_READS;
+    if (this.#shutdownDecision?.kind === 'wait' && (isOutage || mayBeExpansion)) return this.#shutdownDecision;
+    if (isOutage && !this.#retainsVolumes && ring.memberCount > 1)
+      return { kind: 'wait', reason: 'the replica count cannot be read, and a scale-down would delete this volume' };
     this.#shutdownDecision = decideShutdown({
       policy: leavePolicy,
       ordinal: parseOrdinal(podName, statefulSet),
@@ -146,6 +162,11 @@ export class Installation {
       ...ring,
     });
     return this.#shutdownDecision;
+  }
+
+  /** See `isReleaseStopped`. Reads the StatefulSet. */
+  async isStopped(): Promise<boolean> {
+    return isReleaseStopped(await this.#readDesiredNodes());
   }
 
   /** Periodically reports orphans (down members whose pods were removed by a scale-down). */
@@ -184,6 +205,7 @@ export class Installation {
   async #readDesiredNodes(): Promise<DesiredNodes> {
     const desiredNodes = await this.#deps.info.getDesiredNodes();
     this.#desiredMembers = desiredNodes.kind === 'known' ? desiredNodes.replicas : null;
+    if (desiredNodes.kind === 'known') this.#retainsVolumes = desiredNodes.retainsVolumes;
     return desiredNodes;
   }
 

@@ -18,6 +18,7 @@ export type ApiResult<T> =
   | { readonly kind: 'http-error'; readonly code: number; readonly detail: string }
   | { readonly kind: 'no-response'; readonly detail: string };
 
+const UNAUTHORIZED = 401;
 export const FORBIDDEN = 403;
 export const NOT_FOUND = 404;
 export const CONFLICT = 409;
@@ -140,4 +141,9 @@ function toFailure(resource: Resource, verb: Verb, error: unknown): ApiResult<ne
     kind: 'no-response',
     detail: `the Kubernetes API is unreachable: ${error instanceof Error ? error.message : String(error)}`,
   };
+}
+
+/** Whether the node lacks the permission, or its service account has been deleted. */
+export function isDenied(result: ApiResult<unknown>): boolean {
+  return result.kind === 'http-error' && [UNAUTHORIZED, FORBIDDEN].includes(result.code);
 }

@@ -14,7 +14,7 @@ import type {
   RecordUpdateOutcome,
   RetainedClaims,
 } from '../../common/ports/cluster-info.ts';
-import { CONFLICT, FORBIDDEN, NOT_FOUND, type ApiResult, type KubernetesApi } from './kubernetes-api.ts';
+import { CONFLICT, FORBIDDEN, isDenied, NOT_FOUND, type ApiResult, type KubernetesApi } from './kubernetes-api.ts';
 import { parseOrdinal } from './ordinal.ts';
 
 export interface KubernetesClusterInfoOptions {
@@ -40,7 +40,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
   async getDesiredNodes(): Promise<DesiredNodes> {
     const result = await this.#readStatefulSet();
     if (result.kind === 'http-error' && result.code === NOT_FOUND) return { kind: 'gone' };
-    if (result.kind !== 'ok') return { kind: 'unknown', detail: result.detail };
+    if (result.kind !== 'ok') return { kind: 'unknown', detail: result.detail, isDenied: isDenied(result) };
     const { metadata, spec, status } = result.body;
     if (metadata?.uid === undefined || spec?.replicas === undefined)
       return { kind: 'unknown', detail: 'the StatefulSet has no uid or no replicas' };

@@ -2,7 +2,7 @@
 import type { V1Pod } from '@kubernetes/client-node';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Pod, PodControl, PodMarks, PodResult } from '../../common/ports/pod-control.ts';
-import { NOT_FOUND, type ApiResult, type KubernetesApi } from './kubernetes-api.ts';
+import { isDenied, NOT_FOUND, type ApiResult, type KubernetesApi } from './kubernetes-api.ts';
 import { parseOrdinal } from './ordinal.ts';
 
 export interface KubernetesPodControlOptions {
@@ -13,7 +13,6 @@ export interface KubernetesPodControlOptions {
 const EVICTION_LABEL = 'dht/eviction';
 const MINORITY_ANNOTATION = 'dht/minority';
 const NODE_SELECTOR = 'app.kubernetes.io/component=node';
-const DENIED_CODES = [401, 403];
 
 export class KubernetesPodControl implements PodControl {
   readonly #api: KubernetesApi;
@@ -88,8 +87,7 @@ export class KubernetesPodControl implements PodControl {
 
 function toResult<T>(result: ApiResult<T>): PodResult<T> {
   if (result.kind === 'ok') return { kind: 'ok', value: result.body };
-  const isDenied = result.kind === 'http-error' && DENIED_CODES.includes(result.code);
-  return { kind: isDenied ? 'denied' : 'unknown', detail: result.detail };
+  return { kind: isDenied(result) ? 'denied' : 'unknown', detail: result.detail };
 }
 
 function toPod({ metadata = {}, status }: V1Pod): Pod {

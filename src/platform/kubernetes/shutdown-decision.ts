@@ -8,6 +8,7 @@
  * Rejected alternatives: preStop hooks (skipped on a crash, may run twice), owner references on the volume claim (set
  * only with whenScaled=Delete), and cached or watched reads (may be stale during a scale-down).
  */
+import { majoritySize } from '../../common/domain/quorum.ts';
 import type { DesiredNodes, StatefulSetState } from '../../common/ports/cluster-info.ts';
 
 /** "auto" consults the StatefulSet; "never" and "always" ignore it. */
@@ -17,6 +18,8 @@ export interface ShutdownRing {
   /** Whether every token range has a live quorum. */
   readonly isEveryRangeAvailable: boolean;
   readonly memberCount: number;
+  /** How many of the members are down. */
+  readonly downCount: number;
   /** The configured number of replicas or shards. */
   readonly replicationFactor: number;
   readonly isCoded: boolean;
@@ -58,6 +61,12 @@ export function decideShutdown(input: ShutdownInput): ShutdownDecision {
   return decideScaleDown(input, desired);
 }
 
+/** Whether the release seems to be uninstalled or scaled to zero. An uninstall also revokes the node's permissions. */
+export function isReleaseStopped(desired: DesiredNodes): boolean {
+  if (desired.kind === 'known') return desired.isDeleting || desired.replicas === 0;
+  return desired.kind === 'gone' || desired.isDenied === true;
+}
+
 /** Whether the cluster may shrink to the StatefulSet's replica count. */
 export function mayShrink(desired: StatefulSetState, replicationFactor: number): boolean {
   return desired.replicas >= replicationFactor || desired.acceptsFewerReplicas || !desired.retainsVolumes;
@@ -75,6 +84,9 @@ function decideScaleDown(ring: ShutdownRing, desired: StatefulSetState): Shutdow
     return restart(`fewer than ${replicationFactor} members would remain, and cluster.acceptFewerReplicas is not set`);
   if (ring.isStarting) return { kind: 'wait', reason: 'the node must finish joining before it can hand off its data' };
   if (!ring.isEveryRangeAvailable) return { kind: 'wait', reason: 'the handoff needs a quorum for every token range' };
+  const remaining = Math.min(replicationFactor, ring.memberCount - 1);
+  if (remaining - ring.downCount < majoritySize(remaining))
+    return { kind: 'wait', reason: 'too many of the remaining members are down to form a quorum' };
   return { kind: 'leave', reason: `the pod is beyond the ${desired.replicas} desired replicas` };
 }
 

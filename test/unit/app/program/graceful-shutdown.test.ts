@@ -5,25 +5,49 @@ import { silentLog } from '../../../support/silent-log.ts';
 import { createTestScope } from '../../../support/test-scope.ts';
 import { Simulation } from '../../../simulation/harness/simulation.ts';
 
-test('a node keeps running while it leaves, and stops once its leave is canceled', async () => {
+interface State {
+  node: 'serving' | 'leaving' | 'stopped';
+  decision: 'leave' | 'restart';
+  hasQuorum: boolean;
+  isUninstalled: boolean;
+}
+
+/** Sends SIGTERM, and applies each change five seconds after the previous one. Returns the node's final state. */
+async function shutDown(decision: State['decision'], changes: readonly Partial<State>[]): Promise<State['node']> {
   const sim = new Simulation({ seed: 1, durationMsMax: 60_000, eventsMax: 1_000, linesMax: 10 });
-  let state = 'leaving';
+  const state: State = { node: 'serving', decision, hasQuorum: true, isUninstalled: false };
   const node = {
-    hasLiveReplicas: () => true,
-    ring: () => ({ members: ['a', 'b', 'c', 'd'] }),
-    remove: () => Promise.resolve({ kind: 'leaving' }),
-    summary: () => ({ state }),
-    stop: () => (state = 'stopped'),
+    hasLiveReplicas: () => state.hasQuorum,
+    ring: () => ({ members: [] }),
+    listMemberDowntimes: () => [],
+    leave: () => Promise.resolve({ kind: (state.node = 'leaving') }),
+    summary: () => ({ state: state.node }),
+    stop: () => (state.node = 'stopped'),
+  };
+  const installation = {
+    decideShutdownAction: () => Promise.resolve({ kind: state.decision }),
+    isStopped: () => Promise.resolve(state.isUninstalled),
   };
   const gateway = { drain: () => undefined, close: () => Promise.resolve() };
-  const deps = { scope: createTestScope(sim.clock), log: silentLog, node, gateway, installation: null };
-  const settings = { ...DEFAULT_SETTINGS, leavePolicy: 'always' } as const;
+  const deps = { scope: createTestScope(sim.clock), log: silentLog, node, gateway, installation };
+  const settings = { ...DEFAULT_SETTINGS, leavePolicy: 'auto', drainDelay: 8 } as const;
   const { violations } = await sim.run(async () => {
     new GracefulShutdown(settings, deps as unknown as GracefulShutdownDeps).begin('SIGTERM');
+    for (const change of changes) await sim.clock.sleep(5_000).then(() => Object.assign(state, change));
     await sim.clock.sleep(30_000);
-    expect(state).toBe('leaving');
-    state = 'serving';
-    await sim.clock.sleep(2_000);
+    deps.scope.stop();
   });
-  expect([violations, state]).toEqual([[], 'stopped']);
+  expect(violations).toEqual([]);
+  return state.node;
+}
+
+test.each<[string, State['decision'], Partial<State>[], State['node']]>([
+  ['keeps running while it leaves', 'leave', [], 'leaving'],
+  ['stops once its leave is canceled', 'leave', [{}, { node: 'serving' }], 'stopped'],
+  ['continues its handoff through an outage', 'leave', [{}, { hasQuorum: false }], 'leaving'],
+  ['continues its handoff while its StatefulSet is recreated', 'leave', [{}, { isUninstalled: true }], 'leaving'],
+  ['abandons its handoff after an uninstall', 'leave', [{}, { isUninstalled: true, hasQuorum: false }], 'stopped'],
+  ['hands off if a scale-down follows its restart', 'restart', [{ decision: 'leave' }], 'leaving'],
+])('a node %s', async (_, decision, changes, expected) => {
+  expect(await shutDown(decision, changes)).toBe(expected);
 });

@@ -8,7 +8,16 @@ import { silentLog } from '../../../support/silent-log.ts';
 import { buildStatefulSet } from '../../../support/stateful-set-state.ts';
 import { createTestScope } from '../../../support/test-scope.ts';
 
-const RING = { isEveryRangeAvailable: true, memberCount: 5, replicationFactor: 3, isCoded: false, isStarting: false };
+const RING = {
+  isEveryRangeAvailable: true,
+  memberCount: 5,
+  downCount: 0,
+  replicationFactor: 3,
+  isCoded: false,
+  isStarting: false,
+};
+
+const OUTAGE = { kind: 'unknown', detail: 'no response' } as const;
 
 /** The installation as the pod dht-4 sees it. */
 class Fixture {
@@ -82,15 +91,43 @@ test.each([
   }),
 );
 
-test('a surplus pod keeps waiting for its handoff during an API outage', () =>
+test.each<[string, DesiredNodes, string]>([
+  ['an API outage', OUTAGE, 'wait'],
+  ['the deletion of its StatefulSet', { kind: 'gone' }, 'restart'],
+  ['the deletion of its Role', { ...OUTAGE, isDenied: true }, 'restart'],
+])('after %s, a surplus pod waits for its handoff as long as that can succeed', (_, desired, withoutQuorum) =>
   run(async (fixture) => {
-    for (const desired of [buildStatefulSet(), { kind: 'unknown', detail: 'no response' } as const]) {
-      fixture.desired = desired;
-      expect(await fixture.installation.decideShutdownAction({ ...RING, isStarting: true })).toMatchObject({
-        kind: 'wait',
-      });
-    }
+    const decide = async (isEveryRangeAvailable: boolean): Promise<string> =>
+      (await fixture.installation.decideShutdownAction({ ...RING, isStarting: true, isEveryRangeAvailable })).kind;
+    fixture.desired = buildStatefulSet();
+    expect(await decide(true)).toBe('wait');
+    fixture.desired = desired;
+    expect([await decide(true), await decide(false)]).toEqual(['wait', withoutQuorum]);
+  }),
+);
+
+test('waiting pods that have a quorum among themselves do not outlast an uninstall', () =>
+  run(async (fixture) => {
+    const decide = async (): Promise<string> =>
+      (await fixture.installation.decideShutdownAction({ ...RING, isCoded: true })).kind;
+    fixture.desired = buildStatefulSet({ replicas: 1, retainsVolumes: false });
+    expect(await decide()).toBe('wait');
+    fixture.desired = { kind: 'gone' };
+    for (let second = 0; second < 120; second++) await decide();
+    expect(await decide()).toBe('restart');
   }));
+
+test.each([
+  [true, 'restart'],
+  [false, 'wait'],
+])('during an API outage, a pod whose volume a scale-down would retain (%s) chooses %s', (retainsVolumes, kind) =>
+  run(async (fixture) => {
+    fixture.desired = buildStatefulSet({ replicas: 5, retainsVolumes });
+    await fixture.sim.clock.sleep(61_000);
+    fixture.desired = OUTAGE;
+    expect(await fixture.installation.decideShutdownAction(RING)).toMatchObject({ kind });
+  }),
+);
 
 test('the best host tolerance of this cluster is expected until its entry is removed', () =>
   run(async (fixture) => {

@@ -103,7 +103,7 @@ describe('desired replica count', () => {
 
   test.each([401, 403, 429, 500, 503])('is unknown if the API returns %d', async (status) => {
     api.fault = status;
-    expect((await info.getDesiredNodes()).kind).toBe('unknown');
+    expect(await info.getDesiredNodes()).toMatchObject({ kind: 'unknown', isDenied: status <= 403 });
   });
 
   test('is unknown if the API times out, and the timeout is counted', async () => {

@@ -12,12 +12,14 @@ const createInput = (overrides: Partial<ShutdownInput> = {}): ShutdownInput => (
   desired: buildStatefulSet(),
   isEveryRangeAvailable: true,
   memberCount: 5,
+  downCount: 0,
   ...overrides,
 });
 
 describe('decideShutdown', () => {
   test('leaves the cluster if a scale-down removed the pod ordinal', () => {
     expect(decideShutdown(createInput()).kind).toBe('leave');
+    expect(decideShutdown(createInput({ downCount: 1 })).kind).toBe('leave');
     expect(decideShutdown(createInput({ ordinal: 3 })).kind).toBe('leave');
     expect(decideShutdown(createInput({ ordinal: 12, desired: buildStatefulSet({ firstOrdinal: 9 }) })).kind).toBe(
       'leave',
@@ -44,7 +46,7 @@ describe('decideShutdown', () => {
     expect(decideShutdown(createInput(overrides)).kind).toBe('restart');
   });
 
-  test.each([{ isEveryRangeAvailable: false }, { isStarting: true }])(
+  test.each([{ isEveryRangeAvailable: false }, { isStarting: true }, { memberCount: 3, downCount: 1 }])(
     'waits until it can hand off if %j',
     (overrides) => {
       expect(decideShutdown(createInput(overrides)).kind).toBe('wait');
