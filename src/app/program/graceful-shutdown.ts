@@ -31,11 +31,13 @@ export class GracefulShutdown {
 
   /** Starts the shutdown in response to a signal. */
   begin(signal: string): void {
-    const { scope, log, gateway, website } = this.#deps;
+    const { scope, log, gateway, website, node, installation } = this.#deps;
     log.info('Node stopping', { signal });
     gateway.drain();
     website?.drain();
-    const drainDelay = scope.wait(this.#settings.drainDelay * 1000);
+    // A pod that has not joined has no clients, and would join during the delay.
+    const isIdle = installation !== null && node.ring().members.length === 0;
+    const drainDelay = scope.wait(isIdle ? 0 : this.#settings.drainDelay * 1000);
     // Not a task of the scope, which would only log a failure. Here it must end the process.
     void Promise.all([this.#waitForShutdownAction(), drainDelay]).then(async ([first]) => {
       // A scale-down sends no second signal to a pod that is already terminating.

@@ -157,8 +157,13 @@ export async function serve(
     servers.console?.renewTls(identity);
   };
 
-  // Until the node has started there is nothing to drain, so exit immediately.
-  let onSignal: (signal: string) => void = () => exitProcess(EXIT.OK);
+  // Until the node has started there is nothing to drain.
+  let onSignal = (signal: string): void => {
+    if (installation === null) return exitProcess(EXIT.OK);
+    void installation
+      .waitIfSurplus(() => (state.node ?? state.blockedReason) === null)
+      .then(() => (state.node === null ? exitProcess(EXIT.OK) : onSignal(signal)));
+  };
   onStopSignal((signal) => {
     if (supervisor === null) notifySystemd('STOPPING', log);
     onSignal(signal);

@@ -164,6 +164,16 @@ export class Installation {
     return this.#shutdownDecision;
   }
 
+  /** Delays a stop signal while a surplus pod opens its volume, because only a started node can hand off its data. */
+  async waitIfSurplus(isOpening: () => boolean): Promise<void> {
+    const ordinal = parseOrdinal(this.#options.podName, this.#options.statefulSet) ?? -1;
+    for (; isOpening() && !this.#deps.scope.isStopped; await this.#deps.scope.wait(RETRY_DELAY_MS)) {
+      const desired = await this.#readDesiredNodes();
+      if (desired.kind !== 'known' || isReleaseStopped(desired)) return;
+      if (ordinal < desired.firstOrdinal + desired.replicas) return;
+    }
+  }
+
   /** See `isReleaseStopped`. Reads the StatefulSet. */
   async isStopped(): Promise<boolean> {
     return isReleaseStopped(await this.#readDesiredNodes());

@@ -13,12 +13,16 @@ interface State {
 }
 
 /** Sends SIGTERM, and applies each change five seconds after the previous one. Returns the node's final state. */
-async function shutDown(decision: State['decision'], changes: readonly Partial<State>[]): Promise<State['node']> {
+async function shutDown(
+  decision: State['decision'],
+  changes: readonly Partial<State>[],
+  members = ['a', 'b'],
+): Promise<State['node']> {
   const sim = new Simulation({ seed: 1, durationMsMax: 60_000, eventsMax: 1_000, linesMax: 10 });
   const state: State = { node: 'serving', decision, hasQuorum: true, isUninstalled: false };
   const node = {
     hasLiveReplicas: () => state.hasQuorum,
-    ring: () => ({ members: [] }),
+    ring: () => ({ members }),
     listMemberDowntimes: () => [],
     leave: () => Promise.resolve({ kind: (state.node = 'leaving') }),
     summary: () => ({ state: state.node }),
@@ -50,4 +54,8 @@ test.each<[string, State['decision'], Partial<State>[], State['node']]>([
   ['hands off if a scale-down follows its restart', 'restart', [{ decision: 'leave' }], 'leaving'],
 ])('a node %s', async (_, decision, changes, expected) => {
   expect(await shutDown(decision, changes)).toBe(expected);
+});
+
+test('a pod that has not joined stops before it can', async () => {
+  expect(await shutDown('restart', [{ decision: 'leave' }], [])).toBe('stopped');
 });

@@ -129,6 +129,20 @@ test.each([
   }),
 );
 
+test.each([
+  [3, true],
+  [5, false],
+  [0, false],
+])('with %i replicas, a stop signal waits until the volume is open: %s', (replicas, expected) =>
+  run(async (fixture) => {
+    fixture.desired = buildStatefulSet({ replicas });
+    let isOpen = false;
+    fixture.scope.after(30_000, 'open', () => (isOpen = true));
+    await fixture.installation.waitIfSurplus(() => !isOpen);
+    expect(isOpen).toBe(expected);
+  }),
+);
+
 test('the best host tolerance of this cluster is expected until its entry is removed', () =>
   run(async (fixture) => {
     let [placed, expected] = [1, 0];
