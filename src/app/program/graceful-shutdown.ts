@@ -46,6 +46,18 @@ export class GracefulShutdown {
     });
   }
 
+  /** Ends every wait that follows a stop signal when the pod's grace period is cut short. */
+  enforceGracePeriod(): void {
+    const { scope, log, installation } = this.#deps;
+    if (installation === null) return;
+    scope.run('grace-period', async () => {
+      await installation.waitForForcedStop();
+      if (scope.isStopped) return;
+      log.warn("Stopping because the pod's grace period has ended");
+      await this.stop();
+    });
+  }
+
   /** Closes the gateway before stopping the node, because in-flight requests need the node. Idempotent. */
   stop(): Promise<void> {
     this.#stopPromise ??= this.#closeGateway().then(() => this.#deps.node.stop());

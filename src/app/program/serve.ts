@@ -248,8 +248,11 @@ export async function serve(
     services.tracer.stop();
     shutdown.begin(signal);
   };
-  onSignal = (signal) =>
-    state.guard === null ? beginShutdown(signal) : state.guard.delayShutdown(() => beginShutdown(signal));
+  onSignal = (signal) => {
+    shutdown.enforceGracePeriod();
+    if (state.guard === null) beginShutdown(signal);
+    else state.guard.delayShutdown(() => beginShutdown(signal));
+  };
   const whenStopped = exitWhenStopped(node, { options, supervisor, processScope, shutdown, servers, audit, log });
   const refusal = await Promise.race([whenStopped, whenRefused]);
   if (refusal !== undefined) throw refusal;

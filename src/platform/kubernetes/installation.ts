@@ -7,6 +7,7 @@
  * secret fetch, bootstrap and decommissioning are delayed or skipped.
  */
 import { getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterInfo, DesiredNodes, HostZone, BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
 import type { DeclarationSource } from '../../common/ports/declaration-source.ts';
@@ -48,6 +49,7 @@ const MAX_SHUTDOWN_READ_ATTEMPTS = 3;
 /** If all attempts fail, the node falls back to --bootstrap-expect. */
 const MAX_STARTUP_READ_ATTEMPTS = 5;
 const RETRY_DELAY_MS = 500;
+const FORCED_STOP_POLL_MS = 2_000;
 /** A volume expansion looks like an uninstall until it recreates the StatefulSet. A waiting pod reads once a second. */
 const MAX_EXPANSION_READS = 60;
 
@@ -171,6 +173,24 @@ export class Installation {
       const desired = await this.#readDesiredNodes();
       if (desired.kind !== 'known' || isReleaseStopped(desired)) return;
       if (ordinal < desired.firstOrdinal + desired.replicas) return;
+    }
+  }
+
+  /**
+   * Resolves when this pod has been force-deleted, or its latest grace period has passed. Call it after a stop signal:
+   * the kubelet does not shorten a termination that it has begun.
+   */
+  async waitForForcedStop(): Promise<void> {
+    const { pods, scope } = this.#deps;
+    let last: { readonly uid: string; readonly graceMs: number; readonly since: MonotonicMs } | undefined;
+    for (; !scope.isStopped; await scope.wait(FORCED_STOP_POLL_MS)) {
+      const listing = await pods.listPods();
+      if (listing.kind !== 'ok') continue;
+      const self = listing.value.find(({ name }) => name === this.#options.podName);
+      const now = scope.clock.monotonicNow();
+      if (last !== undefined && (self?.uid !== last.uid || elapsedMs(last.since, now) >= last.graceMs)) return;
+      if (self?.deletion && self.deletion.graceMs !== last?.graceMs)
+        last = { uid: self.uid, graceMs: self.deletion.graceMs, since: now };
     }
   }
 

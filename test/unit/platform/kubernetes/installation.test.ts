@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import type { ClusterInfo, ClusterRecord, DesiredNodes } from '../../../../src/common/ports/cluster-info.ts';
-import type { PodControl } from '../../../../src/common/ports/pod-control.ts';
+import type { Pod, PodControl } from '../../../../src/common/ports/pod-control.ts';
 import { trackHostTolerance } from '../../../../src/platform/kubernetes/host-tolerance-record.ts';
 import { Installation } from '../../../../src/platform/kubernetes/installation.ts';
 import { Simulation } from '../../../simulation/harness/simulation.ts';
@@ -26,6 +26,7 @@ class Fixture {
   desired: DesiredNodes = buildStatefulSet({ replicas: 5 });
   /** Null if pods cannot be listed. */
   ownerUid: string | null = 'u1';
+  pod: Partial<Pod> = { name: 'dht-4', uid: 'p1', deletion: { graceMs: 86_400_000, isEviction: false } };
   record: Partial<ClusterRecord> = { clusterId: null };
   readonly info = {
     getDesiredNodes: () => Promise.resolve(this.desired),
@@ -39,7 +40,7 @@ class Fixture {
     listPods: () =>
       Promise.resolve({
         kind: this.ownerUid === null ? 'denied' : 'ok',
-        value: [{ name: 'dht-4', ownerUid: this.ownerUid }],
+        value: [{ ...this.pod, ownerUid: this.ownerUid }],
       }),
   } as unknown as PodControl;
   readonly installation = new Installation(
@@ -140,6 +141,22 @@ test.each([
     fixture.scope.after(30_000, 'open', () => (isOpen = true));
     await fixture.installation.waitIfSurplus(() => !isOpen);
     expect(isOpen).toBe(expected);
+  }),
+);
+
+test.each<[string, Partial<Pod>, boolean[]]>([
+  ['is left alone', {}, [false, false]],
+  ['is force-deleted', { name: 'other' }, [true, true]],
+  ['is force-deleted and recreated', { uid: 'p2', deletion: null }, [true, true]],
+  ['gets a shorter grace period', { deletion: { graceMs: 30_000, isEviction: false } }, [false, true]],
+])('a terminating pod that %s stops on time', (_, change, expected) =>
+  run(async (fixture) => {
+    let isForced = false;
+    void fixture.installation.waitForForcedStop().then(() => (isForced = true));
+    const checkAfter = (delayMs: number): Promise<boolean> => fixture.sim.clock.sleep(delayMs).then(() => isForced);
+    expect(await checkAfter(100_000)).toBe(false);
+    fixture.pod = { ...fixture.pod, ...change };
+    expect([await checkAfter(5_000), await checkAfter(30_000)]).toEqual(expected);
   }),
 );
 
