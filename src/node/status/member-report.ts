@@ -4,6 +4,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { getRestoreId, SALVAGE_AUTHOR } from '../../common/domain/restore.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { describeRemovalGuard, type DownMember, type RemovalDecision } from '../../cluster/layout/automatic-removal.ts';
+import type { DeploymentStyle } from '../../common/domain/deployment-style.ts';
 import { isMajority } from '../../common/domain/quorum.ts';
 import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
 import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
@@ -39,6 +40,7 @@ export function assessRemoval(
   isUp: (nodeId: NodeId) => boolean,
   underReplicatedObjects: number,
   isAvailable = true,
+  deployment?: DeploymentStyle,
 ): { readonly isRemovable: boolean; readonly removal: string } {
   const others = layout.members.filter((member) => member.nodeId !== self && member.state === 'member');
   const reject = (reason: string): { isRemovable: boolean; removal: string } => ({
@@ -67,6 +69,9 @@ export function assessRemoval(
     others.length < layout.replicas
       ? ` Each object will then have only ${others.length === 1 ? 'one replica' : `${others.length} replicas`}.`
       : '';
+  // Kubernetes would recreate the pod of a member that has left.
+  if (deployment?.manager?.kind === 'kubernetes' && deployment.command === 'node')
+    return { isRemovable: true, removal: `Only by a scale-down, which removes the last pod.${replicaWarning}` };
   const stopWarning = keepsQuorum ? '' : ' Do not simply stop the node: its token ranges would lose their quorum.';
   // A host with several drives rejects "dht leave" without a member name, and so also "dht leave --force".
   const preparation =

@@ -61,7 +61,14 @@ export function buildRingReport(input: RingReportInput): RingView {
   // Even a repair that is too recent to be reported delays a removal. So does any member that is down.
   const isAnyDown = layout.members.some(({ nodeId }) => !isRunning(nodeId));
   const incompleteObjects = affected > 0 || isAnyDown ? affected : localCount;
-  const { isRemovable, removal } = assessRemoval(layout, self, isRunning, incompleteObjects, figures.isAvailable);
+  const { isRemovable, removal } = assessRemoval(
+    layout,
+    self,
+    isRunning,
+    incompleteObjects,
+    figures.isAvailable,
+    deployment,
+  );
   return {
     clusterId: layout.clusterId,
     epoch: layout.epoch,

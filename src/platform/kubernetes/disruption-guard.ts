@@ -279,7 +279,7 @@ export class DisruptionGuard {
     let warning = drainWait && `Drains wait: ${drainWait}`;
     if (problem !== null) warning = `Drains are not guarded: ${problem}`;
     else if (!isApiReachable) warning = `Drains may wait: ${this.#podName} cannot read the Kubernetes API`;
-    const message = warning && `${warning}. See ${GUIDE}#drain-a-host.`;
+    const message = warning && `${warning}. See ${GUIDE}#if-the-drain-waits.`;
     node.setPlatformWarnings([message, state && describeStoppedSurplus(state)].filter((text) => text !== null));
     if (state === null) return;
     const delay = this.#shutdown?.waitReason ?? null;

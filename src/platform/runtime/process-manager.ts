@@ -28,8 +28,10 @@ export function detectProcessManager(
     const [, unit = 'dht'] = /\/([\w@.-]+)\.service$/m.exec(read('/proc/self/cgroup') ?? '') ?? [];
     return { kind: 'systemd', unit };
   }
+  // In the chart's pods, which set the probe port, PID 1 is the pause container.
+  const isChartPod = Boolean(KUBERNETES_SERVICE_HOST && variables['DHT_PROBE_PORT']);
   // A development container does not exist for the servers that its shell starts.
-  if (!SERVER_COMMAND.test(read('/proc/1/cmdline') ?? '')) return null;
+  if (!isChartPod && !SERVER_COMMAND.test(read('/proc/1/cmdline') ?? '')) return null;
   if (KUBERNETES_SERVICE_HOST)
     return { kind: 'kubernetes', namespace: variables['POD_NAMESPACE'] ?? read(NAMESPACE_FILE)?.trim() ?? null };
   return container || CONTAINER_FILES.some((path) => read(path) !== null) ? { kind: 'container' } : null;

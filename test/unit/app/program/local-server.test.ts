@@ -198,6 +198,12 @@ test.each<[Record<string, string>, Record<string, string>, object | null]>([
     { '/proc/1/cmdline': 'node\0/usr/bin/dht\0' },
     { kind: 'kubernetes', namespace: null },
   ],
+  [{ KUBERNETES_SERVICE_HOST: 'k' }, { '/proc/1/cmdline': '/pause\0' }, null],
+  [
+    { KUBERNETES_SERVICE_HOST: 'k', DHT_PROBE_PORT: '9465', POD_NAMESPACE: 'store' },
+    { '/proc/1/cmdline': '/pause\0' },
+    { kind: 'kubernetes', namespace: 'store' },
+  ],
 ])('with %j and %j, the process manager is %j', (variables, files, manager) => {
   expect(detectProcessManager({ variables, pids: [2, 3], read: (path) => files[path] ?? null })).toEqual(manager);
 });

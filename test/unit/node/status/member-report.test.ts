@@ -75,3 +75,14 @@ describe('warnings', () => {
     expect(listRecoveryWarnings(buildLayout(2), null)).toEqual([]);
   });
 });
+
+test('on Kubernetes, the removal advice is a scale-down', () => {
+  const deployment = {
+    command: 'node',
+    isSupervised: false,
+    manager: { kind: 'kubernetes', namespace: null },
+  } as const;
+  expect(assessRemoval(buildLayout(3), id('n0:1'), () => true, 0, true, deployment).removal).toMatch(
+    /^Only by a scale-down/,
+  );
+});
