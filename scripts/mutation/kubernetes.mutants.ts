@@ -52,4 +52,12 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/platform/kubernetes/orphan-members.ts', SCALING_TESTS, [
     ['stopped members are removed without consent', '!mayShrink(desired, replicationFactor)', 'false'],
   ]),
+  ...createMutants(
+    'src/services/declaration/declarations.ts',
+    ['test/unit/services/declaration/declaration-source.test.ts'],
+    [
+      ['an unconfirmed invalid file deletes users', "(await source.readChecksum()) === hash('sha256', text)", 'true'],
+      ['an invalid file revokes nobody', 'source !== null && this.#parsed?.result === declaration', 'false'],
+    ],
+  ),
 ];

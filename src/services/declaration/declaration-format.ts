@@ -1,5 +1,5 @@
 /** The format of a declaration file. All property names are public. Source: docs/guides/declarations.md. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import {
   isAlias,
   isCollection,
@@ -255,6 +255,13 @@ const declarationSchema = object({
   if (count > MAX_ENTRIES) context.addIssue(`It has more than ${MAX_ENTRIES} entries`);
 });
 
+const outlineSchema = z.object({
+  revision: z.int().min(1),
+  users: z
+    .array(z.object({ name: z.string(), keys: z.array(z.object({ accessKey: z.string() })).default([]) }))
+    .default([]),
+});
+
 export type DeclaredUser = z.infer<typeof user>;
 
 export interface DeclaredBucket {
@@ -293,10 +300,26 @@ export function parseDeclaration(source: string): Declaration {
   if (json === 'null') throw invalidDeclaration('It is empty');
   const { success, data, error } = declarationSchema.safeParse(JSON.parse(json));
   // The digest is not taken of `data`, which changes when a release adds a default.
-  if (success) return { ...data, digest: createHash('sha256').update(json).digest('hex') };
+  if (success) return { ...data, digest: hash('sha256', json) };
   const describe = ({ path, message }: z.core.$ZodIssue): string =>
     path.length === 0 ? message : `${z.core.toDotPath(path)}: ${message}`;
   throw invalidDeclaration(error.issues.slice(0, MAX_REPORTED_ISSUES).map(describe).join('; '));
+}
+
+/**
+ * Reads only the names of the users and their access keys, so that a mistake elsewhere does not delay a revocation.
+ * Returns null if even those are unreadable.
+ */
+export function parseOutline(source: string): Declaration | null {
+  try {
+    const json = toCanonicalJson(source);
+    const { revision, users } = outlineSchema.parse(JSON.parse(json));
+    const defaults = user.parse({ name: 'user' });
+    const entries = { policies: [], groups: [], buckets: [], users: users.map((it) => ({ ...defaults, ...it })) };
+    return { revision, empty: false, ...entries, digest: hash('sha256', json) };
+  } catch {
+    return null;
+  }
 }
 
 function toCanonicalJson(source: string): string {

@@ -1,5 +1,5 @@
 /** Watches a node's declaration file, and reconciles the cluster with it. Source: docs/guides/declarations.md. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import path from 'node:path';
 import {
   DECLARATION_STATES,
@@ -43,6 +43,7 @@ export class Declarations {
   #lastContent: string | null = null;
   /** Null if the current content has yet to be reconciled. */
   #reconciledAt: MonotonicMs | null = null;
+  #revokedAt: MonotonicMs | null = null;
 
   constructor(deps: DeclarationsDeps) {
     this.#deps = deps;
@@ -117,6 +118,7 @@ export class Declarations {
     if (declaration instanceof Error) {
       this.#lastContent = null;
       this.#report({ state: 'invalid', revision: null, detail: declaration.message });
+      if (source !== null && this.#parsed?.result === declaration) await this.#revoke(this.#parsed.text, source);
       return POLL_MS;
     }
     const secrets = await readSecrets(declaration, path.dirname(file), files, source);
@@ -141,6 +143,18 @@ export class Declarations {
     return { state: 'older', revision: null, detail };
   }
 
+  /** The deployment's checksum proves that an invalid file is complete, so the users that it omits were removed. */
+  async #revoke(text: string, source: DeclarationSource): Promise<void> {
+    const now = this.#deps.clock.monotonicNow();
+    if (this.#revokedAt !== null && elapsedMs(this.#revokedAt, now) < RECHECK_MS) return;
+    this.#revokedAt = now;
+    const outline = (await import('./declaration-format.ts')).parseOutline(text);
+    if (outline === null) return;
+    const isCurrent = async (): Promise<boolean> => (await source.readChecksum()) === hash('sha256', text);
+    const revision = await assignRevision(this.#deps.documents, outline, isCurrent);
+    if (revision !== null) await (await this.#loadReconciler()).revoke({ ...outline, revision });
+  }
+
   /** Returns the revision under which to apply the file, or null if the file is outdated. */
   async #resolveRevision(file: DeclarationFile, source: DeclarationSource): Promise<number | null> {
     // A file that the cluster has already accepted needs no confirmation, so an outage does not interrupt it.
@@ -157,7 +171,7 @@ export class Declarations {
   async #read(file: string, files: Files): Promise<DeclarationFile | Error> {
     const text = (await files.read(file, MAX_DECLARATION_BYTES)).toString('utf8');
     if (this.#parsed?.text !== text) {
-      const checksum = createHash('sha256').update(text).digest('hex');
+      const checksum = hash('sha256', text);
       const parsing = import('./declaration-format.ts').then(({ parseDeclaration }) => ({
         ...parseDeclaration(text),
         checksum,

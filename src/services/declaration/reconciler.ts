@@ -46,6 +46,12 @@ export class Reconciler {
     return { state: 'conflict', revision, detail: `${conflict.kind} ${conflict.name}: ${conflict.detail}` };
   }
 
+  /** Deletes the users and keys that are no longer listed. The revision stays unapplied. */
+  async revoke(outline: Declaration): Promise<void> {
+    const pass = new Pass(this.#deps, outline, await acceptRevision(this.#deps.documents, outline));
+    await this.#revoke(pass, outline);
+  }
+
   /** Returns what the declaration would change as a new revision. */
   async plan(declaration: Declaration): Promise<DeclarationPlanJson> {
     const record = await readRevision(this.#deps.documents);
@@ -61,12 +67,16 @@ export class Reconciler {
 
   /** Revocations come first. Policies and groups are deleted last, once nothing refers to them. */
   async #run(pass: Pass, declaration: Declaration, secrets: Secrets | null): Promise<void> {
-    await this.#keys.prune(pass, declaration);
-    await pruneUsers(this.#deps, pass, declaration);
+    await this.#revoke(pass, declaration);
     await applyIdentities(this.#deps, pass, declaration);
     await applyBuckets(this.#deps, pass, declaration.buckets);
     // After the buckets, so that a client whose key works also finds its bucket.
     await this.#keys.apply(pass, declaration, secrets);
     await prunePolicies(this.#deps, pass, declaration);
+  }
+
+  async #revoke(pass: Pass, declaration: Declaration): Promise<void> {
+    await this.#keys.prune(pass, declaration);
+    await pruneUsers(this.#deps, pass, declaration);
   }
 }

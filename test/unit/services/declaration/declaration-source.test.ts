@@ -97,6 +97,19 @@ test.each([ANNA, EMPTY, declare('anna', [], 99)])('an outdated pod undoes nothin
   expect(await pod.mount(BERT)).toBe('applied,user bert readonly');
 });
 
+test('an invalid file revokes the users that it omits if it is confirmed, and grants nothing', async () => {
+  const declareInvalid = (name: string): string =>
+    JSON.stringify({ revision: 1, users: [{ name, policies: ['readwrite'] }], buckets: [{ name: 'NO' }] });
+  const pod = new Pod();
+  await pod.deploy(ANNA);
+  expect(await pod.mount(declareInvalid('bert'))).toBe('invalid,user anna readonly');
+  published = null;
+  expect(await pod.mount(declareInvalid('bert'))).toBe('invalid,user anna readonly');
+  expect(await pod.deploy(declareInvalid('anna'))).toBe('invalid,user anna readonly');
+  expect(await pod.deploy(declareInvalid('bert'))).toBe('invalid');
+  expect(await pod.deploy(ANNA)).toBe('applied,user anna readonly');
+});
+
 test('a pod that pauses after the confirmation does not replace a later file', async () => {
   const pod = new Pod();
   await pod.deploy(ANNA);
