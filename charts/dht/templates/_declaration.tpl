@@ -43,3 +43,59 @@ dht/declaration-checksum: {{ printf "%s\n" (include "dht.declaration" .) | sha25
 {{- if (.Values.config).DHT_DECLARATION_FILE }}true{{ end -}}
 {{- range .Values.extraEnv }}{{ if eq .name "DHT_DECLARATION_FILE" }}true{{ end }}{{ end -}}
 {{- end -}}
+
+{{/* The common mistakes that the schema cannot explain, as a JSON array. The nodes check the rest, such as statements. */}}
+{{- define "dht.declarationErrors" -}}
+{{- $errors := list -}}
+{{- $declaration := default dict .Values.declaration -}}
+{{- $names := list -}}
+{{- $documents := dict -}}
+{{- range $declaration.users -}}
+{{- $user := printf "user %s" .name -}}
+{{- $names = append $names $user -}}
+{{- if has .name (list "root" "operator" "anonymous" "lifecycle") -}}
+{{- $errors = append $errors (printf "declaration: %s has a reserved name" $user) -}}
+{{- end -}}
+{{- range .keys }}{{ $names = append $names (printf "access key %s" .accessKey) }}{{ end -}}
+{{- range .grants -}}
+{{- if or (not (regexMatch "^$|/" .resource)) (regexMatch "^(arn|s3):|[*]$" .resource) -}}
+{{- $errors = append $errors (printf "declaration: %s has the resource %q: write BUCKET/, BUCKET/PREFIX or \"\" for all buckets, without a wildcard" $user .resource) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- range $declaration.groups }}{{ $names = append $names (printf "group %s" .name) }}{{ end -}}
+{{- range $declaration.policies -}}
+{{- $names = append $names (printf "policy %s" .name) -}}
+{{- $_ := set $documents (printf "policy %s" .name) .document -}}
+{{- end -}}
+{{- range $declaration.buckets -}}
+{{- $bucket := printf "bucket %s" .name -}}
+{{- $names = append $names $bucket -}}
+{{- if hasKey . "policy" }}{{ $_ := set $documents (printf "the policy of %s" $bucket) .policy }}{{ end -}}
+{{- if and (hasKey . "policy") (hasKey . "anonymous") -}}
+{{- $errors = append $errors (printf "declaration: %s has both anonymous and policy" $bucket) -}}
+{{- end -}}
+{{- if and .objectLock (hasKey . "versioning") (not .versioning) -}}
+{{- $errors = append $errors (printf "declaration: the objectLock of %s requires versioning" $bucket) -}}
+{{- end -}}
+{{- range .lifecycle -}}
+{{- $rule := printf "lifecycle rule %s of %s" .id $bucket -}}
+{{- $names = append $names $rule -}}
+{{- if not (or .expireDays .expireDeleteMarkers .noncurrentDays .abortUploadsDays) -}}
+{{- $errors = append $errors (printf "declaration: %s needs expireDays, expireDeleteMarkers, noncurrentDays or abortUploadsDays" $rule) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- range $name, $document := $documents -}}
+{{- if kindIs "string" $document }}{{ $document = fromJson $document }}{{ end -}}
+{{- if not (hasKey $document "Statement") -}}
+{{- $errors = append $errors (printf "declaration: %s must be a JSON policy document with a Statement" $name) -}}
+{{- end -}}
+{{- end -}}
+{{- $seen := dict -}}
+{{- range $names -}}
+{{- if hasKey $seen . }}{{ $errors = append $errors (printf "declaration: %s is listed twice" .) }}{{ end -}}
+{{- $_ := set $seen . true -}}
+{{- end -}}
+{{- toJson $errors -}}
+{{- end -}}

@@ -271,6 +271,20 @@ true
 {{- include "dht.rejectOldRelease" . -}}
 {{- $errors := include "dht.codeErrors" . | fromJsonArray -}}
 {{- $errors = concat $errors (include "dht.scalingErrors" . | fromJsonArray) (include "dht.sourceRangeErrors" . | fromJsonArray) -}}
+{{- $errors = concat $errors (include "dht.declarationErrors" . | fromJsonArray) -}}
+{{- if and (kindIs "string" .Values.replicaCount) .Values.replicaCount -}}
+{{- $errors = append $errors "replicaCount must be a number without quotes, or empty to keep the live count" -}}
+{{- end -}}
+{{- if regexMatch "[:@][^/]*$" .Values.image.repository -}}
+{{- $errors = append $errors "image.repository must not have a tag or digest: set image.tag or image.digest" -}}
+{{- end -}}
+{{- if and .Values.gateway.service.nodePort (eq .Values.gateway.service.type "ClusterIP") -}}
+{{- $errors = append $errors "gateway.service.nodePort requires the type NodePort or LoadBalancer" -}}
+{{- end -}}
+{{- $ports := list .Values.gateway.port .Values.console.port .Values.peer.port .Values.admin.port (default 9465 .Values.probes.port) | toStrings -}}
+{{- if ne (len $ports) (len (uniq $ports)) -}}
+{{- $errors = append $errors "gateway.port, console.port, peer.port, admin.port and probes.port must all differ" -}}
+{{- end -}}
 {{- if ne .Values.podManagementPolicy "Parallel" -}}
 {{- $errors = append $errors "podManagementPolicy must be Parallel: OrderedReady deadlocks because the first pod is not ready until its peers start" -}}
 {{- end -}}

@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
 import type { V1Role } from '@kubernetes/client-node';
+import { RESERVED_USER_NAMES } from '../../../src/iam/access/principal.ts';
 import { CHART_DECLARATION_FILE } from '../../../src/platform/kubernetes/kubernetes-declaration-source.ts';
 import { parseDeclaration } from '../../../src/services/declaration/declaration-format.ts';
 import { HELM, parseManifests, render, type Manifest } from './chart-files.ts';
@@ -11,6 +12,10 @@ const describeIfHelm = HELM === null ? describe.skip : describe;
 const declareKeys = (...keys: object[]) => ({
   declaration: { users: [{ name: 'app', keys: keys.map((key, index) => ({ accessKey: `app${index}`, ...key })) }] },
 });
+const declareGrant = (resource: string) => ({
+  declaration: { users: [{ name: 'app', grants: [{ resource, permissions: ['read'] }] }] },
+});
+const declareBucket = (fields: object) => ({ declaration: { buckets: [{ name: 'photos', ...fields }] } });
 const GENERATED = declareKeys({ generatedSecret: '{{ .Release.Name }}-app' });
 const NO_API = {
   kubernetes: { enabled: false },
@@ -107,6 +112,23 @@ describeIfHelm('helm template', () => {
     ['requires kubernetes.enabled', { ...NO_API, declaration: { ...GENERATED.declaration, revision: 1 } }],
     ['requires declaration.revision', { ...NO_API, ...declareKeys() }],
     ['are both set', { ...OWN_FILE, ...GENERATED }],
+    ['write BUCKET/', declareGrant('photos')],
+    ['write BUCKET/', declareGrant('photos/*')],
+    ['write BUCKET/', declareGrant('arn:aws:s3:::photos/a')],
+    ['accessKey', declareKeys({ accessKey: 'a', existingSecret: 'a' })],
+    [
+      'access key app0 is listed twice',
+      declareKeys({ existingSecret: 'a' }, { accessKey: 'app0', existingSecret: 'b' }),
+    ],
+    ...RESERVED_USER_NAMES.map((name): [string, object] => ['reserved name', { declaration: { users: [{ name }] } }]),
+    ['must be a JSON policy document', declareBucket({ policy: 'none' })],
+    ['has both anonymous and policy', declareBucket({ policy: { Statement: [] }, anonymous: ['read'] })],
+    ['requires versioning', declareBucket({ objectLock: true, versioning: false })],
+    ['needs expireDays', declareBucket({ lifecycle: [{ id: 'old' }] })],
+    ['without quotes', { replicaCount: '5' }],
+    ['must not have a tag', { image: { repository: 'dht:0.5.0' } }],
+    ['nodePort requires', { gateway: { service: { nodePort: 30080 } } }],
+    ['must all differ', { gateway: { port: 9080 } }],
   ])('fails with "%s" (%#)', (message, values) => {
     expect(() => renderValues(values)).toThrow(message);
   });

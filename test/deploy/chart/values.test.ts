@@ -22,7 +22,6 @@ describe('the schema rejects', () => {
     ['a misspelled key', { replicas: 3 }],
     ['a misspelled nested key', { gateway: { service: { prot: 80 } } }],
     ['a negative number of replicas', { replicaCount: -1 }],
-    ['a string replica count', { replicaCount: '3' }],
     ['a port out of range', { gateway: { port: 70_000 } }],
     ['an unknown leave policy', { shutdown: { leavePolicy: 'maybe' } }],
     ['a non-numeric volume size', { persistence: { size: 'large' } }],
