@@ -1,6 +1,7 @@
 /** Handles a stop signal: drains clients, then either leaves the cluster or stops for a restart. */
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../config/settings.ts';
+import { awaitsOwnHost } from '../../platform/kubernetes/disruption-rules.ts';
 import type { Installation } from '../../platform/kubernetes/installation.ts';
 import { decideShutdown, type ShutdownDecision } from '../../platform/kubernetes/shutdown-decision.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
@@ -8,6 +9,8 @@ import type { Log } from '../../common/ports/log.ts';
 import type { HttpServer } from '../../platform/runtime/http-server.ts';
 
 const LEAVE_POLL_MS = 1_000;
+/** Outlasts the restart of a pod, and lets the latest layout reach its voters. */
+const MAX_STALLED_POLLS = 20;
 
 export interface GracefulShutdownDeps {
   readonly scope: TaskScope;
@@ -23,6 +26,7 @@ export class GracefulShutdown {
   readonly #settings: NodeSettings;
   readonly #deps: GracefulShutdownDeps;
   #stopPromise: Promise<void> | null = null;
+  #stalledPolls = 0;
 
   constructor(settings: NodeSettings, deps: GracefulShutdownDeps) {
     this.#settings = settings;
@@ -105,7 +109,7 @@ export class GracefulShutdown {
     for (; !scope.isStopped; await scope.wait(LEAVE_POLL_MS)) {
       const detail = await this.#explainAbandonedLeave();
       if (detail === null) continue;
-      log.warn('Stopping without leaving the cluster', { detail });
+      log.warn('Stopping before the leave has completed', { detail });
       return await this.stop();
     }
   }
@@ -114,8 +118,15 @@ export class GracefulShutdown {
   async #explainAbandonedLeave(): Promise<string | null> {
     const { node, installation } = this.#deps;
     if (node.summary().state === 'serving') return 'too few members would remain';
-    const isAlone = !node.hasLiveReplicas() && (await installation?.isStopped()) === true;
-    return isAlone ? 'the other pods have been stopped; resume with the previous replica count' : null;
+    if (installation === null) return null;
+    if (!node.hasLiveReplicas() && (await installation.isStopped()))
+      return 'the other pods have been stopped; resume with the previous replica count';
+    const cluster = await node.fetchStopSafety();
+    const { host: podName, machine } = this.#settings;
+    this.#stalledPolls = cluster !== null && awaitsOwnHost(cluster, { podName, machine }) ? this.#stalledPolls + 1 : 0;
+    return this.#stalledPolls < MAX_STALLED_POLLS
+      ? null
+      : 'the other hosts have all data, and this one is being drained';
   }
 
   /** A scale-down is forced, because the pod will not return: staying would turn it into a down member. */

@@ -87,6 +87,21 @@ export function explainStopWait(state: DisruptionState, self: string): string | 
   );
 }
 
+/**
+ * Whether a pod that has left the layout awaits only members on its own host, while the rest have all data. Those
+ * members return after the host's drain, which waits for this pod.
+ */
+export function awaitsOwnHost(cluster: StopSafety, self: Pick<MemberCondition, 'podName' | 'machine'>): boolean {
+  const incomplete = cluster.members.filter(({ condition }) => condition !== 'complete');
+  return (
+    !cluster.isRebalancing &&
+    cluster.members.every(({ podName }) => podName !== self.podName) &&
+    incomplete.length > 0 &&
+    incomplete.every(({ condition, machine }) => condition === 'down' && machine === self.machine) &&
+    cluster.canSpare([])
+  );
+}
+
 /** Whether all pods have been deleted. A rolling update or a drain always leaves a ready one. */
 export function isFullRestart(pods: readonly Pod[]): boolean {
   return pods.every(({ deletion, isReady }) => (deletion === null ? !isReady : !deletion.isEviction));

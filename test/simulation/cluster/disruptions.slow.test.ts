@@ -1,6 +1,7 @@
 /** Kubernetes maintenance that acts as soon as the disruption budgets and readiness allow. */
 import { describe, expect, test } from '@jest/globals';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
+import { awaitsOwnHost } from '../../../src/platform/kubernetes/disruption-rules.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { KEY_BITS } from '../../support/scenario.ts';
 import type { MessageHold } from '../harness/message-filter.ts';
@@ -165,6 +166,23 @@ test('an update that waits for a drained host does not block the rest of that dr
     await kube.evict(kube.getPod(3));
     expect(await maintenance.staysSafe(10_000)).toBe(true);
     expect(kube.getPod(3).node.isUp()).toBe(false);
+  }));
+
+test('a pod that leaves beside a drained one may stop once the other hosts have all data', () =>
+  run([...COPIES, 'h0'], async (maintenance, kube, scenario) => {
+    kube.cordonedHosts.add('h0');
+    await kube.evict(kube.getPod(0));
+    await scenario.sleep(10_000);
+    const service = kube.getPod(3).process?.service;
+    const mayStop = async (): Promise<boolean> => {
+      const cluster = (await service?.fetchStopSafety()) ?? null;
+      return cluster !== null && awaitsOwnHost(cluster, { podName: 'dht-3', machine: 'h0' });
+    };
+    expect(await mayStop()).toBe(false);
+    await service?.leave();
+    await scenario.sleep(30_000);
+    expect(await mayStop()).toBe(true);
+    expect([1, 2].map((ordinal) => maintenance.hasAllData(kube.getPod(ordinal)))).toEqual([true, true]);
   }));
 
 test('a broken pod can be evicted, also after a second one has broken', () =>

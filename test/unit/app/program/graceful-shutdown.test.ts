@@ -10,6 +10,8 @@ interface State {
   decision: 'leave' | 'restart';
   hasQuorum: boolean;
   isUninstalled: boolean;
+  /** The host of a member that is down. */
+  drainedHost?: string;
 }
 
 /** Sends SIGTERM, and applies each change five seconds after the previous one. Returns the node's final state. */
@@ -24,6 +26,11 @@ async function shutDown(
     hasLiveReplicas: () => state.hasQuorum,
     ring: () => ({ members }),
     listMemberDowntimes: () => [],
+    fetchStopSafety: () =>
+      Promise.resolve({
+        members: [{ machine: state.drainedHost, condition: 'down' }],
+        canSpare: () => state.hasQuorum,
+      }),
     leave: () => Promise.resolve({ kind: (state.node = 'leaving') }),
     summary: () => ({ state: state.node }),
     stop: () => (state.node = 'stopped'),
@@ -34,7 +41,7 @@ async function shutDown(
   };
   const gateway = { drain: () => undefined, close: () => Promise.resolve() };
   const deps = { scope: createTestScope(sim.clock), log: silentLog, node, gateway, installation };
-  const settings = { ...DEFAULT_SETTINGS, leavePolicy: 'auto', drainDelay: 8 } as const;
+  const settings = { ...DEFAULT_SETTINGS, leavePolicy: 'auto', drainDelay: 8, machine: 'own' } as const;
   const { violations } = await sim.run(async () => {
     new GracefulShutdown(settings, deps as unknown as GracefulShutdownDeps).begin('SIGTERM');
     for (const change of changes) await sim.clock.sleep(5_000).then(() => Object.assign(state, change));
@@ -51,6 +58,9 @@ test.each<[string, State['decision'], Partial<State>[], State['node']]>([
   ['continues its handoff through an outage', 'leave', [{}, { hasQuorum: false }], 'leaving'],
   ['continues its handoff while its StatefulSet is recreated', 'leave', [{}, { isUninstalled: true }], 'leaving'],
   ['abandons its handoff after an uninstall', 'leave', [{}, { isUninstalled: true, hasQuorum: false }], 'stopped'],
+  ['does not wait for a drained neighbor', 'leave', [{ drainedHost: 'own' }], 'stopped'],
+  ['waits for a neighbor that the rest cannot spare', 'leave', [{ drainedHost: 'own', hasQuorum: false }], 'leaving'],
+  ['waits for a member on another host', 'leave', [{ drainedHost: 'other' }], 'leaving'],
   ['hands off if a scale-down follows its restart', 'restart', [{ decision: 'leave' }], 'leaving'],
 ])('a node %s', async (_, decision, changes, expected) => {
   expect(await shutDown(decision, changes)).toBe(expected);
