@@ -50,14 +50,16 @@ export class GracefulShutdown {
     });
   }
 
-  /** Ends every wait that follows a stop signal when the pod's grace period is cut short. */
-  enforceGracePeriod(): void {
-    const { scope, log, installation } = this.#deps;
-    if (installation === null) return;
-    scope.run('grace-period', async () => {
-      await installation.waitForForcedStop();
-      if (scope.isStopped) return;
-      log.warn("Stopping because the pod's grace period has ended");
+  /** Ends every wait that follows a stop signal if the pod is force-deleted or the release is stopped. */
+  watchForForcedStop(): void {
+    const { scope, log, node, installation } = this.#deps;
+    // A node that has left the layout no longer pings the members, but still gets their reports.
+    const hasDownMember = async (): Promise<boolean> =>
+      (await node.fetchStopSafety())?.members.some(({ condition }) => condition === 'down') ?? true;
+    scope.run('forced-stop', async () => {
+      const reason = (await installation?.waitForForcedStop(hasDownMember)) ?? null;
+      if (reason === null) return;
+      log.warn('Stopping without further delay', { reason });
       await this.stop();
     });
   }
@@ -119,8 +121,6 @@ export class GracefulShutdown {
     const { node, installation } = this.#deps;
     if (node.summary().state === 'serving') return 'too few members would remain';
     if (installation === null) return null;
-    if (!node.hasLiveReplicas() && (await installation.isStopped()))
-      return 'the other pods have been stopped; resume with the previous replica count';
     const cluster = await node.fetchStopSafety();
     const { host: podName, machine } = this.#settings;
     this.#stalledPolls = cluster !== null && awaitsOwnHost(cluster, { podName, machine }) ? this.#stalledPolls + 1 : 0;

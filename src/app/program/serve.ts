@@ -249,7 +249,7 @@ export async function serve(
     shutdown.begin(signal);
   };
   onSignal = (signal) => {
-    shutdown.enforceGracePeriod();
+    shutdown.watchForForcedStop();
     if (state.guard === null) beginShutdown(signal);
     else state.guard.delayShutdown(() => beginShutdown(signal));
   };

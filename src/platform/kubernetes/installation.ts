@@ -50,8 +50,8 @@ const MAX_SHUTDOWN_READ_ATTEMPTS = 3;
 const MAX_STARTUP_READ_ATTEMPTS = 5;
 const RETRY_DELAY_MS = 500;
 const FORCED_STOP_POLL_MS = 2_000;
-/** A volume expansion looks like an uninstall until it recreates the StatefulSet. A waiting pod reads once a second. */
-const MAX_EXPANSION_READS = 60;
+/** How long a stopped release, with a member down, is taken for a volume expansion. */
+const MAX_EXPANSION_MS = 30_000;
 
 export class Installation {
   readonly #deps: InstallationDeps;
@@ -66,7 +66,6 @@ export class Installation {
   #desiredMembers: number | null = null;
   /** As of the last successful read. */
   #retainsVolumes = true;
-  #stoppedReads = 0;
   #shutdownDecision: ShutdownDecision | null = null;
 
   constructor(deps: InstallationDeps, options: InstallationOptions) {
@@ -151,9 +150,8 @@ export class Installation {
         : ({ kind: 'unknown', detail: 'the StatefulSet was not read' } as const);
     const isStopped = isReleaseStopped(desiredNodes);
     const isOutage = leavePolicy === 'auto' && desiredNodes.kind === 'unknown' && !isStopped;
-    this.#stoppedReads = isStopped ? this.#stoppedReads + 1 : 0;
-    const mayBeExpansion = isStopped && ring.isEveryRangeAvailable && this.#stoppedReads <= MAX_EXPANSION_READS;
-    if (this.#shutdownDecision?.kind === 'wait' && (isOutage || mayBeExpansion)) return this.#shutdownDecision;
+    // A volume expansion looks like an uninstall at first. After a real one, `waitForForcedStop` ends the wait.
+    if (this.#shutdownDecision?.kind === 'wait' && (isOutage || isStopped)) return this.#shutdownDecision;
     if (isOutage && !this.#retainsVolumes && ring.memberCount > 1)
       return { kind: 'wait', reason: 'the replica count cannot be read, and a scale-down would delete this volume' };
     this.#shutdownDecision = decideShutdown({
@@ -177,26 +175,26 @@ export class Installation {
   }
 
   /**
-   * Resolves when this pod has been force-deleted, or its latest grace period has passed. Call it after a stop signal:
-   * the kubelet does not shorten a termination that it has begun.
+   * Returns the reason once a terminating pod must stop, whatever it is waiting for. The kubelet does not shorten a
+   * termination that it has begun, so the pod would otherwise outlast a forced deletion or an uninstall by a day.
    */
-  async waitForForcedStop(): Promise<void> {
+  async waitForForcedStop(hasDownMember: () => Promise<boolean>): Promise<string | null> {
     const { pods, scope } = this.#deps;
     let last: { readonly uid: string; readonly graceMs: number; readonly since: MonotonicMs } | undefined;
+    let runningAt = scope.clock.monotonicNow();
     for (; !scope.isStopped; await scope.wait(FORCED_STOP_POLL_MS)) {
+      const now = scope.clock.monotonicNow();
+      if (!isReleaseStopped(await this.#readDesiredNodes()) || !(await hasDownMember())) runningAt = now;
+      if (elapsedMs(runningAt, now) >= MAX_EXPANSION_MS) return 'the release was uninstalled or scaled to zero';
       const listing = await pods.listPods();
       if (listing.kind !== 'ok') continue;
       const self = listing.value.find(({ name }) => name === this.#options.podName);
-      const now = scope.clock.monotonicNow();
-      if (last !== undefined && (self?.uid !== last.uid || elapsedMs(last.since, now) >= last.graceMs)) return;
+      if (last !== undefined && (self?.uid !== last.uid || elapsedMs(last.since, now) >= last.graceMs))
+        return "the pod's grace period has ended";
       if (self?.deletion && self.deletion.graceMs !== last?.graceMs)
         last = { uid: self.uid, graceMs: self.deletion.graceMs, since: now };
     }
-  }
-
-  /** See `isReleaseStopped`. Reads the StatefulSet. */
-  async isStopped(): Promise<boolean> {
-    return isReleaseStopped(await this.#readDesiredNodes());
+    return null;
   }
 
   /** Periodically reports orphans (down members whose pods were removed by a scale-down). */

@@ -5,6 +5,7 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
 import { randomBytes } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodeView, RingView } from '../../../src/node/status/node-service.ts';
 import { IS_LONG_RUN } from '../../support/long-run.ts';
 import { computeWorstCaseMovedBytes, type SizedObject } from '../../support/rebalance-bytes.ts';
@@ -512,6 +513,31 @@ describe('Helm chart on Kubernetes', () => {
       const newKey = await client.readRootKey('open');
       expect([await getStatus(null), await getStatus(oldKey), await getStatus(newKey)]).toEqual([401, 401, 200]);
       await uninstall(client, 'open');
+    });
+
+  if (IS_LONG_RUN)
+    test('an uninstall ends a handoff that waits for a drained host', async () => {
+      await installRelease('stalled', 'replicaCount=4', 'shutdown.drainDelaySeconds=0', 'minReadySeconds=0');
+      const pods = await client.waitUntilReady('stalled', 4, READY_TIMEOUT_MS);
+      const { name = '', node = '' } = pods.find((pod) => pod.node !== pods[3]?.node) ?? {};
+      const headers = { authorization: `Bearer ${await client.readRootKey('stalled')}` };
+      for (let i = 0; i < 20; i++)
+        await fetch(`http://${pods[0]?.ip ?? ''}:8080/v1/objects/${i}`, { method: 'PUT', headers, body: 'data' });
+      try {
+        await runCommand('kubectl', [
+          'drain',
+          node,
+          '--delete-emptydir-data',
+          `--pod-selector=statefulset.kubernetes.io/pod-name=${name}`,
+        ]);
+        await client.scale('stalled', 3);
+        await sleep(15_000);
+        expect(await client.listPods('stalled')).toHaveLength(4);
+        await uninstall(client, 'stalled');
+        await client.waitUntilReady('stalled', 0, READY_TIMEOUT_MS);
+      } finally {
+        await runCommand('kubectl', ['uncordon', node]);
+      }
     });
 
   const testWithPartitions = isCommandSet('DHT_TEST_NODE_CUT') && isCommandSet('DHT_TEST_NODE_HEAL') ? test : test.skip;

@@ -9,7 +9,6 @@ interface State {
   node: 'serving' | 'leaving' | 'stopped';
   decision: 'leave' | 'restart';
   hasQuorum: boolean;
-  isUninstalled: boolean;
   /** The host of a member that is down. */
   drainedHost?: string;
 }
@@ -21,7 +20,7 @@ async function shutDown(
   members = ['a', 'b'],
 ): Promise<State['node']> {
   const sim = new Simulation({ seed: 1, durationMsMax: 60_000, eventsMax: 1_000, linesMax: 10 });
-  const state: State = { node: 'serving', decision, hasQuorum: true, isUninstalled: false };
+  const state: State = { node: 'serving', decision, hasQuorum: true };
   const node = {
     hasLiveReplicas: () => state.hasQuorum,
     ring: () => ({ members }),
@@ -37,7 +36,6 @@ async function shutDown(
   };
   const installation = {
     decideShutdownAction: () => Promise.resolve({ kind: state.decision }),
-    isStopped: () => Promise.resolve(state.isUninstalled),
   };
   const gateway = { drain: () => undefined, close: () => Promise.resolve() };
   const deps = { scope: createTestScope(sim.clock), log: silentLog, node, gateway, installation };
@@ -56,8 +54,6 @@ test.each<[string, State['decision'], Partial<State>[], State['node']]>([
   ['keeps running while it leaves', 'leave', [], 'leaving'],
   ['stops once its leave is canceled', 'leave', [{}, { node: 'serving' }], 'stopped'],
   ['continues its handoff through an outage', 'leave', [{}, { hasQuorum: false }], 'leaving'],
-  ['continues its handoff while its StatefulSet is recreated', 'leave', [{}, { isUninstalled: true }], 'leaving'],
-  ['abandons its handoff after an uninstall', 'leave', [{}, { isUninstalled: true, hasQuorum: false }], 'stopped'],
   ['does not wait for a drained neighbor', 'leave', [{ drainedHost: 'own' }], 'stopped'],
   ['waits for a neighbor that the rest cannot spare', 'leave', [{ drainedHost: 'own', hasQuorum: false }], 'leaving'],
   ['waits for a member on another host', 'leave', [{ drainedHost: 'other' }], 'leaving'],

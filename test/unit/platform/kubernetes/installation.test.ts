@@ -92,31 +92,25 @@ test.each([
   }),
 );
 
-test.each<[string, DesiredNodes, string]>([
-  ['an API outage', OUTAGE, 'wait'],
-  ['the deletion of its StatefulSet', { kind: 'gone' }, 'restart'],
-  ['the deletion of its Role', { ...OUTAGE, isDenied: true }, 'restart'],
-])('after %s, a surplus pod waits for its handoff as long as that can succeed', (_, desired, withoutQuorum) =>
+test.each<[string, DesiredNodes, boolean]>([
+  ['an API outage', OUTAGE, false],
+  ['the deletion of its StatefulSet', { kind: 'gone' }, true],
+  ['the deletion of its Role', { ...OUTAGE, isDenied: true }, true],
+  ['a scale-down to zero', buildStatefulSet({ replicas: 0 }), true],
+])('after %s, a surplus pod waits for its handoff as long as that can succeed', (_, desired, isStopped) =>
   run(async (fixture) => {
-    const decide = async (isEveryRangeAvailable: boolean): Promise<string> =>
-      (await fixture.installation.decideShutdownAction({ ...RING, isStarting: true, isEveryRangeAvailable })).kind;
-    fixture.desired = buildStatefulSet();
-    expect(await decide(true)).toBe('wait');
-    fixture.desired = desired;
-    expect([await decide(true), await decide(false)]).toEqual(['wait', withoutQuorum]);
+    const { installation, sim } = fixture;
+    for (fixture.desired of [buildStatefulSet(), desired])
+      expect((await installation.decideShutdownAction({ ...RING, isStarting: true })).kind).toBe('wait');
+    let [hasDownMember, isForced] = [false, false];
+    void installation.waitForForcedStop(() => Promise.resolve(hasDownMember)).then(() => (isForced = true));
+    await sim.clock.sleep(100_000);
+    expect(isForced).toBe(false);
+    hasDownMember = true;
+    await sim.clock.sleep(40_000);
+    expect(isForced).toBe(isStopped);
   }),
 );
-
-test('waiting pods that have a quorum among themselves do not outlast an uninstall', () =>
-  run(async (fixture) => {
-    const decide = async (): Promise<string> =>
-      (await fixture.installation.decideShutdownAction({ ...RING, isCoded: true })).kind;
-    fixture.desired = buildStatefulSet({ replicas: 1, retainsVolumes: false });
-    expect(await decide()).toBe('wait');
-    fixture.desired = { kind: 'gone' };
-    for (let second = 0; second < 120; second++) await decide();
-    expect(await decide()).toBe('restart');
-  }));
 
 test.each([
   [true, 'restart'],
@@ -152,7 +146,7 @@ test.each<[string, Partial<Pod>, boolean[]]>([
 ])('a terminating pod that %s stops on time', (_, change, expected) =>
   run(async (fixture) => {
     let isForced = false;
-    void fixture.installation.waitForForcedStop().then(() => (isForced = true));
+    void fixture.installation.waitForForcedStop(() => Promise.resolve(true)).then(() => (isForced = true));
     const checkAfter = (delayMs: number): Promise<boolean> => fixture.sim.clock.sleep(delayMs).then(() => isForced);
     expect(await checkAfter(100_000)).toBe(false);
     fixture.pod = { ...fixture.pod, ...change };
