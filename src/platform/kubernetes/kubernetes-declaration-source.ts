@@ -13,6 +13,8 @@ export interface KubernetesDeclarationSourceOptions {
 export const CHART_DECLARATION_FILE = '/etc/dht/declaration/declaration.json';
 
 const CHECKSUM_ANNOTATION = 'dht/declaration-checksum';
+/** Names the access key that a secret key was generated for, so that another one does not inherit it. */
+const OWNER_ANNOTATION = 'dht/generated-for';
 const ACCESS_KEY_ENTRY = 'AWS_ACCESS_KEY_ID';
 const SECRET_KEY_ENTRY = 'AWS_SECRET_ACCESS_KEY';
 const SECRET_KEY_BYTES = 20;
@@ -44,16 +46,21 @@ export class KubernetesDeclarationSource implements DeclarationSource {
     for (let attempt = 1; ; attempt++) {
       const read = await api.call('secrets', 'get', () => api.core.readNamespacedSecret({ namespace, name }));
       if (read.kind !== 'ok') throw createError(read.detail);
-      const { data } = read.body;
+      const { data, metadata } = read.body;
       const decode = (entry: string): string =>
         Buffer.from(data?.[entry] ?? '', 'base64')
           .toString('utf8')
           .trim();
       if (decode(ACCESS_KEY_ENTRY) !== accessKey) throw createError(`its ${ACCESS_KEY_ENTRY} is not ${accessKey}`);
-      if (decode(SECRET_KEY_ENTRY) !== '') return decode(SECRET_KEY_ENTRY);
+      const owner = metadata?.annotations?.[OWNER_ANNOTATION] ?? accessKey;
+      if (decode(SECRET_KEY_ENTRY) !== '' && owner === accessKey) return decode(SECRET_KEY_ENTRY);
       const secretKey = this.#random.hex(SECRET_KEY_BYTES);
       // The resourceVersion in the body makes this a compare-and-swap.
-      const body = { ...read.body, data: { ...data, [SECRET_KEY_ENTRY]: Buffer.from(secretKey).toString('base64') } };
+      const body = {
+        ...read.body,
+        metadata: { ...metadata, annotations: { ...metadata?.annotations, [OWNER_ANNOTATION]: accessKey } },
+        data: { ...data, [SECRET_KEY_ENTRY]: Buffer.from(secretKey).toString('base64') },
+      };
       const write = await api.call('secrets', 'update', () =>
         api.core.replaceNamespacedSecret({ namespace, name, body }),
       );

@@ -91,6 +91,15 @@ describe('the source of declarations', () => {
     expect(keys[0]).toMatch(/^[0-9a-f]{40}$/);
   });
 
+  test('does not pass a secret key on to another access key', async () => {
+    const keys = new Set<string>();
+    for (const accessKey of ['leaked', 'fresh', 'fresh']) {
+      api.updateSecret({ AWS_ACCESS_KEY_ID: accessKey });
+      keys.add(await createSource().ensureSecretKey(NAMES.secret, accessKey));
+    }
+    expect(keys.size).toBe(2);
+  });
+
   test('leaves a Secret alone that was not created for the key', async () => {
     await expect(createSource().ensureSecretKey(NAMES.secret, 'app')).rejects.toThrow('is not app');
     expect(api.secret.data).toBeUndefined();
