@@ -534,7 +534,10 @@ spec:
             name: dht-declaration
             optional: true
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds the type, whose absence Argo CD reports as drift.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
         labels:
           app.kubernetes.io/name: dht

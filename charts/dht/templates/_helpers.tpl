@@ -82,6 +82,12 @@ kustomize.toolkit.fluxcd.io/prune: disabled
 {{- define "dht.secretName" -}}
 {{- $name := printf "%s-cluster" (include "dht.fullname" .) -}}
 {{- $isTaken := eq $name (include "dht.resolveSecret" (list $ .Values.cluster.existingSecret)) -}}
+{{- if eq $name (include "dht.resolveSecret" (list $ .Values.gateway.auth.rootKeySecret)) -}}
+{{- $isTaken = true -}}
+{{- if not .Values.cluster.existingSecret -}}
+{{- fail (printf "gateway.auth.rootKeySecret must not be %s, which the nodes write: name a Secret of your own, or unset it" $name) -}}
+{{- end -}}
+{{- end -}}
 {{- ternary (printf "%s-state" (include "dht.fullname" .)) $name $isTaken -}}
 {{- end -}}
 

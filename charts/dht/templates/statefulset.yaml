@@ -492,7 +492,10 @@ spec:
         {{- end }}
   {{- if .Values.persistence.enabled }}
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds the type, whose absence Argo CD reports as drift.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
         labels:
           {{- include "dht.selectorLabels" . | nindent 10 }}

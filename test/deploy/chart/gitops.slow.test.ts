@@ -72,6 +72,11 @@ describeIfHelm('helm template', () => {
     expect(manifests).not.toHaveProperty(`Secret/${existingSecret}`);
   });
 
+  test('does not take over a root key Secret that has the default name', () => {
+    const values = { cluster: { existingSecret: 'own' }, gateway: { auth: { rootKeySecret: 'dht-cluster' } } };
+    expect(Object.keys(renderValues(values)).filter((it) => it.startsWith('Secret/'))).toEqual(['Secret/dht-state']);
+  });
+
   test('renders no test pods, which kubectl could not update', () => {
     expect(Object.values(renderValues({})).map(({ kind }) => kind)).not.toContain('Pod');
   });
@@ -125,6 +130,7 @@ describeIfHelm('helm template', () => {
     ['has both anonymous and policy', declareBucket({ policy: { Statement: [] }, anonymous: ['read'] })],
     ['requires versioning', declareBucket({ objectLock: true, versioning: false })],
     ['needs expireDays', declareBucket({ lifecycle: [{ id: 'old' }] })],
+    ['which the nodes write', { gateway: { auth: { rootKeySecret: 'dht-cluster' } } }],
     ['without quotes', { replicaCount: '5' }],
     ['must not have a tag', { image: { repository: 'dht:0.5.0' } }],
     ['nodePort requires', { gateway: { service: { nodePort: 30080 } } }],
