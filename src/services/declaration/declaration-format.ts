@@ -258,7 +258,13 @@ const declarationSchema = object({
 const outlineSchema = z.object({
   revision: z.int().min(1),
   users: z
-    .array(z.object({ name: z.string(), keys: z.array(z.object({ accessKey: z.string() })).default([]) }))
+    .array(
+      z.object({
+        name: z.string(),
+        disabled: z.boolean().optional(),
+        keys: z.array(z.object({ accessKey: z.string() })).default([]),
+      }),
+    )
     .default([]),
 });
 
@@ -307,7 +313,7 @@ export function parseDeclaration(source: string): Declaration {
 }
 
 /**
- * Reads only the names of the users and their access keys, so that a mistake elsewhere does not delay a revocation.
+ * Reads only the users' names, access keys and `disabled`, so that a mistake elsewhere does not delay a revocation.
  * Returns null if even those are unreadable.
  */
 export function parseOutline(source: string): Declaration | null {

@@ -37,10 +37,27 @@ export async function applyIdentities(deps: DeclaredIdentitiesDeps, pass: Pass, 
   ];
   for (const definition of definitions)
     await pass.converge({ kind: definition.kind, name: definition.name }, () => planRecord(deps, pass, definition));
+  const conflicting = declared.users.filter(({ name }) => pass.hasConflict({ kind: 'user', name }));
+  await disableUsers(deps, pass, conflicting);
 }
 
 export async function pruneUsers(deps: DeclaredIdentitiesDeps, pass: Pass, declared: Declaration): Promise<void> {
   await prune(deps, pass, 'user', declared, (_name, document) => deps.identities.deleteUserIfUnchanged(document));
+}
+
+/** Applies `disabled: true` to users whose other fields cannot be applied. */
+export async function disableUsers(
+  { documents }: DeclaredIdentitiesDeps,
+  pass: Pass,
+  users: readonly DeclaredUser[],
+): Promise<void> {
+  for (const { name } of users.filter(({ disabled }) => disabled === true))
+    await pass.converge({ kind: 'user', name }, async () => {
+      const document = await documents.read(USER_PREFIX + name);
+      if (document === null || !isManaged(document)) return null;
+      const write = pass.planUpdate(USER_PREFIX + name, document, { isDisabled: true });
+      return write.action === 'update' ? write : null;
+    });
 }
 
 /** Deletes groups and policies, unless they are in use: their Deny statements would stop applying. */

@@ -3,7 +3,13 @@ import type { DeclarationPlanJson, DeclarationStatusJson } from '../../common/do
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Declaration } from './declaration-format.ts';
 import { applyBuckets, type DeclaredBucketsDeps } from './declared-buckets.ts';
-import { applyIdentities, prunePolicies, pruneUsers, type DeclaredIdentitiesDeps } from './declared-identities.ts';
+import {
+  applyIdentities,
+  disableUsers,
+  prunePolicies,
+  pruneUsers,
+  type DeclaredIdentitiesDeps,
+} from './declared-identities.ts';
 import { DeclaredKeys, type Secrets } from './declared-keys.ts';
 import { Pass, type PassDeps } from './pass.ts';
 import { acceptRevision, compareRevision, completeRevision, readRevision } from './revision-record.ts';
@@ -46,10 +52,11 @@ export class Reconciler {
     return { state: 'conflict', revision, detail: `${conflict.kind} ${conflict.name}: ${conflict.detail}` };
   }
 
-  /** Deletes the users and keys that are no longer listed. The revision stays unapplied. */
+  /** Deletes the users and keys that are no longer listed, and disables users. The revision stays unapplied. */
   async revoke(outline: Declaration): Promise<void> {
     const pass = new Pass(this.#deps, outline, await acceptRevision(this.#deps.documents, outline));
     await this.#revoke(pass, outline);
+    await disableUsers(this.#deps, pass, outline.users);
   }
 
   /** Returns what the declaration would change as a new revision. */

@@ -110,6 +110,17 @@ test('an invalid file revokes the users that it omits if it is confirmed, and gr
   expect(await pod.deploy(ANNA)).toBe('applied,user anna readonly');
 });
 
+test.each([
+  ['invalid', { roles: ['unknown'] }],
+  ['conflict', { policies: ['missing'] }],
+])('a user is disabled even in the state %s', async (state, mistake) => {
+  const pod = new Pod();
+  await pod.deploy(ANNA);
+  const users = [{ name: 'anna', disabled: true, ...mistake }];
+  expect(await pod.deploy(JSON.stringify({ revision: 1, users }))).toBe(`${state},user anna readonly`);
+  expect((await pod.node.deps.identities.listUsers()).items).toMatchObject([{ isDisabled: true }]);
+});
+
 test('a pod that pauses after the confirmation does not replace a later file', async () => {
   const pod = new Pod();
   await pod.deploy(ANNA);
