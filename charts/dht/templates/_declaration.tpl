@@ -71,6 +71,9 @@ dht/declaration-checksum: {{ printf "%s\n" (include "dht.declaration" .) | sha25
 {{- range $declaration.buckets -}}
 {{- $bucket := printf "bucket %s" .name -}}
 {{- $names = append $names $bucket -}}
+{{- if regexMatch "[.][.-]|-[.]|^[0-9]+([.][0-9]+){3}$" .name -}}
+{{- $errors = append $errors (printf "declaration: %s must have a DNS name that is not an IP address" $bucket) -}}
+{{- end -}}
 {{- if hasKey . "policy" }}{{ $_ := set $documents (printf "the policy of %s" $bucket) .policy }}{{ end -}}
 {{- if and (hasKey . "policy") (hasKey . "anonymous") -}}
 {{- $errors = append $errors (printf "declaration: %s has both anonymous and policy" $bucket) -}}

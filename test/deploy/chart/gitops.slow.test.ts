@@ -129,6 +129,7 @@ describeIfHelm('helm template', () => {
     ['must be a JSON policy document', declareBucket({ policy: 'none' })],
     ['has both anonymous and policy', declareBucket({ policy: { Statement: [] }, anonymous: ['read'] })],
     ['requires versioning', declareBucket({ objectLock: true, versioning: false })],
+    ['must have a DNS name', declareBucket({ name: 'a..b' })],
     ['needs expireDays', declareBucket({ lifecycle: [{ id: 'old' }] })],
     ['which the nodes write', { gateway: { auth: { rootKeySecret: 'dht-cluster' } } }],
     ['without quotes', { replicaCount: '5' }],
