@@ -60,7 +60,7 @@ export function explainDrainWait(state: DisruptionState): string | null {
     ...listDisruptions(state).map(({ description }) => description),
     ...desiredPods.filter((name) => !members.includes(name)).map((name) => `${name} has not joined`),
   ];
-  if (reasons.length > 0) return formatList(reasons);
+  if (reasons.length > 0) return formatList(reasons) + describeCrowdedHost(cluster);
   if (cluster.isRebalancing) return REBALANCING;
   const critical = members.filter((name) => !cluster.canSpare([name]));
   return critical.length === 0 ? null : `the cluster has too few replicas to serve without ${formatList(critical)}`;
@@ -115,6 +115,14 @@ export function hasMajority({ members }: StopSafety): boolean {
 export function hasMajorityElsewhere({ cluster: { members }, pods }: DisruptionState): boolean {
   const serving = pods.filter(({ isReady, isInMinority }) => isReady && !isInMinority).map(({ name }) => name);
   return members.filter(({ podName }) => serving.includes(podName)).length >= majoritySize(members.length);
+}
+
+/** With local volumes, the drain of a host that holds too many replicas stops after its first pod. */
+function describeCrowdedHost(cluster: StopSafety): string {
+  const [first, ...others] = cluster.members.filter(({ condition }) => condition !== 'complete');
+  if (first?.condition !== 'down' || others.some(({ machine }) => machine !== first.machine)) return '';
+  const isCrowded = cluster.canSpare([]) && !cluster.canSpare(listNeighbors(cluster, first.podName));
+  return isCrowded ? `, and the other hosts cannot serve without ${first.machine}` : '';
 }
 
 /** Returns the pods on the same machine as this one, including itself. */
