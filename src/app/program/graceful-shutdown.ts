@@ -8,6 +8,8 @@ import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { HttpServer } from '../../platform/runtime/http-server.ts';
 
+/** By then, a withdrawn join request has expired or this node knows that it was admitted. */
+export const JOIN_EXPIRY_MS = 10_000;
 const LEAVE_POLL_MS = 1_000;
 /** Outlasts the restart of a pod, and lets the latest layout reach its voters. */
 const MAX_STALLED_POLLS = 20;
@@ -39,14 +41,15 @@ export class GracefulShutdown {
     log.info('Node stopping', { signal });
     gateway.drain();
     website?.drain();
-    // A pod that has not joined has no clients, and would join during the delay.
-    const isIdle = installation !== null && node.ring().members.length === 0;
-    const drainDelay = scope.wait(isIdle ? 0 : this.#settings.drainDelay * 1000);
+    const { nodeId } = node.summary();
+    const isApplicant = installation !== null && node.ring().members.every((it) => it.nodeId !== nodeId);
+    if (isApplicant) node.withdrawJoin();
+    const drainDelay = scope.wait(isApplicant ? JOIN_EXPIRY_MS : this.#settings.drainDelay * 1000);
     // Not a task of the scope, which would only log a failure. Here it must end the process.
     void Promise.all([this.#waitForShutdownAction(), drainDelay]).then(async ([first]) => {
-      // A scale-down sends no second signal to a pod that is already terminating.
-      const decision = first.kind === 'leave' || scope.isStopped ? first : await this.#waitForShutdownAction();
-      if (!scope.isStopped) await this.#executeShutdownAction(decision);
+      // A scale-down sends no second signal to a terminating pod, and the node may have been admitted meanwhile.
+      const last = scope.isStopped ? first : await this.#waitForShutdownAction();
+      if (!scope.isStopped) await this.#executeShutdownAction(first.kind === 'leave' ? first : last);
     });
   }
 

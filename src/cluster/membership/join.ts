@@ -93,6 +93,7 @@ export class Join {
   /** Seeds whose last query failed, with the reason. */
   readonly #failedSeeds = new Map<string, string>();
   #hasWarned = false;
+  #isWithdrawn = false;
   /** A setting that blocks the join until the operator corrects it. */
   #addressProblem: string | null = null;
   /**
@@ -186,6 +187,11 @@ export class Join {
     this.#contact = null;
   }
 
+  /** Unlike after `stop`, this node still adopts a layout that admits it. */
+  withdraw(): void {
+    this.#isWithdrawn = true;
+  }
+
   /** @param from - This node, if it has created the layout or has just fetched it. */
   canAdoptFirst(layout: Layout, from: NodeId | null): boolean {
     const { bootstrap, options } = this.#deps;
@@ -219,6 +225,7 @@ export class Join {
     const task = this.#task;
     if (
       task === null ||
+      this.#isWithdrawn ||
       layoutState.isChanging ||
       (this.#nextAttemptAt !== null && !isAtOrAfter(now, this.#nextAttemptAt))
     )
@@ -411,6 +418,7 @@ export class Join {
   // ------------------------------------------------------------------------------------------------- join requests
 
   #sendJoin(contact: JoinContact): void {
+    if (this.#isWithdrawn) return;
     const { effectTracker, metrics, options, failureDetector } = this.#deps;
     const { self, zone, machine, weight, weightRequest, ring, times } = options;
     failureDetector.ping(contact.target, () => undefined);

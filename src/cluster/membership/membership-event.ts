@@ -108,6 +108,8 @@ export type MembershipEvent =
       readonly ifAlreadyMember: 'keep-cluster' | 'require-same-cluster' | 'switch-cluster';
       readonly timeoutMs: number | null;
     }
+  /** Sends no more join requests. One that is pending can still succeed until it expires. */
+  | { readonly kind: 'withdraw-join' }
   /** Bootstrap is authorized: the installation has no record of another cluster. */
   | { readonly kind: 'bootstrap-authorized' }
   /** Bootstrap is not authorized. A later request may still succeed. */

@@ -318,6 +318,8 @@ export class Membership {
       case 'join':
         this.#join.begin(event, now);
         return this.#join.tick(now);
+      case 'withdraw-join':
+        return this.#join.withdraw();
       case 'bootstrap-authorized':
         return this.#bootstrap.authorize();
       case 'bootstrap-denied':

@@ -479,6 +479,11 @@ export class DhtNode implements NodeService {
     return this.#commands.join(seeds);
   }
 
+  /** Stops asking to join, for the rest of this process. A pending request expires within seconds. */
+  withdrawJoin(): void {
+    this.#components.member.driver.dispatch({ kind: 'withdraw-join' });
+  }
+
   leave(): Promise<LeaveOutcome> {
     return this.#commands.leave();
   }

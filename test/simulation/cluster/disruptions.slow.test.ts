@@ -1,6 +1,8 @@
 /** Kubernetes maintenance that acts as soon as the disruption budgets and readiness allow. */
 import { describe, expect, test } from '@jest/globals';
+import { JOIN_EXPIRY_MS } from '../../../src/app/program/graceful-shutdown.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
+import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { awaitsOwnHost } from '../../../src/platform/kubernetes/disruption-rules.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { KEY_BITS } from '../../support/scenario.ts';
@@ -185,6 +187,25 @@ test('a pod that leaves beside a drained one may stop once the other hosts have 
     expect([1, 2].map((ordinal) => maintenance.hasAllData(kube.getPod(ordinal)))).toEqual([true, true]);
   }));
 
+test('a node that withdraws its join soon knows whether it is a member', async () => {
+  const outcomes = new Set<boolean>();
+  for (const delayMs of [0, 5, 20, 60, 600])
+    await run(COPIES, async (_, kube, scenario) => {
+      const node = scenario.addNode('dht-3:7400', ['dht-0:7400'], 1);
+      if (!node.isUp()) node.start();
+      await scenario.sim.waitUntil(() => node.instance()?.service instanceof DhtNode, 10_000, 1);
+      const service = node.instance()?.service as DhtNode;
+      await scenario.sleep(delayMs);
+      service.withdrawJoin();
+      await scenario.sleep(JOIN_EXPIRY_MS);
+      const isMember = service.ring().members.length > 0;
+      await scenario.sleep(10_000);
+      expect(kube.getPod(0).process?.service.ring().members).toHaveLength(isMember ? 4 : 3);
+      outcomes.add(isMember);
+    });
+  expect(outcomes.size).toBe(2);
+});
+
 test('a broken pod can be evicted, also after a second one has broken', () =>
   run(COPIES, async (maintenance, kube, scenario) => {
     for (const ordinal of [0, 1]) {
@@ -275,10 +296,11 @@ test('two pods can be updated, but not drained', () =>
   }));
 
 test('a host with two of three copies gives up only one at a time', () =>
-  run(['h0', 'h0', 'h1'], async (_, kube, scenario) => {
+  run(['h0', 'h0', 'h1'], async (maintenance, kube, scenario) => {
     kube.cordonedHosts.add('h0');
     await kube.evict(kube.getPod(0));
     expect(await scenario.sim.waitUntil(() => kube.mayEvict(kube.getPod(1)), 30_000, 10)).toBe(false);
+    expect(await maintenance.getWarnings(2)).toContain('dht-0 is down, and the other hosts cannot serve without h0');
   }));
 
 test.each([

@@ -17,7 +17,7 @@ interface State {
 async function shutDown(
   decision: State['decision'],
   changes: readonly Partial<State>[],
-  members = ['a', 'b'],
+  members = [{ nodeId: 'self' }],
 ): Promise<State['node']> {
   const sim = new Simulation({ seed: 1, durationMsMax: 60_000, eventsMax: 1_000, linesMax: 10 });
   const state: State = { node: 'serving', decision, hasQuorum: true };
@@ -31,7 +31,8 @@ async function shutDown(
         canSpare: () => state.hasQuorum,
       }),
     leave: () => Promise.resolve({ kind: (state.node = 'leaving') }),
-    summary: () => ({ state: state.node }),
+    summary: () => ({ nodeId: 'self', state: state.node }),
+    withdrawJoin: () => undefined,
     stop: () => (state.node = 'stopped'),
   };
   const installation = {
@@ -62,6 +63,6 @@ test.each<[string, State['decision'], Partial<State>[], State['node']]>([
   expect(await shutDown(decision, changes)).toBe(expected);
 });
 
-test('a pod that has not joined stops before it can', async () => {
-  expect(await shutDown('restart', [{ decision: 'leave' }], [])).toBe('stopped');
+test('a pod that is admitted just after its stop signal hands off', async () => {
+  expect(await shutDown('restart', [{ decision: 'leave' }], [])).toBe('leaving');
 });
