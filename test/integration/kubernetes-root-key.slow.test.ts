@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { MockApi } from '../support/mock-kubernetes-api.ts';
 import { RealCluster, waitUntil, type RealNode } from '../support/real-cluster.ts';
 import { MAIN } from '../support/main-module.ts';
@@ -71,6 +72,20 @@ test(
     await restart('--buckets', buckets.join());
     const headers = { authorization: `Bearer ${readSecretEntry('rootKey')}` };
     expect(await (await fetch(`${node.url}/v1/buckets`, { headers })).text()).toContain(buckets.at(-1));
+  },
+  READY_TIMEOUT_MS,
+);
+
+test(
+  "a repeated SIGTERM does not interrupt a pod's shutdown",
+  async () => {
+    await restart('--drain-delay', '60');
+    for (let i = 0; i < 3; i++) {
+      node.kill('SIGTERM');
+      await sleep(300);
+    }
+    expect(node.isRunning).toBe(true);
+    node.kill('SIGKILL');
   },
   READY_TIMEOUT_MS,
 );

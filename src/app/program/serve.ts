@@ -164,10 +164,11 @@ export async function serve(
       .waitIfSurplus(() => (state.node ?? state.blockedReason) === null)
       .then(() => (state.node === null ? exitProcess(EXIT.OK) : onSignal(signal)));
   };
+  // The kubelet repeats the signal when it or the container runtime restarts, which must not end a handoff.
   onStopSignal((signal) => {
     if (supervisor === null) notifySystemd('STOPPING', log);
     onSignal(signal);
-  });
+  }, installation !== null);
   supervisor?.attach({ scope: processScope, state, servers, services, stop: () => onSignal('supervisor') });
 
   state.waitReason = 'waiting for the cluster secret';

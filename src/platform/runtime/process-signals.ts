@@ -23,9 +23,13 @@ export function ignoreUnusedSignals(): void {
   if (!isTerminalOutput()) process.on('SIGHUP', () => undefined);
 }
 
-/** Returns a function that removes the handler. */
-export function onStopSignal(fn: (signal: string) => void): () => void {
-  const listeners = STOP_SIGNALS.map((signal) => [signal, handleStopSignal(signal, fn)] as const);
+/**
+ * Returns a function that removes the handler.
+ *
+ * @param ignoresRepeats - Whether a repeated signal is ignored, instead of forcing an exit.
+ */
+export function onStopSignal(fn: (signal: string) => void, ignoresRepeats = false): () => void {
+  const listeners = STOP_SIGNALS.map((signal) => [signal, handleStopSignal(signal, fn, ignoresRepeats)] as const);
   return () => listeners.forEach(([signal, listener]) => process.off(signal, listener));
 }
 
@@ -39,9 +43,10 @@ export function onHangUp(fn: () => void): void {
   process.on('SIGHUP', fn);
 }
 
-function handleStopSignal(signal: StopSignal, fn: (signal: string) => void): () => void {
+function handleStopSignal(signal: StopSignal, fn: (signal: string) => void, ignoresRepeats = false): () => void {
   const listener = (): void => {
-    process.once(signal, () => exitProcess(128 + constants.signals[signal]));
+    if (ignoresRepeats) process.on(signal, () => undefined);
+    else process.once(signal, () => exitProcess(128 + constants.signals[signal]));
     fn(signal);
   };
   process.once(signal, listener);
