@@ -35,7 +35,11 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(`${DIRECTORY}/declared-identities.ts`, TESTS, [
     ['a foreign record is changed', 'document !== null && !isManaged(document)', 'false'],
-    ['a foreign record is deleted', 'document === null || !isManaged(document)', 'document === null'],
+    [
+      'a foreign record is deleted',
+      '|| !isManaged(document)) return null; if (pass.isDryRun',
+      ') return null; if (pass.isDryRun',
+    ],
     ['a foreign policy is attached', 'pass.hasConflict({ kind, name })', 'false'],
     ['a group or policy deletion is unconditional', '{ condition: ifUnchanged(document) }', '{}'],
     ['a user is created with permissions', 'roles: [], managedBy', "roles: [], policies: ['readonly'], managedBy"],

@@ -5,6 +5,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/unit/platform/kubernetes/kubernetes-cluster-info.test.ts'];
+const SOURCE_TESTS = ['test/unit/services/declaration/declaration-source.test.ts'];
 const GUARD_TESTS = ['test/simulation/cluster/disruptions.slow.test.ts'];
 const SCALING_TESTS = [
   'test/unit/platform/kubernetes/shutdown-decision.test.ts',
@@ -52,12 +53,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/platform/kubernetes/orphan-members.ts', SCALING_TESTS, [
     ['stopped members are removed without consent', '!mayShrink(desired, replicationFactor)', 'false'],
   ]),
-  ...createMutants(
-    'src/services/declaration/declarations.ts',
-    ['test/unit/services/declaration/declaration-source.test.ts'],
-    [
-      ['an unconfirmed invalid file deletes users', "(await source.readChecksum()) === hash('sha256', text)", 'true'],
-      ['an invalid file revokes nobody', 'source !== null && this.#parsed?.result === declaration', 'false'],
-    ],
-  ),
+  ...createMutants('src/services/declaration/declarations.ts', SOURCE_TESTS, [
+    ['an unconfirmed invalid file deletes users', "(await source.readChecksum()) === hash('sha256', text)", 'true'],
+    ['an invalid file revokes nobody', 'source !== null && this.#parsed?.result === declaration', 'false'],
+  ]),
+  ...createMutants('src/services/declaration/declared-identities.ts', SOURCE_TESTS, [
+    ['a foreign user is disabled', '|| !isManaged(document)) return null; const write', ') return null; const write'],
+  ]),
 ];

@@ -121,6 +121,14 @@ test.each([
   expect((await pod.node.deps.identities.listUsers()).items).toMatchObject([{ isDisabled: true }]);
 });
 
+test('a user that no declaration has created is not disabled', async () => {
+  const pod = new Pod();
+  const { identities } = pod.node.deps;
+  await identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: false, roles: [] }, 'create');
+  expect(await pod.deploy(JSON.stringify({ revision: 1, users: [{ name: 'anna', disabled: true }] }))).toBe('conflict');
+  expect((await identities.listUsers()).items).toMatchObject([{ isDisabled: false }]);
+});
+
 test('a pod that pauses after the confirmation does not replace a later file', async () => {
   const pod = new Pod();
   await pod.deploy(ANNA);
