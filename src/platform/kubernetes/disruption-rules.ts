@@ -161,7 +161,10 @@ function listDisruptions({ cluster, pods, desiredPods }: DisruptionState): reado
   });
 }
 
+/** Members that are catching up come last, because they are usually an effect of the other reasons. */
 function formatList(items: readonly string[]): string {
   const omitted = items.length - MAX_LISTED_REASONS;
-  return items.toSorted().slice(0, MAX_LISTED_REASONS).join(', ') + (omitted > 0 ? ` and ${omitted} more` : '');
+  const rank = (item: string): number => Number(item.endsWith('catching up'));
+  const sorted = items.toSorted().sort((a, b) => rank(a) - rank(b));
+  return sorted.slice(0, MAX_LISTED_REASONS).join(', ') + (omitted > 0 ? ` and ${omitted} more` : '');
 }
