@@ -84,7 +84,7 @@ shutdown:
   flushSeconds: 15
 # -- Maximum shutdown time. A pod needs more than a minute only if it hands off its data, or if a rolling update must wait
 # for another pod's rebuild.
-terminationGracePeriodSeconds: 86400
+terminationGracePeriodSeconds: 43200
 
 kubernetes:
   # -- Lets nodes use the Kubernetes API to detect scale-downs and generate the cluster secret and root key. If false,

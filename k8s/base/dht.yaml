@@ -327,7 +327,7 @@ spec:
       # Keeps the node from being PID 1, for which the kernel drops SIGTERM until a handler is installed. Otherwise, a
       # pod deleted during startup would run until its grace period expires.
       shareProcessNamespace: true
-      terminationGracePeriodSeconds: 86400
+      terminationGracePeriodSeconds: 43200
       
       securityContext:
         fsGroup: 10001
@@ -371,6 +371,16 @@ spec:
           imagePullPolicy: IfNotPresent
           # Run Node.js directly, because a shell or npm wrapper would swallow SIGTERM.
           command: ["node", "/opt/dht/bin/dht.js", "node"]
+          # Kills a hung node. The kubelet stops probing a terminating pod, and would wait for the whole grace period.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - bash
+                  - -c
+                  - |
+                    timeout 20 bash -c 'exec 3<>/dev/tcp/localhost/9465 && printf "GET /livez HTTP/1.0\r\n\r\n" >&3 && cat <&3'
+                    [ $? != 124 ] || grep -lszx /opt/dht/bin/dht.js /proc/[0-9]*/cmdline | while IFS=/ read -r _ _ pid _; do kill -9 "$pid"; done
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:

@@ -108,6 +108,16 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           # Run Node.js directly, because a shell or npm wrapper would swallow SIGTERM.
           command: ["node", "/opt/dht/bin/dht.js", "node"]
+          # Kills a hung node. The kubelet stops probing a terminating pod, and would wait for the whole grace period.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - bash
+                  - -c
+                  - |
+                    timeout 20 bash -c 'exec 3<>/dev/tcp/localhost/{{ $probesPort }} && printf "GET /livez HTTP/1.0\r\n\r\n" >&3 && cat <&3'
+                    [ $? != 124 ] || grep -lszx /opt/dht/bin/dht.js /proc/[0-9]*/cmdline | while IFS=/ read -r _ _ pid _; do kill -9 "$pid"; done
           securityContext:
             {{- toYaml .Values.securityContext | nindent 12 }}
           env:

@@ -176,7 +176,7 @@ export class Installation {
 
   /**
    * Returns the reason once a terminating pod must stop, whatever it is waiting for. The kubelet does not shorten a
-   * termination that it has begun, so the pod would otherwise outlast a forced deletion or an uninstall by a day.
+   * termination that it has begun, so the pod would otherwise outlast a forced deletion or an uninstall by hours.
    */
   async waitForForcedStop(hasDownMember: () => Promise<boolean>): Promise<string | null> {
     const { pods, scope } = this.#deps;

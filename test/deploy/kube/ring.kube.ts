@@ -540,6 +540,16 @@ describe('Helm chart on Kubernetes', () => {
       }
     });
 
+  if (IS_LONG_RUN)
+    test('an update replaces a hung pod', async () => {
+      await installRelease('hung', 'replicaCount=1', 'shutdown.drainDelaySeconds=0', 'minReadySeconds=0');
+      const kubectl = (...args: string[]): Promise<string> => runCommand('kubectl', ['-n', client.namespace, ...args]);
+      await kubectl('exec', 'hung-dht-0', '--', 'bash', '-c', 'kill -STOP -1');
+      await kubectl('rollout', 'restart', 'statefulset/hung-dht');
+      expect(await kubectl('rollout', 'status', 'statefulset/hung-dht', '--timeout=2m')).toContain('complete');
+      await uninstall(client, 'hung');
+    });
+
   const testWithPartitions = isCommandSet('DHT_TEST_NODE_CUT') && isCommandSet('DHT_TEST_NODE_HEAL') ? test : test.skip;
   testWithPartitions('stays available while a Kubernetes node is partitioned, and recovers after healing', async () => {
     const pods = await client.listPods(RELEASE);
