@@ -18,6 +18,11 @@ export const u8: Codec<number> = { write: (writer, value) => writer.u8(value), r
 export const u16: Codec<number> = { write: (writer, value) => writer.u16(value), read: (reader) => reader.u16() };
 export const u32: Codec<number> = { write: (writer, value) => writer.u32(value), read: (reader) => reader.u32() };
 export const u64: Codec<number> = { write: (writer, value) => writer.u64(value), read: (reader) => reader.u64() };
+/** A `u64` for an extrapolated value. It saturates, so that a wild estimate cannot make a message invalid. */
+export const estimate: Codec<number> = {
+  write: (writer, value) => writer.u64(Math.min(value, Number.MAX_SAFE_INTEGER)),
+  read: u64.read,
+};
 export const f64: Codec<number> = { write: (writer, value) => writer.f64(value), read: (reader) => reader.f64() };
 export const ballot: Codec<Ballot> = {
   write: (writer, value) => writer.ballot(value),

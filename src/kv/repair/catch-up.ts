@@ -57,6 +57,8 @@ export interface CatchUpOptions extends RangeSyncOptions {
 
 /** A catch-up that transfers less than this is too short to measure throughput. */
 const MIN_THROUGHPUT_SAMPLE_BYTES = 8 * 2 ** 20;
+/** A smaller share of the ring, such as the single position of the system records, says nothing about the rest. */
+const MIN_SAMPLE_SHARE = 1e-6;
 
 export interface CatchUpProgress {
   readonly rangesLeft: number;
@@ -135,7 +137,7 @@ export class CatchUp {
     const rangesLeft = this.#pendingRanges.size;
     const partialShare = this.#partialShares.values().reduce((sum, share) => sum + share, 0);
     const shareDone = this.#finishedShares.values().reduce((sum, share) => sum + share, partialShare);
-    if (shareDone === 0) return { rangesLeft, bytesLeft: 0, estimatedSeconds: null };
+    if (shareDone < MIN_SAMPLE_SHARE) return { rangesLeft, bytesLeft: 0, estimatedSeconds: null };
     const unfinished = this.#pendingRanges.values().filter(({ sets }) => !this.#finishedShares.has(sets.end));
     const ratio = Math.max(0, sumShares(unfinished, this.#layout) - partialShare) / shareDone;
     const bytesLeft = Math.round((this.#bytesCopied - this.#bytesCopiedAtStart) * ratio);

@@ -28,7 +28,7 @@ export const CAPACITY_MESSAGES = defineMessages({
       bodyBytes: field.u64,
       /** Token ranges still to be received. */
       rangesLeft: field.u64,
-      bytesLeft: field.u64,
+      bytesLeft: field.estimate,
       /** Rate of the last inbound range transfer that ran long enough to measure; 0 if there was none. */
       copyBytesPerSecond: field.u64,
       /** Oldest first. */

@@ -69,7 +69,7 @@ const bodyState = field.struct({
   missingShards: field.u64,
   /** The fraction of the ring whose shards this node has yet to rebuild, because no other node has them. */
   rebuildShare: field.f64,
-  rebuildSeconds: field.optional(field.u64),
+  rebuildSeconds: field.optional(field.estimate),
   /** Whether this node has restarted or dropped a repair during the current rebalance. */
   hasLostRepairs: field.bool,
   /** The fraction of the index's memory budget that is in use. */
@@ -145,12 +145,12 @@ const reportDetails = field.struct({
   rebuildShare: field.f64,
   /** `progress` is the fraction of this node's token ranges, by size, that it has. */
   rebuild: field.optional(
-    field.struct({ progress: field.f64, bytesLeft: field.u64, estimatedSeconds: field.optional(field.u64) }),
+    field.struct({ progress: field.f64, bytesLeft: field.estimate, estimatedSeconds: field.optional(field.estimate) }),
   ),
   /** Of all drives of this node's host. */
   faults: field.list(driveFault, MAX_FAULTS, 7),
   /** Projected duration of a full scrub pass. */
-  scrubSeconds: field.optional(field.u64),
+  scrubSeconds: field.optional(field.estimate),
 });
 export type ReportDetails = field.ValueOf<typeof reportDetails>;
 
