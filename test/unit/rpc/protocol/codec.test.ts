@@ -41,6 +41,21 @@ describe('message codec', () => {
     );
   });
 
+  test.each(['report-reply', 'capacity-reply'] as const)('saturates the estimates in a %s', (kind) => {
+    const setEstimates = (target: unknown, estimate: number): void => {
+      if (typeof target !== 'object' || target === null) return;
+      for (const [name, value] of Object.entries(target))
+        if (/^(bytesLeft|(estimated|rebuild|scrub)Seconds)$/.test(name)) Object.assign(target, { [name]: estimate });
+        else setEstimates(value, estimate);
+    };
+    for (const message of fc.sample(messageByKind[kind], { numRuns: 20, seed: 1 })) {
+      setEstimates(message, 1e20);
+      const decoded = decodeMessage(parseFrame(encode(message)));
+      setEstimates(message, Number.MAX_SAFE_INTEGER);
+      expect(decoded).toEqual({ kind: 'message', message });
+    }
+  });
+
   test('assigns a unique frame type to each kind', () => {
     const types = Object.values(messageByKind).map(
       (arbitrary) => parseFrame(encode(fc.sample(arbitrary, { numRuns: 1, seed: 1 })[0]!)).type,
