@@ -34,6 +34,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/platform/kubernetes/disruption-guard.ts', GUARD_TESTS, [
     ['an incomplete pod turns ready without its label', 'isLabeled || hasAllData', 'true'],
     ['an update does not wait', 'cluster !== null && this.#isShutdownGuarded(shutdown, cluster, seen)', 'false'],
+    ['an orphaned pod stops waiting', 'shutdown.waitReason !== null ||', ''],
     ['a broken pod is deleted under OnDelete', '|| partition === null', ''],
     ['a broken pod is deleted below the partition', '&& seen.desiredPods.indexOf(pod.name) >= partition', ''],
     [

@@ -263,7 +263,8 @@ export class DisruptionGuard {
     const { self, statefulSet, desiredPods, pods } = seen;
     return (
       shutdown.isMaintenance &&
-      self.ownerUid === statefulSet?.uid &&
+      // A volume expansion orphans a waiting pod.
+      (shutdown.waitReason !== null || self.ownerUid === statefulSet?.uid) &&
       desiredPods.includes(self.name) &&
       !isFullRestart(pods)
     );

@@ -269,6 +269,15 @@ test.each([
   }),
 );
 
+test('a volume expansion does not end the wait of an update', () =>
+  run(COPIES, async (maintenance, kube) => {
+    await maintenance.drain('h0');
+    kube.revision = 'r2';
+    expect(await maintenance.staysSafe(5_000)).toBe(true);
+    kube.orphan(kube.getPod(2));
+    expect(await maintenance.staysSafe(15_000)).toBe(true);
+  }));
+
 test('a pod that is cut off leaves the Service, unless no pod has a quorum', () =>
   run(COPIES, async (maintenance, kube, scenario) => {
     const [a, b, c] = [kube.getPod(0).node, kube.getPod(1).node, kube.getPod(2).node];

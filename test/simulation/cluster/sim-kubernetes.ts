@@ -87,6 +87,11 @@ export class SimKubernetes {
     this.#update(pod, { deletion: { isEviction: false, ...pod.state.deletion, graceMs } });
   }
 
+  /** A recreated StatefulSet does not adopt a terminating pod. */
+  orphan(pod: SimPod): void {
+    this.#update(pod, { ownerUid: null });
+  }
+
   stop(): void {
     this.#scope.stop();
   }
