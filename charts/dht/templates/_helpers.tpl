@@ -284,8 +284,18 @@ true
 {{- if regexMatch "[:@][^/]*$" .Values.image.repository -}}
 {{- $errors = append $errors "image.repository must not have a tag or digest: set image.tag or image.digest" -}}
 {{- end -}}
-{{- if and .Values.gateway.service.nodePort (eq .Values.gateway.service.type "ClusterIP") -}}
-{{- $errors = append $errors "gateway.service.nodePort requires the type NodePort or LoadBalancer" -}}
+{{- range list "nodePort" "externalTrafficPolicy" "loadBalancerClass" -}}
+{{- if and (get $.Values.gateway.service .) (eq $.Values.gateway.service.type "ClusterIP") -}}
+{{- $errors = append $errors (printf "gateway.service.%s requires another type than ClusterIP" .) -}}
+{{- end -}}
+{{- end -}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "dht.fullname" .) | default dict -}}
+{{- range dig "spec" "volumeClaimTemplates" list $live -}}
+{{- $sizes := list .spec.resources.requests.storage $.Values.persistence.size | toStrings -}}
+{{- /* Sizes in different units can be equal. */ -}}
+{{- if and (ne (first $sizes) (last $sizes)) (eq (trimAll "0123456789" (first $sizes)) (trimAll "0123456789" (last $sizes))) -}}
+{{- $errors = append $errors (printf "persistence.size must stay %s; see docs/operations/kubernetes.md#expand-volumes" (first $sizes)) -}}
+{{- end -}}
 {{- end -}}
 {{- $ports := list .Values.gateway.port .Values.console.port .Values.peer.port .Values.admin.port (default 9465 .Values.probes.port) | toStrings -}}
 {{- if ne (len $ports) (len (uniq $ports)) -}}

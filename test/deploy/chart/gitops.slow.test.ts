@@ -135,6 +135,7 @@ describeIfHelm('helm template', () => {
     ['without quotes', { replicaCount: '5' }],
     ['must not have a tag', { image: { repository: 'dht:0.5.0' } }],
     ['nodePort requires', { gateway: { service: { nodePort: 30080 } } }],
+    ['externalTrafficPolicy requires', { gateway: { service: { externalTrafficPolicy: 'Local' } } }],
     ['must all differ', { gateway: { port: 9080 } }],
   ])('fails with "%s" (%#)', (message, values) => {
     expect(() => renderValues(values)).toThrow(message);

@@ -68,6 +68,7 @@ test.each([2, 5])('a count of %i and its guard survive a volume expansion', asyn
   await apply();
   await client.scale('dht', count);
   await waitForPods(count);
+  await expect(apply('persistence.size=20Gi')).rejects.toThrow('persistence.size must stay');
   await client.apps.deleteNamespacedStatefulSet({ ...getTarget(), propagationPolicy: 'Orphan' });
   await pollUntil(async () => (await readStatefulSet().catch(() => null)) === null, TIMEOUT_MS, 'it is deleted');
   await expect(apply('replicaCount=1')).rejects.toThrow(CONSENT);
