@@ -30,6 +30,18 @@ export async function scrapeMetric(url: string, name: string, labels = ''): Prom
   return sum;
 }
 
+/**
+ * The gauge also counts the ranges of members whose reports are missing, which a single scrape can catch while a node
+ * exits. A second scrape, after the nodes' report cache has expired, must therefore confirm it.
+ */
+async function countUnavailableRanges(ip: string): Promise<number> {
+  const scrape = async (): Promise<number> =>
+    (await scrapeMetric(adminUrl(ip), 'dht_ring_ranges', 'status="unavailable"')) ?? 0;
+  if ((await scrape()) === 0) return 0;
+  await sleep(500);
+  return await scrape();
+}
+
 export interface MonitorResult {
   /** Unavailable token ranges at each scrape, summed over the pods. */
   readonly unavailableRangeCounts: readonly number[];
@@ -89,7 +101,7 @@ export class ClusterMonitor {
     const pods = (await this.#client.listPods(this.#release)).filter(({ ip, isReady }) => ip !== '' && isReady);
     let unavailable = 0;
     for (const { ip, uid } of pods) {
-      unavailable += (await scrapeMetric(adminUrl(ip), 'dht_ring_ranges', 'status="unavailable"')) ?? 0;
+      unavailable += await countUnavailableRanges(ip);
       const streamedBytes = await scrapeMetric(adminUrl(ip), 'dht_rebalance_transferred_bytes_total', 'direction="in"');
       if (streamedBytes !== null) this.#streamedBytesByPod.set(uid, streamedBytes);
     }
