@@ -7,7 +7,7 @@
  */
 import type { DesiredNodes } from '../../common/ports/cluster-info.ts';
 import { parseOrdinal } from './ordinal.ts';
-import { mayShrink } from './shutdown-decision.ts';
+import { isReleaseStopped, mayShrink } from './shutdown-decision.ts';
 
 /** Minimum interval between the two reads. */
 export const ORPHAN_CHECK_INTERVAL_MS = 60_000;
@@ -26,7 +26,7 @@ export interface OrphanCheckInput {
 export function findOrphanMembers(input: OrphanCheckInput): readonly string[] {
   const { latestRead, previousRead, replicationFactor, statefulSet, orphanRemovalDelayMs, members } = input;
   const ordinalLimits = [latestRead, previousRead].map((desired) => {
-    if (desired?.kind !== 'known' || desired.isDeleting || desired.replicas === 0) return null;
+    if (desired?.kind !== 'known' || isReleaseStopped(desired)) return null;
     if (!mayShrink(desired, replicationFactor)) return null;
     return desired.firstOrdinal + desired.replicas;
   });
