@@ -1,5 +1,8 @@
 /** The certificates that a server selects by name, and the authorities that its HTTP clients trust. */
 import { X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
+import { createConnection } from 'node:net';
+import { Duplex } from 'node:stream';
 import { connect } from 'node:tls';
 import { afterEach, expect, test } from '@jest/globals';
 import { DEFAULT_SETTINGS } from '../../src/app/config/settings.ts';
@@ -65,6 +68,26 @@ test.each([
   const chains = { default: CERTIFICATE, invalid: '', wildcard: DOMAIN_CERTIFICATE, exact: ISSUED_CERTIFICATE };
   const { port } = await startServer(chains);
   expect(await fetchCertificate(port, name)).toBe(new X509Certificate(expected).subject);
+});
+
+/** Returns a ClientHello that requests OCSP stapling and names no server. */
+function recordClientHello(): Promise<Buffer> {
+  return new Promise((resolve) => {
+    const socket = new Duplex({ read: () => undefined, write: (chunk: Buffer) => resolve(Buffer.from(chunk)) });
+    connect({ socket, requestOCSP: true });
+  });
+}
+
+// An unpatched Node.js throws an uncaught exception (CVE-2026-126051).
+test('survives handshakes that are aborted during the selection of a certificate', async () => {
+  const { port } = await startServer({ default: CERTIFICATE, further: ISSUED_CERTIFICATE });
+  const paddedHello = Buffer.concat([await recordClientHello()], 64 * 1024);
+  for (let attempt = 0; attempt < 10; attempt++) {
+    const socket = createConnection(port, '127.0.0.1').resume().end(paddedHello);
+    // The server may reset the connection.
+    await once(socket, 'close').catch(() => undefined);
+  }
+  expect(await fetchCertificate(port, 'exact.pods.example')).toBe('CN=issued');
 });
 
 test('reloads a further certificate, and keeps it while its file is invalid', async () => {
