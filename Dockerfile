@@ -2,18 +2,18 @@
 # or npm wrapper would swallow SIGTERM. The process writes only to the data volume, so it supports a read-only root file
 # system and an arbitrary UID in group 0 (OpenShift).
 ARG NODE_DIGEST=sha256:5df79989ed685e09f0a98019db4cebfb22fb9df1a53c0161664a011f7ff6b0f1
+# This stage must run on the target platform, for which npm selects Node.js and the native modules.
 FROM node:26-bookworm-slim${NODE_DIGEST:+@$NODE_DIGEST} AS build
 WORKDIR /build
 COPY package.json package-lock.json ./
-RUN npm ci --ignore-scripts --omit=optional
+RUN npm ci --ignore-scripts
 COPY tsconfig.json ./
 COPY src src
 COPY console console
 COPY scripts/*.ts scripts/
-# Drop our optional dependencies, since the image provides Node.js. Keep the transitive optional CRC32 and BLAKE3 binaries.
-RUN node scripts/build.ts \
-  && npm pkg delete optionalDependencies \
-  && npm prune --ignore-scripts --omit=dev
+RUN npm run build \
+  && npm prune --ignore-scripts --omit=dev \
+  && rm -r node_modules/node-linux-*/include node_modules/node-linux-*/share
 
 FROM node:26-bookworm-slim${NODE_DIGEST:+@$NODE_DIGEST} AS runtime
 ARG NODE_DIGEST
@@ -27,7 +27,9 @@ LABEL org.opencontainers.image.title="dht" \
       org.opencontainers.image.revision=$SOURCE_REVISION
 # UV_THREADPOOL_SIZE: with the default of 4 threads, a few slow fsyncs block all other file I/O.
 # MALLOC_ARENA_MAX: the glibc default of 8 arenas per core wastes tens of MiB through fragmentation.
+# NODE_VERSION: the base image's value describes a binary that is replaced below.
 ENV NODE_ENV=production \
+    NODE_VERSION="" \
     SOURCE_REVISION=$SOURCE_REVISION \
     UV_THREADPOOL_SIZE=16 \
     MALLOC_ARENA_MAX=2
@@ -36,6 +38,9 @@ COPY package.json LICENSE ./
 COPY bin bin
 COPY --from=build /build/node_modules node_modules
 COPY --from=build /build/dist dist
+# The lock file's Node.js replaces that of the base image, which may be unpatched.
+RUN ln -sf /opt/dht/node_modules/node-linux-*/bin/node /usr/local/bin/node \
+  && test "$(node --print process.execPath)" = /opt/dht/node_modules/node-linux-*/bin/node
 RUN ln -s /opt/dht/bin/dht.js /usr/local/bin/dht && chmod a+rx bin/dht.js
 
 # Replaces MinIO's server and client images: docker build --target minio-compat. See docs/guides/minio-drop-in.md.

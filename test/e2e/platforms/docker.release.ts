@@ -106,6 +106,8 @@ async function importBaseImage(): Promise<void> {
   await tools.copyDebianSystem(root);
   await run('chroot', [root, 'dpkg', '--purge', 'curl']);
   fs.copyFileSync(process.execPath, `${root}/usr/local/bin/node`);
+  // Distinguishes the base image's binary from the lock file's.
+  fs.appendFileSync(`${root}/usr/local/bin/node`, 'base');
   fs.cpSync(npm, `${root}/usr/local/lib/npm`, { recursive: true, dereference: true });
   fs.symlinkSync('../lib/npm/bin/npm-cli.js', `${root}/usr/local/bin/npm`);
   // The host may reach the npm registry through a proxy with its own certificate authority.
@@ -131,6 +133,11 @@ afterAll(async () => {
   await tools.removeControlGroup(CONTROL_GROUP);
   fs.rmSync(directory, { recursive: true, force: true });
 }, tools.SETUP_TIMEOUT_MS);
+
+test.each([IMAGE, COMPAT_IMAGE])("%s runs the lock file's Node.js", async (image) => {
+  const digest = await shell(`docker run --rm --entrypoint sh ${image} -c 'sha256sum <"$(command -v node)"'`);
+  expect(digest).toBe(await shell(`sha256sum <${tools.ROOT}/node_modules/.bin/node`));
+});
 
 describe('the documented commands', () => {
   afterEach(removeContainers);
