@@ -9,13 +9,16 @@ import { hash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { z } from 'zod';
+import { isPatchedRuntime } from '../src/platform/runtime/patched-runtime.ts';
 import { exitWithUsage, parseToolArguments } from '../test/support/tool-arguments.ts';
 import { formatLicenses } from './licenses.ts';
+import { listLockedRuntimes, readLockedPackages } from './locked-packages.ts';
 import { writeMonitoringFiles } from './monitoring-files.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '..');
-const PLATFORMS = ['linux-x64', 'linux-arm64', 'darwin-x64', 'darwin-arm64'];
+/** Windows has no launcher. */
+const RUNTIMES = listLockedRuntimes(ROOT).filter(({ platform }) => !platform.startsWith('win-'));
+const PLATFORMS = RUNTIMES.filter(({ version }) => isPatchedRuntime(version)).map(({ platform }) => platform);
 /** The file names under which each shell loads completions. */
 const COMPLETION_FILES = { bash: 'dht.bash', zsh: '_dht', fish: 'dht.fish' };
 /** Messages and guides refer to these. */
@@ -48,8 +51,7 @@ function installDependencies(directory: string, platform: string): readonly stri
   for (const pattern of [`node-*${platform}/bin/node`, ...addons])
     if (fs.globSync(`node_modules/${pattern}`, { cwd: directory }).length === 0)
       throw new Error(`npm did not install ${pattern}.`);
-  const lock = z.object({ packages: z.record(z.string(), z.unknown()) });
-  return Object.keys(lock.parse(JSON.parse(fs.readFileSync(lockFile, 'utf8'))).packages)
+  return Object.keys(readLockedPackages(directory))
     .filter((name) => name !== '')
     .map((name) => path.join(directory, name))
     .filter((packageDirectory) => fs.existsSync(path.join(packageDirectory, 'package.json')));
@@ -84,8 +86,10 @@ const { values } = parseToolArguments(USAGE, {
     output: { type: 'string', default: path.join(ROOT, 'release') },
   },
 });
+for (const { platform, version } of RUNTIMES)
+  if (!PLATFORMS.includes(platform)) console.error(`${platform} gets no archive: its Node.js ${version} is unpatched.`);
 for (const platform of values.platform)
-  if (!PLATFORMS.includes(platform)) exitWithUsage(USAGE, `Unknown platform "${platform}".`);
+  if (!PLATFORMS.includes(platform)) exitWithUsage(USAGE, `Unsupported platform "${platform}".`);
 // npm runs scripts in the package root; INIT_CWD is where the user invoked it.
 const output = path.resolve(process.env['INIT_CWD'] ?? '', values.output);
 fs.mkdirSync(output, { recursive: true });

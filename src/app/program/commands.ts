@@ -18,6 +18,7 @@ import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
 import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
 import { NodeLocalPorts } from '../../platform/runtime/node-local-ports.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
+import { getRuntimeWarning } from '../../platform/runtime/patched-runtime.ts';
 import { detectProcessManager } from '../../platform/runtime/process-manager.ts';
 import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
 import { getProgramCommand } from '../../platform/runtime/program-command.ts';
@@ -75,6 +76,7 @@ export async function runCommand(): Promise<void> {
       environment: process.env,
       program: getProgramCommand(),
       version: readProgramVersion(),
+      runtimeWarning: getRuntimeWarning(),
       nodeFlags: SETTINGS.flatMap(({ flag }) => (flag === null ? [] : [flag])),
       localServer,
     },

@@ -9,6 +9,7 @@ import type { Log, LogFields } from '../../common/ports/log.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
 import { createLogger } from '../../platform/runtime/logger.ts';
 import { createLogSink } from '../../platform/runtime/log-output.ts';
+import { getRuntimeWarning } from '../../platform/runtime/patched-runtime.ts';
 import { onHangUp } from '../../platform/runtime/process-signals.ts';
 import { needsSupervisor, supervise } from './drives/supervise.ts';
 import type { SupervisorLink } from './drives/supervisor-link.ts';
@@ -21,9 +22,16 @@ export async function runNode(settings: NodeSettings): Promise<void> {
   const isSupervisor = await needsSupervisor(settings);
   const fields = isSupervisor ? { supervisor: settings.host } : { node: formatAddress(settings) };
   await runProcess(settings, fields, async (log) => {
+    warnIfRuntimeUnpatched(log);
     await rejectForeignVolumes(settings, isSupervisor);
     await (isSupervisor ? supervise(settings, log) : serve(settings, log, null));
   });
+}
+
+/** Not part of `runProcess`, where the process of each drive would repeat it. */
+export function warnIfRuntimeUnpatched(log: Log): void {
+  const detail = getRuntimeWarning();
+  if (detail !== null) log.warn('Unpatched Node.js runtime', { detail });
 }
 
 /** Runs the node of one drive, in a process that the supervisor has started. */

@@ -20,7 +20,7 @@ import type { ServerSetup } from './conversion/private-cluster.ts';
 import { supervise } from './drives/supervise.ts';
 import { locateHost, prepareEnrollment } from './enrollment/enrolling-server.ts';
 import { announceServer } from './local-server.ts';
-import { runProcess } from './run-node.ts';
+import { runProcess, warnIfRuntimeUnpatched } from './run-node.ts';
 import { serve } from './serve.ts';
 import { createServerFiles } from './server-files.ts';
 
@@ -33,6 +33,7 @@ export async function runServer(args: readonly string[]): Promise<void> {
     const plan = await planServer(parsed, process.env, withListTimeout(createServerFiles()), locateHost);
     const settings = toSettings(plan);
     const run = async (log: Log): Promise<void> => {
+      warnIfRuntimeUnpatched(log);
       for (const detail of plan.warnings) log.warn('MinIO compatibility', { detail });
       const setup = { ...plan, settings };
       // Imported lazily, so that other volumes load neither the reader nor the import.

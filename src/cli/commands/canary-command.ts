@@ -63,6 +63,7 @@ async function runCanary(
   const { deps } = context;
   const server = deps.metricsServer();
   const log = (line: string): void => deps.terminal.printToStderr(`dht canary: ${escapeControlCharacters(line)}\n`);
+  if (context.options.runtimeWarning) log(context.options.runtimeWarning);
   const canary = new Canary(
     { clock: deps.clock, random: deps.random.fork('canary'), http: deps.http, meter: server.meter, log },
     options,

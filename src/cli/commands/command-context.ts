@@ -34,6 +34,8 @@ export interface CommandOptions {
   /** The executable and arguments that invoke `dht`. `dht dev` uses them to spawn nodes and to print examples. */
   readonly program: readonly string[];
   readonly version: string;
+  /** Set if Node.js is unpatched. The commands that listen on a port print it. */
+  readonly runtimeWarning?: string | null;
   /** The flags of `dht node` without the leading dashes, for shell completion. */
   readonly nodeFlags: readonly string[];
   readonly localServer?: LocalServer;

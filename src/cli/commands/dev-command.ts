@@ -58,7 +58,8 @@ export function registerDevCommand(program: Command, context: CommandContext): v
 }
 
 async function runDevCluster(context: DevContext): Promise<void> {
-  const { deps, dev } = context;
+  const { deps, dev, options } = context;
+  if (options.runtimeWarning) printNotice(deps.terminal, options.runtimeWarning);
   const nodes = [...planNodes(context, dev.nodes)];
   await prepareCluster(context, nodes);
   const processes = new DevProcesses(context);

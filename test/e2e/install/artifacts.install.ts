@@ -6,6 +6,8 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { listLockedRuntimes } from '../../../scripts/locked-packages.ts';
+import { isPatchedRuntime } from '../../../src/platform/runtime/patched-runtime.ts';
 import { waitUntil } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 import { run } from '../clients/installed.ts';
@@ -43,6 +45,13 @@ test('the checksums match', async () => {
   const [program = '', ...flags] = process.platform === 'darwin' ? ['shasum', '-a', '256'] : ['sha256sum'];
   const output = await run(program, [...flags, '-c', 'SHA256SUMS'], { cwd: directory, env: { PATH: '/usr/bin' } });
   expect(output).toBe(`${NPM_PACKAGE}: OK\n${ARCHIVE_NAME}.tar.gz: OK\n`);
+});
+
+test('a platform without a patched runtime gets no archive', async () => {
+  for (const { platform } of listLockedRuntimes(ROOT).filter((runtime) => !isPatchedRuntime(runtime.version))) {
+    const args = ['scripts/package.ts', '--platform', platform, '--output', `${directory}/unpatched`];
+    await expect(run(process.execPath, args, { cwd: ROOT })).rejects.toThrow('Unsupported platform');
+  }
 });
 
 test('the npm package contains only the program', async () => {
@@ -93,6 +102,7 @@ describe.each(['archive', 'npm'] as const)('installed from the %s file', (kind) 
       host.kill('SIGTERM');
     }
     expect(await exit).toEqual([0, null]);
+    expect(log).not.toContain('Unpatched');
     // Without its worker threads or its WebAssembly kernel, a node warns and uses slower code.
     expect(log.split('\n').filter((line) => /worker|thread|WebAssembly|Internal error/i.test(line))).toEqual([]);
   });
