@@ -42,6 +42,10 @@ const COMPONENT_SEEDS: Readonly<Record<Component, number>> = {
 };
 
 const SUITES: Readonly<Record<string, Suite>> = {
+  audit: {
+    description: 'an outdated Node.js, and advisories of it and the npm packages; needs internet access',
+    commands: [['scripts/audit/main.ts']],
+  },
   s3: {
     description: 'ceph/s3-tests; needs Python 3 and a clone in S3_TESTS_DIR',
     checkPrerequisites: () => {

@@ -9,7 +9,10 @@ permissions:
 env:
   REGISTRY: ghcr.io
 jobs:
+  audit:
+    uses: ./.github/workflows/audit.yml
   release:
+    needs: audit
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
