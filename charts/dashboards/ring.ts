@@ -182,6 +182,12 @@ function buildMembershipRow(): Row {
           query(`max by (cause) (${selector('dht_cluster_health_cause')})`, 'cause: {{cause}}'),
         ],
       }),
+      timeSeries({
+        title: 'Unavailable dependencies',
+        unit: 'short',
+        description: 'Nodes that cannot use a dependency, such as Vault. If above 0, run dht status for the reason.',
+        queries: [query(`sum by (dependency) (${selector('dht_dependency_unavailable')})`, '{{dependency}}')],
+      }),
     ],
   };
 }

@@ -133,8 +133,8 @@ function Health({ ring }: { readonly ring: RingView }): JSX.Element {
     <section class={`card health ${style}`} aria-live="polite">
       <h1>{title}</h1>
       {ring.causes.length === 0 && <p class="sentence">{ring.safety.replace('Healthy: ', '')}</p>}
-      {ring.causes.map(({ code, summary, nextStep }) => (
-        <p key={code}>
+      {ring.causes.map(({ code, dependency, summary, nextStep }) => (
+        <p key={dependency ?? code}>
           {summary} <strong>Next step:</strong> {nextStep}
         </p>
       ))}

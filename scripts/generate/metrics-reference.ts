@@ -32,6 +32,7 @@ const SECTIONS: readonly (readonly [prefix: string, title: string])[] = [
   ['dht_ring_', 'Ring'],
   ['dht_node_', 'Node'],
   ['dht_clock_', 'Node'],
+  ['dht_dependency_', 'Node'],
   ['dht_build_info', 'Node'],
   ['dht_failure_detector_', 'Failure detection'],
   ['dht_gossip_', 'Gossip'],

@@ -8,8 +8,14 @@ export const MUTANTS: readonly Mutant[] = [
     ['a silent member is healthy', '  checkSilentMembers,\n', ''],
     ['a full member is healthy', '  checkFullMembers,\n', ''],
     ['known damage is healthy', '  checkFsckResults,\n', ''],
+    ['a dependency makes other causes safe', 'isSafe = causes.every(', 'isSafe = causes.some('],
     ['lost hints are ignored', 'loss !== undefined &&', 'false &&'],
   ]),
+  ...createMutants(
+    'src/cli/commands/minio-files-command.ts',
+    ['test/unit/app/program/conversion/reclaim.test.ts'],
+    [["MinIO's files are deleted while a key dependency is down", 'keyOutage !== undefined', 'false']],
+  ),
   ...createMutants(
     'src/node/status/tolerance.ts',
     ['test/unit/node/status/shard-health.test.ts'],

@@ -68,6 +68,6 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/cli/commands/minio-files-command.ts', UNIT, [
     ['lost items are ignored', 'ring.lostItems > 0', 'false'],
-    ['a full drive hides other causes', 'ring.causes.every(isFull)', 'ring.causes.some(isFull)'],
+    ['a full drive hides other causes', 'ring.causes.every(isHarmless)', 'ring.causes.some(isHarmless)'],
   ]),
 ];

@@ -145,7 +145,7 @@ groups:
           or max by (namespace, job) (dht_cluster_tolerated_outages{job="dht",domain="host"})
             < max by (namespace, job) (max_over_time(dht_cluster_tolerated_outages{job="dht",domain="host"}[1d]))
             < max by (namespace, job) (dht_cluster_tolerated_outages{job="dht",domain="drive"})
-            unless max by (namespace, job) (dht_cluster_health{job="dht",status="healthy"}) == 0
+            unless max by (namespace, job) (dht_ring_safe{job="dht"}) == 0
         for: 15m
         labels:
           severity: warning
@@ -473,6 +473,16 @@ groups:
           summary: "The declared buckets, users or policies are not in effect."
           description: "A node in {{ $labels.namespace }} has a declaration that is invalid, outdated or in conflict with the cluster."
           runbook: docs/operations/runbooks/DhtDeclarationNotApplied.md
+      - alert: DhtDependencyUnavailable
+        expr: |
+          max by (namespace, job, dependency) (dht_dependency_unavailable{job="dht"}) == 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A dependency is unavailable."
+          description: "Nodes of {{ $labels.job }} cannot use their {{ $labels.dependency }}, so some requests fail or are about to. dht status gives the reason."
+          runbook: docs/operations/runbooks/DhtDependencyUnavailable.md
       - alert: DhtWebhookFailing
         expr: |
           sum by (namespace, job) (increase(dht_jobs_notifications_total{job="dht",result="failed"}[5m])) > 0

@@ -20,6 +20,7 @@ import { Declarations } from '../../services/declaration/declarations.ts';
 import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
 import { ExternalKey, type ExternalKeySetting } from '../../model/encryption/external-key.ts';
 import type { KmsKeys } from '../../model/encryption/kms-keys.ts';
+import { findKeyServiceOutage } from '../../model/encryption/sse-key-admin.ts';
 import { FsckResultStore } from '../../maintenance/fsck/result-store.ts';
 import { AuthModeTracker } from '../../iam/identity/auth-mode.ts';
 import { AuthRequirement } from '../../iam/identity/auth-requirement.ts';
@@ -48,6 +49,7 @@ import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/cl
 import { DigestWorkerPool, getDefaultThreadCount } from '../../platform/runtime/digest-worker-pool.ts';
 import { createBrokerPublisher } from '../../platform/runtime/brokers/create-publisher.ts';
 import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
+import { DependencyMonitor, type DependencyCheck } from './dependency-monitor.ts';
 import { getNodeAccess } from './node-access.ts';
 import { createOidcProviders } from './oidc-providers.ts';
 
@@ -69,6 +71,8 @@ export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaul
   readonly encryptsAll?: boolean;
   /** Holds the keys of SSE-S3 and SSE-KMS, once the cluster has moved them there. */
   readonly keyService?: KeyServiceSetting | null | undefined;
+  /** Checks the TLS certificates that are being served, if any. */
+  readonly checkCertificates?: DependencyCheck;
   /** By default, idle multipart uploads are kept. */
   readonly staleUploads?: StaleUploadCleanup | null;
   readonly scope: TaskScope;
@@ -96,6 +100,7 @@ export interface GatewayServices extends S3Service {
   readonly configBackup: ConfigBackup;
   readonly getIndexCapacity: () => Promise<IndexCapacityJson>;
   readonly declarations: Declarations;
+  readonly dependencies: DependencyMonitor;
   readonly fsckResults: FsckResultStore;
   readonly requestHistory: RequestHistory;
   readonly tracer: Tracer;
@@ -278,9 +283,17 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     buckets: store.buckets,
     onChange: (change) => audit?.recordDeclaredChange(change),
   });
+  const checks = {
+    'tls-certificate': () => deps.checkCertificates?.() ?? null,
+    'kms-key': () => externalKey.findOutage(),
+    vault: () => findKeyServiceOutage(kmsKeys.sseKey),
+    'notification-target': () => store.jobs.findBacklogOverflow(),
+    'openid-provider': () => providers.findOutage(),
+  };
   return {
     store,
     declarations,
+    dependencies: new DependencyMonitor({ log, meter, checks }),
     replication,
     notifications,
     collections,

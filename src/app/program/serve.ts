@@ -33,7 +33,7 @@ import { NodeRandom } from '../../platform/runtime/node-random.ts';
 import { onStopSignal } from '../../platform/runtime/process-signals.ts';
 import { getBuildInfo, readProgramVersion } from '../../platform/runtime/program-version.ts';
 import { notifySystemd } from '../../platform/runtime/systemd.ts';
-import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
+import { findInvalidCertificate, type TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 import { trustAuthorities } from '../../platform/runtime/trust-store.ts';
 import {
   loadClusterSecret,
@@ -116,7 +116,9 @@ export async function serve(
   const settings = await loadInstallationRootKey(configured, installation, files);
   if (settings.certificates !== undefined) trustAuthorities(settings.certificates.authorities);
   let renewTls: (identity: TlsIdentity) => void = () => undefined;
-  const tls = await watchGatewayTls(settings, { scope, files, log }, (identity) => {
+  let tls: TlsIdentity | null = null;
+  tls = await watchGatewayTls(settings, { scope, files, log }, (identity) => {
+    tls = identity;
     renewTls(identity);
   });
   const state: ServerState = { ...INITIAL_STATE };
@@ -130,6 +132,7 @@ export async function serve(
     kmsKey: options.kmsKey,
     encryptsAll: options.encryptsAll,
     keyService: await loadKeyService(settings, { clock, log, files, scope }),
+    checkCertificates: () => tls && findInvalidCertificate(tls, clock.wallNow()),
     staleUploads: options.staleUploads,
     bucketDefaults: options.bucketDefaults,
     node: () => state.node,
@@ -326,6 +329,10 @@ export function startBackgroundWork(
   store.start(options.conversionKey === undefined);
   services.replication.start();
   void whenRestored.then(() => scope.run('provisioning', provisionWhenReady));
+  node.setOutageSource(() => services.dependencies.listOutages());
+  scope.run('dependency-monitor', async () => {
+    if (await waitUntilReady(node, scope)) services.dependencies.start(scope, () => node.listMembers().length);
+  });
   void node.whenTerminated.then(() => scope.stop());
 }
 

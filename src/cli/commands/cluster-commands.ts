@@ -78,7 +78,11 @@ export function registerClusterCommands(program: Command, context: CommandContex
     .command('status')
     .description('show the health of the cluster, its hosts and their drives')
     .option('--ring', 'show the ring positions, shares and voters instead of the drives')
-    .option('--wait <seconds>', 'wait until the cluster is healthy', createIntegerParser(0, MAX_WAIT_SECONDS))
+    .option(
+      '--wait <seconds>',
+      'wait until the cluster is healthy, apart from dependencies',
+      createIntegerParser(0, MAX_WAIT_SECONDS),
+    )
     .action(({ wait, ring }: { wait?: number; ring?: boolean }) => showStatus(context, wait ?? null, ring === true));
   program
     .command('explain <key>')

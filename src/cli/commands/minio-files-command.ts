@@ -101,9 +101,12 @@ export function findRisk(
 ): string | null {
   if (ring.lostItems > 0) return 'The cluster has lost data; see "dht lost".';
   if (ring.recoveries.some(({ lostShare = 0 }) => lostShare > 0)) return 'The cluster has lost data in a recovery.';
+  const keyOutage = ring.causes.find(({ dependency }) => dependency === 'vault' || dependency === 'kms-key');
+  if (keyOutage !== undefined) return keyOutage.summary;
   // This command is the remedy for a full drive.
-  const isFull = ({ code }: RingJson['causes'][number]): boolean => code === 'node-full' || code === 'writes-rejected';
-  return ring.isSafe || (ring.causes.length > 0 && ring.causes.every(isFull)) ? null : ring.safety;
+  const isHarmless = ({ code }: RingJson['causes'][number]): boolean =>
+    code === 'node-full' || code === 'writes-rejected' || code === 'dependency-unavailable';
+  return ring.isSafe || (ring.causes.length > 0 && ring.causes.every(isHarmless)) ? null : ring.safety;
 }
 
 function formatReport({ isDryRun, deleted, kept, system, systemReasons }: MinioFilesReport): readonly string[] {

@@ -3,6 +3,7 @@
  * from these schemas. The console page must use `import type`, to keep zod out of its bundle.
  */
 import { z } from 'zod';
+import { DEPENDENCIES } from './dependency.ts';
 import { SERVICE_STATES } from './drive-control.ts';
 import { ERRORS } from './error-catalog.ts';
 import { MAX_OBJECT_NAME_BYTES } from './limits.ts';
@@ -521,10 +522,12 @@ export const HEALTH_CAUSE_CODES = [
   'shards-unverified',
   'too-few-replicas',
   'host-tolerance-reduced',
+  'dependency-unavailable',
 ] as const;
 
 const healthCauseSchema = z.object({
   code: z.enum(HEALTH_CAUSE_CODES),
+  dependency: z.enum(DEPENDENCIES).optional().describe('Present if the code is "dependency-unavailable".'),
   health: z.enum(['degraded', 'unavailable']),
   nodes: strings.describe('The names of the affected members.'),
   summary: string,
@@ -689,7 +692,7 @@ export const ringSchema = z.object({
   }),
   health: z.enum(HEALTH_STATUSES).describe('The cluster-wide verdict.'),
   causes: z.array(healthCauseSchema).describe('Why the cluster is not healthy, most severe first.'),
-  isSafe: boolean.describe('Whether `health` is "healthy".'),
+  isSafe: boolean.describe('Whether `health` is "healthy", or is degraded only by dependencies.'),
   /** The verdict and its first cause, as one line of text. */
   safety: string,
   lostItems: int.describe('Items without an intact copy. A lower bound if a member knows of more than 48.'),

@@ -15,10 +15,9 @@ export interface CodeFlow {
 }
 
 export interface CodeRedemption extends CodeFlow {
-  /** Null for a public client. */
-  readonly clientSecret: string | null;
   /** The query string with which the provider redirected the browser. */
   readonly query: string;
+  /** Must add the client's credentials to a POST, which is the token request. */
   readonly send: (request: Omit<HttpRequest, 'idleTimeoutMs'>) => Promise<HttpResponse>;
 }
 

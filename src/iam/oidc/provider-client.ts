@@ -18,6 +18,9 @@ export const REQUEST_TIMEOUT_MS = 5_000;
 const MAX_RESPONSE_BYTES = 256 * 1024;
 const MAX_FILE_BYTES = 1024 * 1024;
 
+/** No outage: anyone can exhaust a provider's rate limit for this node, by redeeming made-up codes. */
+export class RateLimitError extends Error {}
+
 /** Every method rejects with an Error whose message is meant for the operator. */
 export class ProviderClient {
   readonly #deps: ProviderClientDeps;
@@ -42,7 +45,7 @@ export class ProviderClient {
       ...(token !== null && { authorization: `Bearer ${token}` }),
     };
     const { status, body } = await this.send({ method: 'GET', url, headers, body: null });
-    // 429 is no outage: anyone can exhaust a provider's rate limit for this node, by redeeming made-up codes.
+    if (status === 429) throw new RateLimitError(`${url} returned status ${status}`);
     if (status >= 500) throw new OutageError(`${url} returned status ${status}`);
     if (status !== 200) throw new Error(`${url} returned status ${status}`);
     const json = parseJsonObject(body);

@@ -1,6 +1,5 @@
 /**
- * One OpenID Connect provider. Nothing is fetched until a token or a sign-in needs it, so an outage affects nothing
- * else.
+ * One OpenID Connect provider. Only tokens and sign-ins wait for it, so an outage affects nothing else.
  *
  * @see [OpenID Connect Core 1.0] "ID Token Validation"; [OpenID Connect Discovery 1.0]
  */
@@ -24,9 +23,10 @@ import {
   selectPolicyClaims,
 } from './jwt.ts';
 import { OidcError, OutageError } from './oidc-error.ts';
-import { ProviderClient, type ProviderClientDeps } from './provider-client.ts';
+import { ProviderClient, RateLimitError, type ProviderClientDeps } from './provider-client.ts';
 import { DEFAULT_SCOPES, isAllowedUrl, type ConsoleConfig, type ProviderConfig } from './provider-config.ts';
 import { RemoteDocument } from './remote-document.ts';
+import { TokenEndpoint, type TokenClient } from './token-endpoint.ts';
 
 export interface ProviderDeps extends ProviderClientDeps {
   readonly protocol: OpenIdProtocol;
@@ -85,6 +85,9 @@ export class Provider {
   readonly #ownIssuer: RemoteDocument<string>;
   readonly #metadata: RemoteDocument<CodeFlow['metadata']>;
   readonly #keys: RemoteDocument<readonly JsonObject[]>;
+  readonly #tokenEndpoint = new TokenEndpoint();
+  /** Set from a failed token request until the endpoint is seen to work. */
+  #isTokenProbeDue = false;
   #activeSignIns = 0;
 
   constructor(deps: ProviderDeps, config: ProviderConfig) {
@@ -144,12 +147,49 @@ export class Provider {
     }
   }
 
+  /** Returns why the provider cannot be used, for the operator, or null. Bypasses the caches, and never rejects. */
+  async findOutage(): Promise<string | null> {
+    const { name, jwksUrl, console: client } = this.config;
+    try {
+      const metadata = jwksUrl === undefined || client !== undefined ? await this.#fetchMetadata() : null;
+      await this.#fetchKeys(jwksUrl ?? metadata?.['jwks_uri']);
+      if (client !== undefined && metadata !== null) await this.#checkClient(client, metadata);
+      return null;
+    } catch (error) {
+      return error instanceof RateLimitError ? null : `Provider "${name}": ${describe(error)}`;
+    }
+  }
+
+  /** Providers log a made-up code as a failed sign-in, so one is sent only to confirm a failure. */
+  async #checkClient(client: ConsoleConfig, metadata: CodeFlow['metadata']): Promise<void> {
+    const secret = await this.#readSecret(client);
+    if (!this.#isTokenProbeDue) return;
+    // The redirect URI of the failed sign-in may have come from an anonymous client.
+    const redirectUri = client.url === null ? null : client.url + (client.callbackPath ?? CALLBACK_PATH);
+    const send: TokenClient['send'] = (request) => this.#client.send(request);
+    await this.#tokenEndpoint.probe({ metadata, clientId: client.clientId, redirectUri, secret, send });
+    this.#isTokenProbeDue = false;
+  }
+
+  async #readSecret({ clientSecret, clientSecretFile }: ConsoleConfig): Promise<string | null> {
+    return clientSecret ?? (await this.#client.readFile(clientSecretFile));
+  }
+
   async #redeemCode(client: ConsoleConfig, flow: CodeFlow, query: string): Promise<VerifiedIdentity> {
+    const secret = await this.#reportFailure(this.#readSecret(client));
+    const send: TokenClient['send'] = (request) => this.#track(this.#client.send(request));
+    const requestTokens: TokenClient['send'] = async (request) => {
+      const response = await this.#tokenEndpoint.request({ ...flow, secret, send }, request).catch((error: unknown) => {
+        this.#isTokenProbeDue = true;
+        throw error;
+      });
+      this.#isTokenProbeDue = false;
+      return response;
+    };
     const redeemed = await this.#deps.protocol.redeemCode({
       ...flow,
       query,
-      clientSecret: client.clientSecret ?? (await this.#reportFailure(this.#client.readFile(client.clientSecretFile))),
-      send: (request) => this.#track(this.#client.send(request)),
+      send: (request) => (request.method === 'POST' ? requestTokens(request) : send(request)),
     });
     const { claims, ...identity } = await this.#verify(redeemed.idToken, [client.clientId]);
     // Many providers leave profile claims out of the ID token.

@@ -71,6 +71,12 @@ export class Providers {
     return await (await this.#findIssuer(token)).verifyToken(token);
   }
 
+  /** Contacts every provider. Returns why some cannot be used, or null. */
+  async findOutage(): Promise<string | null> {
+    const outages = await Promise.all(this.#providers.map((provider) => provider.findOutage()));
+    return outages.filter((outage) => outage !== null).join('; ') || null;
+  }
+
   /** Records the result of a verification, including the mapping to a user or groups, in the metrics. */
   async count<T>(verification: Promise<T>): Promise<T> {
     try {

@@ -114,6 +114,12 @@ export class ExternalKey {
     return key;
   }
 
+  /** Returns why this node cannot use the cluster's key, or null. Disabling the key is deliberate, so no outage. */
+  async findOutage(): Promise<string | null> {
+    const record = await this.findRecord();
+    return record?.isEnabled === true && !this.#has(record) ? this.describeMismatch(record) : null;
+  }
+
   describeMismatch({ name }: ExternalKeyId): string {
     const cause = this.id === null ? 'is not set' : 'is a different key';
     return `KMS key "${name}" is unavailable, because MINIO_KMS_SECRET_KEY ${cause}.`;

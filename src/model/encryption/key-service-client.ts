@@ -120,10 +120,10 @@ export class KeyServiceClient {
     }
   }
 
-  /** Unwraps the key now, unless its lease is fresh and the latest attempt succeeded. */
-  async refresh(id: string, ciphertext: string): Promise<void> {
+  /** Unwraps the key now, unless its lease is younger than `maxAgeMs` and the latest attempt succeeded. */
+  async refresh(id: string, ciphertext: string, maxAgeMs = this.cacheMs / 2): Promise<void> {
     const entry = this.#getEntry(id);
-    if (entry.attempts.hasFailed || this.#getAgeMs(entry) >= this.cacheMs / 2)
+    if (entry.attempts.hasFailed || this.#getAgeMs(entry) >= maxAgeMs)
       await entry.attempts.run(() => this.#renew(id, ciphertext));
   }
 

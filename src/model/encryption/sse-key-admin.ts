@@ -53,15 +53,26 @@ export async function describeSseKey(kmsKeys: KmsKeys): Promise<SseKeyJson> {
   return { holder: 'vault', configured, versions, warnings };
 }
 
-/** Refreshes the key of a node that has a key service. Returns what the operator should know, or null. */
+/** Refreshes the key of a node that has a key service. Returns a warning about an incomplete move, or null. */
 export async function findKeyServiceProblem(sseKey: SseKey): Promise<string | null> {
   try {
     if (await sseKey.refresh()) return null;
     return needsService(await sseKey.read()) ? PARTLY_MOVED : NOT_MOVED;
   } catch (error) {
+    if (isKeyUnavailable(error)) return null;
+    throw error;
+  }
+}
+
+/** Returns why this node cannot use the key service that holds the key, or null. */
+export async function findKeyServiceOutage(sseKey: SseKey): Promise<string | null> {
+  try {
+    await sseKey.probe();
+    return null;
+  } catch (error) {
     if (!isKeyUnavailable(error)) throw error;
     const mismatch = describeMismatch(await sseKey.read(), sseKey.serviceId);
-    return `${error.message} ${mismatch ?? 'Requests for encrypted objects fail once the cached key has expired.'}`;
+    return mismatch === null ? error.message : `${mismatch} ${error.message}`;
   }
 }
 

@@ -171,6 +171,15 @@ export class SseKey {
     return true;
   }
 
+  /** If the key service holds the key, uses the service now, even if the key is cached. */
+  async probe(): Promise<void> {
+    const record = await this.#getRecord();
+    if (!record.isExternal) return;
+    const current = findVersion(record, record.currentId);
+    if (current === undefined) await this.#client.wrap(Buffer.alloc(KEY_BYTES));
+    else await this.#client.refresh(current.id, (await this.#convert(current, 'decrypt')).secret, 0);
+  }
+
   /** Bypasses the cache. Returns null if the cluster has no SSE key. */
   async read(): Promise<SseKeyRecord | null> {
     const document = await this.#deps.documents.read(SSE_KEY_NAME);

@@ -148,6 +148,11 @@ export class Jobs {
     return this.#backlog.check(bucket.name);
   }
 
+  /** @see OutboxBacklog.findOverflow */
+  findBacklogOverflow(): Promise<string | null> {
+    return this.#backlog.findOverflow();
+  }
+
   /** Returns the unreplicated changes in this node's own ranges, for the buckets with the highest lag. */
   listReplicationBacklogs(): ReplicationBacklog[] {
     return this.#sweepers

@@ -62,6 +62,15 @@ export class OutboxBacklog {
       throw new DhtError('DHT_ERR_OVERLOADED', `The bucket has too many undelivered events (limit ${this.#limit}).`);
   }
 
+  /** Describes a backlog that blocks writes and to which this node contributes, or returns null. @throws DhtError */
+  async findOverflow(): Promise<string | null> {
+    for (const bucket of [...this.#published.keys()]) {
+      const events = await this.#readTotal(bucket);
+      if (events > this.#limit) return `A bucket has ${events} undelivered events (limit ${this.#limit}).`;
+    }
+    return null;
+  }
+
   /** Publishes the events in this node's own ranges, by bucket. Never rejects; the next call retries a failure. */
   async publish(events: ReadonlyMap<string, number>): Promise<void> {
     const { metrics, clock } = this.#deps;

@@ -12,6 +12,7 @@
  */
 import type { DriveServiceJson, IndexCapacityJson, UnusedSpaceJson } from '../../common/domain/api-types.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
+import type { DependencyOutage } from '../../common/domain/dependency.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout, RecoveryRecord } from '../../common/domain/layout.ts';
 import { assertLimits } from '../../common/domain/limits.ts';
@@ -327,6 +328,11 @@ export class DhtNode implements NodeService {
   /** Includes the stored results of `dht fsck` in the health verdict. */
   setFsckSource(getResults: FsckSource): void {
     this.#components.reporter.setFsckSource(getResults);
+  }
+
+  /** Includes this node's unavailable dependencies in the health verdict. */
+  setOutageSource(listOutages: () => readonly DependencyOutage[]): void {
+    this.#components.reporter.setOutageSource(listOutages);
   }
 
   get hasSecretMismatch(): boolean {

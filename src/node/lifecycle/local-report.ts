@@ -4,6 +4,7 @@ import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { getRangeShare } from '../../cluster/ring/shares.ts';
 import type { FsckResultsJson } from '../../common/domain/api-types.ts';
+import type { DependencyOutage } from '../../common/domain/dependency.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
@@ -29,6 +30,7 @@ import type { MemberReport } from '../../rpc/protocol/message.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import type { Scrub } from '../../storage/scrub.ts';
 import { findCountedRanges } from '../status/affected-objects.ts';
+import { formatOutageWarning } from '../status/dependency-health.ts';
 import { getWholeRingGap, summarizeGaps, toGaps } from '../status/gaps.ts';
 import { sampleLostItems } from '../status/lost-item-pages.ts';
 import { sumRebuildShare } from '../status/shard-health.ts';
@@ -81,6 +83,7 @@ export class LocalReporter {
   #movingSince: MonotonicMs | null = null;
   #isMoving: boolean;
   #getFsckResults: FsckSource = () => ({ damaged: 0, lastRun: null });
+  #listOutages: () => readonly DependencyOutage[] = () => [];
 
   constructor(clock: Clock, components: Components) {
     this.#clock = clock;
@@ -105,6 +108,10 @@ export class LocalReporter {
 
   setFsckSource(getResults: FsckSource): void {
     this.#getFsckResults = getResults;
+  }
+
+  setOutageSource(listOutages: () => readonly DependencyOutage[]): void {
+    this.#listOutages = listOutages;
   }
 
   /** @param startsSync - Starts an anti-entropy pass, after any that is running but began too early. */
@@ -137,6 +144,7 @@ export class LocalReporter {
     const view = member.driver.current();
     const { corruptCount, lostCount } = repair.getUnrepaired();
     const fsck = this.#isServing ? this.#getFsckResults() : null;
+    const outages = this.#listOutages().map(formatOutageWarning);
     const unreachable = [...this.#listUndialable().map(({ nodeId }) => nodeId), ...(view?.unreachable ?? [])];
     return {
       nodeId: store.nodeId,
@@ -156,7 +164,7 @@ export class LocalReporter {
       unreachable: unreachable.slice(0, MAX_REPORT_LIST_LENGTH),
       hasKeyringFailure: configuration.hasKeyringFailure,
       hasSplitBrain: member.membership.fork !== null || this.#components.conflicts.conflict !== null,
-      settingWarnings: configuration.listSettingWarnings().slice(0, MAX_REPORT_LIST_LENGTH),
+      settingWarnings: [...outages, ...configuration.listSettingWarnings()].slice(0, MAX_REPORT_LIST_LENGTH),
       clockSkewMs: Math.abs(this.#components.clockMonitor.skewMs),
       isClockAhead: this.#components.clockMonitor.skewMs > 0,
       lostCount,

@@ -20,7 +20,7 @@ export function registerClusterHealthMetrics(meter: Meter, getSnapshot: () => Cl
   });
   const safeGauge = meter.gauge({
     name: 'dht_ring_safe',
-    help: '1 if the cluster is healthy: all nodes are up, and all data is fully replicated or on a standalone node.',
+    help: '1 if all nodes are up, and all data is fully replicated or on a standalone node.',
   });
   const removableGauge = meter.gauge({
     name: 'dht_node_safe_to_remove',

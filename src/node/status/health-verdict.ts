@@ -17,6 +17,7 @@ import { isAtLeast } from '../../common/domain/space-level.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { adviseOnJoin, adviseOnReplacement, adviseOnStoppedDrives, formatSetting } from './advice.ts';
 import { describeConflict, type ClusterConflict } from './cluster-conflict.ts';
+import { checkDependencies } from './dependency-health.ts';
 import { DriveNames, formatNames } from './drive-names.ts';
 import { checkHostTolerance } from './host-tolerance.ts';
 import { countLostItems } from './lost-item-pages.ts';
@@ -96,7 +97,9 @@ export function assessHealth(input: HealthInput): HealthVerdict {
     return { health: 'healthy', ...details, isSafe: true, safety: `Healthy: ${safety}` };
   }
   const safety = `${STATUS_LABELS[first.health]}: ${first.summary}`;
-  return { health: first.health, ...details, isSafe: false, safety };
+  // A rolling restart waits for this, and may be what restores the dependency.
+  const isSafe = causes.every(({ dependency }) => dependency !== undefined);
+  return { health: first.health, ...details, isSafe, safety };
 }
 
 /** Complete replicas may still share a host, as while a server grows. Returns a clause to append, or ''. */
@@ -180,7 +183,7 @@ export function findUnverifiedMembers(layout: Layout, reports: HealthInput['repo
 }
 
 /** In order of severity. Those that make the cluster unavailable come first. */
-const CHECKS: readonly ((cluster: Cluster) => HealthCause | null)[] = [
+const CHECKS: readonly ((cluster: Cluster) => HealthCause | HealthCause[] | null)[] = [
   checkMaintenance,
   checkQuorums,
   checkReadability,
@@ -201,6 +204,7 @@ const CHECKS: readonly ((cluster: Cluster) => HealthCause | null)[] = [
   checkLostRepairs,
   checkReplicaCount,
   checkHostTolerance,
+  checkDependencies,
 ];
 
 function checkMaintenance({ maintenanceReason }: Cluster): HealthCause | null {

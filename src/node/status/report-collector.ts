@@ -6,12 +6,14 @@
  * both ends of a broken link the same reports. Source: protocol#health.
  */
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { DEPENDENCIES } from '../../common/domain/dependency.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { LayoutMember } from '../../common/domain/layout.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { CallOutcome, PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { MemberReport, RequestOf } from '../../rpc/protocol/message.ts';
+import { findOutageDetail } from './dependency-health.ts';
 import { findUnverifiedMembers } from './health-verdict.ts';
 
 export interface ReportCollectorDeps {
@@ -157,12 +159,7 @@ export class ReportCollector {
     const reports = indexReports(this.#listReports());
     const unverified = findUnverifiedMembers(view.layout, reports).filter((member) => responders.has(member));
     await Promise.all(unverified.map((member) => this.#fetchReport(member, true)));
-    let warningCount = 0;
-    return omitRepeatedFaults(this.#listReports()).map((report) =>
-      report.settingWarnings.length > 0 && ++warningCount > MAX_REPORTS_WITH_WARNINGS
-        ? { ...report, settingWarnings: [] }
-        : report,
-    );
+    return limitWarnings(omitRepeatedFaults(this.#listReports()));
   }
 
   #setAbsent(nodeIds: readonly NodeId[]): void {
@@ -218,6 +215,16 @@ export class ReportCollector {
 /** Indexes reports by member. A later report replaces an earlier one. */
 export function indexReports(reports: readonly MemberReport[]): ReadonlyMap<NodeId, MemberReport> {
   return new Map(reports.map((report) => [report.nodeId, report]));
+}
+
+/** Keeps the warnings of only a few reports, including one for each unavailable dependency. */
+export function limitWarnings(reports: readonly MemberReport[]): readonly MemberReport[] {
+  const withWarnings = reports.filter(({ settingWarnings }) => settingWarnings.length > 0);
+  const withOutages = DEPENDENCIES.flatMap(
+    (dependency) => withWarnings.find((it) => findOutageDetail(it.settingWarnings, dependency) !== undefined) ?? [],
+  );
+  const omitted = new Set([...new Set([...withOutages, ...withWarnings])].slice(MAX_REPORTS_WITH_WARNINGS));
+  return reports.map((report) => (omitted.has(report) ? { ...report, settingWarnings: [] } : report));
 }
 
 /** Every node of a host reports the same faults, which would otherwise fill a collector's reply. */

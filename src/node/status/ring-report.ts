@@ -16,6 +16,7 @@ import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { adaptMessage } from './advice.ts';
 import { countAffectedObjects } from './affected-objects.ts';
 import { listClockWarnings } from './clock-report.ts';
+import { isOutageWarning } from './dependency-health.ts';
 import { DriveNames } from './drive-names.ts';
 import { assessHealth, isStandalone, type HealthInput, type HealthVerdict } from './health-verdict.ts';
 import { listFailureDomainWarnings } from '../../cluster/ring/single-points-of-failure.ts';
@@ -100,7 +101,9 @@ function listWarnings(input: RingReportInput, layout: Layout, names: DriveNames,
   const { self, reports, fork, overload, storageProblem, expectsPeers } = input;
   const member = layout.members.find(({ nodeId }) => nodeId === self);
   return [
-    ...[...reports.values()].flatMap(({ nodeId, settingWarnings }) => (nodeId === self ? [] : settingWarnings)),
+    ...[...reports.values()]
+      .flatMap(({ nodeId, settingWarnings }) => (nodeId === self ? [] : settingWarnings))
+      .filter((warning) => !isOutageWarning(warning)),
     ...listClockWarnings(layout, reports),
     ...(isStandalone({ layout, expectsPeers }) ? [] : listReplicationWarnings(layout, isCoded, input.listedDrives)),
     ...listFailureDomainWarnings(layout),

@@ -22,7 +22,7 @@ export const OPENID_PROTOCOL: OpenIdProtocol = {
 
   async buildAuthorizationUrl(flow, scopes) {
     const { buildAuthorizationUrl, calculatePKCECodeChallenge } = await import('openid-client');
-    return buildAuthorizationUrl(await createConfiguration(flow, null), {
+    return buildAuthorizationUrl(await createConfiguration(flow), {
       redirect_uri: flow.redirectUri,
       scope: scopes.join(' '),
       state: flow.state,
@@ -34,7 +34,7 @@ export const OPENID_PROTOCOL: OpenIdProtocol = {
 
   async redeemCode(redemption) {
     const client = await import('openid-client');
-    const configuration = await createConfiguration(redemption, redemption.clientSecret);
+    const configuration = await createConfiguration(redemption);
     let sendError: Error | null = null;
     const send = toFetch(redemption.send);
     configuration[client.customFetch] = (url, options) =>
@@ -61,19 +61,9 @@ export const OPENID_PROTOCOL: OpenIdProtocol = {
   },
 };
 
-async function createConfiguration({ metadata, clientId }: CodeFlow, secret: string | null): Promise<Configuration> {
+async function createConfiguration({ metadata, clientId }: CodeFlow): Promise<Configuration> {
   const client = await import('openid-client');
-  const server = metadata as ServerMetadata;
-  // Providers disagree on the escaping of Basic credentials, so the form body is preferred.
-  const methods: unknown = server.token_endpoint_auth_methods_supported;
-  const isPostSupported = Array.isArray(methods) && methods.includes('client_secret_post');
-  const authenticate = isPostSupported ? client.ClientSecretPost : client.ClientSecretBasic;
-  const configuration = new client.Configuration(
-    server,
-    clientId,
-    {},
-    secret === null ? client.None() : authenticate(secret),
-  );
+  const configuration = new client.Configuration(metadata as ServerMetadata, clientId, {}, client.None());
   // The caller decides which URLs may use plain HTTP.
   client.allowInsecureRequests(configuration);
   return configuration;

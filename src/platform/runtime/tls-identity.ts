@@ -41,6 +41,21 @@ export function checkTls(tls: TlsIdentity): void {
   throw createTlsError('the key in --tls-key-file does not match the certificate');
 }
 
+/**
+ * Describes the first leaf certificate that is outside its validity period, or returns null. Clients may replace an
+ * expired intermediate by another path.
+ *
+ * @param nowMs - Unix milliseconds.
+ */
+export function findInvalidCertificate(tls: TlsIdentity, nowMs: number): string | null {
+  for (const { cert } of [tls, ...(tls.named ?? [])]) {
+    const { subject, subjectAltName = subject, validFromDate: from, validToDate: to } = new X509Certificate(cert);
+    if (nowMs > to.getTime()) return `Expired at ${to.toISOString()} (${subjectAltName}).`;
+    if (nowMs < from.getTime()) return `Not valid before ${from.toISOString()} (${subjectAltName}).`;
+  }
+  return null;
+}
+
 function createTlsError(reason: string, cause?: unknown): DhtError {
   return new DhtError('DHT_ERR_SETTING_INVALID', `invalid TLS certificate or key: ${reason}`, { cause });
 }

@@ -49,7 +49,7 @@ const reportHead = field.struct({
   fsck: field.struct({ damagedVersions: field.u64, finishedAtMs: field.u64 }),
   hasKeyringFailure: field.bool,
   hasSplitBrain: field.bool,
-  /** Warnings about bootstrap-only settings that differ from the cluster's values. */
+  /** Warnings that every member shows: about settings, and about dependencies (node/status/dependency-health.ts). */
   settingWarnings: field.list(field.text(field.MAX_DETAIL_BYTES), MAX_REPORT_LIST_LENGTH, 2),
 });
 

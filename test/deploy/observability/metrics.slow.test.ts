@@ -17,6 +17,7 @@ const ALLOWED_LABELS = new Set([
   'cause',
   'cluster_id',
   'code',
+  'dependency',
   'direction',
   'domain',
   'drive',

@@ -409,6 +409,20 @@ tests:
       - { series: 'dht_declaration_state{namespace="s",job="dht",instance="b",state="older"}', values: '0x84 1x35' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtDeclarationNotApplied",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtDependencyUnavailable fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_dependency_unavailable{namespace="s",job="dht",instance="a",dependency="vault"}', values: '0 1x9' }
+      - { series: 'dht_dependency_unavailable{namespace="s",job="dht",instance="b",dependency="vault"}', values: '0x10' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDependencyUnavailable",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtDependencyUnavailable does not fire
+    interval: 1m
+    input_series:
+      - { series: 'dht_dependency_unavailable{namespace="s",job="dht",instance="a",dependency="vault"}', values: '0x3 1 1 0x4' }
+      - { series: 'dht_dependency_unavailable{namespace="s",job="dht",instance="b",dependency="vault"}', values: '0x10' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDependencyUnavailable",alertstate="firing"}) or vector(0)', eval_time: 5m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtWebhookFailing fires
     interval: 1m
     input_series:
@@ -829,7 +843,7 @@ tests:
     input_series:
       - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="host"}', values: '0x60' }
       - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="drive"}', values: '1x60' }
-      - { series: 'dht_cluster_health{namespace="s",job="dht",instance="a",status="healthy"}', values: '0x60' }
+      - { series: 'dht_ring_safe{namespace="s",job="dht",instance="a"}', values: '0x60' }
       - { series: 'dht_cluster_health_cause{namespace="s",job="dht",instance="a",cause="host-tolerance-reduced"}', values: '1x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtHostToleranceReduced",alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 1 }] }
@@ -838,7 +852,7 @@ tests:
     input_series:
       - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="host"}', values: '1x10 0x50' }
       - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="drive"}', values: '1x60' }
-      - { series: 'dht_cluster_health{namespace="s",job="dht",instance="a",status="healthy"}', values: '1x60' }
+      - { series: 'dht_ring_safe{namespace="s",job="dht",instance="a"}', values: '1x60' }
       - { series: 'dht_cluster_health_cause{namespace="s",job="dht",instance="a",cause="host-tolerance-reduced"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtHostToleranceReduced",alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 1 }] }
@@ -847,7 +861,7 @@ tests:
     input_series:
       - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="host"}', values: '0x60' }
       - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="drive"}', values: '1x60' }
-      - { series: 'dht_cluster_health{namespace="s",job="dht",instance="a",status="healthy"}', values: '1x60' }
+      - { series: 'dht_ring_safe{namespace="s",job="dht",instance="a"}', values: '1x60' }
       - { series: 'dht_cluster_health_cause{namespace="s",job="dht",instance="a",cause="host-tolerance-reduced"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtHostToleranceReduced",alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 0 }] }
@@ -856,7 +870,7 @@ tests:
     input_series:
       - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="host"}', values: '1x10 0x50' }
       - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="drive"}', values: '1x10 0x50' }
-      - { series: 'dht_cluster_health{namespace="s",job="dht",instance="a",status="healthy"}', values: '1x60' }
+      - { series: 'dht_ring_safe{namespace="s",job="dht",instance="a"}', values: '1x60' }
       - { series: 'dht_cluster_health_cause{namespace="s",job="dht",instance="a",cause="host-tolerance-reduced"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtHostToleranceReduced",alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 0 }] }
@@ -865,7 +879,7 @@ tests:
     input_series:
       - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="host"}', values: '1x10 0x50' }
       - { series: 'dht_cluster_tolerated_outages{namespace="s",job="dht",instance="a",domain="drive"}', values: '2x10 1x50' }
-      - { series: 'dht_cluster_health{namespace="s",job="dht",instance="a",status="healthy"}', values: '1x10 0x50' }
+      - { series: 'dht_ring_safe{namespace="s",job="dht",instance="a"}', values: '1x10 0x50' }
       - { series: 'dht_cluster_health_cause{namespace="s",job="dht",instance="a",cause="host-tolerance-reduced"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtHostToleranceReduced",alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 0 }] }

@@ -11,7 +11,12 @@ import { Documents } from '../../../src/documents/documents.ts';
 import { SSE_KEY_NAME } from '../../../src/documents/reserved-names.ts';
 import { getStatus, toProblem } from '../../../src/maintenance/fsck/problems.ts';
 import type { ManagedKey } from '../../../src/model/encryption/object-cipher.ts';
-import { changeSseKey, describeSseKey, findKeyServiceProblem } from '../../../src/model/encryption/sse-key-admin.ts';
+import {
+  changeSseKey,
+  describeSseKey,
+  findKeyServiceOutage,
+  findKeyServiceProblem,
+} from '../../../src/model/encryption/sse-key-admin.ts';
 import { EMPTY_SSE_KEY } from '../../../src/model/encryption/sse-key.ts';
 import type { FoundObject } from '../../../src/model/objects/object-reader.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
@@ -133,9 +138,9 @@ test('a new cluster uses the service, and an outage fails only encrypted data, a
     expect(await kmsKeys.setEnabled('aws/s3', false)).toMatchObject({ isEnabled: false });
     await expect(gateway.open('x')).rejects.toThrow('absent');
     expect(getStatus(toProblem(await gateway.open('kms').catch((error: unknown) => error)))).toBe('unverifiable');
-    expect(await findKeyServiceProblem(kmsKeys.sseKey)).toContain('sealed');
+    expect(await findKeyServiceOutage(kmsKeys.sseKey)).toContain('sealed');
     vault.isDown = false;
-    expect(await findKeyServiceProblem(kmsKeys.sseKey)).toBeNull();
+    expect(await findKeyServiceOutage(kmsKeys.sseKey)).toBeNull();
     expect(await gateway.read('s3-1', 's3-2', 'kms')).toEqual(['s3-1', 's3-2', 'kms']);
   }));
 
@@ -227,7 +232,7 @@ test('a node with another key name is told which one wrapped the key', () =>
   run('new', async ({ scenario, vault, start }) => {
     await start().put('a', SSE_S3);
     const other = Object.assign(new FakeKeyService(scenario.sim.clock), { id: 'transit/other', isDown: true });
-    expect(await findKeyServiceProblem(start(other).services.kmsKeys.sseKey)).toContain(
+    expect(await findKeyServiceOutage(start(other).services.kmsKeys.sseKey)).toContain(
       `wrapped by ${vault.id}, but this node uses transit/other`,
     );
   }));

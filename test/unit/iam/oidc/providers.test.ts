@@ -287,6 +287,19 @@ describe('signing keys', () => {
   });
 });
 
+test.each([
+  [503, true],
+  [404, true],
+  [429, false],
+])('status %i is an outage even while the keys are cached: %s', async (status, isOutage) => {
+  const fixture = new Fixture();
+  await fixture.verify();
+  fixture.status = status;
+  expect((await fixture.providers.findOutage()) !== null).toBe(isOutage);
+  fixture.status = 200;
+  expect(await fixture.providers.findOutage()).toBeNull();
+});
+
 describe('console sign-in', () => {
   function createClient() {
     const fixture = new Fixture({ groupsClaim: 'groups', console: CONSOLE });

@@ -336,8 +336,10 @@ describe('a consumer that is down', () => {
     consumer.behave = fail;
     await write(fixture, 0, 50);
     await fixture.advance(12_000);
+    expect(await owner.jobs.findBacklogOverflow()).toBeNull();
     await put();
     await fixture.advance(12_000);
+    expect(await owner.jobs.findBacklogOverflow()).toBe('A bucket has 51 undelivered events (limit 50).');
     await expect(put()).rejects.toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
     fixture.registers.takeCosts();
     await expect(put()).rejects.toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
@@ -345,6 +347,7 @@ describe('a consumer that is down', () => {
     await gateway.objects.delete(authorizeOwner(BUCKET, 'a'), {});
     consumer.behave = succeed;
     await fixture.advance(MINUTE_MS);
+    expect(await owner.jobs.findBacklogOverflow()).toBeNull();
     await put();
   });
 

@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { getWholeRingGap } from '../../../../src/node/status/gaps.ts';
 import { assessHealth, REBALANCE_STUCK_MS, type HealthInput } from '../../../../src/node/status/health-verdict.ts';
-import { indexReports } from '../../../../src/node/status/report-collector.ts';
+import { indexReports, limitWarnings } from '../../../../src/node/status/report-collector.ts';
 import type { MemberReport } from '../../../../src/rpc/protocol/message.ts';
 import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
 import { buildMemberReport } from './member-report-fixture.ts';
@@ -174,4 +174,18 @@ test.each([
 ] as const)('qualifies a healthy verdict for replicas on %j in a %s layout: %s', (machines, phase, ending) => {
   const members = LAYOUT.members.map((member, i) => ({ ...member, machine: machines[i] ?? '' }));
   expect(assess([], { layout: { ...LAYOUT, phase, members } }).safety.slice(-ending.length)).toBe(ending);
+});
+
+const OUTAGE = { settingWarnings: ['Dependency vault is unavailable: sealed'] };
+
+test('a dependency degrades the verdict, but only other causes make it unsafe', () => {
+  expect(assess([OUTAGE])).toMatchObject({ health: 'degraded', isSafe: true, tolerance: assess([]).tolerance });
+  const causes = [{ code: 'node-not-reporting' }, { code: 'dependency-unavailable', dependency: 'vault' }];
+  expect(assess([OUTAGE, null])).toMatchObject({ causes, isSafe: false });
+});
+
+test("the warnings of many members do not displace an outage from a collector's reply", () => {
+  const others = Array.from({ length: 20 }, () => buildMemberReport(C, { settingWarnings: ['ignored'] }));
+  const warnings = limitWarnings([...others, buildMemberReport(C, OUTAGE)]).flatMap((it) => it.settingWarnings);
+  expect(warnings).toEqual([...Array<string>(7).fill('ignored'), ...OUTAGE.settingWarnings]);
 });

@@ -1,7 +1,7 @@
 import { createPrivateKey, generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { expect, test } from '@jest/globals';
-import { checkTls } from '../../../../src/platform/runtime/tls-identity.ts';
-import { CERTIFICATE, CERTIFICATE_KEY } from '../../../support/gateway-certificate.ts';
+import { checkTls, findInvalidCertificate } from '../../../../src/platform/runtime/tls-identity.ts';
+import { CERTIFICATE, CERTIFICATE_KEY, DOMAIN_CERTIFICATE } from '../../../support/gateway-certificate.ts';
 
 const key = createPrivateKey(CERTIFICATE_KEY);
 const pkcs8 = { type: 'pkcs8', format: 'pem' } as const;
@@ -30,4 +30,14 @@ test('accepts a matching certificate and key', () => {
   expect(() => {
     checkTls({ cert: Buffer.from(CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) });
   }).not.toThrow();
+});
+
+test.each([
+  ['2026-12-01', expect.stringMatching(/^Not valid before 2026-12-18.*files\.example/)],
+  ['2100-01-01', null],
+  ['2126-11-01', expect.stringMatching(/^Expired at 2126-10-29.*localhost/)],
+])('checks the validity of every certificate on %s', (date, expected) => {
+  const toPair = (cert: string) => ({ cert: Buffer.from(cert), key: Buffer.from(CERTIFICATE_KEY) });
+  const tls = { ...toPair(CERTIFICATE), named: [toPair(DOMAIN_CERTIFICATE)] };
+  expect(findInvalidCertificate(tls, Date.parse(date))).toEqual(expected);
 });

@@ -210,6 +210,9 @@ describe('the command', () => {
     [[], {}, true],
     [['writes-rejected', 'node-full'], {}, true],
     [['node-full', 'node-down'], {}, false],
+    [[], { causes: [{ dependency: 'vault', summary: 'Unavailable' }] }, false],
+    [[], { causes: [{ dependency: 'kms-key', summary: 'Unavailable' }] }, false],
+    [[], { causes: [{ dependency: 'openid-provider', summary: 'Unavailable' }] }, true],
     [[], { lostItems: 1 }, false],
     [[], { recoveries: [{ lostShare: 0.1 }] }, false],
   ])('a cluster with the causes %j and %j permits it: %s', (codes, fields, isPermitted) => {
