@@ -108,6 +108,7 @@ const pureModules = [
 const pureCryptoNames = [
   'createCipheriv',
   'createDecipheriv',
+  'createECDH',
   'createHash',
   'createHmac',
   'createPrivateKey',

@@ -49,8 +49,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants('src/iam/identity/keyring.ts', KEYRING_TESTS, [
-    ['decryption creates a keyring', "use === 'encrypt'", 'true'],
-    ['a lost keyring is replaced', 'of [KEY_PREFIX, KMS_KEY_PREFIX]', 'of []'],
+    ['decryption creates a keyring', "use === 'encrypt' &&", ''],
+    ['a lost keyring is replaced', 'of [KEY_PREFIX, KMS_KEY_PREFIX, MASTER_KEY_IDS_NAME]', 'of []'],
   ]),
   ...createMutants(
     'src/model/encryption/kms-keys.ts',
@@ -67,6 +67,13 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/iam/identity/keyring.ts',
     ['test/unit/iam/identity/keyring.test.ts'],
-    [['a concurrent creation replaces the master key', "keyring, { kind: 'absent' }", "keyring, { kind: 'none' }"]],
+    [
+      [
+        'a concurrent creation replaces the master key',
+        "keyring, { kind: 'absent' }, { f",
+        "keyring, { kind: 'none' }, { f",
+      ],
+      ['a revoked first secret is used', 'isActiveKeyRevoked(stored, wrappingKeys())', 'false'],
+    ],
   ),
 ];

@@ -77,7 +77,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/iam/identity/keyring.ts',
     ['test/unit/model/encryption/ciphers.test.ts', 'test/unit/iam/identity/keyring.test.ts'],
-    [['creating the keyring for a revocation is rejected', 'freesSpace: true', 'freesSpace: false']],
+    [['creating the keyring for a revocation is rejected', "'absent' }, { freesSpace: true }", "'absent' }"]],
   ),
   ...createMutants(
     'src/model/encryption/kms-keys.ts',

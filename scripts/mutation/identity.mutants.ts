@@ -65,11 +65,10 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/iam/identity/keyring.ts',
+    'src/iam/identity/stored-keyring.ts',
     ['test/unit/iam/identity/keyring.test.ts'],
     [
       ['rotation: a revoked cluster secret returns', '!isRevoked(stored, key)', 'true'],
-      ['rotation: a revoked first secret rewraps the keyring', 'isActiveKeyRevoked(stored, configured)', 'false'],
       [
         'rotation: an outdated node removes the new cluster secret',
         'added.length === 0)',
@@ -108,7 +107,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['a new user inherits the keys of a deleted one', '|| getUserId(record) !== (key.userId ?? key.user)', ''],
       ['a user may take a reserved name', 'RESERVED_USER_NAMES.includes(name)', 'false'],
       ['a concurrent creation replaces a user', "user, { kind: 'absent' }", "user, { kind: 'none' }"],
-      ["a user's key may have the ID of the root key", 'id === this.#deps.rootKey()?.id ||', ''],
+      ["a user's key may have the ID of the root key", 'if ((await this.#holdsRootKey(id)) ||', 'if ('],
       ["the root key replaces a user's key", 'existing.user !== ROOT ||', ''],
       ["a rotation revokes a user's key", '(await this.#keys.read(previousId))?.user === ROOT', 'true'],
       ['a rotation keeps the previous root key', 'await this.#keys.delete(previousId);', ';'],

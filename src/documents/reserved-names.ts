@@ -25,7 +25,10 @@
  *   fsck                   the results of `dht fsck`
  *   auth-required          present if the cluster requires authentication; lists the revoked root keys
  *   auth-open              present if the cluster was created without credentials; auth-required overrides it
- *   keyring                the wrapped master key
+ *   root-key/MEMBER        the public key of a member's process, and the root key encrypted for it
+ *   secret-state/MEMBER    the form in which a member's drive holds the cluster secret
+ *   keyring                the wrapped master keys
+ *   master-key-ids         their fingerprints, which outlast a lost keyring
  *   former-master-key/ID   the master key of an imported configuration
  */
 import { SYSTEM_PREFIX } from '../common/domain/partition.ts';
@@ -56,6 +59,9 @@ export const DECLARATION_PREFIX = `${SYSTEM_PREFIX}declaration/`;
 export const DECLARATION_NAME = `${DECLARATION_PREFIX}revision`;
 export const AUTH_OPEN_NAME = `${SYSTEM_PREFIX}auth-open`;
 export const KEYRING_NAME = `${SYSTEM_PREFIX}keyring`;
+export const MASTER_KEY_IDS_NAME = `${SYSTEM_PREFIX}master-key-ids`;
+export const ROOT_KEY_PREFIX = `${SYSTEM_PREFIX}root-key/`;
+export const SECRET_STATE_PREFIX = `${SYSTEM_PREFIX}secret-state/`;
 export const FORMER_MASTER_KEY_PREFIX = `${SYSTEM_PREFIX}former-master-key/`;
 export const RESTORE_PREFIX = `${SYSTEM_PREFIX}restore/`;
 export const REVOKED_PREFIX = `${SYSTEM_PREFIX}revoked/`;

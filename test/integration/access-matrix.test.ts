@@ -136,6 +136,11 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
     allowed: [...ADMINS, 'operator token'],
     routes: ['offline', 'online', 'replace'].map((action) => `POST /v1/drives/${action}`),
   },
+  {
+    port: 'admin',
+    allowed: [...ADMINS, 'operator token'],
+    routes: ['GET /v1/cluster-secret', 'POST /v1/cluster-secret/protect', 'POST /v1/cluster-secret/reset'],
+  },
   // The operator token has no user to whom the session could belong.
   { port: 'admin', allowed: ['admin'], routes: ['POST /v1/sign-in-link'] },
   {

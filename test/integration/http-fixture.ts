@@ -35,6 +35,7 @@ import { createTestTracer } from '../support/test-tracer.ts';
 import type { Tracer } from '../../src/api/trace/tracer.ts';
 import { createOidcProviders } from '../../src/app/program/oidc-providers.ts';
 import { OPEN_VERSION_GATE } from '../../src/common/ports/version-gate.ts';
+import { SecretProtection } from '../../src/iam/identity/secret-protection.ts';
 import { FederatedKeys } from '../../src/iam/oidc/federated-keys.ts';
 import { Federation } from '../../src/iam/oidc/federation.ts';
 import { SsoSessions } from '../../src/iam/oidc/sso-sessions.ts';
@@ -339,6 +340,13 @@ export class HttpFixture {
         metrics: meter,
         store,
         fsckResults: new FsckResultStore({ registers, clock, meter }),
+        secretProtection: new SecretProtection({
+          ...{ documents: store.documents, keyring, log, file: null, kmsKey: null },
+          isKmsKeyEnabled: () => Promise.resolve(false),
+          getSecrets: () => [],
+          deriveWrappingKey: (secret) => secret,
+          getMembers: () => ({ self: 'node:1', all: ['node:1'] }),
+        }),
         platform: PLATFORM,
         signInLinks,
         waitReason: () => null,

@@ -549,7 +549,7 @@ describe('NodeLocalFiles', () => {
   });
 
   test('a joining node waits for the secret that the bootstrap node generates', async () => {
-    const deps = { files, random: new NodeRandom(), log: silentLog };
+    const deps = { files, generate: () => `${new NodeRandom().hex(32)}\n`, log: silentLog };
     const joiningNodeSecret = loadLocalSecret(deps, { dataDir: 'data', isJoining: true });
     await new Promise((resolve) => setTimeout(resolve, 50));
     const generatedSecret = await loadLocalSecret(deps, { dataDir: 'data', isJoining: false });
@@ -561,7 +561,10 @@ describe('NodeLocalFiles', () => {
     fs.mkdirSync('data');
     for (const name of ['cluster-secret.1.part', 'cluster-secret.old', ...(isLinked ? ['cluster-secret'] : [])])
       fs.writeFileSync(`data/${name}`, 'secret');
-    await loadLocalSecret({ files, random: new NodeRandom(), log: silentLog }, { dataDir: 'data', isJoining: false });
+    await loadLocalSecret(
+      { files, generate: () => `${new NodeRandom().hex(32)}\n`, log: silentLog },
+      { dataDir: 'data', isJoining: false },
+    );
     expect(fs.readdirSync('data').sort()).toEqual(['cluster-secret', 'cluster-secret.old']);
   });
 

@@ -145,19 +145,18 @@ test('a directory becomes a bucket once, and encrypted objects need the KMS key'
   const wrong = startServer(FIRST_KEY, { MINIO_KMS_SECRET_KEY: `blue:${Buffer.alloc(32).toString('base64')}` });
   expect([await wrong.exit, wrong.stderr]).toEqual([2, expect.stringContaining('is a different key')]);
 
-  const keyless = startServer(FIRST_KEY);
+  const file = 'data/.dht/cluster-secret';
+  expect(await new Program(['cluster-secret', 'save', 'backup', '--cluster-secret-file', file], kms).exit).toBe(0);
+  const keyless = startServer(FIRST_KEY, { DHT_CLUSTER_SECRET_FILE: 'backup' });
   host = await waitUntilLive(keyless);
   expect(await (await send(host, FIRST_KEY, 'GET /late/a')).text()).toContain('MINIO_KMS_SECRET_KEY is not set');
   expect([await getStatus('GET /late'), await getStatus('GET /deleted')]).toEqual([200, 404]);
   keyless.process.kill('SIGTERM');
   await keyless.exit;
 
-  const exportTo = (output: string, variables: Record<string, string>): Program =>
-    new Program(
-      ['export', '--data-dir', 'data/.dht', '--cluster-secret-file', 'data/.dht/cluster-secret', '-o', output],
-      variables,
-    );
-  expect([await exportTo('without', {}).exit, await exportTo('with', kms).exit]).toEqual([1, 0]);
+  const exportTo = (output: string, secretFile: string, variables: Record<string, string>): Program =>
+    new Program(['export', '--data-dir', 'data/.dht', '--cluster-secret-file', secretFile, '-o', output], variables);
+  expect([await exportTo('without', 'backup', {}).exit, await exportTo('with', file, kms).exit]).toEqual([1, 0]);
   expect(fs.readFileSync(path.join(directory, 'with/late/a'), 'utf8')).toBe('confidential');
 }, 120_000);
 

@@ -21,6 +21,7 @@ import { AuthRequirement } from '../../src/iam/identity/auth-requirement.ts';
 import type { Credential } from '../../src/iam/identity/identities.ts';
 import { deriveKey, wrap } from '../../src/iam/identity/key-wrapping.ts';
 import { Keyring } from '../../src/iam/identity/keyring.ts';
+import type { MasterKeys } from '../../src/iam/identity/stored-keyring.ts';
 import { deriveWrappingKey } from '../../src/platform/runtime/cluster-secret.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
@@ -218,7 +219,7 @@ describe('configuration export and import', () => {
 
   test('a wrong secret, an edited file and an unknown setting are rejected before anything changes', async () => {
     const file = await exportFile();
-    const masterKey = old.keyring.unwrapExported(file.keyring, []) ?? Buffer.alloc(0);
+    const masterKey = old.keyring.unwrapExported(file.keyring, [])?.[0].key ?? Buffer.alloc(0);
     const users = [{ name: 'bob', grants: [], mayCreateBuckets: false, roles: [] }];
     const empty = { formerMasterKeys: [], markers: [], accessKeys: [], kmsKeys: [], targets: [], buckets: [] };
     const forge = (change: object): ConfigFileJson => {
@@ -310,16 +311,14 @@ describe('configuration export and import', () => {
   test('a missing keyring is replaced only by the master key of the stored secrets', async () => {
     await old.addUser('anna');
     const [own, foreign] = (await Promise.all(
-      [old, fresh].map(
-        async (gateway) => gateway.keyring.unwrapExported((await exportFile(gateway)).keyring, []) ?? Buffer.alloc(0),
-      ),
-    )) as [Buffer, Buffer];
+      [old, fresh].map(async (gateway) => gateway.keyring.unwrapExported((await exportFile(gateway)).keyring, [])),
+    )) as [MasterKeys, MasterKeys];
     await old.store.documents.remove(KEYRING_NAME, { kind: 'none' });
     const sample = await old.identities.sampleSecret();
-    await expect(restartKeyring(old, OLD_SECRET).importMasterKey(foreign, sample)).rejects.toThrow(
+    await expect(restartKeyring(old, OLD_SECRET).importMasterKeys(foreign, sample)).rejects.toThrow(
       'keyring is missing',
     );
-    await restartKeyring(old, OLD_SECRET).importMasterKey(own, sample);
+    await restartKeyring(old, OLD_SECRET).importMasterKeys(own, sample);
     expect(await restartKeyring(old, OLD_SECRET).derive('decrypt')).toEqual(await old.keyring.derive('decrypt'));
   });
 

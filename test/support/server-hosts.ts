@@ -108,7 +108,7 @@ export class Host {
     const { adminPort } = await this.program.waitForLog('Supervisor listening');
     const variables = { DHT_ADMIN_URL: `http://127.0.0.1:${String(adminPort)}`, DHT_TOKEN: `admin:${this.#password}` };
     const command = new Program(args, variables);
-    expect([await command.exit, command.stderr]).toEqual([0, expect.any(String)]);
+    if ((await command.exit) !== 0) throw new Error(`dht ${args.join(' ')} failed: ${command.stderr}`);
     return command.stdout;
   }
 

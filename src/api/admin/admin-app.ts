@@ -5,6 +5,7 @@ import type { SignInLinkJson } from '../../common/domain/api-types.ts';
 import { CreateSignInLink } from '../../common/operations/cluster.ts';
 import { GetAdminOpenApi } from '../../common/operations/process.ts';
 import type { FsckResultStore } from '../../maintenance/fsck/result-store.ts';
+import type { SecretProtection } from '../../iam/identity/secret-protection.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import type { SignInLinks } from '../console/sign-in-links.ts';
 import type { Authenticator } from '../http/authenticator.ts';
@@ -13,6 +14,7 @@ import { addOperations, implement, requireAccess } from '../http/dispatcher.ts';
 import { createListener, createRouter } from '../http/router.ts';
 import { implementOpenApi } from '../http/openapi.ts';
 import { getContext, type RequestContext } from '../http/request-context.ts';
+import { implementClusterSecret } from './cluster-secret-handlers.ts';
 import { implementDriveService } from './drive-handlers.ts';
 import { createHealthChecks, implementHealthChecks, type HealthDeps } from './health.ts';
 import { implementLostItems } from './lost-items.ts';
@@ -28,6 +30,7 @@ export interface AdminDeps
   readonly access: Authenticator;
   readonly platform: DeploymentPlatform;
   readonly signInLinks: SignInLinks;
+  readonly secretProtection: SecretProtection;
   /** Names the drives of this host that do not serve. Absent without a drive supervisor. */
   readonly listDriveWarnings?: () => readonly string[];
 }
@@ -52,6 +55,7 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
     ...implementActivity(services),
     ...implementMembershipChanges(services),
     ...implementDriveService(services),
+    ...implementClusterSecret(deps.secretProtection),
     implement(CreateSignInLink, (_input, context) => createSignInLink(deps, context)),
   ];
   const router = createRouter();

@@ -3,6 +3,7 @@ import type { DriveServiceJson } from '../../common/domain/api-types.ts';
 import type { DriveAction } from '../../common/domain/drive-control.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { BringDriveOnline, ReplaceDrive, TakeDriveOffline } from '../../common/operations/drives.ts';
+import type { SecretProtection } from '../../iam/identity/secret-protection.ts';
 import type { NodeService } from '../../node/status/node-service.ts';
 import { implement, type Implementation } from '../http/dispatcher.ts';
 import type { RequestContext } from '../http/request-context.ts';
@@ -11,9 +12,11 @@ import type { DeploymentPlatform } from './membership-changes.ts';
 export function implementDriveService({
   node,
   platform,
+  secretProtection,
 }: {
   readonly node: () => NodeService;
   readonly platform: DeploymentPlatform;
+  readonly secretProtection: SecretProtection;
 }): Implementation[] {
   const createHandler =
     (action: DriveAction) =>
@@ -24,7 +27,9 @@ export function implementDriveService({
       audit?.set({ member: drive, change: force ? 'force' : undefined });
       const refusal = platform.describeDriveService?.(drive);
       if (refusal !== undefined) throw new DhtError('DHT_ERR_CONFLICT', refusal);
-      return await node().serviceDrive({ action, drive, isForced: force });
+      const result = await node().serviceDrive({ action, drive, isForced: force });
+      if (result.state !== 'offline') return result;
+      return { ...result, exposure: await secretProtection.describeExposure(result.member ?? '') };
     };
   return [
     implement(TakeDriveOffline, createHandler('offline')),

@@ -36,6 +36,7 @@ export interface StatusServices {
   readonly maintenanceReason: () => string | null;
   readonly listDriveWarnings?: () => readonly string[];
   readonly listDeclarationWarnings?: () => readonly string[];
+  readonly secretProtection: { listWarnings(): readonly string[] };
   /** Absent unless the command is `dht server`. Never rejects. */
   readonly readMinioFiles?: () => Promise<RingJson['minioFiles']>;
   readonly minioDrives?: RingJson['minioDrives'];
@@ -80,6 +81,7 @@ export function implementStatus(services: StatusServices): Implementation[] {
           ...ring.warnings,
           ...slashWarnings,
           ...(services.listDeclarationWarnings?.() ?? []),
+          ...services.secretProtection.listWarnings(),
         ],
       };
     }),

@@ -6,6 +6,14 @@ import { RequestIds } from '../../api/http/request-ids.ts';
 import { withRequestContext } from '../../api/http/request-context.ts';
 import { MemoryBudget } from '../../api/http/memory-budget.ts';
 import { readAuthorities } from '../../compat/minio/server/certs-directory.ts';
+import { readKmsKey } from '../../compat/minio/server/kms-variables.ts';
+import { ServerEnvironment } from '../../compat/minio/server/server-environment.ts';
+import {
+  decryptSecret,
+  isLineEncrypted,
+  listSecretLines,
+  type StaticKey,
+} from '../../iam/identity/secret-encryption.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import type { MetricsServer } from '../../common/ports/metrics-server.ts';
 import { deriveAdminToken, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
@@ -62,7 +70,7 @@ export async function runCommand(): Promise<void> {
       loadOfflineExport: async () => {
         const { createOfflineExport } = await import('./offline-export.ts');
         const log = createLogger((line) => terminal.printToStderr(line), { level: 'info', format: 'text', fields: {} });
-        return createOfflineExport({ clock, random, log });
+        return createOfflineExport({ clock, random, log, loadKmsKey });
       },
       deleteMinioFiles: async (request) => (await import('./conversion/delete-command.ts')).deleteMinioFiles(request),
       processes: new NodeChildProcesses(),
@@ -71,6 +79,8 @@ export async function runCommand(): Promise<void> {
       random,
       metricsServer: () => createMetricsServer(clock, random),
       adminToken: (text) => deriveAdminToken(parseClusterSecret(text)),
+      decryptSecret: async (text) =>
+        listSecretLines(text).some(isLineEncrypted) ? decryptSecret(text, await loadKmsKey()) : text,
     },
     {
       environment: process.env,
@@ -81,6 +91,11 @@ export async function runCommand(): Promise<void> {
       localServer,
     },
   );
+}
+
+async function loadKmsKey(): Promise<StaticKey | null> {
+  const files = createServerFiles();
+  return await readKmsKey(await ServerEnvironment.load(process.env, files), files);
 }
 
 function createMetricsServer(clock: NodeClock, random: NodeRandom): MetricsServer {

@@ -1,4 +1,5 @@
 /** Loads a node's cluster secret, root key and TLS certificate. The certificate is reloaded when its files change. */
+import { dirname } from 'node:path';
 import type { NodeSettings } from '../config/settings.ts';
 import { ACCESS_KEY, SECRET_KEY } from '../config/value-types.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
@@ -7,7 +8,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { Installation } from '../../platform/kubernetes/installation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { type ClusterSecret, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
+import type { ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import { getErrnoCode } from '../../platform/runtime/error-code.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
@@ -17,6 +18,9 @@ import { type FileReloaderDeps, watchFiles } from '../../platform/runtime/file-r
 import { SettingFiles } from '../../platform/runtime/setting-files.ts';
 import { withFileTimeout, withReadTimeout } from '../../platform/runtime/read-timeout.ts';
 import { checkTls, type TlsIdentity } from '../../platform/runtime/tls-identity.ts';
+import { NodeSecretFile } from '../../platform/runtime/secret-file.ts';
+import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
+import { generateStoredSecret, parseStoredSecret } from './stored-secret.ts';
 
 const MAX_SECRET_FILE_BYTES = 4096;
 
@@ -61,25 +65,38 @@ export async function loadClusterSecret(
     log,
   }: { readonly files: SettingFiles; readonly clock: NodeClock; readonly random: NodeRandom; readonly log: Log },
   installation: Installation | null,
+  { command, kmsKey }: ServerOptions,
 ): Promise<ClusterSecret | null> {
-  if (settings.clusterSecret !== null) return parseClusterSecret(settings.clusterSecret);
-  const { clusterSecretFile, dataDir, join, noJoin } = settings;
+  const { clusterSecret, clusterSecretFile, storedSecret = null, protocolMax, dataDir, join, noJoin } = settings;
+  const parse = (text: string): ClusterSecret => parseStoredSecret(text, kmsKey);
+  const given = clusterSecret ?? storedSecret;
+  if (given !== null) return parse(given);
   if (clusterSecretFile !== null) {
     const read =
       installation === null
         ? files.read(clusterSecretFile, MAX_SECRET_FILE_BYTES)
         : readIfPresent(files, clusterSecretFile, MAX_SECRET_FILE_BYTES);
     const bytes = await read;
-    if (bytes !== null) return parseClusterSecret(bytes.toString('utf8'));
+    if (bytes !== null) return parse(bytes.toString('utf8'));
   }
-  if (installation !== null) return parseClusterSecret(await installation.ensureSecret());
+  if (installation !== null) return parse(await installation.ensureSecret());
   if (settings.insecureTransport) return null;
   const localSecret = loadLocalSecret(
-    { files: new NodeLocalFiles(), random, log },
-    { dataDir, isJoining: noJoin || join.length > 0 },
+    { files: new NodeLocalFiles(), generate: () => generateStoredSecret(random, { kmsKey, protocolMax }), log },
+    { dataDir, isJoining: noJoin || join.length > 0, isRequired: command === 'server' },
   );
   const text = await withFileTimeout(localSecret, clock, FILE_TIMEOUT_MS, `Cannot access ${dataDir}`);
-  return text === null ? null : parseClusterSecret(text);
+  return text === null ? null : parse(text);
+}
+
+export function createSecretFile(settings: NodeSettings, { command }: ServerOptions): NodeSecretFile {
+  const { dataDir, clusterSecret, clusterSecretFile } = settings;
+  return new NodeSecretFile({
+    dataDirectory: dataDir,
+    drive: command === 'server' ? dirname(dataDir) : dataDir,
+    configuredFile: clusterSecretFile,
+    isConfigured: clusterSecret !== null,
+  });
 }
 
 /** Returns null if the file is missing or empty, as a mounted Secret is until the first node populates it. */

@@ -7,7 +7,9 @@ import type { NodeSettings } from '../config/settings.ts';
 import { openCollections, type Collections } from '../../documents/collections.ts';
 import { Documents } from '../../documents/documents.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
-import { isSameHost } from '../../common/domain/node-address.ts';
+import { ignoreLost } from '../../common/domain/lost-record.ts';
+import { formatAddress, isSameHost } from '../../common/domain/node-address.ts';
+import { KEY_PROTECTION_VERSION } from '../../common/domain/protocol-versions.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { AuditLog } from '../../api/http/audit-log.ts';
 import { Tracer } from '../../api/trace/tracer.ts';
@@ -23,9 +25,11 @@ import type { KmsKeys } from '../../model/encryption/kms-keys.ts';
 import { findKeyServiceOutage } from '../../model/encryption/sse-key-admin.ts';
 import { FsckResultStore } from '../../maintenance/fsck/result-store.ts';
 import { AuthModeTracker } from '../../iam/identity/auth-mode.ts';
-import { AuthRequirement } from '../../iam/identity/auth-requirement.ts';
+import { AuthRequirement, type Members } from '../../iam/identity/auth-requirement.ts';
 import { Identities } from '../../iam/identity/identities.ts';
 import type { Keyring } from '../../iam/identity/keyring.ts';
+import { RootKeyExchange } from '../../iam/identity/root-key-exchange.ts';
+import { SecretProtection, type SecretFile } from '../../iam/identity/secret-protection.ts';
 import { FederatedKeys } from '../../iam/oidc/federated-keys.ts';
 import { Federation } from '../../iam/oidc/federation.ts';
 import { SsoSessions } from '../../iam/oidc/sso-sessions.ts';
@@ -60,9 +64,10 @@ export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaul
   readonly isInMaintenance: () => boolean;
   /** Returns null if there is no secret or it has not been loaded yet. */
   readonly clusterSecret: () => ClusterSecret | null;
+  readonly secretFile?: SecretFile;
   /** The webhooks and brokers from the node's settings. Defaults to none. */
   readonly declaredTargets?: readonly NotificationTarget[];
-  /** Whether all members together may return to a replaced root key, as in MinIO. Defaults to false. */
+  /** As in MinIO, the root key is not stored, and all members together may return to a replaced one. */
   readonly mayReuseRootKey?: boolean;
   /** The console's interface. Defaults to the gateway's. */
   readonly consoleListen?: string | null | undefined;
@@ -91,6 +96,8 @@ export interface GatewayServices extends S3Service {
   readonly authRequirement: AuthRequirement;
   readonly authMode: AuthModeTracker;
   readonly keyring: Keyring;
+  readonly rootKeyExchange: RootKeyExchange;
+  readonly secretProtection: SecretProtection;
   readonly kmsKeys: KmsKeys;
   readonly externalKey: ExternalKey;
   readonly federation: Federation;
@@ -147,9 +154,11 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
   });
   const formerKeys = (): readonly Buffer[] =>
     rootKey === null ? [] : [deriveWrappingKey(Buffer.from(rootKey.secret))];
+  const deriveKeys = (): readonly Buffer[] | undefined => clusterSecret()?.accepted.map(deriveWrappingKey);
+  let secretKeys: readonly Buffer[] | undefined;
   // The other nodes could not read a keyring that was created with a revoked root key.
   const wrappingKeys = (): readonly Buffer[] =>
-    clusterSecret()?.accepted.map(deriveWrappingKey) ?? (authRequirement.isRootKeyRevoked ? [] : formerKeys());
+    (secretKeys ??= deriveKeys()) ?? (authRequirement.isRootKeyRevoked ? [] : formerKeys());
   const externalKey = new ExternalKey({ documents, clock }, deps.kmsKey ?? null);
   const encryption = createEncryptionServices({
     documents,
@@ -204,6 +213,25 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     log,
     rootKey: () => rootKey,
     isRootKeyRevoked: (key, freshness) => authRequirement.isRevoked(key, freshness),
+    findReceivedRootKey: () => rootKeyExchange.findReceived(),
+  });
+  const getMembers = (): Members => {
+    const self = formatAddress(settings);
+    return startedNode()?.getMemberNames() ?? { self, all: [self] };
+  };
+  const rootKeyExchange: RootKeyExchange = new RootKeyExchange({
+    ...{ documents, identities, clock, rootKey, getMembers },
+    requirement: authRequirement,
+    random: random.fork('root key exchange'),
+    isSender: deps.mayReuseRootKey === true,
+    findOutdated: async (names) => (await node()?.versionGate.findOutdated(KEY_PROTECTION_VERSION, names)) ?? [],
+  });
+  const secretProtection = new SecretProtection({
+    ...{ documents, keyring, log, deriveWrappingKey, getMembers },
+    file: deps.secretFile ?? null,
+    kmsKey: deps.kmsKey ?? null,
+    isKmsKeyEnabled: async () => (await externalKey.findRecord().catch(ignoreLost))?.isEnabled === true,
+    getSecrets: () => clusterSecret()?.accepted ?? [],
   });
   const findAccessKey: Identities['findKey'] = (id, freshness) => identities.findKey(id, freshness);
   const providers = createOidcProviders({ clock, log, meter });
@@ -303,6 +331,8 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     authRequirement,
     authMode,
     keyring,
+    rootKeyExchange,
+    secretProtection,
     kmsKeys,
     externalKey,
     federation,

@@ -63,11 +63,16 @@ export function watchAuthMode(
       log.warn('Authentication is now required, because the cluster has a root key or an access key');
     wasOpen = authMode.mode === 'open';
     if (!node.isSingleNode || authMode.clusterMode === 'unknown') return getInterval();
-    const { promise: whenChanged, resolve } = Promise.withResolvers<unknown>();
-    const unsubscribe = node.events.subscribe(resolve);
-    await scope.withTimeout(whenChanged, SINGLE_NODE_POLL_MS);
-    unsubscribe();
+    await waitForEvent(node, scope, SINGLE_NODE_POLL_MS);
     return 0;
   };
   scope.every(POLL_MS, 'auth-refresh', poll, { startsNow: true });
+}
+
+/** Resolves at the node's next event, such as a join, or after the timeout. */
+export async function waitForEvent(node: DhtNode, scope: TaskScope, timeoutMs: number): Promise<void> {
+  const { promise: whenChanged, resolve } = Promise.withResolvers<unknown>();
+  const unsubscribe = node.events.subscribe(resolve);
+  await scope.withTimeout(whenChanged, timeoutMs);
+  unsubscribe();
 }

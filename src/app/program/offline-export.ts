@@ -16,17 +16,21 @@ import { createEncryptionServices } from '../../model/encryption/encryption-serv
 import { ExternalKey } from '../../model/encryption/external-key.ts';
 import { ObjectExport } from '../../maintenance/export/object-export.ts';
 import type { Keyring } from '../../iam/identity/keyring.ts';
+import type { StaticKey } from '../../iam/identity/secret-encryption.ts';
 import { deriveWrappingKey, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import { checkExportDirectory, NodeExportDirectory } from '../../platform/runtime/export-directory.ts';
 import { isDirectoryLocked, NodeDisk } from '../../platform/runtime/node-disk.ts';
 import { findSecretCorrection, readLocalSecret, type SecretCorrection } from './secret-correction.ts';
 import { createServerFiles } from './server-files.ts';
+import { parseStoredSecret } from './stored-secret.ts';
 import { loadOfflineKeyService } from './vault.ts';
 
 export interface OfflineExportDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  /** Returns the key of an encrypted cluster secret. */
+  readonly loadKmsKey?: () => Promise<StaticKey | null>;
 }
 
 export function createOfflineExport(deps: OfflineExportDeps): OfflineExport {
@@ -76,11 +80,14 @@ async function correctSecret(deps: OfflineExportDeps, directory: string, options
   return true;
 }
 
-async function findDamagedSecret({ log }: OfflineExportDeps, nodes: StoppedNodes): Promise<SecretCorrection | null> {
+async function findDamagedSecret(
+  { log, loadKmsKey }: OfflineExportDeps,
+  nodes: StoppedNodes,
+): Promise<SecretCorrection | null> {
   const documents = new Documents(createOfflineRegisters(nodes, log));
   for (const { disk, directory } of nodes.stores) {
     const secret = await readLocalSecret(disk, directory);
-    const correction = secret && (await findSecretCorrection(documents, secret));
+    const correction = secret && (await findSecretCorrection(documents, secret, (await loadKmsKey?.()) ?? null));
     if (correction !== null) return correction;
   }
   return null;
@@ -113,7 +120,7 @@ async function openCluster(deps: OfflineExportDeps, options: OfflineClusterOptio
       throw new DhtError('DHT_ERR_SETTING_INVALID', "the cluster secret does not decrypt this cluster's keyring");
     }
     deps.log.warn('The cluster secret has a flipped bit; "dht salvage" corrects it', { file: correction.file });
-    secrets = parseClusterSecret(correction.text).accepted;
+    secrets = parseStoredSecret(correction.text, kmsKey).accepted;
   }
   return {
     objects: new ObjectExport({ ...deps, registers, ciphers }),

@@ -6,7 +6,14 @@ import type { ServerOptions } from '../../compat/minio/server/server-options.ts'
 import { findKeyServiceProblem } from '../../model/encryption/sse-key-admin.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { GatewayServices } from './gateway-services.ts';
+import { waitForEvent } from './node-access.ts';
 import { checkKmsKey } from './refusal.ts';
+
+const KEY_CHECK_INTERVAL_MS = 2_000;
+/** A single node has nothing to do until another one joins. */
+const SINGLE_NODE_CHECK_INTERVAL_MS = 600_000;
+/** How long a starting node waits for a new master key or the root key, both of which depend on other members. */
+const KEY_WAIT = { attempts: 20, intervalMs: 250 };
 
 /** Logs the ARN of each role, which clients need. */
 export function configureOidc({ oidcProviders }: ServerOptions, { federation }: GatewayServices, log: Log): void {
@@ -30,6 +37,37 @@ export async function registerKmsKey({ externalKey }: GatewayServices, log: Log)
     log.error('Objects under the KMS key can be neither read nor written', {
       detail: externalKey.describeMismatch(record),
     });
+}
+
+/**
+ * Makes this node's root key the current one, and shares it. Safe to retry.
+ *
+ * @param isStored - Whether the root key is stored under the master key, as by `dht node`.
+ */
+export async function provisionKeys(services: GatewayServices, isStored: boolean, scope: TaskScope): Promise<void> {
+  const { keyring, authRequirement, authMode, identities, rootKeyExchange, secretProtection } = services;
+  const waitUntil = async (isDone: () => Promise<boolean>): Promise<void> => {
+    for (let i = 0; i < KEY_WAIT.attempts && !(await isDone()); i++) await scope.wait(KEY_WAIT.intervalMs);
+  };
+  await waitUntil(() => keyring.replaceExposedKey().then(() => !keyring.isExposed));
+  await authRequirement.enable(isStored ? identities : null);
+  if (authMode.access.hasRootKey) await keyring.establish();
+  await rootKeyExchange.reconcile();
+  if (!isStored) await waitUntil(async () => !rootKeyExchange.needsKey || !!(await rootKeyExchange.findReceived()));
+  // A full drive must not keep the node from serving. `watchKeys` retries, and logs the error.
+  await secretProtection.reconcile().catch(() => undefined);
+}
+
+export function watchKeys(services: GatewayServices, node: DhtNode, scope: TaskScope): void {
+  const { keyring, rootKeyExchange, secretProtection } = services;
+  scope.every(KEY_CHECK_INTERVAL_MS, 'key-maintenance', async () => {
+    await rootKeyExchange.reconcile();
+    await keyring.replaceExposedKey();
+    await secretProtection.reconcile();
+    if (!node.isSingleNode || secretProtection.listWarnings().length > 0) return KEY_CHECK_INTERVAL_MS;
+    await waitForEvent(node, scope, SINGLE_NODE_CHECK_INTERVAL_MS);
+    return 0;
+  });
 }
 
 /** Runs in the background, so that startup and readiness never depend on the key service. */

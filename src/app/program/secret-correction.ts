@@ -7,11 +7,13 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Documents } from '../../documents/documents.ts';
 import { KEYRING_NAME } from '../../documents/reserved-names.ts';
-import { unwrapWithAny } from '../../iam/identity/keyring.ts';
-import { deriveWrappingKey, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
+import type { StaticKey } from '../../iam/identity/secret-encryption.ts';
+import { unwrapKeys, type StoredKeyring } from '../../iam/identity/stored-keyring.ts';
+import { deriveWrappingKey } from '../../platform/runtime/cluster-secret.ts';
 import { SECRET_FILE } from '../../platform/runtime/drive-files.ts';
 import { withFile } from '../../storage/bodies/disk-errors.ts';
 import { correctBit, type Correction } from '../../storage/log/damaged-batch.ts';
+import { parseStoredSecret } from './stored-secret.ts';
 
 export interface SecretCorrection extends Correction {
   readonly file: string;
@@ -36,12 +38,14 @@ export async function readLocalSecret(
 export async function findSecretCorrection(
   documents: Documents,
   { file, bytes }: { readonly file: string; readonly bytes: Buffer },
+  kmsKey: StaticKey | null,
 ): Promise<SecretCorrection | null> {
   const keyring = await documents.read(KEYRING_NAME).catch(() => null);
   if (keyring === null) return null;
   const isValid = (candidate: Buffer): boolean => {
     try {
-      return unwrapWithAny(keyring, parseClusterSecret(candidate.toString()).accepted.map(deriveWrappingKey)) !== null;
+      const { accepted } = parseStoredSecret(candidate.toString(), kmsKey);
+      return unwrapKeys(keyring.value as StoredKeyring, accepted.map(deriveWrappingKey)) !== null;
     } catch (error) {
       if (error instanceof DhtError) return false;
       throw error;

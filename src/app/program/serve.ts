@@ -39,6 +39,7 @@ import {
   loadClusterSecret,
   watchGatewayTls,
   createFileReader,
+  createSecretFile,
   createSettingFiles,
   loadRootKey,
 } from './credentials.ts';
@@ -56,7 +57,7 @@ import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
 import { MissingRootKeyError, watchAuthMode } from './node-access.ts';
-import { configureOidc, registerKmsKey, watchKeyService } from './provision-server.ts';
+import { configureOidc, provisionKeys, registerKmsKey, watchKeys, watchKeyService } from './provision-server.ts';
 import { checkInitialNodes, checkParity, createJoinCheck, getParity, RefusalError } from './refusal.ts';
 import { announceServer } from './local-server.ts';
 import { toNodeOptions } from './node-options.ts';
@@ -138,6 +139,7 @@ export async function serve(
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,
     clusterSecret: () => secret,
+    secretFile: createSecretFile(settings, options),
     scope,
     clock,
     random,
@@ -175,7 +177,7 @@ export async function serve(
   supervisor?.attach({ scope: processScope, state, servers, services, stop: () => onSignal('supervisor') });
 
   state.waitReason = 'waiting for the cluster secret';
-  secret = await loadClusterSecret(settings, { files, clock, random, log }, installation);
+  secret = await loadClusterSecret(settings, { files, clock, random, log }, installation, options);
   state.waitReason = null;
   if (secret !== null) state.operatorToken = deriveAdminToken(secret);
   const bootstrapExpect = (await installation?.readBootstrapCount(settings.code)) ?? settings.bootstrapExpect;
@@ -292,7 +294,7 @@ export function startBackgroundWork(
   }: Provisioning,
   { scope, log }: { readonly scope: TaskScope; readonly log: Log },
 ): void {
-  const { store, keyring, identities, authRequirement } = services;
+  const { store, keyring, authRequirement } = services;
   // A full node must get through these steps, so each write either uses the reserved space or is optional.
   const provision = async (): Promise<void> => {
     if (options.checksKmsKey) await registerKmsKey(services, log);
@@ -302,8 +304,8 @@ export function startBackgroundWork(
       dropSecondSecret();
       log.error('Ignoring the second cluster secret, which has been revoked', { detail: 'remove its line' });
     } else if (services.wrappingKeys().length > 1) log.info('The keyring accepts both cluster secrets');
-    // The root key is shared with other nodes in encrypted form, and decrypting it requires the cluster secret.
-    await authRequirement.enable(hasSecret ? identities : null);
+    // Without a cluster secret, any process could pose as a member, so the root key is not shared.
+    await (hasSecret ? provisionKeys(services, !options.mayReuseRootKey, scope) : authRequirement.enable(null));
     const bucketDeps = { buckets: store.buckets, files: createServerFiles(), scope, log };
     await createInitialBuckets(bucketDeps, buckets, options.conversionKey ? [] : options.volumes);
     store.keyNames.startMigration();
@@ -315,6 +317,7 @@ export function startBackgroundWork(
       try {
         await provision();
         node.setKeyringFailure(null);
+        if (hasSecret) watchKeys(services, node, scope);
         watchKeyService(services, node, scope);
         return onProvisioned?.();
       } catch (error) {

@@ -314,6 +314,7 @@ function createApps(
       metrics: meter,
       store,
       fsckResults: context.services.fsckResults,
+      secretProtection: context.services.secretProtection,
       platform,
       signInLinks,
       listDriveWarnings,

@@ -27,6 +27,8 @@ export interface CommandDeps {
   readonly metricsServer: () => MetricsServer;
   /** Derives the operator token from the cluster secret. */
   readonly adminToken: (clusterSecret: string) => string;
+  /** Decrypts the text of a cluster secret file, if necessary. @throws DhtError without its KMS key. */
+  readonly decryptSecret: (text: string) => Promise<string>;
 }
 
 export interface CommandOptions {

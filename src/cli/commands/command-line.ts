@@ -17,6 +17,7 @@ import { CommandFailure, createUsageError, EXIT, ReportedFailure, type ExitCode 
 import { registerFsckCommand } from './fsck-command.ts';
 import { registerLostCommands } from './lost-commands.ts';
 import { registerGetCommand } from './get-command.ts';
+import { registerClusterSecretCommand } from './cluster-secret-command.ts';
 import { registerDriveCommand } from './drive-command.ts';
 import { registerImportCommand } from './import-command.ts';
 import { registerKmsCommands } from './kms-command.ts';
@@ -149,6 +150,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   registerDeclarationCommands(program, context);
   registerClusterCommands(program.commandsGroup('Cluster:'), context);
   registerDriveCommand(program, context);
+  registerClusterSecretCommand(program, context);
   registerTopologyCommands(program, context);
   registerTraceCommand(program, context);
   registerFsckCommand(program, context);

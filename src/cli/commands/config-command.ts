@@ -38,10 +38,12 @@ export function registerConfigCommands(program: Command, context: CommandContext
     .action((file: string, flags: ImportFlags) => importConfig(context, file, flags));
 }
 
-async function exportConfig(context: CommandContext, path: string): Promise<void> {
-  const { files } = context.deps;
-  const file = await new NodeClient(context).call(ExportConfig);
-  const text = `${JSON.stringify(file, null, 2)}\n`;
+/** Never replaces a file. */
+export async function createPrivateFile(
+  { deps: { files } }: CommandContext,
+  path: string,
+  text: string,
+): Promise<void> {
   const written = await files
     .createSecret(path, text)
     .then(() => files.read(path, MAX_CONFIG_FILE_BYTES))
@@ -49,6 +51,11 @@ async function exportConfig(context: CommandContext, path: string): Promise<void
       throw new CommandFailure(EXIT.ERROR, `cannot write ${path}: ${getErrorMessage(error)}`);
     });
   if (written.toString('utf8') !== text) throw new CommandFailure(EXIT.CONFLICT, `${path} already exists`);
+}
+
+async function exportConfig(context: CommandContext, path: string): Promise<void> {
+  const file = await new NodeClient(context).call(ExportConfig);
+  await createPrivateFile(context, path, `${JSON.stringify(file, null, 2)}\n`);
   printResult(context, { file: path, exported: file.exported }, [`exported the configuration to ${path}`]);
   printNotice(context.deps.terminal, 'keep the cluster secret as well: the file cannot be imported without it');
 }
@@ -109,7 +116,8 @@ function parseFile(path: string, text: string): ConfigFileJson {
 }
 
 async function readSecrets(context: CommandContext, path: string): Promise<string[]> {
-  const lines = (await readText(context, path, MAX_SECRET_FILE_BYTES)).split('\n').map((line) => line.trim());
+  const text = await context.deps.decryptSecret(await readText(context, path, MAX_SECRET_FILE_BYTES));
+  const lines = text.split('\n').map((line) => line.trim());
   const secrets = lines.filter((line) => line !== '');
   if (secrets.length === 0 || secrets.length > 2)
     throw new CommandFailure(EXIT.USAGE, '--secret-file must contain one secret, or two on separate lines');

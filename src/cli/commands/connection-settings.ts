@@ -97,7 +97,8 @@ export async function resolveClusterSecret(context: CommandContext): Promise<str
   const file =
     fromFlag('--cluster-secret-file', context.flags.clusterSecretFile) ??
     fromEnvironment(context, 'DHT_CLUSTER_SECRET_FILE');
-  return ((await readSettingFile(context, file)) ?? fromEnvironment(context, 'DHT_CLUSTER_SECRET'))?.value ?? null;
+  const secret = (await readSettingFile(context, file)) ?? fromEnvironment(context, 'DHT_CLUSTER_SECRET');
+  return secret && (await context.deps.decryptSecret(secret.value));
 }
 
 /** Returns the access key for the source of `dht import`. MinIO's own variables serve as a fallback. */

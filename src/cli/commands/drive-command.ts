@@ -64,5 +64,6 @@ async function takeOffline(context: CommandContext, drive: string, force: boolea
     `${result.drive} is offline and can be unmounted.`,
     `Once a new drive is mounted there, run "dht drive replace ${result.drive}".`,
     `To keep this drive, run "dht drive online ${result.drive}".`,
+    ...(result.exposure === undefined ? [] : [result.exposure]),
   ]);
 }

@@ -260,13 +260,24 @@ export type RewindPageJson = InferJson<typeof rewindPageSchema>;
 
 export const CONFIG_FORMAT = { format: 'dht-config', version: 1 } as const;
 
+/** More than the keyring's record can hold. */
+const MAX_MASTER_KEYS = 2_000;
+
 export const configFileSchema = z.object({
   format: z.literal(CONFIG_FORMAT.format),
   version: z.literal(CONFIG_FORMAT.version),
   exported: timestamp,
   keyring: z
-    .object({ key: string, secondKey: string.exactOptional() })
-    .describe('The master key, wrapped with each cluster secret.'),
+    .object({
+      key: string,
+      secondKey: string.exactOptional(),
+      masterKeyId: string.exactOptional(),
+      previous: z
+        .array(z.object({ id: string, key: string }))
+        .max(MAX_MASTER_KEYS)
+        .exactOptional(),
+    })
+    .describe('The master key, wrapped with each cluster secret, and its predecessors.'),
   payload: string.describe('The configuration, encrypted and authenticated with the master key.'),
 });
 export type ConfigFileJson = InferJson<typeof configFileSchema>;
@@ -629,8 +640,20 @@ export const driveServiceSchema = z.object({
   drive: string.describe('HOST:/path'),
   member: string.nullable().describe('Null if the drive has never had a node.'),
   state: z.enum(SERVICE_STATES).describe('No process uses an "offline" drive. A "stopped" one is being restarted.'),
+  exposure: string.exactOptional().describe('What an offline drive yields if it is discarded.'),
 });
 export type DriveServiceJson = InferJson<typeof driveServiceSchema>;
+
+const secretStateSchema = z
+  .enum(['absent', 'encrypted', 'protectable', 'plaintext', 'unknown'])
+  .describe('A "protectable" copy is in plaintext, but the member has the settings to encrypt or delete it.');
+export type SecretState = z.infer<typeof secretStateSchema>;
+
+export const clusterSecretSchema = z.object({
+  members: z.array(z.object({ name: string, state: secretStateSchema })),
+  warnings: z.array(string),
+});
+export type ClusterSecretJson = InferJson<typeof clusterSecretSchema>;
 
 export const ringSchema = z.object({
   clusterId: string.nullable(),

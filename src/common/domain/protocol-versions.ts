@@ -14,7 +14,7 @@ export interface VersionSpan {
 }
 
 /** The versions that this build supports. */
-export const PROTOCOL_VERSIONS: VersionSpan = { min: 10, max: 11 };
+export const PROTOCOL_VERSIONS: VersionSpan = { min: 10, max: 12 };
 
 /** The first version whose nodes obey a bucket's `leadingSlash` setting. */
 export const LEADING_SLASH_VERSION = 11;
@@ -39,6 +39,9 @@ export const SSE_KEY_VERSION = 11;
 
 /** The first version whose nodes decode and verify a body's BLAKE3. */
 export const BLAKE3_VERSION = 11;
+
+/** The first version whose nodes use several master keys, an encrypted cluster secret, and the root key exchange. */
+export const KEY_PROTECTION_VERSION = 12;
 
 /** Returns the lowest version that a member must support, given a layout or the identity of a data directory. */
 export function getMinVersion(source: { readonly minVersion?: number | undefined } | null | undefined): number {

@@ -4,6 +4,7 @@ import * as cluster from './cluster.ts';
 import * as configuration from './configuration.ts';
 import * as consoleOperations from './console.ts';
 import * as drives from './drives.ts';
+import * as clusterSecret from './cluster-secret.ts';
 import * as identities from './identities.ts';
 import * as objects from './objects.ts';
 import type { Operation } from './operation.ts';
@@ -18,6 +19,7 @@ export const OPERATIONS: readonly Operation[] = [
   trace,
   cluster,
   drives,
+  clusterSecret,
   processOperations,
   consoleOperations,
 ].flatMap((module) => Object.values<Operation>(module));

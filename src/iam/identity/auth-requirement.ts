@@ -69,6 +69,7 @@ export class AuthRequirement {
   #isRequired: boolean | null = null;
   #isRootKeyRevoked = false;
   #revocations: Revocations | null = null;
+  #record: AuthRecord = {};
   #readAt: MonotonicMs | null = null;
   #pendingRefresh: Promise<void> | null = null;
   #savedText: string | null = null;
@@ -90,6 +91,16 @@ export class AuthRequirement {
     return this.#isRootKeyRevoked;
   }
 
+  /** Says which members of `dht server` run with the current root key. Returns null unless this node has that key. */
+  describeHolders(): { readonly fingerprint: string; readonly includes: (member: string) => boolean } | null {
+    const { rootKey } = this.#deps;
+    const { salt, current, configured = {} } = this.#record;
+    if (rootKey === null || salt === undefined || this.#isRootKeyRevoked) return null;
+    const fingerprint = this.#getFingerprint(rootKey, salt);
+    const includes = (member: string): boolean => configured[toKey(member)] === current;
+    return fingerprint === current ? { fingerprint, includes } : null;
+  }
+
   /**
    * If the saved revocations are unreadable, every key counts as revoked until the record has been read.
    *
@@ -107,7 +118,7 @@ export class AuthRequirement {
    * Permanently enables authentication and makes this node's root key the current one, unless that key is revoked. Does
    * nothing without a root key. Safe to retry after a failure.
    *
-   * @param sharing - Null if the root key cannot be shared.
+   * @param sharing - Null if the root key is not to be stored.
    * @throws DhtError
    */
   async enable(sharing: RootKeySharing | null): Promise<void> {
@@ -261,6 +272,7 @@ export class AuthRequirement {
   #apply(record: AuthRecord): void {
     const { rootKey, log } = this.#deps;
     const { salt, revoked = [], reinstated } = this.#resolveRevocations(record);
+    this.#record = record;
     this.#isRequired = true;
     this.#revocations = { ...(salt !== undefined && { salt }), revoked, ...(reinstated && { reinstated }) };
     this.#save(JSON.stringify(this.#revocations));
@@ -313,8 +325,6 @@ function rotate(record: AuthRecord, fingerprint: string, legacy: string | undefi
 function register(record: AuthRecord, fingerprint: string, members: Members | null): AuthRecord | null {
   if (members === null) return null;
   const { current = fingerprint, revoked = [], reinstated } = record;
-  // The full names of a large cluster would exceed the size limit of a document.
-  const toKey = (name: string): string => hash('sha256', name).slice(0, 16);
   // A mere restart decides nothing: the members that had the current key may have failed and been removed.
   if (record.configured?.[toKey(members.self)] === fingerprint) return null;
   const configured = { ...record.configured, [toKey(members.self)]: fingerprint };
@@ -328,6 +338,11 @@ function register(record: AuthRecord, fingerprint: string, members: Members | nu
     revoked: revoked.filter((each) => each !== fingerprint),
     reinstated: { fingerprint, count: (reinstated?.count ?? 0) + 1 },
   };
+}
+
+/** The full names of a large cluster would exceed the size limit of a document. */
+function toKey(member: string): string {
+  return hash('sha256', member).slice(0, 16);
 }
 
 function isCovered({ salt, revoked }: RevocationList, known: readonly RevocationList[]): boolean {

@@ -35,7 +35,13 @@ import {
   type Documents,
   type NamePage,
 } from '../../documents/documents.ts';
-import { toKeyRevocation, toUserRevocation, USER_ID_PREFIX, USER_PREFIX } from '../../documents/reserved-names.ts';
+import {
+  KEY_PREFIX,
+  toKeyRevocation,
+  toUserRevocation,
+  USER_ID_PREFIX,
+  USER_PREFIX,
+} from '../../documents/reserved-names.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -129,6 +135,8 @@ export interface IdentitiesDeps {
   readonly random: Random;
   readonly log: Log;
   readonly rootKey: () => Credential | null;
+  /** Returns the current root key if this node has it from another member (root-key-exchange.ts). */
+  readonly findReceivedRootKey?: () => Promise<Credential | null>;
   readonly isRootKeyRevoked?: (key: Credential, freshness: Freshness) => Promise<boolean>;
 }
 
@@ -186,8 +194,9 @@ export class Identities {
     const root = this.#deps.rootKey();
     if (root !== null && root.id === id && (await this.#deps.isRootKeyRevoked?.(root, freshness)) !== true)
       return { id, secret: root.secret, user: createRootUser(id) };
-    if (!KEY_ID.test(id)) return null;
-    const key = await this.#keys.getCached(id);
+    const key = KEY_ID.test(id) ? await this.#keys.getCached(id) : null;
+    const received = key === null || key.user === ROOT ? await this.#deps.findReceivedRootKey?.() : null;
+    if (received?.id === id) return { ...received, user: createRootUser(id) };
     const now = this.#deps.clock.wallNow();
     if (key === null || key.isDisabled === true || (key.expiresMs !== null && key.expiresMs <= now)) return null;
     const owner = await this.#findOwner(key);
@@ -508,7 +517,7 @@ export class Identities {
     if (await this.#keys.isAtLimit(user, MAX_KEYS_PER_USER))
       throw new DhtError('DHT_ERR_CONFLICT', `Too many access keys for this user (limit ${MAX_KEYS_PER_USER}).`);
     const key = { ...(await this.#encryptKey(owner, { id, secret }, expiresMs)), ...pickAttributes({}, attributes) };
-    if (id === this.#deps.rootKey()?.id || !(await this.#keys.insert(key)))
+    if ((await this.#holdsRootKey(id)) || !(await this.#keys.insert(key)))
       throw new DhtError('DHT_ERR_CONFLICT', `Access key ${id} already exists.`);
     return { id, secret };
   }
@@ -531,7 +540,7 @@ export class Identities {
     };
     const registered = { ...key, expiresMs: await owners.register(creator, key, await this.#keys.listByUser(user)) };
     try {
-      if (id !== this.#deps.rootKey()?.id && (await this.#keys.insert(registered))) return { id, secret };
+      if (!(await this.#holdsRootKey(id)) && (await this.#keys.insert(registered))) return { id, secret };
       throw new DhtError('DHT_ERR_CONFLICT', `Access key ${id} already exists.`);
     } catch (error) {
       await owners.unregister(creator, key);
@@ -628,7 +637,11 @@ export class Identities {
   }
 
   async isRootKeyId(id: string): Promise<boolean> {
-    return this.#deps.rootKey()?.id === id || (await this.describeKey(id))?.user === ROOT;
+    return (await this.#holdsRootKey(id)) || (await this.describeKey(id))?.user === ROOT;
+  }
+
+  async #holdsRootKey(id: string): Promise<boolean> {
+    return this.#deps.rootKey()?.id === id || (await this.#deps.findReceivedRootKey?.())?.id === id;
   }
 
   /** Whether a key with this ID has ever been deleted. */
@@ -657,6 +670,20 @@ export class Identities {
     if ((await this.#keys.read(previousId))?.user === ROOT) await this.#keys.delete(previousId);
   }
 
+  /** Deletes the stored copies of this node's root key and of revoked ones. Spares a key that has just replaced it. */
+  async deleteSharedRootKeys(): Promise<void> {
+    const { documents, rootKey, isRootKeyRevoked } = this.#deps;
+    for (const { id } of (await this.#keys.listByUser(ROOT)).items) {
+      const document = await documents.read(KEY_PREFIX + id);
+      const key = document?.value as StoredKey | undefined;
+      if (document === null || key?.user !== ROOT) continue;
+      const secret = await this.#decryptSecret(key);
+      const isOwn = id === rootKey()?.id && secret === rootKey()?.secret;
+      if (isOwn || (await isRootKeyRevoked?.({ id, secret }, 'current')) === true)
+        await this.#keys.deleteIfUnchanged(document, 'revoked');
+    }
+  }
+
   /**
    * Revokes an access key and its console sessions. Takes effect on every node within five seconds.
    *
@@ -666,7 +693,7 @@ export class Identities {
   async deleteKey(id: string, owner: User | null = null): Promise<void> {
     if (!KEY_ID.test(id)) return;
     const key = await this.#keys.read(id);
-    const isRoot = key === null ? id === this.#deps.rootKey()?.id : key.user === ROOT;
+    const isRoot = key === null ? await this.#holdsRootKey(id) : key.user === ROOT;
     if (isRoot && (await this.findKey(id)) !== null) throw rootKeyDeletionError();
     if (owner === null && key?.federated === undefined) return await this.#keys.delete(id);
     if (key === null) return;

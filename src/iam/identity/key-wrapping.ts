@@ -16,7 +16,7 @@ export function deriveKey(key: Buffer, ...labels: readonly string[]): Buffer {
  *
  * @param context - Authenticated as associated data; `unwrap` requires the same value.
  */
-export function wrap(key: Buffer, bytes: Buffer, context: string, random: Random): string {
+export function wrap(key: Buffer, bytes: Buffer, context: string, random: Pick<Random, 'hex'>): string {
   const iv = Buffer.from(random.hex(IV_BYTES), 'hex');
   const cipher = createCipheriv(ALGORITHM, key, iv).setAAD(Buffer.from(context));
   const ciphertext = Buffer.concat([cipher.update(bytes), cipher.final()]);

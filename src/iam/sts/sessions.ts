@@ -14,7 +14,9 @@ import { deniesService, parseIdentityPolicy } from '../access/identity-policy.ts
 import { listLimitPolicies, restrictUser, type User } from '../access/principal.ts';
 import { formatFederatedName, toFederatedUserId } from '../access/web-identity.ts';
 import { getUserId, type Freshness, type Identities, type ResolvedAccessKey } from '../identity/identities.ts';
+import { deriveKey } from '../identity/key-wrapping.ts';
 import type { Keyring } from '../identity/keyring.ts';
+import { appendKeyId, type MasterKey } from '../identity/stored-keyring.ts';
 import {
   decodeSession,
   encodeSession,
@@ -41,7 +43,7 @@ export interface WebIdentityTrust {
 }
 
 export interface SessionsDeps {
-  readonly keyring: Pick<Keyring, 'derive' | 'isConfigured'>;
+  readonly keyring: Pick<Keyring, 'derive' | 'getCurrentKey' | 'isConfigured'>;
   readonly identities: Identities;
   readonly findKey: (id: string, freshness?: Freshness) => Promise<ResolvedAccessKey | null>;
   /** If absent, only access keys can be parents. */
@@ -189,19 +191,22 @@ export class Sessions {
   }
 
   async #decode(id: string, token: string): Promise<DecodedSession | null> {
-    const cached = this.#decoded.get(id + token);
+    const masterKey = await this.#findMasterKey();
+    if (masterKey === null) return null;
+    // Sessions end with their master key, because anyone who has that can forge them.
+    const cacheKey = appendKeyId(id, masterKey.id) + token;
+    const cached = this.#decoded.get(cacheKey);
     if (cached !== undefined) return cached;
-    const key = await this.#findTokenKey();
-    const session = key && decodeSession(key, id, token);
-    if (session !== null) this.#decoded.set(id + token, session);
+    const session = decodeSession(deriveKey(masterKey.key, KEY_LABEL), id, token);
+    if (session !== null) this.#decoded.set(cacheKey, session);
     return session;
   }
 
   /** Returns null if the cluster has no master key, in which case no token is valid. */
-  async #findTokenKey(): Promise<Buffer | null> {
+  async #findMasterKey(): Promise<MasterKey | null> {
     const { keyring } = this.#deps;
     try {
-      return keyring.isConfigured ? await keyring.derive('decrypt', KEY_LABEL) : null;
+      return keyring.isConfigured ? await keyring.getCurrentKey('decrypt') : null;
     } catch (error) {
       if (error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED') return null;
       throw error;

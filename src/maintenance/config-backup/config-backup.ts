@@ -68,10 +68,11 @@ export class ConfigBackup {
     // Fail now, rather than after a disaster, if the import would reject the file.
     const plaintext = Buffer.from(JSON.stringify(parseConfig(await this.#readConfig(isClientWaiting))));
     const exported = new Date(clock.wallNow()).toISOString();
-    const payload = wrap(await keyring.derive('encrypt', PAYLOAD_LABEL), gzipSync(plaintext), exported, random);
+    const { masterKey, wrapped } = await keyring.export();
+    const payload = wrap(deriveKey(masterKey, PAYLOAD_LABEL), gzipSync(plaintext), exported, random);
     if (plaintext.length > MAX_PLAINTEXT_BYTES || payload.length > MAX_PAYLOAD_LENGTH || hasTooManyValues(plaintext))
       throw new DhtError('DHT_ERR_TOO_LARGE', 'The configuration is too large to export.');
-    return { ...CONFIG_FORMAT, exported, keyring: await keyring.exportWrapped(), payload };
+    return { ...CONFIG_FORMAT, exported, keyring: wrapped, payload };
   }
 
   /**
@@ -86,15 +87,15 @@ export class ConfigBackup {
   ): Promise<ConfigImportJson> {
     const { keyring, scope, deriveWrappingKey } = this.#deps;
     const keys = secrets.map((secret) => deriveWrappingKey(Buffer.from(secret)));
-    const masterKey = keyring.unwrapExported(file.keyring, keys);
-    if (masterKey === null)
+    const masterKeys = keyring.unwrapExported(file.keyring, keys);
+    if (masterKeys === null)
       throw invalidFile('Wrong secret. Pass the cluster secret of the exporting cluster with --secret-file.');
     const config =
       this.#unfinished !== null && isDeepStrictEqual(this.#unfinished.file, file)
         ? this.#unfinished.config
-        : parseConfig(decryptPayload(file, masterKey));
+        : parseConfig(decryptPayload(file, masterKeys[0].key));
     for (const { name, settings } of config.buckets) authorizeRules(name, settings);
-    const phases = planImport(this.#deps, config, masterKey, dryRun);
+    const phases = planImport(this.#deps, config, masterKeys, dryRun);
     const entries: ConfigImportJson['entries'][number][] = [];
     let total = 0;
     for (const steps of phases) {

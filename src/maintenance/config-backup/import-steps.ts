@@ -21,6 +21,7 @@ import type { SseKeyRecord } from '../../model/encryption/sse-key.ts';
 import type { AuthRequirement } from '../../iam/identity/auth-requirement.ts';
 import { getUserId, type Identities } from '../../iam/identity/identities.ts';
 import type { Keyring } from '../../iam/identity/keyring.ts';
+import { FIRST_KEY_ID, type MasterKeys } from '../../iam/identity/stored-keyring.ts';
 import { isBuiltInPolicy } from '../../iam/identity/policies.ts';
 import { parseUserRecord } from '../../iam/identity/user-record.ts';
 import { toPortableSettings, type ExportedConfig } from './exported-config.ts';
@@ -66,7 +67,7 @@ export function listCollections({ collections }: ImportDeps): (readonly [Collect
 export function planImport(
   deps: ImportDeps,
   config: ExportedConfig,
-  masterKey: Buffer,
+  masterKeys: MasterKeys,
   dryRun: boolean,
 ): (() => Promise<Entry>)[][] {
   const toRunner = (kind: Entry['kind'], name: string, step: Step) => async (): Promise<Entry> => ({
@@ -74,11 +75,11 @@ export function planImport(
     name,
     ...(await runStep(step, dryRun)),
   });
-  const formerKeys = config.formerMasterKeys.map((key) => Buffer.from(key, 'hex'));
+  const formerKeys = config.formerMasterKeys.map((key) => ({ id: FIRST_KEY_ID, key: Buffer.from(key, 'hex') }));
   const { revokedRootKeys, sseKey } = config;
   return [
-    [toRunner('keyring', 'master key', planMasterKey(deps, masterKey))],
-    formerKeys.map((key) => toRunner('keyring', 'former master key', planMasterKey(deps, key))),
+    [toRunner('keyring', 'master key', planMasterKey(deps, masterKeys))],
+    formerKeys.map((key) => toRunner('keyring', 'former master key', planMasterKey(deps, [key]))),
     sseKey === undefined ? [] : [toRunner('keyring', 'SSE key', planSseKey(deps, sseKey))],
     config.markers.map((marker) =>
       marker.name.startsWith(REVOKED_TOKEN_PREFIX)
@@ -106,11 +107,11 @@ async function runStep({ check, create, note }: Step, dryRun: boolean): Promise<
   return (await check()) ?? conflict('the name is in use');
 }
 
-function planMasterKey({ keyring, identities }: ImportDeps, masterKey: Buffer): Step {
+function planMasterKey({ keyring, identities }: ImportDeps, masterKeys: MasterKeys): Step {
   return {
-    check: async () => ((await keyring.hasMasterKey(masterKey)) ? UNCHANGED : null),
+    check: async () => ((await keyring.hasMasterKey(masterKeys[0].key)) ? UNCHANGED : null),
     create: async () => {
-      await keyring.importMasterKey(masterKey, await identities.sampleSecret());
+      await keyring.importMasterKeys(masterKeys, await identities.sampleSecret());
       return true;
     },
   };

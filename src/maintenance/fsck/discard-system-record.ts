@@ -131,6 +131,7 @@ async function planReplacement(deps: RecordDiscardDeps, record: string, lost: Li
     case 'declaration':
       return { effect: 'The next declaration that a node loads is applied, whatever its revision.' };
     case 'auth-open':
+    case 'master-key-ids':
     case 'page-host':
     case 'provisioned':
     case 'revoked':

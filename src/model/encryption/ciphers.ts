@@ -17,7 +17,8 @@ import { ModelError } from '../../common/domain/model-error.ts';
 import type { BodyReader, BodySource, ByteRange } from '../../common/domain/object-operation.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { deriveKey, unwrap, wrap } from '../../iam/identity/key-wrapping.ts';
-import type { Keyring, KeyUse } from '../../iam/identity/keyring.ts';
+import type { Keyring } from '../../iam/identity/keyring.ts';
+import { appendKeyId, FIRST_KEY_ID, splitKeyId } from '../../iam/identity/stored-keyring.ts';
 import { decryptBytes, decryptRange, encryptBytes, encryptSource } from './chunked-gcm.ts';
 import type { ExternalKey } from './external-key.ts';
 import { DEFAULT_KMS_KEY_ID, isCoveredBy, type KmsKeys } from './kms-keys.ts';
@@ -94,8 +95,10 @@ export class KeyringCiphers implements Ciphers {
     }
     const { kmsKeys } = this.#deps;
     const external = await kmsKeys.selectExternalKey(request);
+    // The master key comes first, so that the other keys are at least as new.
+    const masterKeyId = external ? FIRST_KEY_ID : await this.#getCurrentKeyId();
     const kmsKey = request.kind === 'sse-kms' && !external ? await kmsKeys.getMaterial(request.keyId, null) : null;
-    const nameKey = await (external ? this.#getExternalNameKey(external, name) : this.#getNameKey('encrypt', name));
+    const nameKey = await (external ? this.#getExternalNameKey(external, name) : this.#getNameKey(masterKeyId, name));
     const sseKey = request.kind === 'sse-s3' && !external ? await kmsKeys.sseKey.deriveCurrent('data keys') : null;
     const dataKey = Buffer.from(random.hex(KEY_BYTES), 'hex');
     const wrappedKey = wrap(
@@ -109,6 +112,7 @@ export class KeyringCiphers implements Ciphers {
       wrappedKey,
       ...(kmsKey !== null && { keyVersion: kmsKey.version }),
       ...(sseKey !== null && { sseKeyId: sseKey.id }),
+      ...(masterKeyId !== FIRST_KEY_ID && { masterKeyId }),
       ...(external && { externalKey: { name: external.name, fingerprint: external.fingerprint } }),
       algorithm: ALGORITHM,
     };
@@ -133,19 +137,26 @@ export class KeyringCiphers implements Ciphers {
   }
 
   async revealEtag(name: string, stored: string): Promise<string> {
-    const [digest = '', fingerprint] = stored.split(FINGERPRINT_SEPARATOR);
-    if (fingerprint === undefined) return revealDigest(await this.#getNameKey('decrypt', name), stored, 'ETag');
-    const nameKey = this.#deps.externalKey?.derive(fingerprint, 'name', name);
+    const { text, keyId } = splitKeyId(stored);
+    const [digest = '', fingerprint] = text.split(FINGERPRINT_SEPARATOR);
+    const nameKey =
+      fingerprint === undefined
+        ? await this.#findNameKey(keyId, name)
+        : this.#deps.externalKey?.derive(fingerprint, 'name', name);
     return nameKey ? revealDigest(nameKey, digest, 'ETag') : hash('sha256', stored, 'hex').slice(0, ETAG_HEX_DIGITS);
   }
 
   async protectEtag(name: string, etag: string): Promise<string | null> {
     const { keyring, random } = this.#deps;
-    return keyring.isConfigured ? protectDigest(await this.#getNameKey('encrypt', name), etag, 'ETag', random) : null;
+    if (!keyring.isConfigured) return null;
+    const keyId = await this.#getCurrentKeyId();
+    return appendKeyId(protectDigest(await this.#getNameKey(keyId, name), etag, 'ETag', random), keyId);
   }
 
-  async authenticate(use: KeyUse, name: string, text: string): Promise<string | null> {
-    return this.#deps.keyring.isConfigured ? computeMac(await this.#getNameKey(use, name), text) : null;
+  async authenticate(name: string, text: string, stored?: string): Promise<string | null> {
+    if (!this.#deps.keyring.isConfigured) return null;
+    const keyId = stored === undefined ? await this.#getCurrentKeyId() : splitKeyId(stored).keyId;
+    return appendKeyId(computeMac(await this.#getNameKey(keyId, name), text), keyId);
   }
 
   async #unwrapKeys(name: string, encryption: Encryption & ManagedKey): Promise<CipherKeys> {
@@ -154,7 +165,8 @@ export class KeyringCiphers implements Ciphers {
       const nameKey = await this.#getExternalNameKey(encryption.externalKey, name);
       return { dataKey: unwrapDataKey(nameKey, name, encryption.wrappedKey), nameKey, isNewest: true };
     }
-    const nameKey = await this.#getNameKey('decrypt', name);
+    const { masterKeyId = FIRST_KEY_ID } = encryption;
+    const nameKey = await this.#getNameKey(masterKeyId, name);
     if (encryption.algorithm === 'aes-256-ctr') {
       if (encryption.kind === 'sse-kms') await kmsKeys.rejectIfDisabled(encryption.keyId);
       const hex = await keyring.decrypt(encryption.wrappedKey, getLegacyWrappingContext(name, encryption));
@@ -165,19 +177,29 @@ export class KeyringCiphers implements Ciphers {
     const sseKey = sseKeyId === undefined ? null : await kmsKeys.sseKey.derive(sseKeyId, 'data keys');
     const dataKey = unwrapDataKey(kmsKey?.key ?? sseKey ?? nameKey, name, wrappedKey);
     const isSuperseded = externalKey?.id ? isCoveredBy(encryption, externalKey.id.name) : false;
-    return {
-      dataKey,
-      nameKey,
-      isNewest: !isSuperseded && (kmsKey?.isNewest ?? (() => kmsKeys.sseKey.isCurrent(sseKeyId))),
-    };
+    const isNewest = async (): Promise<boolean> =>
+      masterKeyId === (await this.#getCurrentKeyId()) &&
+      (kmsKey?.isNewest ?? (await kmsKeys.sseKey.isCurrent(sseKeyId)));
+    return { dataKey, nameKey, isNewest: !isSuperseded && isNewest };
   }
 
   #getExternalNameKey(id: ExternalKeyId, name: string): Promise<Buffer> {
     return assertDefined(this.#deps.externalKey, 'the external key').deriveIfEnabled(id, 'name', name);
   }
 
-  #getNameKey(use: KeyUse, name: string): Promise<Buffer> {
-    return this.#deps.keyring.derive(use, 'name', name);
+  async #getCurrentKeyId(): Promise<string> {
+    return (await this.#deps.keyring.getCurrentKey('encrypt')).id;
+  }
+
+  async #findNameKey(masterKeyId: string, name: string): Promise<Buffer | null> {
+    const masterKey = await this.#deps.keyring.findKey(masterKeyId);
+    return masterKey && deriveKey(masterKey, 'name', name);
+  }
+
+  async #getNameKey(masterKeyId: string, name: string): Promise<Buffer> {
+    const nameKey = await this.#findNameKey(masterKeyId, name);
+    if (nameKey !== null) return nameKey;
+    throw new DhtError('DHT_ERR_SECRET_NEEDED', 'The object is encrypted under a cluster secret that was lost.');
   }
 }
 
@@ -236,9 +258,11 @@ class DataKeyCipher implements ObjectCipher {
   protectEtag(etag: string): string {
     // Listings return the ETag of an SSE-C object without its key.
     if (this.encryption.kind === 'sse-c') return etag;
-    const { externalKey } = this.encryption;
+    const { externalKey, masterKeyId = FIRST_KEY_ID } = this.encryption;
     const stored = protectDigest(this.#keys.nameKey, etag, 'ETag', this.#random);
-    return externalKey === undefined ? stored : stored + FINGERPRINT_SEPARATOR + externalKey.fingerprint;
+    return externalKey === undefined
+      ? appendKeyId(stored, masterKeyId)
+      : stored + FINGERPRINT_SEPARATOR + externalKey.fingerprint;
   }
 
   protectChecksum(value: string): string {

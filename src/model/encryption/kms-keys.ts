@@ -4,6 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
+import pMap from 'p-map';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -109,7 +110,7 @@ export class KmsKeys {
       if (key.versions.length >= MAX_VERSIONS)
         throw new DhtError('DHT_ERR_CONFLICT', `Too many versions of this KMS key (limit ${MAX_VERSIONS}).`);
       return { ...key, versions: [...key.versions, material], rotatedMs: this.#deps.clock.wallNow() };
-    });
+    }).then(toView);
   }
 
   /**
@@ -122,7 +123,7 @@ export class KmsKeys {
     const external = record && (await this.#deps.externalKey?.setEnabled(record, isEnabled));
     if (external && (await this.#deps.documents.read(toDocumentName(id))) === null) return toExternalView(external);
     // A stored key of the same name protects the objects from before the external key.
-    return await this.#update(id, (key) => ({ ...key, isEnabled }));
+    return toView(await this.#update(id, (key) => ({ ...key, isEnabled })));
   }
 
   /** Returns the cluster's external key if new data with this encryption must use it. This node may lack it. */
@@ -149,6 +150,7 @@ export class KmsKeys {
       key = await this.#find(id);
     }
     if (key === null) throw createNotFoundError(id);
+    if (version === null) key = await this.#renew(key);
     const wanted = version ?? key.versions.length;
     const text = await this.#deps.keyring.decrypt(key.versions[wanted - 1] ?? '', toContext(key.name));
     return {
@@ -198,19 +200,47 @@ export class KmsKeys {
   /** Returns the names of the keys with a version that the SSE key does not wrap. Skips lost keys. */
   async listUnwrapped(): Promise<string[]> {
     const { items } = await this.#deps.documents.readPage(KMS_KEY_PREFIX, { skipsLost: true }, parseKey);
-    const keys = await Promise.all(items.map((key) => this.#convertVersions(key, 'decrypt')));
-    return keys.filter(({ versions }) => !versions.every(isWrapped)).map(({ name }) => name);
+    const isUnwrapped = async ({ name, versions }: StoredKmsKey): Promise<boolean> =>
+      (await Promise.all(versions.map((version) => this.#findUnwrapped(name, version)))).some((text) => text !== null);
+    const results = await Promise.all(items.map(isUnwrapped));
+    return items.filter((_, i) => results[i]).map(({ name }) => name);
   }
 
   /** Has the SSE key wrap the versions of every key. It can be repeated after an interruption. */
   async wrapAll(): Promise<void> {
     for (const name of await this.listUnwrapped()) {
-      const key = await this.exportKey(name);
-      if (key === null) continue;
-      const { versions } = await this.#convertVersions(await this.#wrapVersions(key), 'encrypt');
+      const document = await this.#deps.documents.read(toDocumentName(name));
+      if (document === null) continue;
+      const wrapVersion = async (version: string): Promise<string> => {
+        const text = await this.#findUnwrapped(name, version);
+        return text === null ? version : await this.#encryptMaterial(name, text);
+      };
+      // Once it is encrypted again, a version no longer shows that a revoked secret has protected it.
+      const versions = await pMap((await this.#renew(parseKey(document))).versions, wrapVersion, { concurrency: 1 });
       // Versions are only ever appended.
       await this.#update(name, (now) => ({ ...now, versions: [...versions, ...now.versions.slice(versions.length)] }));
     }
+  }
+
+  /** Returns a stored version in hex. Returns null if the SSE key wraps it, or if its master key is lost. */
+  async #findUnwrapped(name: string, version: string): Promise<string | null> {
+    const { keyring } = this.#deps;
+    const text = await keyring.decrypt(version, toContext(name));
+    return isWrapped(text) || (await keyring.classify(version)) === 'abandoned' ? null : text;
+  }
+
+  /** Adds a version if the newest one is older than the master key, because a revoked secret then yields it. */
+  async #renew(key: StoredKmsKey): Promise<StoredKmsKey> {
+    const { keyring, clock } = this.#deps;
+    while ((await keyring.classify(key.versions.at(-1) ?? '')) !== 'current') {
+      const [count, material] = [key.versions.length, await this.#generateMaterial(key.name)];
+      key = await this.#update(key.name, (now) =>
+        now.versions.length === count
+          ? { ...now, versions: [...now.versions, material], rotatedMs: clock.wallNow() }
+          : null,
+      );
+    }
+    return key;
   }
 
   async #wrapVersions(key: PortableKmsKey): Promise<PortableKmsKey> {
@@ -272,7 +302,7 @@ export class KmsKeys {
     return (await documents.write(toDocumentName(name), key, { kind: 'absent' }, options)) ? key : null;
   }
 
-  async #update(id: string, change: (key: StoredKmsKey) => StoredKmsKey): Promise<KmsKeyView> {
+  async #update(id: string, change: (key: StoredKmsKey) => StoredKmsKey | null): Promise<StoredKmsKey> {
     const documentName = toDocumentName(id);
     const update = (): Promise<unknown> =>
       this.#deps.documents
@@ -281,11 +311,15 @@ export class KmsKeys {
     // Creating a key needs the key service, but disabling an existing one must not.
     const key = (await update()) ?? ((await this.#createIfDefault(id)) ? await update() : null);
     if (key === null) throw new DhtError('DHT_ERR_NOT_FOUND', `KMS key ${id} does not exist.`);
-    return toView(key as StoredKmsKey);
+    return key as StoredKmsKey;
   }
 
-  async #generateMaterial(name: string): Promise<string> {
-    const [text = ''] = await this.#wrapTexts(name, [this.#deps.random.hex(KEY_BYTES)]);
+  #generateMaterial(name: string): Promise<string> {
+    return this.#encryptMaterial(name, this.#deps.random.hex(KEY_BYTES));
+  }
+
+  async #encryptMaterial(name: string, hex: string): Promise<string> {
+    const [text = ''] = await this.#wrapTexts(name, [hex]);
     return await this.#deps.keyring.encrypt(text, toContext(name));
   }
 }

@@ -1,6 +1,5 @@
 /** The interface of server-side encryption. Source: [S3] "Protecting data with server-side encryption". */
 import type { BodyReader, BodySource, ByteRange } from '../../common/domain/object-operation.ts';
-import type { KeyUse } from '../../iam/identity/keyring.ts';
 
 /** The length of data keys and of SSE-C keys. */
 export const KEY_BYTES = 32;
@@ -33,6 +32,8 @@ type WrappedKey = ManagedKey & {
   readonly wrappedKey: string;
   readonly keyVersion?: number;
   readonly sseKeyId?: string;
+  /** The master key of the name key. Absent for the cluster's first. */
+  readonly masterKeyId?: string;
   readonly externalKey?: ExternalKeyId;
 };
 
@@ -110,14 +111,18 @@ export interface Ciphers {
    */
   open(name: string, encryption: Encryption | null, customerKey: CustomerKey | null): Promise<ObjectCipher | null>;
   /**
-   * Decrypts a stored ETag for which `isProtectedEtag` holds. If that needs an external key which this node lacks,
+   * Decrypts a stored ETag for which `isProtectedEtag` holds. If that needs a key which this node lacks,
    * returns an opaque ETag, so that the object can still be listed and deleted.
    */
   revealEtag(name: string, stored: string): Promise<string>;
   /** Encrypts ETags that a client sent, for `revealEtag`. Returns null without a cluster secret. */
   protectEtag(name: string, etag: string): Promise<string | null>;
-  /** Returns a hex HMAC under a key derived from the master key and the name, or null without a cluster secret. */
-  authenticate(use: KeyUse, name: string, text: string): Promise<string | null>;
+  /**
+   * Returns an HMAC under a key derived from the master key and the name, or null without a cluster secret.
+   *
+   * @param stored - An earlier result that is to be verified, whose master key is then used.
+   */
+  authenticate(name: string, text: string, stored?: string): Promise<string | null>;
 }
 
 /** Marks an encrypted ETag. No client can send it in an ETag of its own. */

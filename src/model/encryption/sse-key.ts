@@ -124,7 +124,8 @@ export class SseKey {
     if (purpose === 'KMS keys') this.#cache.invalidate(SSE_KEY_NAME);
     const record = await this.#getRecord();
     if (record.currentId === null && !record.isExternal) return null;
-    const id = record.currentId ?? (await this.#initialization.runOrFailFast(() => this.#initialize()));
+    const id =
+      (await this.#findWritableId(record)) ?? (await this.#initialization.runOrFailFast(() => this.#initialize()));
     return { id, key: await this.derive(id, purpose) };
   }
 
@@ -165,7 +166,7 @@ export class SseKey {
       return true;
     }
     if (record?.isExternal !== true) return false;
-    const current = findVersion(record, record.currentId);
+    const current = findVersion(record, await this.#findWritableId(record));
     if (current === undefined) await this.#initialization.run(() => this.#initialize());
     else await this.#client.refresh(current.id, (await this.#convert(current, 'decrypt')).secret);
     return true;
@@ -211,7 +212,8 @@ export class SseKey {
     const record = document === null ? NO_SSE_KEY : parseRecord(document);
     const isExternal = wanted ?? record.isExternal;
     // The cluster secret and an old snapshot yield the versions from before a move, so new data must not use them.
-    let needsVersion = addsVersion || record.currentId === null || (isExternal && !record.isExternal);
+    let needsVersion =
+      addsVersion || (await this.#findWritableId(record)) === null || (isExternal && !record.isExternal);
     const rewrap = async (version: SseKeyVersion): Promise<SseKeyVersion> => {
       const key = await this.#unwrap(version).catch((error: unknown) => {
         if (force && isUnusable(error)) return null;
@@ -242,14 +244,21 @@ export class SseKey {
     return await this.#write(document, { ...record, versions: [...added, ...record.versions] });
   }
 
+  /** Returns the ID of the current version, unless that is older than the master key, and so must be replaced. */
+  async #findWritableId(record: SseKeyRecord): Promise<string | null> {
+    const current = findVersion(record, record.currentId);
+    return current && (await this.#deps.keyring.classify(current.secret)) === 'current' ? current.id : null;
+  }
+
   /** Generates the version for new writes, unless another node does so first. Returns its ID. */
   async #initialize(): Promise<string> {
     for (;;) {
       const document = await this.#deps.documents.read(SSE_KEY_NAME);
       const record = document === null ? EMPTY_SSE_KEY : parseRecord(document);
       this.#cache.invalidate(SSE_KEY_NAME);
-      if (record.currentId !== null) return record.currentId;
-      await this.#write(document, await this.#addVersion(record)).catch((error: unknown) => {
+      const id = await this.#findWritableId(record);
+      if (id !== null) return id;
+      await this.#write(document, await this.#addVersion(record), Infinity).catch((error: unknown) => {
         // The client should retry: this is temporary while a new cluster forms.
         const isBlocked = error instanceof DhtError && error.code === 'DHT_ERR_CONFLICT';
         throw isBlocked ? createKeyUnavailableError(error.message) : error;
@@ -265,9 +274,9 @@ export class SseKey {
   }
 
   /** Returns false if the record is no longer `document`. */
-  async #write(document: Document | null, record: SseKeyRecord): Promise<boolean> {
+  async #write(document: Document | null, record: SseKeyRecord, maxVersions = MAX_VERSIONS): Promise<boolean> {
     const { documents, versionGate, clock } = this.#deps;
-    if (record.versions.length > MAX_VERSIONS)
+    if (record.versions.length > Math.max(maxVersions, document === null ? 0 : parseRecord(document).versions.length))
       throw new DhtError('DHT_ERR_CONFLICT', `Too many versions of the SSE key (limit ${MAX_VERSIONS}).`);
     if ((await versionGate?.enable(SSE_KEY_VERSION)) !== true)
       throw new DhtError(
@@ -291,6 +300,8 @@ export class SseKey {
   }
 
   async #unwrap(version: SseKeyVersion): Promise<Buffer> {
+    if ((await this.#deps.keyring.classify(version.secret)) === 'abandoned')
+      throw new DhtError('DHT_ERR_DATA_DAMAGED', `Version ${version.id} needs a cluster secret that was lost.`);
     const { service, secret } = await this.#convert(version, 'decrypt');
     return service === null ? Buffer.from(secret, 'hex') : await this.#client.unwrap(version.id, secret);
   }

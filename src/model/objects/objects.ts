@@ -355,7 +355,7 @@ export class Objects {
     const text = JSON.stringify(fields);
     const mac =
       cipher?.authenticate(text) ??
-      (mayContainMd5(precondition?.id ?? '') ? await this.#deps.ciphers.authenticate('encrypt', name, text) : null);
+      (mayContainMd5(precondition?.id ?? '') ? await this.#deps.ciphers.authenticate(name, text) : null);
     return { ...identity, fingerprint: mac ?? hash('sha256', text, 'hex') };
   }
 

@@ -37,7 +37,7 @@ export async function signContent(
   if (!isAuthenticated(content.encryption)) return content;
   const text = serializeContent(content);
   if (cipher !== null) return { ...content, mac: cipher.authenticate(text) };
-  const mac = await ciphers.authenticate('encrypt', name, text);
+  const mac = await ciphers.authenticate(name, text);
   if (mac === null)
     throw new ModelError(
       'InvalidRequest',
@@ -57,7 +57,7 @@ export async function verifyContent(
   const { mac = '' } = content;
   const text = serializeContent(content);
   if (!mac.startsWith(KEYRING_PREFIX)) return checkMac(mac, cipher.authenticate(text));
-  checkMac(mac.slice(KEYRING_PREFIX.length), await ciphers.authenticate('decrypt', name, text));
+  checkMac(mac.slice(KEYRING_PREFIX.length), await ciphers.authenticate(name, text, mac));
 }
 
 /** Returns the MAC of a part row. It protects the part until the upload is completed and the manifest takes over. */

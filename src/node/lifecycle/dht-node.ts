@@ -23,7 +23,6 @@ import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-checker.ts';
-import type { VersionGate } from '../../common/ports/version-gate.ts';
 import { getUploadWeight } from '../../kv/replication/body-stager.ts';
 import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
 import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
@@ -97,7 +96,7 @@ export class DhtNode implements NodeService {
   readonly #resolveTermination: (termination: NodeTermination) => void;
   #termination: NodeTermination | null = null;
   #localReplica: LocalReplica | null = null;
-  #versionGate: VersionGate | null = null;
+  #versionGate: NodeVersionGate | null = null;
   #driveRandom: Random | null = null;
   #stopPromise: Promise<void> | null = null;
   #ports: Pick<NodeView, 'httpPort' | 'adminPort'> = { httpPort: null, adminPort: null };
@@ -264,7 +263,7 @@ export class DhtNode implements NodeService {
     return this.#components.clockMonitor;
   }
 
-  get versionGate(): VersionGate {
+  get versionGate(): NodeVersionGate {
     const { member, transfers, caller } = this.#components;
     return (this.#versionGate ??= new NodeVersionGate({ driver: member.driver, sleeper: transfers.sleeper, caller }));
   }

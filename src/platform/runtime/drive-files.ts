@@ -256,7 +256,7 @@ async function hasNodeData(directory: string, names: readonly string[]): Promise
   return false;
 }
 
-async function readIfPresent(file: string): Promise<string | null> {
+export async function readIfPresent(file: string): Promise<string | null> {
   try {
     return (await new NodeLocalFiles().read(file, MAX_FILE_BYTES)).toString('utf8');
   } catch (error) {

@@ -8,15 +8,23 @@
 import { readdir, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { generateClusterSecret } from '../../common/domain/new-cluster-secret.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { Log, LogFields } from '../../common/ports/log.ts';
 import { isNodeDirectory } from './file-walk.ts';
 
 interface LocalSecretDeps {
   readonly files: Pick<LocalFiles, 'read' | 'makeDirectory' | 'createSecret'>;
-  readonly random: { hex(byteCount: number): string };
+  /** Returns the text of a new file. */
+  readonly generate: () => string;
   readonly log: Log;
+}
+
+interface LocalSecretOptions {
+  readonly dataDir: string;
+  readonly isJoining: boolean;
+  /** Whether existing data always has a secret, as under `dht server`. */
+  readonly isRequired?: boolean;
 }
 
 const MAX_FILE_BYTES = 4096;
@@ -28,10 +36,12 @@ const POLL_MS = 100;
  * Reads or generates the secret. Returns null if the node must run without one.
  *
  * A joining node never generates a secret, because it would not match the cluster's.
+ *
+ * @throws DhtError DHT_ERR_SETTING_INVALID if a required secret is missing.
  */
 export async function loadLocalSecret(
-  { files, random, log }: LocalSecretDeps,
-  { dataDir, isJoining }: { readonly dataDir: string; readonly isJoining: boolean },
+  { files, generate, log }: LocalSecretDeps,
+  { dataDir, isJoining, isRequired = false }: LocalSecretOptions,
 ): Promise<string | null> {
   const file = resolve(dataDir, 'cluster-secret');
   // Check for node directories first. A bootstrapping node writes the secret before it creates its node directory, so
@@ -55,12 +65,18 @@ export async function loadLocalSecret(
     log.info('Using the cluster secret from the data directory', { file });
     return secret;
   }
+  if (hasNodes && isRequired)
+    throw new DhtError(
+      'DHT_ERR_SETTING_INVALID',
+      `the drive holds data, but no cluster secret. Nothing was changed. Set DHT_CLUSTER_SECRET_FILE as before, or ` +
+        `restore ${file}. If the secret is lost, see docs/operations/credentials.md#lost-cluster-secret`,
+    );
   if (hasNodes || isJoining) {
     log.warn('No cluster secret', isJoining ? getJoinAdvice(file) : getClusterAdvice(file));
     return null;
   }
   await files.makeDirectory(dataDir);
-  await files.createSecret(file, generateClusterSecret(random));
+  await files.createSecret(file, generate());
   await removeTempFiles(dataDir);
   log.info('Generated a cluster secret', {
     file,

@@ -1,6 +1,6 @@
 /** A cluster records whether it weights by size, and a joining drive follows it. */
 import { describe, expect, test } from '@jest/globals';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS, SIZE_WEIGHTS_VERSION } from '../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { WeightPolicy } from '../../../src/common/domain/topology.ts';
 import type { RingView } from '../../../src/node/status/node-service.ts';
@@ -76,7 +76,7 @@ describe('a cluster with equal weights', () => {
   test('weights by size after "auto" for all members', async () => {
     await run('default-equal', async (scenario) => {
       await getService(scenario).changeTopology({ weights: AUTO });
-      expect(scenario.cluster.newestLayout()?.minVersion).toBe(PROTOCOL_VERSIONS.max);
+      expect(scenario.cluster.newestLayout()?.minVersion).toBe(SIZE_WEIGHTS_VERSION);
       expect(await addDrive(scenario, 'default-equal')).toMatchObject({ weight: 2 * SIZE_WEIGHT });
     });
   });

@@ -253,7 +253,7 @@ export class ServerMachine {
     void node.whenTerminated.then((it) => this.#world.sim.fail(`${this.id} terminated: ${JSON.stringify(it)}`));
     this.nodes.push(node);
     const sendHeartbeat = (): void => {
-      this.#world.onHeartbeat(node, { ...settings, clusterSecret: settings.clusterSecret ?? drive.secret });
+      this.#world.onHeartbeat(node, { ...settings, clusterSecret: settings.storedSecret ?? drive.secret });
       onReport(toReport(node));
     };
     new TaskScope(clock, log).every(HEARTBEAT_MS, 'heartbeat', sendHeartbeat, { startsNow: true });

@@ -12,7 +12,8 @@ import { getAdvertisedAddress } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { parseAddress, type NodeAddress } from '../../../common/domain/node-address.ts';
 import { getNodeDirectory } from '../../../node/lifecycle/node-storage.ts';
-import { parseClusterSecret } from '../../../platform/runtime/cluster-secret.ts';
+import type { StaticKey } from '../../../iam/identity/secret-encryption.ts';
+import { parseStoredSecret } from '../stored-secret.ts';
 import { CONFIRMATION_FILE, KEEP_DRIVE_ADVICE } from '../../../common/domain/drive-confirmation.ts';
 import { MANIFEST_FILE, type DriveContents } from '../../../platform/runtime/drive-files.ts';
 
@@ -311,15 +312,16 @@ export function hasDataDrive(drives: readonly Inspection[]): boolean {
 }
 
 /** Returns the secret for a drive that has none: the most common valid one, so that a damaged copy does not spread. */
-export function findStoredSecret(drives: readonly Inspection[]): string | null {
+export function findStoredSecret(drives: readonly Inspection[], kmsKey: StaticKey | null = null): string | null {
   const copies = drives.flatMap((drive) => (drive.kind === 'readable' ? (drive.secret ?? []) : []));
-  const countVotes = (text: string): number => (isValidSecret(text) ? copies.filter((it) => it === text).length : 0);
+  const countVotes = (text: string): number =>
+    isValidSecret(text, kmsKey) ? copies.filter((it) => it === text).length : 0;
   return copies.toSorted((a, b) => countVotes(b) - countVotes(a))[0] ?? null;
 }
 
-function isValidSecret(text: string): boolean {
+function isValidSecret(text: string, kmsKey: StaticKey | null): boolean {
   try {
-    parseClusterSecret(text);
+    parseStoredSecret(text, kmsKey);
     return true;
   } catch {
     return false;

@@ -73,6 +73,8 @@ export interface NodeReport {
   readonly rootKeyCheck?: RootKeyCheck & { readonly id: number };
   /** The cluster's parity. Accompanies `rootKeyCheck`. */
   readonly parity?: number;
+  /** Whether the drive holds the cluster secret in encrypted form. Accompanies `rootKeyCheck`. */
+  readonly isSecretEncrypted?: boolean;
   /** The supervisor responds with `drive-reply`. */
   readonly driveRequest?: DriveRequest & { readonly id: number };
   /** Whether the root key and the configured buckets are stored. */

@@ -7,6 +7,7 @@ import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { Clock, Timer } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
+import { encryptSecret } from '../../../iam/identity/secret-encryption.ts';
 import { getNodeDirectory } from '../../../node/lifecycle/node-storage.ts';
 import type { DriveContents } from '../../../platform/runtime/drive-files.ts';
 import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
@@ -211,7 +212,10 @@ export class Drive {
     const report = await new Sleeper(this.#deps.clock).withTimeout(promise, ROOT_KEY_CHECK_TIMEOUT_MS);
     this.#rootKeyChecks.delete(id);
     const { verdict = 'unknown', kmsKey } = report?.rootKeyCheck ?? {};
-    const offer = { secret: secret ?? undefined, seed: this.#name ?? undefined, parity: report?.parity, kmsKey };
+    // The node may have encrypted its file since it started, and the new host must not store the plaintext.
+    const key = report?.isSecretEncrypted === true ? this.#deps.minio?.kmsKey : null;
+    const text = secret !== null && key ? encryptSecret(secret, key) : secret;
+    const offer = { secret: text ?? undefined, seed: this.#name ?? undefined, parity: report?.parity, kmsKey };
     return releaseIfConfirmed(verdict, offer);
   }
 
@@ -268,7 +272,7 @@ export class Drive {
     this.#report = null;
     this.#heardAtMs = startedAtMs;
     this.#name = formatAddress(settings);
-    this.#secret = settings.clusterSecret;
+    this.#secret = settings.storedSecret ?? null;
     this.#isKilled = false;
     this.#isStopping = false;
     this.#sentWarnings = '';

@@ -138,7 +138,7 @@ export class SupervisorLink implements Supervision {
 
   #report(reply: Pick<NodeReport, 'rootKeyCheck' | 'driveRequest' | 'exitCode'> = {}): void {
     if (this.#node === null) return;
-    const { state, servers } = this.#node;
+    const { state, servers, services } = this.#node;
     const health = this.#finalState ?? assessHealth(state, this.minio !== null);
     // Makes keep-alive clients reconnect, and so move to another node.
     for (const server of [servers.gateway, servers.website])
@@ -150,6 +150,7 @@ export class SupervisorLink implements Supervision {
       ...cluster,
       ...reply,
       ...(reply.rootKeyCheck && state.node && { parity: getParity(state.node.ring()) }),
+      ...(reply.rootKeyCheck && { isSecretEncrypted: services.secretProtection.isEncrypted }),
       isMember,
       isProvisioned: state.isProvisioned,
       adminPort: servers.ports.adminPort,

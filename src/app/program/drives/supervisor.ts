@@ -6,7 +6,6 @@ import { findDirectoryOverlap, listDataDirectories } from '../../config/data-dir
 import type { NodeSettings } from '../../config/settings.ts';
 import type { DriveRequest } from '../../../common/domain/drive-control.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
-import { generateClusterSecret } from '../../../common/domain/new-cluster-secret.ts';
 import { formatAddress } from '../../../common/domain/node-address.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
@@ -15,12 +14,14 @@ import type { Random } from '../../../common/ports/random.ts';
 import type { HostList } from '../../../compat/minio/server/server-drives.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import { selectVolume } from '../../../compat/minio/server/server-plan.ts';
+import { decryptSecret, type StaticKey } from '../../../iam/identity/secret-encryption.ts';
 import { identifyKey } from '../../../model/encryption/external-key.ts';
 import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts';
 import type { Connection } from '../../../platform/runtime/supervised-process.ts';
 import type { Admission, Grant } from '../enrollment/enrollment-rules.ts';
 import type { EnrollingDrives, EnrollmentOptions } from '../enrollment/enrollment.ts';
 import { checkKmsKey, checkParity } from '../refusal.ts';
+import { generateStoredSecret } from '../stored-secret.ts';
 import { Drive } from './drive.ts';
 import { findOnlineProblem, findReplacementProblem } from './drive-checks.ts';
 import {
@@ -91,7 +92,7 @@ export interface SupervisorDeps {
 export type Enroll = (
   scope: TaskScope,
   drives: EnrollingDrives,
-  found: Pick<EnrollmentOptions, 'storedSecret' | 'isUnused' | 'renameId' | 'pendingRename'>,
+  found: Pick<EnrollmentOptions, 'storedSecret' | 'isUnused' | 'renameId' | 'pendingRename' | 'kmsKey'>,
 ) => Promise<Admission | null>;
 
 export class Supervisor implements EnrollingDrives {
@@ -227,11 +228,14 @@ export class Supervisor implements EnrollingDrives {
     const { enroll, hostList = null, random, log } = this.#deps;
     const isUnused = this.#checkFirstStart(initial);
     this.#hasDataDrive = hasDataDrive(initial);
-    const storedSecret = findStoredSecret(initial);
+    const kmsKey = this.#kmsKey;
+    const storedSecret = findStoredSecret(initial, kmsKey);
+    // Without the KMS key, fail before anything is written.
+    if (storedSecret !== null && this.#usesStoredSecret) decryptSecret(storedSecret, kmsKey);
     const rename = planRename(this.#settings, initial, { hasUrls: hostList !== null, id: random.hex(RENAME_ID_BYTES) });
     const pendingRename = rename === null ? undefined : await this.#checkRename(rename);
     const renameId = rename?.manifest.rename?.id ?? findRenameId(initial);
-    const admission = await enroll?.(this.#scope, this, { storedSecret, isUnused, renameId, pendingRename });
+    const admission = await enroll?.(this.#scope, this, { storedSecret, isUnused, renameId, pendingRename, kmsKey });
     if (admission === null || this.#scope.isStopped) return null;
     if (admission !== undefined) this.#acceptAdmission(admission);
     if (rename !== null) {
@@ -264,7 +268,7 @@ export class Supervisor implements EnrollingDrives {
     }
   }
 
-  /** @throws RefusalError if the cluster has too little parity or another KMS key. The drives stay untouched. */
+  /** @throws DhtError if the cluster has too little parity or needs another KMS key. The drives stay untouched. */
   #acceptAdmission({ secret, seed, parity, kmsKey }: Admission): void {
     const { minio, log } = this.#deps;
     const required = minio?.parity ?? null;
@@ -272,6 +276,7 @@ export class Supervisor implements EnrollingDrives {
       checkKmsKey(minio?.kmsKey ? identifyKey(minio.kmsKey) : null, kmsKey ?? null) ??
       (required === null || parity === undefined ? null : checkParity(required, parity, log));
     if (refusal !== null) throw refusal;
+    decryptSecret(secret, this.#kmsKey);
     this.#secret = secret;
     if (seed !== undefined && !this.#settings.join.map(formatAddress).includes(seed)) this.#seed = seed;
   }
@@ -479,21 +484,30 @@ export class Supervisor implements EnrollingDrives {
     const indexBytes = getIndexMemoryBudget(this.#settings.indexMemory);
     const assignment = { directory, port: decision.port, manifest, driveCount: this.#drives.length, indexBytes };
     // A node that found no secret file would listen on the network without authentication.
-    const secret = this.#deps.enroll && { clusterSecret: inspection.secret ?? this.#secret };
+    const secret = this.#deps.enroll && { storedSecret: inspection.secret ?? this.#secret };
     drive.start({ ...deriveNodeSettings(this.#settings, assignment), ...secret, directoryCount }, directoryId, ports);
+  }
+
+  get #kmsKey(): StaticKey | null {
+    return this.#deps.minio?.kmsKey ?? null;
+  }
+
+  get #usesStoredSecret(): boolean {
+    const { clusterSecret, clusterSecretFile, insecureTransport } = this.#settings;
+    return (clusterSecret ?? clusterSecretFile) === null && !insecureTransport;
   }
 
   /** Returns the default cluster secret (local-secret.ts) that every drive needs a copy of, or null. */
   #findLocalSecret(inspections: readonly Inspection[], decisions: readonly DriveDecision[]): string | null {
-    const { clusterSecret, clusterSecretFile, insecureTransport, join } = this.#settings;
-    if ((clusterSecret ?? clusterSecretFile) !== null || insecureTransport) return null;
+    const { join, protocolMax } = this.#settings;
+    if (!this.#usesStoredSecret) return null;
     const readable = inspections.filter((drive) => drive.kind === 'readable');
     // The files come first, because the operator may have rotated or repaired them since the start.
-    const stored = findStoredSecret(inspections) ?? this.#secret;
+    const stored = findStoredSecret(inspections, this.#kmsKey) ?? this.#secret;
     if (stored !== null) return stored;
     const isNew = readable.every(({ nodeDirectories }) => nodeDirectories.length === 0);
     const mayGenerate = isNew && join.length === 0 && decisions.some(({ kind }) => kind === 'run');
-    return mayGenerate ? generateClusterSecret(this.#deps.random) : null;
+    return mayGenerate ? generateStoredSecret(this.#deps.random, { kmsKey: this.#kmsKey, protocolMax }) : null;
   }
 
   /** Clients would reach the clusters in turn. A misplaced drive without a quorum never serves, so it fails alone. */

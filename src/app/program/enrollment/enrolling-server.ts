@@ -83,7 +83,12 @@ export async function prepareEnrollment(
     createNetwork: (keys: TransportKeys) =>
       new NodeNetwork({ secret: null, keys, ownHost: getOwnHost(settings), handshakesMax: MAX_HANDSHAKES }),
   };
-  const options = { ...hostList, rootKey, listenHost: getBindInterfaces(settings).listen };
+  const options = {
+    ...hostList,
+    rootKey,
+    protocolMax: settings.protocolMax,
+    listenHost: getBindInterfaces(settings).listen,
+  };
   const waitingScope = new TaskScope(clock, log);
   let waiting: HttpServer | null = null;
   const tls = await watchGatewayTls(settings, { scope: waitingScope, files, log }, (it) => waiting?.renewTls(it));

@@ -7,7 +7,6 @@
 import { hash } from 'node:crypto';
 import type { AuditLog } from '../../../api/http/audit-log.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
-import { generateClusterSecret } from '../../../common/domain/new-cluster-secret.ts';
 import type { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { ByteNetwork, ByteStream, RejectedConnection } from '../../../common/ports/byte-network.ts';
 import type { Random } from '../../../common/ports/random.ts';
@@ -16,6 +15,7 @@ import type { Credential } from '../../../iam/identity/identities.ts';
 import { parseClusterSecret, type TransportKeys } from '../../../platform/runtime/cluster-secret.ts';
 import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
 import { RefusalError } from '../refusal.ts';
+import { generateStoredSecret, parseStoredSecret, type SecretOptions } from '../stored-secret.ts';
 import {
   assessRename,
   assessRound,
@@ -72,7 +72,7 @@ export interface EnrollmentDeps extends PasswordKeysDeps {
   readonly audit: AuditLog | null;
 }
 
-export interface EnrollmentOptions extends HostList {
+export interface EnrollmentOptions extends HostList, SecretOptions {
   readonly rootKey: Credential;
   readonly listenHost: string;
   /** Null if no drive has one. */
@@ -168,14 +168,14 @@ export class Enrollment {
     const { isClusterAbsent, mayGenerate, obstacles } = assessRound(local, contacts);
     if (isClusterAbsent) this.#absentAtMs = startedAtMs;
     if (pendingRename !== undefined && (this.#renameVerdict?.kind ?? 'wait') === 'wait') {
-      this.#renameVerdict = assessRename(pendingRename, listSecretIds(this.#admission), contacts);
+      this.#renameVerdict = assessRename(pendingRename, listSecretIds(this.#admission, this.#options), contacts);
       if (this.#renameVerdict.kind === 'wait') return this.#report(this.#renameVerdict.detail, null);
     }
     if (this.#admission !== null) return;
     if (!isUnused) return this.#report(obstacles.join('; ') || 'no host has sent the secret', LOST_SECRET_ADVICE);
     if (!mayGenerate)
       return this.#report(obstacles.join('; ') || 'all hosts are new, and the first has yet to reach them all');
-    this.#admission = { secret: generateClusterSecret(random) };
+    this.#admission = { secret: generateStoredSecret(random, this.#options) };
     log.info('Generated the cluster secret, because all hosts are new');
   }
 
@@ -245,7 +245,11 @@ export class Enrollment {
       this.#keys.confirm(request.salt);
       const grant = request.needsSecret ? await this.#decideGrant(request, stream.remote) : {};
       const { self, renameId } = this.#options;
-      const status = { state: this.#getState(), digest: this.#digest, secretIds: listSecretIds(this.#admission) };
+      const status = {
+        state: this.#getState(),
+        digest: this.#digest,
+        secretIds: listSecretIds(this.#admission, this.#options),
+      };
       stream.write([encode({ name: self.name, ...status, renameId, ...grant })]);
       await scope.withTimeout(closed, MESSAGE_TIMEOUT_MS);
     } catch {
@@ -272,9 +276,9 @@ export class Enrollment {
 }
 
 /** Empty if the secret is missing or damaged. The hashes are short, so that they cannot confirm a guess. */
-function listSecretIds(admission: Admission | null): string[] {
+function listSecretIds(admission: Admission | null, { kmsKey }: SecretOptions): string[] {
   try {
-    return parseClusterSecret(admission?.secret ?? '').accepted.map((secret) =>
+    return parseStoredSecret(admission?.secret ?? '', kmsKey).accepted.map((secret) =>
       hash('sha256', `dht secret ID ${secret.toString('hex')}`).slice(0, SECRET_ID_LENGTH),
     );
   } catch {

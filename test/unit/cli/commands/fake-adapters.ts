@@ -224,6 +224,7 @@ export class FakeAdapters {
           });
         },
       }),
+      decryptSecret: (text) => Promise.resolve(text),
       adminToken: (secret) => `token-of-${secret}`,
     };
   }

@@ -72,8 +72,8 @@ test('a node that missed the last step does not bring back the old secret', asyn
   const stale = createKeyring(store, NEW_KEY, OLD_KEY);
   await stale.rewrap();
   expect(stale.isSecondSecretRevoked).toBe(true);
-  expect(stale.unwrapExported(await stale.exportWrapped(), [])).not.toBeNull();
-  expect(Object.keys(await stale.exportWrapped())).toEqual(['key']);
+  expect(stale.unwrapExported((await stale.export()).wrapped, [])).not.toBeNull();
+  expect(Object.keys((await stale.export()).wrapped)).toEqual(['key']);
   await expect(createKeyring(store, OLD_KEY).rewrap()).rejects.toMatchObject({ code: 'DHT_ERR_SECRET_NEEDED' });
 });
 
@@ -119,7 +119,7 @@ test('a secret that is revoked while a node rewraps the keyring does not return'
     }
     return Promise.resolve();
   };
-  await createKeyring(store, OLD_KEY, Buffer.alloc(32, 3)).rewrap();
+  await expect(createKeyring(store, OLD_KEY, Buffer.alloc(32, 3)).rewrap()).rejects.toThrow('previous cluster secret');
   await expect(createKeyring(store, OLD_KEY).rewrap()).rejects.toThrow('previous cluster secret');
   expect(await createKeyring(store, NEW_KEY).decrypt(ciphertext, 'key a')).toBe('hello');
 });
@@ -219,4 +219,13 @@ test.each([
   await documents.write(`${prefix}a`, {}, { kind: 'none' });
   await expect(createKeyring(store, OLD_KEY).encrypt('hello', 'x')).rejects.toThrow('keyring is missing');
   expect(await documents.read(KEYRING_NAME)).toBeNull();
+});
+
+test('an established keyring is not replaced after its loss, even if no stored secret depends on it', async () => {
+  const store = new MemoryObjects();
+  await createKeyring(store, OLD_KEY).establish();
+  await new Documents(store).remove(KEYRING_NAME, { kind: 'none' });
+  const foreign = createKeyring(store, OLD_KEY).importMasterKeys([{ id: '', key: NEW_KEY }], null);
+  await expect(foreign).rejects.toThrow('keyring is missing');
+  await expect(createKeyring(store, OLD_KEY).establish()).rejects.toThrow('keyring is missing');
 });

@@ -1,0 +1,36 @@
+/**
+ * Mutants of the checks that keep credentials off the drives without locking the operator out.
+ * Each entry is [description of the bug, original code, replacement].
+ */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const TESTS = ['test/simulation/cluster/key-protection.slow.test.ts'];
+const FILE_TESTS = ['test/unit/platform/runtime/secret-file.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/iam/identity/secret-protection.ts', TESTS, [
+    ['the copy is deleted without the command', 'keyring.isProtected ? secured : valid', 'secured'],
+    ['the only copy is deleted', "source === 'external'", 'true'],
+    ['an unknown secret is deleted', '!external.includes(line)', '!hasExternalSecret'],
+    ['a revoked secret stays', '!this.#isRevoked(line)', 'true'],
+  ]),
+  ...createMutants('src/iam/identity/keyring.ts', TESTS, [
+    [
+      'the master key is replaced beside an old member',
+      '!this.isExposed || !(await this.#enableVersion())',
+      '!this.isExposed',
+    ],
+    ['a running node keeps using the exposed key', 'if (!isRotating) return loaded;', 'return loaded;'],
+    ['a reset abandons usable keys', 'this.unwrapExported(document.value as StoredKeyring, []) !== null', 'false'],
+  ]),
+  ...createMutants('src/model/encryption/kms-keys.ts', TESTS, [
+    ['an exposed KMS key protects new objects', 'if (version === null) key = await this.#renew(key);', ''],
+  ]),
+  ...createMutants('src/iam/identity/identities.ts', TESTS, [
+    ['an outdated node deletes the new root key', 'if (isOwn ||', 'if (true ||'],
+  ]),
+  ...createMutants('src/platform/runtime/secret-file.ts', FILE_TESTS, [
+    ['a hard link is erased', 'if (nlink > 0) return;', ''],
+    ['the file itself counts as external', 'own.ino === configured.ino', 'false'],
+  ]),
+];
