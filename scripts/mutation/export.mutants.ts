@@ -35,7 +35,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['salvage drops the shard numbers', 'storedAt === BODY_IN_FILE ? indexed : undefined', 'undefined'],
   ]),
   ...createMutants('src/platform/runtime/export-directory.ts', TESTS, [
-    ['the output may have files', "names.some((name) => name !== 'lost+found')", 'false'],
+    ['the output may have files', '!names.every(isWellKnownSystemEntry)', 'false'],
     [
       'the output may be in a data directory',
       'isWithinDirectory(realPath, await resolveLinks(dataDirectory))',

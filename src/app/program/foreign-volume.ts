@@ -1,6 +1,7 @@
 /** Stops `dht node` from starting empty beside the data of MinIO, of `dht server` or of a drive's own node. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
+import { isSystemEntry } from '../../common/domain/system-entries.ts';
 import { rejectNestedVolume, rejectServerVolume } from '../../compat/minio/server/server-volume.ts';
 import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
 import {
@@ -34,7 +35,7 @@ export async function rejectForeignVolumes(settings: NodeSettings, isSupervisor:
     // The node itself reports an unusable directory.
     const names = await listing.catch((): string[] => []);
     if (listNodeDirectories(names).length === 0) rejectServerVolume(directory, names);
-    if (names.length === 0) await rejectNestedVolume(isDirectory, directory);
+    if (names.every(isSystemEntry)) await rejectNestedVolume(isDirectory, directory);
     if (!isSupervisor && names.includes(MANIFEST_FILE)) await rejectFormerDrive(settings, names);
     if (!isSupervisor && names.length > 0)
       await rejectTokenVolume(new NodeDisk(), getNodeDirectory(directory, settings));

@@ -13,6 +13,7 @@ import { formatDiskError, getDiskErrorCode } from '../../storage/bodies/disk-err
 import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
 import { describeUnmigrated, hasIdentityFile, listLogs } from '../../storage/volume/identity-file.ts';
 import { majoritySize } from '../../common/domain/quorum.ts';
+import { isSystemEntry } from '../../common/domain/system-entries.ts';
 import { findSoleLayout } from './salvaged-layout.ts';
 
 export interface StoppedNodesDeps extends ReadOnlyStoreDeps {
@@ -158,8 +159,7 @@ export async function findDirectories(disk: Disk, path: string): Promise<readonl
     (await hasIdentityFile(disk, directory)) || (await listLogs(disk, directory)).length > 0;
   const isNodeDirectory = (directory: string): Promise<boolean> =>
     hasNodeFiles(directory).catch((error: unknown) => {
-      // The root of a volume has a lost+found that only root may read.
-      if (getDiskErrorCode(error) === 'ENOTDIR' || directory.endsWith('/lost+found')) return false;
+      if (getDiskErrorCode(error) === 'ENOTDIR') return false;
       throw createInvalidError(`cannot read ${directory}: ${formatDiskError(error)}`);
     });
   if (await isNodeDirectory(path)) return [path];
@@ -167,7 +167,8 @@ export async function findDirectories(disk: Disk, path: string): Promise<readonl
   const names = await disk.list(path).catch((): string[] => []);
   // This is where `dht server` keeps its node within the volume.
   if (names.includes('.dht')) return await findDirectories(disk, `${path}/.dht`);
-  for (const name of names) if (await isNodeDirectory(`${path}/${name}`)) directories.push(`${path}/${name}`);
+  for (const name of names)
+    if (!isSystemEntry(name) && (await isNodeDirectory(`${path}/${name}`))) directories.push(`${path}/${name}`);
   if (directories.length > 0) return directories;
   // `dht node --data-dir` takes a comma-separated list.
   const hint = path.includes(',') ? '. Separate directories with spaces, not commas' : '';

@@ -4,6 +4,7 @@
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { formatAddress, isSameAddress, parseAddress } from '../../common/domain/node-address.ts';
+import { isSystemEntry } from '../../common/domain/system-entries.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { getDiskErrorCode } from '../../storage/bodies/disk-errors.ts';
 import { hasIdentityFile, readIdentity } from '../../storage/volume/identity-file.ts';
@@ -26,7 +27,7 @@ export async function rejectChangedHostName(disk: Disk, options: BootstrapOption
   if (!mayBootstrap(options)) return;
   const entries = await disk.list(dataDirectory).catch((): string[] => []);
   if (await isNodeDirectory(disk, getNodeDirectory(dataDirectory, address))) return;
-  for (const entry of entries.filter((name) => name.endsWith(`_${address.port}`))) {
+  for (const entry of entries.filter((name) => name.endsWith(`_${address.port}`) && !isSystemEntry(name))) {
     const directory = `${dataDirectory}/${entry}`;
     if (!(await isNodeDirectory(disk, directory))) continue;
     const host = (await readHost(disk, directory)) ?? entry.slice(0, entry.lastIndexOf('_'));

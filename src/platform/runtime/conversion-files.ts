@@ -1,8 +1,9 @@
 /** File operations for the records that a conversion from MinIO keeps at the top of each data directory. */
-import { appendFileSync, createReadStream } from 'node:fs';
+import { appendFileSync, createReadStream, type Dirent } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import { createInterface } from 'node:readline';
+import { isSystemEntry } from '../../common/domain/system-entries.ts';
 import { listNodeDirectories } from './drive-files.ts';
 import { getErrnoCode } from './error-code.ts';
 import { LOCK_NAME } from './node-disk.ts';
@@ -43,7 +44,7 @@ export async function* readLines(file: string): AsyncGenerator<string> {
 export async function findLink(directory: string): Promise<string | null> {
   try {
     if ((await fs.lstat(directory)).isSymbolicLink()) return directory;
-    const link = (await fs.readdir(directory, { withFileTypes: true })).find((entry) => entry.isSymbolicLink());
+    const link = (await listOwnEntries(directory)).find((entry) => entry.isSymbolicLink());
     return link === undefined ? null : path.join(directory, link.name);
   } catch (error) {
     if (getErrnoCode(error) === 'ENOENT') return null;
@@ -51,14 +52,36 @@ export async function findLink(directory: string): Promise<string | null> {
   }
 }
 
-/** Durably deletes the node directories, and all files but the lock and one other. Follows no symbolic link. */
+/** Durably deletes the node directories, and our files but the lock and one other. Follows no symbolic link. */
 export async function clearDirectory(directory: string, keptName: string): Promise<void> {
-  for (const entry of await fs.readdir(directory, { withFileTypes: true })) {
+  for (const entry of await listOwnEntries(directory)) {
     const { name } = entry;
     const isKept = entry.isDirectory() ? listNodeDirectories([name]).length === 0 : name === keptName;
-    if (!isKept && name !== LOCK_NAME) await fs.rm(path.join(directory, name), { recursive: true });
+    if (!isKept && name !== LOCK_NAME) await discardEntry(entry);
   }
   await syncDirectory(directory);
+}
+
+async function listOwnEntries(directory: string): Promise<Dirent[]> {
+  return (await fs.readdir(directory, { withFileTypes: true })).filter(({ name }) => !isSystemEntry(name));
+}
+
+/** Hides a directory that system entries keep from being removed, so that it does not pass for a node. */
+async function discardEntry(entry: Dirent): Promise<void> {
+  const { parentPath, name } = entry;
+  if (await removeOwnFiles(entry)) return;
+  await fs.rename(path.join(parentPath, name), path.join(await fs.mkdtemp(`${parentPath}/.discarded-`), name));
+}
+
+/** Returns whether the entry is gone. */
+async function removeOwnFiles(entry: Dirent): Promise<boolean> {
+  const file = path.join(entry.parentPath, entry.name);
+  if (entry.isDirectory()) {
+    for (const child of await listOwnEntries(file)) await removeOwnFiles(child);
+    if ((await fs.readdir(file)).length > 0) return false;
+  }
+  await (entry.isDirectory() ? fs.rmdir(file) : fs.unlink(file));
+  return true;
 }
 
 /** Unlike NodeDisk, leaves no descriptor open, which would keep the drive from being unmounted. */

@@ -2,6 +2,7 @@
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import { CONFIRMATION_FILE } from '../../common/domain/drive-confirmation.ts';
+import { isSystemEntry } from '../../common/domain/system-entries.ts';
 import { getErrnoCode } from './error-code.ts';
 import { isNodeDirectory, isWithinDirectory } from './file-walk.ts';
 import { isDirectoryLocked, NodeDisk } from './node-disk.ts';
@@ -12,8 +13,6 @@ export const MANIFEST_FILE = 'drives.json';
 export const SECRET_FILE = 'cluster-secret';
 /** In a data directory of `dht server` whose node has left the cluster. */
 const DECOMMISSIONED_FILE = 'decommissioned';
-/** What an empty drive may hold. */
-const NEUTRAL_ENTRIES = [CONFIRMATION_FILE, 'lost+found'];
 const MAX_FILE_BYTES = 1024 * 1024;
 
 interface DriveLocation {
@@ -33,7 +32,7 @@ export interface DriveContents extends DriveLocation {
   readonly isConfirmed: boolean;
   /** The entries that are named like a node directory, `<host>_<port>`. */
   readonly nodeDirectories: readonly string[];
-  /** Everything else in the data directory and its volume, except what a new file system has. */
+  /** Everything else in the data directory and its volume, except system entries. */
   readonly otherEntries?: readonly string[];
   /** Whether any node directory has an identity file and a log. */
   readonly hasNodeData: boolean;
@@ -60,7 +59,7 @@ export async function readDrive(directory: string): Promise<DriveContents> {
     ...(await readLocation(realPath)),
     isConfirmed: names.includes(CONFIRMATION_FILE),
     nodeDirectories,
-    otherEntries: names.filter((name) => !nodeDirectories.includes(name) && !NEUTRAL_ENTRIES.includes(name)),
+    otherEntries: names.filter((name) => !nodeDirectories.includes(name) && !isNeutralEntry(name)),
     hasNodeData: await hasNodeData(realPath, nodeDirectories),
     manifestText: await readManifestText(realPath),
     secret: await readIfPresent(path.join(realPath, SECRET_FILE)),
@@ -76,7 +75,7 @@ export async function readVolumeDrive(dataDirectory: string, readTable = readMou
   const volume = { directory, existing, needsSetUp: isConfirmed || existing !== dataDirectory };
   // The server's user needs no permission to list the volume.
   const neighbors = (await fs.readdir(directory).catch(() => [])).filter(
-    (name) => name !== path.basename(dataDirectory) && !NEUTRAL_ENTRIES.includes(name),
+    (name) => name !== path.basename(dataDirectory) && !isNeutralEntry(name),
   );
   if (existing === dataDirectory) {
     const contents = await readDrive(dataDirectory);
@@ -123,6 +122,11 @@ export async function markDecommissioned(dataDirectory: string): Promise<void> {
   await new NodeDisk().syncDirectory(dataDirectory);
 }
 
+/** Whether an empty drive may hold it. */
+function isNeutralEntry(name: string): boolean {
+  return name === CONFIRMATION_FILE || isSystemEntry(name);
+}
+
 async function exists(file: string): Promise<boolean> {
   try {
     await fs.stat(file);
@@ -152,7 +156,7 @@ async function readLocation(realPath: string): Promise<DriveLocation> {
 
 /** Returns the names of the form `<host>_<port>`. */
 export function listNodeDirectories(names: readonly string[]): readonly string[] {
-  return names.filter((name) => /._\d{1,5}$/.test(name));
+  return names.filter((name) => /._\d{1,5}$/.test(name) && !isSystemEntry(name));
 }
 
 export function readManifestText(directory: string): Promise<string | null> {

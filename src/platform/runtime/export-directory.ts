@@ -6,6 +6,7 @@ import { appendFileSync, lstatSync, renameSync } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { isWellKnownSystemEntry } from '../../common/domain/system-entries.ts';
 import { EXPORT_RESERVED_NAME, type ExportDirectory, type ExportFile } from '../../common/ports/offline-export.ts';
 import { getErrnoCode } from './error-code.ts';
 import { isWithinDirectory } from './file-walk.ts';
@@ -27,7 +28,7 @@ export async function checkExportDirectory(directory: string, dataDirectories: r
   const realPath = await resolveLinks(directory);
   for (const dataDirectory of dataDirectories)
     if (isWithinDirectory(realPath, await resolveLinks(dataDirectory))) reject(`must be outside ${dataDirectory}`);
-  if (names.some((name) => name !== 'lost+found')) reject('is not empty');
+  if (!names.every(isWellKnownSystemEntry)) reject('is not empty');
 }
 
 /** Resolves the links in the part of the path that exists. */

@@ -14,6 +14,7 @@ import { assertDefined } from '../../common/domain/assert.ts';
 import { ZERO_BALLOT } from '../../common/domain/ballot.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { isSystemEntry } from '../../common/domain/system-entries.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { getBodyDirectory, getBodyPath, getStagingDirectory, getSetAsideDirectory } from '../bodies/body-format.ts';
 import { scanBodyFiles } from '../bodies/body-inventory.ts';
@@ -150,7 +151,8 @@ export async function setBodiesAside(disk: Disk, directory: string, bodyIds: rea
 
 /** Frees the space of a rewritten log that the identity file has never named. */
 export async function removeUnfinishedLog(disk: Disk, logDirectory: string): Promise<void> {
-  for (const name of await disk.list(logDirectory)) await disk.remove(`${logDirectory}/${name}`);
+  for (const name of await disk.list(logDirectory))
+    if (!isSystemEntry(name)) await disk.remove(`${logDirectory}/${name}`);
 }
 
 /** Writes the log that `identity` names, from scratch. */

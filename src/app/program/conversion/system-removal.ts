@@ -1,7 +1,8 @@
 /** Decides whether anything still needs .minio.sys, and removes it if not. Source: docs/internals/conversion.md. */
+import { isWellKnownSystemEntry } from '../../../common/domain/system-entries.ts';
 import type { FileRemover } from '../../../common/ports/file-remover.ts';
 import { UnreadableFileError, type ReadOnlyFiles } from '../../../common/ports/read-only-files.ts';
-import { isVisibleEntry, MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
+import { isVisibleEntry, MINIO_BUCKET_NAME, MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
 import { fromByteString, toByteString } from '../../../compat/minio/volume/codecs.ts';
 import type { ConversionState } from './conversion-state.ts';
 
@@ -29,10 +30,12 @@ export async function countRemainingFiles(files: ReadOnlyFiles, drives: readonly
       return add(drive, path);
     });
     for (const [name, kind] of listing ?? []) {
+      // A directory of such a name may be a key.
+      if (kind === 'file' && isWellKnownSystemEntry(name)) continue;
       const child = path === '' ? name : `${path}/${name}`;
       if (path === MINIO_DIRECTORY) {
         if (kind !== 'directory' && name !== FORMAT_FILE && !name.startsWith('.')) add(drive, child);
-      } else if (path !== '' || name === MINIO_DIRECTORY || (isVisibleEntry(name) && kind !== 'file')) {
+      } else if (path !== '' || name === MINIO_DIRECTORY || (mayBeBucket(name) && kind !== 'file')) {
         if (kind === 'directory') await visit(drive, child);
         else add(drive, child);
       }
@@ -40,6 +43,10 @@ export async function countRemainingFiles(files: ReadOnlyFiles, drives: readonly
   };
   for (const drive of drives) await visit(drive, '');
   return { count, example };
+}
+
+function mayBeBucket(name: string): boolean {
+  return isVisibleEntry(name) || MINIO_BUCKET_NAME.test(name);
 }
 
 export interface SystemRemovalDeps {
@@ -78,6 +85,7 @@ export async function removeSystemFiles(deps: SystemRemovalDeps, marked: Convers
 
 async function removeTree(deps: SystemRemovalDeps, drive: string, path: string, hasOwnFiles: boolean): Promise<void> {
   for (const [name, kind] of (await deps.files.list(drive, path)) ?? []) {
+    if (isWellKnownSystemEntry(name)) continue;
     if (kind === 'directory') await removeTree(deps, drive, `${path}/${name}`, hasOwnFiles);
     else if (hasOwnFiles) await deps.remover.removeFile(drive, `${path}/${name}`);
   }

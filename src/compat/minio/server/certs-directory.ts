@@ -2,6 +2,7 @@
 import { X509Certificate } from 'node:crypto';
 import { posix } from 'node:path';
 import type { CertificateSettings, KeyPairFiles } from '../../../common/domain/certificate-settings.ts';
+import { isSystemEntry } from '../../../common/domain/system-entries.ts';
 import { rejectSetting } from './server-error.ts';
 import type { ServerFiles } from './server-files.ts';
 
@@ -22,7 +23,7 @@ export async function readCertsDirectory(
   warnings: string[],
 ): Promise<{ readonly defaultPair: KeyPairFiles | null; readonly certificates: CertificateSettings }> {
   // A mounted Kubernetes Secret has hidden directories with further copies of its files.
-  const names = (await files.list(directory)).filter((name) => !name.startsWith('.') && name !== AUTHORITIES);
+  const names = (await files.list(directory)).filter((name) => !isSystemEntry(name) && name !== AUTHORITIES);
   const defaultPair = findPair(directory, names);
   if (defaultPair === null && names.length > 0)
     rejectSetting(`${directory} is not empty, but TLS needs both public.crt and private.key in it`);
@@ -60,7 +61,7 @@ export async function readAuthorities(files: ServerFiles, directory: string, war
     // MinIO does not read subdirectories either, so one may hold retired authorities.
     await add(path).catch((error: unknown) => name.startsWith('.') || warn(path, error));
   }
-  const names = (await files.list(directory).catch(() => [])).filter((name) => !name.startsWith('.'));
+  const names = (await files.list(directory).catch(() => [])).filter((name) => !isSystemEntry(name));
   // The server reports a bad certificate of its own when it loads it.
   for (const name of ['.', ...names.filter((each) => each !== AUTHORITIES)])
     await add(posix.join(directory, name, CERTIFICATE)).catch(() => undefined);

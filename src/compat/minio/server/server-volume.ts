@@ -2,6 +2,7 @@
 import { posix } from 'node:path';
 import { CONFIRMATION_FILE } from '../../../common/domain/drive-confirmation.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { isSystemEntry } from '../../../common/domain/system-entries.ts';
 import { isBucketName } from '../../../model/buckets/bucket.ts';
 import { GUIDE, IMPORT_COMMAND } from './server-error.ts';
 import type { ServerFiles } from './server-files.ts';
@@ -11,9 +12,13 @@ export const DATA_DIRECTORY = '.dht';
 /** In the data directory of a volume that is or was MinIO's. */
 export const CONVERSION_FILE = 'minio-conversion.json';
 export const MINIO_DIRECTORY = '.minio.sys';
+/** MinIO serves directories with these names, although it creates only those that S3 allows. */
+export const MINIO_BUCKET_NAME = /^[A-Za-z0-9][\w.:-]{1,61}[A-Za-z0-9]$/;
 const NODE_DIRECTORY = /^(.+)_(\d{1,5})$/;
-/** Files that only keep an empty directory in version control, or that a file manager leaves behind. */
-const PLACEHOLDERS = ['.gitkeep', '.keep', '.gitignore', '.DS_Store'];
+const NODE_FILES = ['cluster-secret', 'drives.json'];
+const STORE_ENTRIES = [DATA_DIRECTORY, MINIO_DIRECTORY, 'node.json', ...NODE_FILES];
+/** Unraid creates these on its disks. An empty one may just as well be meant as a bucket. */
+const NAS_SHARES = ['appdata', 'domains', 'isos', 'system'];
 const MAX_LISTED_NAMES = 10;
 
 export interface ServerVolume {
@@ -26,19 +31,20 @@ export interface ServerVolume {
   readonly warnings: readonly string[];
 }
 
-type EntryKind = 'bucket' | 'invalid-name' | 'file' | 'data';
+/** `data` is a store, or looks like a bucket with objects. Any other directory with contents is `unrelated`. */
+type EntryKind = 'bucket' | 'invalid-name' | 'file' | 'data' | 'unrelated';
 
-/** @throws DhtError DHT_ERR_DATA_DIR_FOREIGN if the volume holds data of `dht node` or of unknown origin. */
+/** @throws DhtError DHT_ERR_DATA_DIR_FOREIGN if the volume holds data of `dht node` or what looks like buckets. */
 export async function inspectVolume(files: ServerFiles, directory: string): Promise<ServerVolume> {
   const names = await files.list(directory);
-  if (names.includes('cluster-secret') || names.includes('drives.json'))
+  if (names.some((name) => NODE_FILES.includes(name)))
     rejectVolume(`${directory} is a data directory of "dht node". Start it with: dht node --data-dir ${directory}`);
   const dataDirectory = posix.join(directory, DATA_DIRECTORY);
   const node = await findNode(files, dataDirectory);
   if (node === null) await rejectNestedVolume((path) => files.isDirectory(path), directory);
   // The other entries are MinIO's buckets, which the conversion examines.
   if (names.includes(MINIO_DIRECTORY)) return { directory, dataDirectory, node, isFromMinio: true, warnings: [] };
-  const entries: Record<EntryKind, string[]> = { bucket: [], 'invalid-name': [], file: [], data: [] };
+  const entries: Record<EntryKind, string[]> = { bucket: [], 'invalid-name': [], file: [], data: [], unrelated: [] };
   for (const name of names.filter(isVisibleEntry)) entries[await classifyEntry(files, directory, name)].push(name);
   entries.file = entries.file.filter((name) => name !== CONFIRMATION_FILE);
   // A stray file must not keep a node from serving the data that it already has.
@@ -52,6 +58,7 @@ export async function inspectVolume(files: ServerFiles, directory: string): Prom
     entries[kind].length === 0 ? [] : [`${text} in ${directory}: ${formatNames(entries[kind])}`];
   const warnings = [
     ...warn('data', 'the contents of these directories are not served'),
+    ...warn('unrelated', 'these directories are ignored'),
     ...warn('file', 'these files are not served'),
     ...warn('invalid-name', 'these directories are not valid bucket names'),
   ];
@@ -105,7 +112,7 @@ export async function rejectNestedVolume(isDirectory: ServerFiles['isDirectory']
 }
 
 async function findNode(files: ServerFiles, dataDirectory: string): Promise<ServerVolume['node']> {
-  const matches = (await files.list(dataDirectory)).flatMap((name) => {
+  const matches = (await files.list(dataDirectory)).filter(isVisibleEntry).flatMap((name) => {
     const [, host, port] = NODE_DIRECTORY.exec(name) ?? [];
     return host === undefined ? [] : [{ host, port: Number(port) }];
   });
@@ -115,7 +122,7 @@ async function findNode(files: ServerFiles, dataDirectory: string): Promise<Serv
 }
 
 export function isVisibleEntry(name: string): boolean {
-  return !name.startsWith('.') && name !== 'lost+found';
+  return !name.startsWith('.') && !isSystemEntry(name);
 }
 
 export async function classifyEntry(files: ServerFiles, directory: string, name: string): Promise<EntryKind> {
@@ -124,8 +131,13 @@ export async function classifyEntry(files: ServerFiles, directory: string, name:
   if (!(await files.isDirectory(path).catch(() => false))) return 'file';
   // An unreadable directory may hold data.
   const entries = await files.list(path).catch(() => null);
-  if (entries?.every((entry) => PLACEHOLDERS.includes(entry) || entry === 'lost+found') !== true) return 'data';
-  return isBucketName(name) ? 'bucket' : 'invalid-name';
+  if (entries?.every(isSystemEntry) === true) return isBucketName(name) ? 'bucket' : 'invalid-name';
+  const isStore = [name, ...(entries ?? [])].some((it) => STORE_ENTRIES.includes(it) || isNodeName(it));
+  return isStore || (isBucketName(name) && !NAS_SHARES.includes(name)) ? 'data' : 'unrelated';
+}
+
+function isNodeName(name: string): boolean {
+  return NODE_DIRECTORY.test(name) && isVisibleEntry(name);
 }
 
 function formatNames(names: readonly string[]): string {

@@ -1,11 +1,18 @@
 /** Lists the buckets, and reads their settings. */
-import pMap from 'p-map';
+import pMap, { pMapSkip } from 'p-map';
 import { z } from 'zod';
+import { isSystemEntry } from '../../../common/domain/system-entries.ts';
 import { parseXml } from '../../../common/s3-client/xml-response.ts';
-import { isVisibleEntry } from '../server/server-volume.ts';
+import { MINIO_BUCKET_NAME } from '../server/server-volume.ts';
 import { computeDigest, parseJson } from './codecs.ts';
-import { describeDamage } from './damage.ts';
-import { findListingError, listDirectory, listSubdirectories, type Directory } from './directory-tree.ts';
+import { describeDamage, isAccessDenied } from './damage.ts';
+import {
+  findCandidates,
+  findListingError,
+  listDirectory,
+  listSubdirectories,
+  type Directory,
+} from './directory-tree.ts';
 import { refuseVolume, SYSTEM_BUCKET, type Deployment, type ErasureSet } from './drive-formats.ts';
 import { walkKeys } from './key-reader.ts';
 import {
@@ -36,8 +43,6 @@ const LEGACY_LOCK_SETTINGS = {
     '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>',
   ),
 };
-/** MinIO serves directories with these names, although it creates only those that S3 allows. */
-const BUCKET_NAME = /^[A-Za-z0-9][\w.:-]{1,61}[A-Za-z0-9]$/;
 const BUCKET_CONCURRENCY = 8;
 const SETTINGS_FILE = '.metadata.bin';
 const SAMPLED_KEYS = 100;
@@ -55,15 +60,23 @@ export async function listBuckets(deployment: Deployment): Promise<MinioBuckets>
   if (error !== undefined) refuseVolume(`The root directories of MinIO's drives are ${error.message}.`);
   const names = listSubdirectories(root).filter(
     (name) =>
-      isVisibleEntry(name) &&
-      BUCKET_NAME.test(name) &&
+      MINIO_BUCKET_NAME.test(name) &&
       deployment.sets.some((set) => countDrives(set, root, name).absent <= set.size / 2),
   );
-  const read = (name: string): Promise<MinioBucket> => readBucket(deployment, root, name);
+  const read = async (name: string): Promise<MinioBucket | typeof pMapSkip> =>
+    (await isSystemFolder(deployment, name)) ? pMapSkip : await readBucket(deployment, root, name);
   const buckets = await pMap(names, read, { concurrency: BUCKET_CONCURRENCY });
   const summarize = ({ settings, problem, ...bucket }: MinioBucket): string =>
     computeDigest([bucket, problem?.kind, Object.entries(settings).map(([name, bytes]) => [name, bytes.toString()])]);
   return { buckets, digest: computeDigest(buckets.map(summarize)) };
+}
+
+/** A few system folders have names that MinIO accepts. Such a folder is a bucket if it has a key. */
+async function isSystemFolder(deployment: Deployment, name: string): Promise<boolean> {
+  if (!isSystemEntry(name)) return false;
+  for await (const { listingError } of findCandidates(deployment, await listDirectory(deployment, name), '', null))
+    if (listingError === undefined || !isAccessDenied(listingError)) return false;
+  return true;
 }
 
 /** Counts the drives that have the subdirectory, and those that certainly lack it. */

@@ -14,3 +14,7 @@ export function catchDamage(error: unknown): MinioDamageError {
   if (error instanceof UnreadableFileError) return new MinioDamageError(`unreadable (${error.message})`);
   throw error;
 }
+
+export function isAccessDenied({ message }: MinioDamageError): boolean {
+  return /^unreadable \((?:EACCES|EPERM)/.test(message);
+}

@@ -1,8 +1,9 @@
 /** Merges the directory trees of the drives, and finds the directories that may be keys. */
 import { pMapIterable } from 'p-map';
+import { isWellKnownSystemEntry } from '../../../common/domain/system-entries.ts';
 import type { FileKind } from '../../../common/ports/read-only-files.ts';
 import { compareStrings } from './codecs.ts';
-import { catchDamage } from './damage.ts';
+import { catchDamage, isAccessDenied } from './damage.ts';
 import type { Deployment, Drive, ErasureSet } from './drive-formats.ts';
 import { MinioDamageError } from './minio-volume.ts';
 
@@ -89,7 +90,9 @@ export async function* findCandidates(
 ): AsyncGenerator<Candidate> {
   const [listingError] = deployment.sets
     .filter((set) => parent === undefined || findListingError(set, parent) === undefined)
-    .flatMap((set) => findListingError(set, directory) ?? []);
+    .flatMap((set) => findListingError(set, directory) ?? [])
+    // MinIO ran as the same user, so it has stored no keys in a folder that the system keeps to itself.
+    .filter((error) => !(isAccessDenied(error) && directory.path.split('/').some(isWellKnownSystemEntry)));
   if (listingError !== undefined && (after === null || prefix > after))
     yield { key: prefix, path: directory.path, entries: new Map(), listingError };
   // Other names can sort between a key and its children: "a", "a.txt", "a/b".
