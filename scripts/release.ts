@@ -318,6 +318,14 @@ const SUITES: Readonly<Record<string, Suite>> = {
     },
     commands: [[...JEST, 'minio-volume/deletion.release']],
   },
+  'full-disk': {
+    description: 'deletes and restarts on file systems that another program has filled; needs root and mkfs.xfs',
+    checkPrerequisites: () => {
+      if (process.getuid?.() !== 0) throw new Error('Run as root.');
+      requireCommand('mkfs.xfs', '-V');
+    },
+    commands: [[...JEST, 'platforms/full-disk.release']],
+  },
   'minio-cluster': {
     description: 'dht server on several drives and hosts: formation, wiped hosts, pools and replaced drives',
     commands: [[...JEST, 'minio-cluster.release']],

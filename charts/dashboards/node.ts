@@ -64,9 +64,8 @@ function buildStorageRow(): Row {
           [0.97, 'red'],
         ],
         description:
-          'Data volume utilization. The node warns at 85%, rejects new uploads at 92% and rejects all object ' +
-          'data at 97%. On large volumes, these thresholds apply only when less than 200, 100 and 40 GiB are ' +
-          'free, respectively. Expand the volumes or add a node.',
+          'Data volume utilization, including the files of other programs. The node rejects uploads when only its ' +
+          'reserve is free. Expand the volumes or add a node.',
         queries: [
           query(
             `max by (instance) (1 - ${selector('dht_storage_disk_available_bytes')} / ` +
@@ -79,9 +78,12 @@ function buildStorageRow(): Row {
         title: 'Free disk space',
         unit: 'bytes',
         description:
-          'Space available to the node, excluding its reserve. An even decline on all nodes is data growth. A ' +
+          'Uploads are rejected below the reserve. An even decline on all nodes is data growth. A ' +
           'decline on one node suggests that another process shares the volume.',
-        queries: [query(`min by (instance) (${selector('dht_storage_disk_available_bytes')})`, '{{instance}}')],
+        queries: [
+          query(`min by (instance) (${selector('dht_storage_disk_available_bytes')})`, '{{instance}}'),
+          query(`max by (instance) (${selector('dht_storage_disk_reserve_bytes')})`, '{{instance}} reserve'),
+        ],
       }),
       timeSeries({
         title: 'Read-only mode',

@@ -314,6 +314,8 @@ persistence:
   enabled: true
   # -- Size of each volume.
   size: 10Gi
+  # -- Free MiB that uploads must leave on each volume. null derives it from what deletes and compaction need.
+  reserveMiB: null
   # -- Storage class. null selects the cluster default.
   storageClassName: null
   # -- PVC access modes. Prefer ReadWriteOncePod if the CSI driver supports it.

@@ -112,10 +112,10 @@ function DiskUse(): JSX.Element {
   const { value, error } = usePolling(() => api.call(GetCapacity), SLOW_POLL_INTERVAL_MS);
   const bars = (value?.members ?? []).map(({ name: label, capacity }): Bar => {
     if (capacity === null) return { label, text: 'No reply', fraction: null, tone: 'bad' };
-    const { totalBytes, freeBytes, bodyBytes } = capacity;
+    const { totalBytes, freeBytes, reserveBytes = 0, bodyBytes } = capacity;
     const fraction = 1 - freeBytes / (totalBytes || 1);
     const text = `${formatPercent(fraction)} of ${formatBytes(totalBytes)}; objects: ${formatBytes(bodyBytes)}`;
-    return { label, text, fraction, tone: fraction >= 0.9 ? 'bad' : fraction >= 0.8 ? 'warn' : 'accent' };
+    return { label, text, fraction, tone: freeBytes < reserveBytes ? 'bad' : fraction >= 0.8 ? 'warn' : 'accent' };
   });
   bars.sort((a, b) => a.label.localeCompare(b.label, undefined, { numeric: true }));
   return (

@@ -89,7 +89,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/storage/volume/space-guard.ts',
     ['test/unit/storage/full-volume.slow.test.ts'],
-    [['no room is kept for checkpoints', 'this.#reclaimer?.estimateHeadroomBytes() ?? 0', '0']],
+    [
+      ['no room is kept for checkpoints', 'this.#reclaimer?.estimateHeadroomBytes() ?? 0', '0'],
+      ['the whole ballast is released at once', 'RELEASE_FRACTION = 1 / 16', 'RELEASE_FRACTION = 1'],
+      ['an upload may use up the reserve', "if (source === 'frees-space') return MIN", 'return MIN'],
+    ],
   ),
   ...createMutants(
     'src/storage/local-store.ts',
@@ -100,5 +104,15 @@ export const MUTANTS: readonly Mutant[] = [
     'src/storage/log/segment-usage.ts',
     ['test/unit/storage/full-volume.slow.test.ts'],
     [['compaction counts its own overhead as a gain', 'MOVE_RECORD_BYTES = 64', 'MOVE_RECORD_BYTES = 0']],
+  ),
+  ...createMutants(
+    'src/platform/runtime/conversion-files.ts',
+    ['test/unit/app/program/system-entries.test.ts'],
+    [['a discarded copy takes system entries with it', '!isSystemEntry(name)', 'true']],
+  ),
+  ...createMutants(
+    'src/app/program/conversion/system-removal.ts',
+    ['test/unit/app/program/system-entries.test.ts'],
+    [['.minio.sys takes system entries with it', 'if (isWellKnownSystemEntry(name)) continue;', '']],
   ),
 ];

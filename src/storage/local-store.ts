@@ -775,13 +775,13 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       await this.#bodies.links.linkPartial(key, body).catch(() => undefined);
   }
 
-  /** Runs a file operation. If it is out of space but helps to free some, releases the ballast and runs it again. */
+  /** Runs a file operation. If it is out of space but helps to free some, releases ballast and runs it again. */
   async #runWithReserve<T>(origin: WriteOrigin, operation: () => Promise<T>): Promise<T> {
     try {
       return await operation();
     } catch (error) {
       if (origin !== 'frees-space' || !isOutOfSpace(error) || !(await this.#spaceGuard.releaseBallast())) throw error;
-      return operation();
+      return this.#runWithReserve(origin, operation);
     }
   }
 
@@ -902,7 +902,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     origin: WriteOrigin = 'replica',
   ): Promise<BodyWriter | 'busy'> {
     const rejection = this.#spaceGuard.checkCapacity(origin);
-    return rejection === null ? this.#bodies.openWriter(key, bodyId, check) : Promise.reject(rejection);
+    if (rejection !== null) return Promise.reject(rejection);
+    const minFreeBytes = this.#spaceGuard.getMinFreeBytes(origin);
+    return this.#runWithReserve(origin, () => this.#bodies.openWriter(key, bodyId, check, minFreeBytes));
   }
 
   raiseWatermark(range: TokenRange, watermark: Ballot): Promise<void> {

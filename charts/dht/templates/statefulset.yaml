@@ -233,6 +233,10 @@ spec:
             - name: DHT_WEIGHT
               value: {{ toJson . | trimAll "\"" | quote }}
             {{- end }}
+            {{- with .Values.persistence.reserveMiB }}
+            - name: DHT_DISK_RESERVE
+              value: {{ int . | quote }}
+            {{- end }}
             - name: DHT_TOKENS
               value: {{ .Values.cluster.tokens | quote }}
             - name: DHT_CANDIDATES

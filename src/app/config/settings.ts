@@ -395,6 +395,12 @@ export const settingsSchema = z.object({
       '507; overwrites and deletes still succeed.',
     defaultText: "half of the container's or machine's memory",
   }),
+  diskReserve: setting(integer(64, 99_999_999, 'MIB'), null, {
+    help:
+      'Free space to keep on each file system for deletes and compaction, in MiB. Below it, uploads are rejected with ' +
+      '507. Repair and uploads in flight may use 5/8 of it. It grows if checkpoints need more than half of it.',
+    defaultText: '1024, or 8% of a volume below 12.5 GiB',
+  }),
   metricsBuckets: setting(integer(0, 1000), 0, {
     help:
       'Export the size and object count of this many of the largest buckets by name. Anyone who can reach the admin ' +

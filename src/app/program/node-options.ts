@@ -14,7 +14,7 @@ import { getIndexMemoryBudget } from '../../platform/runtime/memory-limit.ts';
 /** Converts user-facing settings to the options of a DhtNode. */
 export function toNodeOptions(
   settings: NodeSettings,
-  { command, volumes, defaultWeight }: ServerOptions,
+  { command, volumes, defaultWeight, conversionKey }: ServerOptions,
   listenHost: string,
   transport: 'tls-psk' | 'plaintext',
   acceptedConnectionsMax: number,
@@ -67,9 +67,22 @@ export function toNodeOptions(
     versions: { min: PROTOCOL_VERSIONS.min, max: settings.protocolMax },
     tuning: {
       ...NODE_TUNING,
-      store: { ...NODE_TUNING.store, indexBytesMax: getIndexMemoryBudget(settings.indexMemory) },
+      store: toStoreTuning(settings, conversionKey !== undefined),
       bodies: { ...NODE_TUNING.bodies, handlesMax: fitBodyHandles(getOpenFileLimit()) },
       peer: { ...NODE_TUNING.peer, acceptedConnectionsMax },
+    },
+  };
+}
+
+function toStoreTuning(settings: NodeSettings, isConverting: boolean): typeof NODE_TUNING.store {
+  return {
+    ...NODE_TUNING.store,
+    indexBytesMax: getIndexMemoryBudget(settings.indexMemory),
+    space: {
+      ...NODE_TUNING.store.space,
+      reserveMib: settings.diskReserve,
+      lendsReserve: isConverting && settings.minioFiles === 'delete',
+      directoryCount: settings.directoryCount ?? 1,
     },
   };
 }

@@ -195,7 +195,6 @@ export async function serve(
     supervisor === null
       ? new SingleDriveDisk(getNodeDirectory(settings.dataDir, settings))
       : new DriveDisk(settings.dataDir, supervisor.directoryId);
-  disk.lendsReserve = options.conversionKey !== undefined && settings.minioFiles === 'delete';
   const { promise: whenRefused, resolve: refuse } = Promise.withResolvers<RefusalError>();
   const node = await startNode(
     { ...settings, bootstrapExpect },

@@ -1,13 +1,10 @@
 /** Estimates whether the data of a rebalance fits, assuming that keys are uniformly distributed over the ring. */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { computeSpaceLevel, isAtLeast } from '../../common/domain/space-level.ts';
+import { computeByteLevel, isAtLeast, type VolumeSpace } from '../../common/domain/space-level.ts';
 import { sumShares } from '../ring/shares.ts';
 
-export interface MemberVolume {
-  /** 0 if the size is unknown. */
-  readonly totalBytes: number;
-  readonly freeBytes: number;
+export interface MemberVolume extends VolumeSpace {
   /** Total size of the replicas and shards on the volume. */
   readonly bodyBytes: number;
   /** Token ranges still to be received. */
@@ -56,9 +53,6 @@ function estimateAfterCleanup(volume: MemberVolume): MemberVolume {
 }
 
 /** Whether the volume would reject client writes after receiving `addedBytes` more. */
-export function isVolumeFull({ totalBytes, freeBytes }: MemberVolume, addedBytes = 0): boolean {
-  return (
-    totalBytes > 0 &&
-    isAtLeast(computeSpaceLevel('bytes', { total: totalBytes, free: freeBytes - addedBytes }, 'ample'), 'full')
-  );
+export function isVolumeFull(volume: MemberVolume, addedBytes = 0): boolean {
+  return isAtLeast(computeByteLevel({ ...volume, freeBytes: volume.freeBytes - addedBytes }), 'full');
 }

@@ -468,6 +468,8 @@ export const nodeSchema = address.extend({
     totalBytes: int,
     /** Space available to this process, excluding `ballastBytes`. */
     freeBytes: int,
+    /** Uploads are rejected below this many free bytes. */
+    reserveBytes: int.optional(),
     /** 0 if unlimited or unknown. */
     totalInodes: int,
     freeInodes: int,
@@ -780,10 +782,15 @@ export const capacitySchema = z.object({
     z.object({
       name: string,
       capacity: z
-        .record(
-          z.enum(['totalBytes', 'freeBytes', 'bodyBytes', 'rangesLeft', 'bytesLeft', 'copyBytesPerSecond']),
-          number,
-        )
+        .object({
+          totalBytes: number,
+          freeBytes: number,
+          reserveBytes: number.optional(),
+          bodyBytes: number,
+          rangesLeft: number,
+          bytesLeft: number,
+          copyBytesPerSecond: number,
+        })
         .nullable(),
     }),
   ),

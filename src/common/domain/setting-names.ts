@@ -5,7 +5,7 @@ export const VARIABLE_FLAGS: readonly string[] = [
   ...['--index-memory', '--out-after', '--protocol-max', '--weight', '--replicas', '--code', '--key-bits', '--tokens'],
   ...['--candidates', '--cluster-secret-file', '--admin-listen', '--listen', '--host', '--advertise', '--restore'],
   ...['--restore-without', '--http-connections-max', '--oidc-providers-file', '--webhooks-file', '--root-key-file'],
-  ...['--brokers-file', '--website-port', '--website-domain'],
+  ...['--brokers-file', '--website-port', '--website-domain', '--disk-reserve'],
   ...['--vault-address', '--vault-namespace', '--vault-mount', '--vault-key', '--vault-token-file', '--vault-ca-file'],
   ...['--vault-kubernetes-role', '--vault-kubernetes-mount', '--vault-kubernetes-token-file', '--vault-allow-http'],
   ...['--vault-cache-duration'],

@@ -1,14 +1,13 @@
 /**
- * Disk usage watermarks.
+ * Free-space watermarks. They follow from the reserve, which is what deletion and compaction need.
  *
  * ```
- *   ample --85%--> low --92%--> full --97%--> read-only
+ *   ample --reserve + margin--> low --reserve--> full --3/8 of the reserve--> read-only
  * ```
- * `low` raises an alert. `full` rejects client uploads. `read-only` rejects all object data but accepts Paxos promises,
+ * `low` logs a warning. `full` rejects client uploads. `read-only` rejects all object data but accepts Paxos promises,
  * tombstones, cluster layouts and metadata for data that is already stored.
  *
- * Each threshold is capped by an absolute amount (`freeMax`), because 15% free on a 20 TB volume is no cause for an
- * alert. Leaving a level requires one seventh more free space, which prevents flapping; space-guard.ts limits how
+ * Leaving a level requires one seventh more free space, which prevents flapping; space-guard.ts limits how
  * long that rejects writes. Inodes have watermarks too, because each large object uses a file.
  *
  * The ballast file (space reserved for the write-ahead log) always counts as used, even after it is released.
@@ -20,57 +19,81 @@ export const SPACE_LEVELS: readonly SpaceLevel[] = ['ample', 'low', 'full', 'rea
 
 export type VolumeResource = 'bytes' | 'inodes';
 
-interface Watermark {
-  readonly level: SpaceLevel;
-  /** The level applies below this fraction of free space. */
-  readonly freeFraction: number;
-  /** Absolute cap on the free-space threshold. */
-  readonly freeMax: Readonly<Record<VolumeResource, number>>;
+export interface VolumeSpace {
+  /** 0 if unlimited or unknown. */
+  readonly totalBytes: number;
+  readonly freeBytes: number;
+  /** Uploads are rejected below this many free bytes. Absent if release 0.5.0 has sent or relayed the figures. */
+  readonly reserveBytes?: number | undefined;
 }
 
+const MIB = 2 ** 20;
 const GIB = 2 ** 30;
-/** In order of increasing usage. */
-const WATERMARKS = [
-  { level: 'low', freeFraction: 0.15, freeMax: { bytes: 200 * GIB, inodes: 1_000_000 } },
-  { level: 'full', freeFraction: 0.08, freeMax: { bytes: 100 * GIB, inodes: 100_000 } },
-  { level: 'read-only', freeFraction: 0.03, freeMax: { bytes: 40 * GIB, inodes: 10_000 } },
-] as const satisfies readonly Watermark[];
+/** Deletes are logged before they free anything, and their segments stay for two checkpoint intervals. */
+const DELETION_BYTES = 2 * 256 * MIB;
+/** A compaction pass copies up to one checkpoint interval, into at most half of the free space. */
+const COMPACTION_BYTES = 2 * 256 * MIB;
+/** A small volume needs less, because its log segments shrink with it. This fraction holds 20 of them. */
+const MAX_RESERVE_FRACTION = 0.08;
+/** The part of the reserve that repair must leave too. */
+const READ_ONLY_FRACTION = 3 / 8;
+/** How far above the reserve `low` starts. */
+const LOW_MARGIN = { fraction: 0.07, maxBytes: 10 * GIB, maxInodes: 90_000 };
+/** Deletes need hardly any inodes, but uploads can take thousands between two samples. */
+const MAX_RESERVE_INODES = 10_000;
 /** To drop below a level, the free space must reach this multiple of the level's threshold. */
 const HYSTERESIS_FACTOR = 8 / 7;
 
-/** Returns the free bytes below which a volume of this size rejects client uploads. */
-export function getFullThresholdBytes(total: number): number {
-  const { freeFraction, freeMax } = WATERMARKS[1];
-  return Math.min(freeFraction * total, freeMax.bytes);
+/** Free space (one log segment) that no body file may use, so that deletes and Paxos promises can still be logged. */
+export const MIN_RESERVE_BYTES = 64 * MIB;
+
+/**
+ * Returns the reserve of a volume, without the room for large checkpoints that space-guard.ts adds.
+ *
+ * @param configuredMib - The value of --disk-reserve.
+ */
+export function computeReserveBytes(totalBytes: number, configuredMib: number | null = null): number {
+  if (configuredMib !== null) return configuredMib * MIB;
+  return Math.min(DELETION_BYTES + COMPACTION_BYTES, MAX_RESERVE_FRACTION * totalBytes);
 }
 
-/** Free space (one log segment) that bodies may not use, so that deletes and Paxos promises can still be logged. */
-export const RESERVE_BYTES = 64 * 1024 * 1024;
+export function computeReserveInodes(totalInodes: number): number {
+  return Math.min(MAX_RESERVE_INODES, MAX_RESERVE_FRACTION * totalInodes);
+}
+
+/** Returns the reported reserve, or else the one that release 0.5.0 applies. */
+function getReserveBytes({ totalBytes, reserveBytes }: Omit<VolumeSpace, 'freeBytes'>): number {
+  return reserveBytes ?? Math.min(0.08 * totalBytes, 100 * GIB);
+}
 
 /** Returns the bytes of a volume that uploads cannot use. */
-export function getUnusableBytes(total: number): number {
-  return Math.max(getFullThresholdBytes(total), RESERVE_BYTES);
+export function getUnusableBytes(volume: Omit<VolumeSpace, 'freeBytes'>): number {
+  return Math.max(getReserveBytes(volume), MIN_RESERVE_BYTES);
 }
 
-/** Returns the bytes between `full` and `read-only`, which a conversion from MinIO may borrow for keys in flight. */
-export function getLendableBytes(total: number): number {
-  const { freeFraction, freeMax } = WATERMARKS[2];
-  return getUnusableBytes(total) - Math.max(Math.min(freeFraction * total, freeMax.bytes), RESERVE_BYTES);
+/** Returns the part of a reserve that repair, uploads in flight and a conversion from MinIO may borrow. */
+export function getLendableBytes(reserveBytes: number): number {
+  return Math.max(0, reserveBytes - Math.max(READ_ONLY_FRACTION * reserveBytes, MIN_RESERVE_BYTES));
 }
 
-/** Returns the level for the given usage. A `total` of 0 means unlimited. */
-export function computeSpaceLevel(
-  resource: VolumeResource,
-  { total, free }: { readonly total: number; readonly free: number },
-  previous: SpaceLevel,
-): SpaceLevel {
-  let level: SpaceLevel = 'ample';
-  for (const watermark of WATERMARKS) {
-    const threshold = Math.min(watermark.freeFraction * total, watermark.freeMax[resource]);
-    const wasReached = isAtLeast(previous, watermark.level);
-    if (free < threshold * (wasReached ? HYSTERESIS_FACTOR : 1)) level = watermark.level;
-  }
-  return level;
+export function computeByteLevel(volume: VolumeSpace, previous: SpaceLevel = 'ample'): SpaceLevel {
+  if (volume.totalBytes === 0) return 'ample';
+  const margin = Math.min(LOW_MARGIN.fraction * volume.totalBytes, LOW_MARGIN.maxBytes);
+  return computeLevel(volume.freeBytes, getReserveBytes(volume), margin, previous);
+}
+
+/** A `total` of 0 means unlimited. */
+export function computeInodeLevel(total: number, free: number, previous: SpaceLevel): SpaceLevel {
+  const margin = Math.min(LOW_MARGIN.fraction * total, LOW_MARGIN.maxInodes);
+  return computeLevel(free, computeReserveInodes(total), margin, previous);
+}
+
+function computeLevel(free: number, reserve: number, margin: number, previous: SpaceLevel): SpaceLevel {
+  const isBelow = (level: SpaceLevel, threshold: number): boolean =>
+    free < threshold * (isAtLeast(previous, level) ? HYSTERESIS_FACTOR : 1);
+  if (isBelow('read-only', READ_ONLY_FRACTION * reserve)) return 'read-only';
+  if (isBelow('full', reserve)) return 'full';
+  return isBelow('low', reserve + margin) ? 'low' : 'ample';
 }
 
 /**

@@ -34,7 +34,8 @@ export function parseWeight(text: string): WeightSetting | null {
 
 /** Returns the weight that `auto` stands for: the usable GiB of the volume, divided among the nodes on it. */
 export function getVolumeWeight(totalBytes: number, directoryCount = 1): number {
-  return roundWeight((totalBytes - getUnusableBytes(totalBytes)) / 2 ** 30 / directoryCount);
+  // Ignores the actual reserve, so that a new drive gets the weight that existing ones of its size have.
+  return roundWeight((totalBytes - getUnusableBytes({ totalBytes })) / 2 ** 30 / directoryCount);
 }
 
 /** Returns the nearest valid weight with three significant digits. */

@@ -140,7 +140,7 @@ export class LocalReporter {
 
   buildReport(): MemberReport {
     const { store, member, repair, configuration, systemRecords } = this.#components;
-    const { totalBytes, freeBytes, level, isStalled } = store.spaceView();
+    const { totalBytes, freeBytes, reserveBytes, level, isStalled } = store.spaceView();
     const view = member.driver.current();
     const { corruptCount, lostCount } = repair.getUnrepaired();
     const fsck = this.#isServing ? this.#getFsckResults() : null;
@@ -151,6 +151,7 @@ export class LocalReporter {
       isServing: this.#isServing,
       totalBytes,
       freeBytes,
+      reserveBytes,
       storedBytes: store.totals().bodyBytes,
       space: isStalled ? 'read-only' : level,
       isIndexFull: store.indexMemory().isFull,

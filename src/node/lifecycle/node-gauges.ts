@@ -174,6 +174,11 @@ const VOLUME_GAUGES: readonly Gauge[] = [
     value: ({ space }) => space.freeBytes,
   },
   {
+    name: 'dht_storage_disk_reserve_bytes',
+    help: 'Available space below which uploads are rejected.',
+    value: ({ space }) => space.reserveBytes ?? 0,
+  },
+  {
     name: 'dht_storage_inode_capacity',
     help: 'Total inodes on the data volume; 0 if unlimited or unknown.',
     value: ({ space }) => space.totalInodes,

@@ -1,5 +1,6 @@
 /** Collects disk usage and rebalance progress from all members. */
 import type { NodeId } from '../../common/domain/ids.ts';
+import { getUnusableBytes } from '../../common/domain/space-level.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { CapacityReply } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
@@ -25,7 +26,7 @@ export async function buildCapacityReply(
   { catchUp, cleanup }: TransferProgress,
   history: CapacityHistory,
 ): Promise<CapacityReply> {
-  const { totalBytes, freeBytes } = store.spaceView();
+  const { totalBytes, freeBytes, reserveBytes } = store.spaceView();
   const { usedBytes, budgetBytes } = store.indexMemory();
   const incoming = catchUp.progress();
   return {
@@ -38,6 +39,7 @@ export async function buildCapacityReply(
     copyBytesPerSecond: Math.round(catchUp.throughput ?? 0),
     samples: await history.getSamples(),
     index: { usedBytes, budgetBytes },
+    reserveBytes,
   };
 }
 
@@ -53,7 +55,7 @@ export function buildCapacityView({ layout }: ClusterView, capacity: ReadonlyMap
       const reply = capacity.get(nodeId);
       if (reply === undefined) return { name, capacity: null };
       const { kind: _, samples: __, index: ___, ...memberCapacity } = reply;
-      return { name, capacity: memberCapacity };
+      return { name, capacity: { ...memberCapacity, reserveBytes: getUnusableBytes(reply) } };
     }),
   };
 }

@@ -12,7 +12,7 @@ import { formatCode, getCodeWidth, getLayoutCode, type ErasureCode } from '../..
 import type { NodeId } from '../../common/domain/ids.ts';
 import { MIN_CODED_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { computeSpaceLevel, isAtLeast } from '../../common/domain/space-level.ts';
+import { computeByteLevel, isAtLeast } from '../../common/domain/space-level.ts';
 import type { Steps } from '../../common/domain/steps.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { INDEX_FULL_RATIO } from '../../storage/index/index-budget.ts';
@@ -135,9 +135,10 @@ function* planStep(current: Contents, from: Contents, code: ErasureCode, reports
     peakBytes: Math.max(...peaks.map((volumes) => getUsedBytes(volumes.get(nodeId)))),
     finalBytes: getUsedBytes(final.get(nodeId)),
   }));
-  const fullNodes = nodes.filter(({ totalBytes: total, usedBytes, peakBytes }) => {
-    const level = computeSpaceLevel('bytes', { total, free: total - peakBytes }, 'ample');
-    return total > 0 && (shardsGrow ? isAtLeast(level, 'low') : peakBytes > usedBytes && isAtLeast(level, 'full'));
+  const reserves = new Map(layout.members.map(({ nodeId, name }) => [name, reports.get(nodeId)?.reserveBytes]));
+  const fullNodes = nodes.filter(({ name, totalBytes, usedBytes, peakBytes }) => {
+    const level = computeByteLevel({ totalBytes, freeBytes: totalBytes - peakBytes, reserveBytes: reserves.get(name) });
+    return shardsGrow ? isAtLeast(level, 'low') : peakBytes > usedBytes && isAtLeast(level, 'full');
   });
   const bytesToRewrite = Math.round(sum(pending.map(({ bytes }) => bytes)));
   return { after, bytesToRewrite, nodes, fullNodes: fullNodes.map(({ name }) => name) };
@@ -148,10 +149,10 @@ function projectVolumes(current: Contents, next: Contents, reports: Reports): Re
   const [sharesBefore, sharesAfter] = [sumShares(current.layout, 'old'), sumShares(next.layout, 'old')];
   const [bytesBefore, bytesAfter] = [getReplicaBytes(current), getReplicaBytes(next)];
   return new Map(
-    [...reports].map(([nodeId, { totalBytes, freeBytes, storedBytes }]) => {
+    [...reports].map(([nodeId, { totalBytes, freeBytes, reserveBytes, storedBytes }]) => {
       const estimate = (sharesAfter.get(nodeId) ?? 0) * bytesAfter - (sharesBefore.get(nodeId) ?? 0) * bytesBefore;
       const growth = Math.round(Math.max(estimate, -storedBytes, freeBytes - totalBytes));
-      return [nodeId, { totalBytes, freeBytes: freeBytes - growth, storedBytes: storedBytes + growth }];
+      return [nodeId, { totalBytes, freeBytes: freeBytes - growth, reserveBytes, storedBytes: storedBytes + growth }];
     }),
   );
 }

@@ -1,5 +1,5 @@
 /** Derives cluster growth and a disk-full forecast from the members' capacity samples. */
-import { getFullThresholdBytes } from '../../common/domain/space-level.ts';
+import { getUnusableBytes, type VolumeSpace } from '../../common/domain/space-level.ts';
 import type { CapacityReply, CapacitySample } from '../../rpc/protocol/message.ts';
 import type { CapacityView } from './node-service.ts';
 
@@ -7,7 +7,7 @@ import type { CapacityView } from './node-service.ts';
 const MAX_RATE_WINDOW_MS = 7 * 24 * 3600_000;
 const MIN_RATE_WINDOW_MS = 3600_000;
 
-type Member = Pick<CapacityReply, 'totalBytes' | 'freeBytes' | 'samples'> & { readonly name: string };
+type Member = VolumeSpace & Pick<CapacityReply, 'samples'> & { readonly name: string };
 
 /** Returns the total object bytes of all members over time, including replicas. */
 export function sumUsageHistory(members: readonly Pick<Member, 'samples'>[]): CapacityView['history'] {
@@ -32,10 +32,10 @@ const MERGE_WINDOW_MS = 60_000;
  * little history.
  */
 export function predictFirstFull(members: readonly Member[]): CapacityView['firstFull'] {
-  const forecasts = members.flatMap(({ name, totalBytes, freeBytes, samples }) => {
+  const forecasts = members.flatMap(({ name, samples, ...volume }) => {
     const rate = measureGrowthRate(samples);
     if (rate === null || rate.bytesPerMs <= 0) return [];
-    const headroom = Math.max(0, freeBytes - getFullThresholdBytes(totalBytes));
+    const headroom = Math.max(0, volume.freeBytes - getUnusableBytes(volume));
     return [{ name, seconds: headroom / rate.bytesPerMs / 1000, measuredSeconds: rate.windowMs / 1000 }];
   });
   return forecasts.sort((a, b) => a.seconds - b.seconds)[0] ?? null;

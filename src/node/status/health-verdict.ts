@@ -256,12 +256,14 @@ function checkReadability(cluster: Cluster): HealthCause | null {
   };
 }
 
-function checkWritability({ layout, reports, isUp, tolerance, names }: Cluster): HealthCause | null {
+function checkWritability(cluster: Cluster): HealthCause | null {
+  const { layout, reports, isUp, tolerance, names } = cluster;
   const isWritable = (nodeId: NodeId): boolean => isUp(nodeId) && !isFull(reports.get(nodeId));
   const ranges = getAllReplicaSets(layout);
   const count = ranges.filter((sets) => hasQuorum(sets, isUp) && !hasQuorum(sets, isWritable)).length;
   if (count === 0) return null;
   const nodes = listNames(layout, (nodeId) => isFull(reports.get(nodeId)));
+  const isDiskFull = reports.values().some(({ space }) => isAtLeast(space, 'full'));
   return {
     code: 'writes-rejected',
     health: 'unavailable',
@@ -270,7 +272,9 @@ function checkWritability({ layout, reports, isUp, tolerance, names }: Cluster):
       `Writes to ${count} of ${ranges.length} token ranges fail because ` +
       `${formatSubject(names, nodes, 'is', 'are')} full.` +
       (tolerance.isAvailable ? ' Reads and deletes still work.' : ''),
-    nextStep: 'Free space on the full nodes, or delete objects.',
+    nextStep:
+      'Free space on the full nodes, or delete objects.' +
+      (isDiskFull ? ` ${formatSetting(cluster, '--disk-reserve')} sets how much must stay free.` : ''),
   };
 }
 

@@ -97,6 +97,8 @@ export interface MemberCapacity {
   /** Size of the data volume. */
   readonly totalBytes: number;
   readonly freeBytes: number;
+  /** @see VolumeSpace.reserveBytes */
+  readonly reserveBytes?: number | undefined;
   /** Total size of the stored objects. */
   readonly bodyBytes: number;
   /** Number of token ranges still to be received. `bytesLeft` covers both incoming and outgoing data. */

@@ -26,8 +26,8 @@ const INDEX_FULL_MESSAGE =
   'affected; reads, overwrites and deletes still work. Raise --index-memory, add a node, or delete objects.';
 
 /**
- * In the result, `level: 'ample'` means enough free space, and `ballastBytes` is the size of a reserve file that is
- * deleted to free space when the volume fills up.
+ * In the result, `level: 'ample'` means enough free space, and `ballastBytes` is the size of a reserve file that
+ * shrinks to free space when the volume fills up.
  */
 export function buildStorageView(
   space: SpaceView,
@@ -38,6 +38,7 @@ export function buildStorageView(
   const {
     totalBytes,
     freeBytes,
+    reserveBytes,
     totalInodes,
     freeInodes,
     level,
@@ -63,6 +64,7 @@ export function buildStorageView(
   return {
     totalBytes,
     freeBytes,
+    reserveBytes,
     totalInodes,
     freeInodes,
     ballastBytes,

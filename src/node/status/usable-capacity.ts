@@ -7,7 +7,7 @@ import type { RingJson } from '../../common/domain/api-types.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import type { MemberDrive } from '../../common/domain/member-drive.ts';
-import { getUnusableBytes } from '../../common/domain/space-level.ts';
+import { getUnusableBytes, type VolumeSpace } from '../../common/domain/space-level.ts';
 import { getVolumeWeight } from '../../common/domain/topology.ts';
 
 const MAX_SIZE_TO_WEIGHT_SPREAD = 1.5;
@@ -18,9 +18,7 @@ const SATURATED_SHARE = 0.95;
 
 type UsableCapacity = NonNullable<RingJson['usableCapacity']>;
 
-export interface VolumeUsage {
-  readonly totalBytes: number;
-  readonly freeBytes: number;
+export interface VolumeUsage extends VolumeSpace {
   /** Total size of the object replicas and shards on the volume. */
   readonly storedBytes: number;
 }
@@ -45,7 +43,7 @@ export function computeUsableCapacity(
     if (volume === undefined || volume.totalBytes === 0) continue;
     storedBytes += volume.storedBytes;
     storedShare += currentShares.get(nodeId) ?? 0;
-    const roomBytes = Math.max(0, volume.storedBytes + volume.freeBytes - getUnusableBytes(volume.totalBytes));
+    const roomBytes = Math.max(0, volume.storedBytes + volume.freeBytes - getUnusableBytes(volume));
     const share = finalShares.get(nodeId) ?? 0;
     if (share > 0 && roomBytes / share < (limit?.bytes ?? Infinity)) limit = { bytes: roomBytes / share, name };
   }

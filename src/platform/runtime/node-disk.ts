@@ -17,7 +17,6 @@ import * as net from 'node:net';
 import * as path from 'node:path';
 import { allocateBuffer, isPageAligned, PAGE_BYTES } from '../../common/domain/body-memory.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { getLendableBytes } from '../../common/domain/space-level.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints } from '../../common/ports/disk.ts';
 import { getErrnoCode } from './error-code.ts';
 import { FileDescriptor } from './file-descriptor.ts';
@@ -216,8 +215,6 @@ class OpenDirectory {
 }
 
 export class NodeDisk implements Disk {
-  /** Whether part of the reserve counts as free space. */
-  lendsReserve = false;
   /** The directory that was synced last. Opening and closing it would triple the trips through the thread pool. */
   #openDirectory: OpenDirectory | null = null;
 
@@ -311,7 +308,7 @@ export class NodeDisk implements Disk {
   async getSpace(directory: string): Promise<DiskSpace> {
     const { blocks, bavail, bsize, files, ffree } = await retryOnResourceShortage(() => fs.statfs(directory));
     const totalBytes = blocks * bsize;
-    const freeBytes = Math.min(totalBytes, bavail * bsize + (this.lendsReserve ? getLendableBytes(totalBytes) : 0));
+    const freeBytes = Math.min(totalBytes, bavail * bsize);
     return { totalBytes, freeBytes, totalInodes: files, freeInodes: ffree };
   }
 

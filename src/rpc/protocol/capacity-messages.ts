@@ -34,6 +34,6 @@ export const CAPACITY_MESSAGES = defineMessages({
       /** Oldest first. */
       samples: field.list(sample, MAX_CAPACITY_SAMPLES, SAMPLE_BYTES),
     },
-    appended: { index: field.struct({ usedBytes: field.u64, budgetBytes: field.u64 }) },
+    appended: { index: field.struct({ usedBytes: field.u64, budgetBytes: field.u64 }), reserveBytes: field.u64 },
   },
 });

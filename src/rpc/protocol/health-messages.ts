@@ -167,6 +167,8 @@ export type MemberReport = field.ValueOf<typeof reportHead> &
     readonly gapBitmap?: GapBitmap;
     /** Follows all tails, where release 0.4.0 stops reading. Also absent if a collector's reply has no space for it. */
     readonly details?: ReportDetails;
+    /** Uploads are rejected below this many free bytes. Sent with the details, and not by release 0.5.0. */
+    readonly reserveBytes?: number;
   };
 
 const MIN_REPORT_BYTES = 64;
@@ -195,22 +197,29 @@ function readTail(reader: BinaryReader, head: field.ValueOf<typeof reportHead>):
 }
 
 /** Is sent with a length prefix, so that fields can be appended. Empty if there are no details. */
-function encodeDetails(details: ReportDetails | undefined): Buffer {
+function encodeDetails({ details, reserveBytes }: MemberReport): Buffer {
   const writer = new BinaryWriter(MIN_REPORT_BYTES);
   if (details !== undefined) reportDetails.write(writer, details);
+  if (details !== undefined && reserveBytes !== undefined) field.u64.write(writer, reserveBytes);
   return writer.finish();
 }
 
 function readDetails(reader: BinaryReader, value: MemberReport): MemberReport {
   const bytes = reader.remaining > 0 ? reader.bytes(MAX_FRAME_BODY_BYTES) : null;
-  return bytes?.length ? { ...value, details: reportDetails.read(new BinaryReader(bytes)) } : value;
+  if (!bytes?.length) return value;
+  const rest = new BinaryReader(bytes);
+  return {
+    ...value,
+    details: reportDetails.read(rest),
+    ...(rest.remaining > 0 && { reserveBytes: field.u64.read(rest) }),
+  };
 }
 
 const report: field.Codec<MemberReport> = {
   write: (writer, value) => {
     reportHead.write(writer, value);
     writeTail(writer, value);
-    if (value.details !== undefined) writer.bytes(encodeDetails(value.details));
+    if (value.details !== undefined) writer.bytes(encodeDetails(value));
   },
   read: (reader) => readDetails(reader, readTail(reader, reportHead.read(reader))),
 };
@@ -221,8 +230,8 @@ const reports: field.BodyCodec<readonly MemberReport[]> = {
     const writer = new BinaryWriter(field.COUNT_BYTES + values.length * MIN_REPORT_BYTES);
     writer.list(values, reportHead.write);
     for (const value of values) writeTail(writer, value);
-    for (const { details } of values.slice(0, values.findLastIndex((value) => value.details) + 1)) {
-      const bytes = encodeDetails(details);
+    for (const value of values.slice(0, values.findLastIndex(({ details }) => details) + 1)) {
+      const bytes = encodeDetails(value);
       if (writer.length + field.COUNT_BYTES + bytes.length > MAX_FRAME_BODY_BYTES) break;
       writer.bytes(bytes);
     }

@@ -14,7 +14,6 @@
  *
  * Source: protocol#body-files, R6, R7.
  */
-import { RESERVE_BYTES } from '../../common/domain/space-level.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import type { ShardId } from '../../common/domain/erasure-code.ts';
@@ -70,6 +69,8 @@ export interface BodyFilesOptions {
 }
 
 export interface BodyWriteRequest {
+  /** The write fails rather than leave less free space. */
+  readonly minFreeBytes: number;
   readonly key: ObjectKey;
   readonly check: BodyCheck;
   /** Logs that the body is stored. */
@@ -165,14 +166,14 @@ export class BodyFiles {
 
   async #openWriter(
     bodyId: BodyId,
-    { key, check, onCommit, isReferenced, isNeeded, mayBeLogged }: BodyWriteRequest,
+    { key, check, onCommit, isReferenced, isNeeded, mayBeLogged, minFreeBytes }: BodyWriteRequest,
   ): Promise<BodyWriter> {
     let writer: BodyFileWriter | null = null;
     // An orphan may exist at the final path as well as at the staging path. Both files must be garbage collected.
     let wasOrphan = false;
     try {
       const isUpload = check === 'size' || check === 'upload' || check === 'single-chunk';
-      if (!isUpload || !this.#takeSpaceCredit()) await this.#ensureSpace(0);
+      if (!isUpload || !this.#takeSpaceCredit()) await this.#ensureSpace(minFreeBytes);
       // An orphan may have a staged file to resume.
       const mayWriteInPlace = (isUpload || check === 'shard') && !this.#orphans.has(bodyId) && !mayBeLogged();
       const { directory, bodies } = this.#options;
@@ -181,7 +182,7 @@ export class BodyFiles {
           disk: this.#deps.disk,
           directories: this.#directories,
           onFailure: this.#deps.onFailure,
-          ensureSpace: (bytes) => this.#ensureSpace(bytes),
+          ensureSpace: (bytes) => this.#ensureSpace(minFreeBytes + bytes),
           onOutOfSpace: this.#deps.onOutOfSpace,
           beforeReplace: (shard) => this.#deps.beforeReplace(key, bodyId, shard),
           onCommit: async (content) => {
@@ -533,7 +534,7 @@ export class BodyFiles {
   }
 
   /**
-   * Checks that `bytes` fit without using the reserve, removing orphans if necessary.
+   * Checks that `bytes` are free, removing orphans if necessary.
    *
    * @throws DHT_ERR_DISK_FULL otherwise.
    */
@@ -553,8 +554,8 @@ export class BodyFiles {
     return --credit.uploads >= 0;
   }
 
-  #renewSpaceCredit({ freeBytes, totalInodes, freeInodes }: DiskSpace): void {
-    const byBytes = (freeBytes - RESERVE_BYTES) / (SYNC_INTERVAL_CHUNKS * this.#options.bodies.chunkBytes);
+  #renewSpaceCredit({ freeBytes, totalInodes, freeInodes }: DiskSpace, minFreeBytes: number): void {
+    const byBytes = (freeBytes - minFreeBytes) / (SYNC_INTERVAL_CHUNKS * this.#options.bodies.chunkBytes);
     const byInodes = totalInodes > 0 ? (freeInodes - RESERVE_INODES) / MAX_INODES_PER_BODY : Infinity;
     const uploads = Math.min(byBytes, byInodes) - this.#writers.size;
     this.#spaceCredit = { uploads, measuredAt: this.#deps.clock.monotonicNow() };
@@ -562,9 +563,9 @@ export class BodyFiles {
 
   async #describeShortfall(bytes: number): Promise<string | null> {
     const space = await this.#deps.disk.getSpace(this.#options.directory);
-    this.#renewSpaceCredit(space);
+    this.#renewSpaceCredit(space, bytes);
     const { freeBytes, totalInodes, freeInodes } = space;
-    if (freeBytes < RESERVE_BYTES + bytes)
+    if (freeBytes < bytes)
       return `the remaining ${Math.floor(freeBytes / 2 ** 20)} MiB on the volume are reserved for deletes`;
     if (totalInodes > 0 && freeInodes < RESERVE_INODES)
       return `the remaining ${freeInodes} of ${totalInodes} inodes on the volume are reserved for deletes`;

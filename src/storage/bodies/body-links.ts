@@ -40,7 +40,11 @@ export interface BodyLinksDeps {
     readonly hasPartial: RegisterStore['hasPartialBody'];
     readonly read: RegisterStore['readBody'];
     readonly readDamaged: RegisterStore['readDamagedChunk'];
-    readonly openWriter: RegisterStore['openBody'];
+    readonly openWriter: (
+      key: ObjectKey,
+      bodyId: BodyId,
+      check: 'partial' | 'size',
+    ) => ReturnType<RegisterStore['openBody']>;
   };
   /** Logs that the body's file is at its final path. Resolves when that is durable. */
   readonly logFile: (key: ObjectKey, bodyId: BodyId, content: BodyContent) => Promise<void>;

@@ -14,6 +14,7 @@ import { getShardSize, isSameShard, type ShardId } from '../../common/domain/era
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { MIN_RESERVE_BYTES } from '../../common/domain/space-level.ts';
 import { BodyHasher, computeBodyDigest, matchesDigest } from '../../common/encoding/body-digest.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
@@ -359,13 +360,19 @@ export class LocalBodies {
     };
   }
 
-  async openWriter(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'> {
+  async openWriter(
+    key: ObjectKey,
+    bodyId: BodyId,
+    check: BodyCheck,
+    minFreeBytes = MIN_RESERVE_BYTES,
+  ): Promise<BodyWriter | 'busy'> {
     // The scrub may have just cleared the mark, and the links must still follow the new file.
     const isReplacement = this.#marks.get(bodyId) !== undefined || this.locate(key, bodyId) !== null;
     const corruptFileId = isReplacement ? await this.#files.getFileId(bodyId) : null;
     return this.#files.openWriter(bodyId, {
       key,
       check,
+      minFreeBytes,
       onCommit: async (content) => {
         const { shard } = content;
         // The index entries of the other links keep their shard number.

@@ -28,7 +28,7 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { isTransientDiskError } from '../bodies/disk-errors.ts';
+import { isOutOfSpace, isTransientDiskError } from '../bodies/disk-errors.ts';
 import { formatCheckpointName, parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
 import { verifyCheckpoint } from '../checkpoint/checkpoint-reader.ts';
 import { writeCheckpoint, type Checkpoint } from '../checkpoint/checkpoint-writer.ts';
@@ -112,6 +112,8 @@ const MAX_COPY_FRACTION = 1 / 2;
 const MAX_RECLAIM_FRACTION = 7 / 8;
 /** An upper estimate of a register's size in a checkpoint, without its name. */
 const CHECKPOINT_ENTRY_BYTES = 110;
+/** An upper estimate of what deleting a key writes to the log and the checkpoints, with versioning and events. */
+const DELETION_ENTRY_BYTES = 8192;
 /** Two checkpoints are kept while a third is written. */
 const MAX_CHECKPOINT_FILES = 3;
 /** Under pressure, segments with at most this live fraction are compacted. */
@@ -182,6 +184,10 @@ export class LogMaintenance {
     const { index, names } = this.#deps.state;
     const stateBytes = index.registers * CHECKPOINT_ENTRY_BYTES + names.bytes;
     return MAX_CHECKPOINT_FILES * stateBytes - this.#checkpointBytes - this.#olderCheckpointBytes;
+  }
+
+  estimateDeletionBytes(): number {
+    return this.#deps.state.index.registers * DELETION_ENTRY_BYTES;
   }
 
   /** Starts a round if a checkpoint is due. Called after each durable batch. */
@@ -268,6 +274,8 @@ export class LogMaintenance {
         onFailure(error);
         return;
       }
+      // The state may have outgrown the last checkpoint, by whose size the round has planned.
+      if (isOutOfSpace(error)) await this.#deps.space.releaseBallast();
       operatorLog.warn('Failed to write a checkpoint; the log keeps growing until a retry succeeds', {
         detail: String(error),
       });
@@ -311,7 +319,7 @@ export class LogMaintenance {
   /** Alternates checkpoints and compaction for as long as the log shrinks and the pressure lasts. */
   async #reclaimSpace(): Promise<void> {
     const { log, space } = this.#deps;
-    if (!this.#canCheckpoint(space.freeBytes)) await space.releaseBallast();
+    if (!this.#canCheckpoint(space.freeBytes)) await this.#releaseBallastUntil((bytes) => this.#canCheckpoint(bytes));
     // On a small volume, the garbage in the active segment alone could use up the free space.
     const activeBytes = log.durablePosition - (log.segments.last()?.position ?? 0);
     if (activeBytes > space.freeBytes * RECLAIM_GROWTH_FRACTION) {
@@ -329,10 +337,9 @@ export class LogMaintenance {
   async #compactUnderPressure(): Promise<boolean> {
     const { space } = this.#deps;
     let freeBytes = await space.measureFreeBytes();
-    if (this.#planReclaim(freeBytes).length === 0 && this.#planReclaim(freeBytes + space.ballastBytes).length > 0) {
-      await space.releaseBallast();
-      freeBytes = await space.measureFreeBytes();
-    }
+    const canCompact = (bytes: number): boolean => this.#planReclaim(bytes).length > 0;
+    if (!canCompact(freeBytes) && canCompact(freeBytes + space.ballastBytes))
+      freeBytes = await this.#releaseBallastUntil(canCompact);
     const segments = this.#planReclaim(freeBytes);
     const copyBytes = segments.reduce((sum, { number }) => sum + this.#usage.copyBytes(number), 0);
     // Other nodes on this volume plan with the same free space. A log that runs out of it cannot free any.
@@ -345,6 +352,15 @@ export class LogMaintenance {
       if (!(error instanceof OutOfHeadroomError)) throw error;
     });
     return segments.length > 0;
+  }
+
+  /** Returns the bytes that are free afterward. */
+  async #releaseBallastUntil(isEnough: (freeBytes: number) => boolean): Promise<number> {
+    const { space } = this.#deps;
+    for (;;) {
+      const freeBytes = await space.measureFreeBytes();
+      if (isEnough(freeBytes) || !(await space.releaseBallast())) return freeBytes;
+    }
   }
 
   /** Returns the segments that one pass under pressure should compact. */

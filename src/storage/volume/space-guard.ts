@@ -2,13 +2,14 @@
  * Monitors free space and inodes (see domain/space-level.ts) and maintains the ballast, a file that reserves disk space
  * for emergencies. The process exits if the data directory has disappeared.
  *
- * When the log hits ENOSPC, the ballast is deleted and the write retried, so that deletes, Paxos promises and
- * membership changes can still be logged. The ballast is recreated once space is available. If there is no ballast, new
- * changes are rejected and the blocked write is retried until it succeeds, with no restart needed.
+ * When the log hits ENOSPC, the ballast shrinks and the write is retried, so that deletes, Paxos promises and
+ * membership changes can still be logged. It shrinks in steps, because another program may take whatever is released,
+ * and grows again once space is available. If there is no ballast, new changes are rejected and the blocked write is
+ * retried until it succeeds, with no restart needed.
  *
- * The ballast is filled with incompressible data, because a sparse file reserves nothing. The first chunk is written
- * immediately, and the rest after a delay so as not to slow startup. Writing stops if the volume is nearly full.
- * Ballast that is not yet written already counts as used space.
+ * The ballast is filled with incompressible data, because a sparse file reserves nothing. What the stored keys need is
+ * written immediately, and the rest after a delay so as not to slow startup. Ballast that is not yet written already
+ * counts as used space.
  *
  * Cost: one `statfs` per `sampleMs`, and fewer while an ample volume gets no writes. Preallocating log segments was
  * rejected because it protects only the active segment.
@@ -20,11 +21,15 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import {
   maxSpaceLevel,
   isAtLeast,
-  computeSpaceLevel,
-  getFullThresholdBytes,
+  computeByteLevel,
+  computeInodeLevel,
+  computeReserveBytes,
+  getLendableBytes,
+  MIN_RESERVE_BYTES,
   acceptsRepairs,
   type SpaceLevel,
   type VolumeResource,
+  type VolumeSpace,
 } from '../../common/domain/space-level.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskFile, DiskSpace } from '../../common/ports/disk.ts';
@@ -54,12 +59,14 @@ export interface SpaceReclaimer {
   onSpacePressure(): void;
   /** Returns the free bytes that it needs in order to free any. */
   estimateHeadroomBytes(): number;
+  /** Returns the bytes that deleting every key would write. */
+  estimateDeletionBytes(): number;
 }
 
 export interface SpaceTuning {
   /** Interval between free space samples. If it is too long, a fast writer can overshoot a threshold. */
   readonly sampleMs: number;
-  /** Ballast size, capped at 1/64 of the volume. 0 disables the ballast. */
+  /** Ballast size, capped at the reserve and at 1/64 of the volume. 0 disables the ballast. */
   readonly ballastBytes: number;
   /** Size of each ballast write, and the delay between writes. */
   readonly ballastChunkBytes: number;
@@ -68,6 +75,12 @@ export interface SpaceTuning {
   readonly ballastDelayMs: number;
   /** Retry interval for a log write that is out of space. */
   readonly retryMs: number;
+  /** The value of --disk-reserve. By default, the reserve is derived. */
+  readonly reserveMib?: number | null;
+  /** Whether uploads may use the lendable part of the reserve, for a conversion that deletes MinIO's files. */
+  readonly lendsReserve?: boolean;
+  /** The number of nodes on this file system. Defaults to 1. */
+  readonly directoryCount?: number;
 }
 
 export interface SpaceGuardOptions extends SpaceTuning {
@@ -77,6 +90,8 @@ export interface SpaceGuardOptions extends SpaceTuning {
 
 export interface SpaceView extends DiskSpace {
   readonly level: SpaceLevel;
+  /** Uploads are rejected below this many free bytes. */
+  readonly reserveBytes: number;
   /** The resource that determines the level. */
   readonly limitingResource: VolumeResource;
   /** Details of the last out-of-space rejection, or null if there was none in the last 10 minutes. */
@@ -88,7 +103,10 @@ export interface SpaceView extends DiskSpace {
 }
 
 /** The ballast is at most the volume size divided by this. */
-export const BALLAST_DIVISOR = 64;
+const BALLAST_DIVISOR = 64;
+/** A release frees this fraction of the ballast, and at least one chunk. */
+const RELEASE_FRACTION = 1 / 16;
+const MIB = 2 ** 20;
 const SEGMENTS_PER_BALLAST = 4;
 const MIN_SEGMENT_BYTES = 256 * 1024;
 /** Smallest block size that file systems deduplicate. */
@@ -104,13 +122,18 @@ const IDLE_INTERVALS = 5;
 /** Describes how much of the volume's scarcest resource is free. */
 export function formatFreeSpace({
   limitingResource,
-  totalBytes,
   freeBytes,
+  reserveBytes,
   totalInodes,
   freeInodes,
 }: Omit<SpaceView, 'level'>): string {
   if (limitingResource === 'inodes') return `${freeInodes} of ${totalInodes} inodes are free`;
-  return `${totalBytes === 0 ? 0 : Math.floor((100 * freeBytes) / totalBytes)}% of the space is free`;
+  return `${Math.floor(freeBytes / MIB)} MiB are free, and the reserve is ${Math.ceil(reserveBytes / MIB)} MiB`;
+}
+
+/** Returns the largest ballast for a volume with this size and reserve. */
+export function getMaxBallastBytes(totalBytes: number, reserveBytes: number): number {
+  return Math.floor(Math.min(totalBytes / BALLAST_DIVISOR, reserveBytes));
 }
 
 export const BALLAST_NAME = 'ballast';
@@ -130,6 +153,8 @@ export class SpaceGuard {
   #isLogOutOfSpace = false;
   #lastRejection: { readonly detail: string; readonly at: MonotonicMs } | null = null;
   #ballastBytes = 0;
+  /** Free space that counts as used, because the ballast or checkpoints will need it. */
+  #committedBytes = 0;
   /** Sample intervals since the last write. */
   #idleIntervals = 0;
   /** The timer of the next sample, if it has the long interval. */
@@ -142,6 +167,8 @@ export class SpaceGuard {
   #pressureAt: MonotonicMs | null = null;
   readonly #timers = new Set<Timer>();
   #ballastWrite: Promise<void> | null = null;
+  #ballastRelease: Promise<void> | null = null;
+  #ballastTimer: Timer | null = null;
   #isClosed = false;
   readonly #sleepResolvers: (() => void)[] = [];
 
@@ -156,9 +183,7 @@ export class SpaceGuard {
     await guard.#sample();
     guard.#scheduleSample();
     guard.#startBallastWrite(options.ballastChunkBytes);
-    guard.#schedule(options.ballastDelayMs, () => {
-      guard.#startBallastWrite();
-    });
+    guard.#scheduleBallastWrite();
     return guard;
   }
 
@@ -198,7 +223,7 @@ export class SpaceGuard {
   /** Limits the size of log segments, so that the space of the ballast suffices to compact some of them. */
   fitSegmentBytes(maxBytes: number): number {
     const { totalBytes } = this.#space;
-    const fittingBytes = Math.max(MIN_SEGMENT_BYTES, Math.floor(totalBytes / BALLAST_DIVISOR / SEGMENTS_PER_BALLAST));
+    const fittingBytes = Math.max(MIN_SEGMENT_BYTES, Math.floor(this.#maxBallastBytes / SEGMENTS_PER_BALLAST));
     return totalBytes === 0 ? maxBytes : Math.min(maxBytes, fittingBytes);
   }
 
@@ -214,6 +239,7 @@ export class SpaceGuard {
     return {
       ...this.#space,
       level: this.level,
+      reserveBytes: Math.ceil(this.#reserveBytes + this.#committedBytes),
       limitingResource: isAtLeast(bytes, inodes) ? 'bytes' : 'inodes',
       lastRejection: isRecent ? rejection.detail : null,
       isStalled: this.isStalled,
@@ -229,6 +255,13 @@ export class SpaceGuard {
     return isAllowed
       ? null
       : new DhtError('DHT_ERR_DISK_FULL', `the volume is nearly full: ${formatFreeSpace(this.view())}`);
+  }
+
+  /** Returns the free bytes that a body file must leave. One large upload could otherwise use up the reserve. */
+  getMinFreeBytes(source: WriteOrigin): number {
+    if (source === 'frees-space') return MIN_RESERVE_BYTES;
+    const reserveBytes = this.#reserveBytes;
+    return Math.max(MIN_RESERVE_BYTES, reserveBytes - getLendableBytes(reserveBytes) + this.#committedBytes);
   }
 
   recordRejection(detail: string): void {
@@ -305,19 +338,32 @@ export class SpaceGuard {
     return getBallastPath(this.#options.directory);
   }
 
-  /** Frees the reserved space after a write has hit ENOSPC. Returns false if there was none. */
+  get #reserveBytes(): number {
+    const bytes = computeReserveBytes(this.#space.totalBytes, this.#options.reserveMib);
+    return this.#options.lendsReserve === true ? bytes - getLendableBytes(bytes) : bytes;
+  }
+
+  get #maxBallastBytes(): number {
+    return getMaxBallastBytes(this.#space.totalBytes, this.#reserveBytes);
+  }
+
+  /** Frees a part of the ballast. Concurrent calls share one step. Returns false if none was left. */
   async releaseBallast(): Promise<boolean> {
     if (this.#ballastBytes === 0) return false;
-    this.#deps.log.warn('Volume is full; releasing the space reserved for deletes', { bytes: this.#ballastBytes });
-    await this.#ballastWrite;
-    this.#ballastBytes = 0;
-    await removeIfExists(this.#deps.disk, this.#path).catch((error: unknown) => {
-      this.#deps.log.warn('Failed to remove the ballast file', { error: String(error) });
-    });
-    this.#schedule(this.#options.ballastDelayMs, () => {
-      this.#startBallastWrite();
-    });
+    await (this.#ballastRelease ??= this.#releaseBallastStep().finally(() => (this.#ballastRelease = null)));
     return true;
+  }
+
+  async #releaseBallastStep(): Promise<void> {
+    const { disk, log } = this.#deps;
+    await this.#ballastWrite;
+    log.warn('Volume is full; releasing the space reserved for deletes', { bytes: this.#ballastBytes });
+    const stepBytes = Math.max(this.#options.ballastChunkBytes, Math.ceil(this.#ballastBytes * RELEASE_FRACTION));
+    this.#ballastBytes = await shrinkFile(disk, this.#path, this.#ballastBytes - stepBytes).catch((error: unknown) => {
+      log.warn('Failed to remove the ballast file', { error: String(error) });
+      return 0;
+    });
+    this.#scheduleBallastWrite();
   }
 
   #scheduleSample(): void {
@@ -356,18 +402,19 @@ export class SpaceGuard {
     this.#space = space;
     const previousLevel = this.level;
     const missingBallastBytes = Math.max(0, this.#getBallastTarget() - this.#ballastBytes);
-    // With tiny objects, checkpoints outgrow what a full volume has left, so the excess counts as used.
-    const headroomBytes = this.#reclaimer?.estimateHeadroomBytes() ?? 0;
-    const reservedBytes =
-      missingBallastBytes + Math.max(0, headroomBytes - getFullThresholdBytes(space.totalBytes) / 2);
+    const reserveBytes = this.#reserveBytes;
+    // With many objects, checkpoints outgrow their half of the reserve.
+    this.#committedBytes = missingBallastBytes + Math.max(0, this.#estimateHeadroomBytes() - reserveBytes / 2);
+    const freeBytes = Math.max(0, space.freeBytes - this.#committedBytes);
     this.#levels = {
-      bytes: this.#computeByteLevel({ total: space.totalBytes, free: Math.max(0, space.freeBytes - reservedBytes) }),
-      inodes: computeSpaceLevel('inodes', { total: space.totalInodes, free: space.freeInodes }, this.#levels.inodes),
+      bytes: this.#computeByteLevel({ totalBytes: space.totalBytes, freeBytes, reserveBytes }),
+      inodes: computeInodeLevel(space.totalInodes, space.freeInodes, this.#levels.inodes),
     };
     this.#isLogOutOfSpace = this.isStalled;
     const { level } = this;
     this.#updatePressure(level);
     if (this.isUnderPressure) this.#reclaimer?.onSpacePressure();
+    else this.#startBallastWrite(Math.floor((this.#reclaimer?.estimateDeletionBytes() ?? 0) / MIB) * MIB);
     if (level === previousLevel) return;
     const fields = { volumeLevel: level, ...space };
     if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${formatFreeSpace(this.view())}`, fields);
@@ -375,10 +422,15 @@ export class SpaceGuard {
     else log.info('The volume has enough free space again', fields);
   }
 
-  #computeByteLevel(bytes: { readonly total: number; readonly free: number }): SpaceLevel {
+  /** The nodes on one file system hold about as many keys each, and come under pressure together. */
+  #estimateHeadroomBytes(): number {
+    return (this.#options.directoryCount ?? 1) * Math.max(0, this.#reclaimer?.estimateHeadroomBytes() ?? 0);
+  }
+
+  #computeByteLevel(bytes: VolumeSpace): SpaceLevel {
     const now = this.#deps.clock.monotonicNow();
-    const held = computeSpaceLevel('bytes', bytes, this.#levels.bytes);
-    const actual = computeSpaceLevel('bytes', bytes, 'ample');
+    const held = computeByteLevel(bytes, this.#levels.bytes);
+    const actual = computeByteLevel(bytes);
     if (held === actual) this.#belowThresholdAt = now;
     return isAtLeast(held, 'full') && elapsedMs(this.#belowThresholdAt ?? now, now) >= FULL_HOLD_MS ? actual : held;
   }
@@ -390,24 +442,31 @@ export class SpaceGuard {
   }
 
   #getBallastTarget(): number {
-    return Math.min(this.#options.ballastBytes, Math.floor(this.#space.totalBytes / BALLAST_DIVISOR));
+    return Math.min(this.#options.ballastBytes, this.#maxBallastBytes);
+  }
+
+  /** A shared volume may stay full permanently, and needs the ballast most then. Compaction must keep its room. */
+  #hasRoomForBallast(): boolean {
+    if (this.#isLogOutOfSpace || this.isStalled || this.#ballastRelease !== null) return false;
+    return !isAtLeast(this.level, 'full') || this.freeBytes > this.#getBallastTarget() + this.#estimateHeadroomBytes();
+  }
+
+  /** Keeps trying until the ballast is complete. */
+  #scheduleBallastWrite(): void {
+    this.#ballastTimer ??= this.#schedule(this.#options.ballastDelayMs, () => {
+      this.#ballastTimer = null;
+      if (this.#ballastBytes < this.#getBallastTarget()) this.#scheduleBallastWrite();
+      this.#startBallastWrite();
+    });
   }
 
   #startBallastWrite(maxBytes = Infinity): void {
     const targetBytes = Math.min(maxBytes, this.#getBallastTarget());
     if (this.#isClosed || this.#ballastWrite !== null || this.#ballastBytes >= targetBytes) return;
-    if (isAtLeast(this.level, 'full') || this.isStalled) {
-      this.#schedule(this.#options.ballastDelayMs, () => {
-        this.#startBallastWrite();
-      });
-      return;
-    }
+    if (!this.#hasRoomForBallast()) return;
     this.#ballastWrite = this.#writeBallast(targetBytes)
       .catch((error: unknown) => {
         if (!isOutOfSpace(error)) this.#deps.log.warn('Failed to write the ballast file', { error: String(error) });
-        this.#schedule(this.#options.ballastDelayMs, () => {
-          this.#startBallastWrite();
-        });
       })
       .finally(() => {
         this.#ballastWrite = null;
@@ -424,7 +483,7 @@ export class SpaceGuard {
       'hex',
     );
     try {
-      while (this.#ballastBytes < targetBytes && !this.#isClosed && !isAtLeast(this.level, 'full')) {
+      while (this.#ballastBytes < targetBytes && !this.#isClosed && this.#hasRoomForBallast()) {
         const chunk = random.subarray(0, targetBytes - this.#ballastBytes);
         // Reuse the random data to save CPU, but stamp each page with its offset to defeat deduplication.
         for (let offset = 0; offset + PAGE_BYTES <= chunk.length; offset += PAGE_BYTES)
@@ -462,4 +521,22 @@ export class SpaceGuard {
     this.#timers.add(timer);
     return timer;
   }
+}
+
+/** Returns the new size. Removes the file if it cannot be truncated, as on a full copy-on-write file system. */
+async function shrinkFile(disk: Disk, path: string, bytes: number): Promise<number> {
+  const truncate = async (): Promise<boolean> => {
+    const file = await disk.open(path, 'update');
+    try {
+      await file.truncate(bytes);
+      // A journaling file system reuses the blocks only after a commit.
+      await file.sync();
+      return true;
+    } finally {
+      await file.close();
+    }
+  };
+  if (bytes > 0 && (await truncate().catch(() => false))) return bytes;
+  await removeIfExists(disk, path);
+  return 0;
 }

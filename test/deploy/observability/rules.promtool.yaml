@@ -675,6 +675,22 @@ tests:
       - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="b"}', values: '0x500' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtDiskNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtDiskNearlyFull does not fire well above the reserve
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_disk_available_bytes{namespace="s",job="dht",instance="a"}', values: '14x500' }
+      - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="a"}', values: '200x500' }
+      - { series: 'dht_storage_disk_reserve_bytes{namespace="s",job="dht",instance="a"}', values: '1x500' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDiskNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtDiskNearlyFull fires near a large reserve
+    interval: 1m
+    input_series:
+      - { series: 'dht_storage_disk_available_bytes{namespace="s",job="dht",instance="a"}', values: '52x500' }
+      - { series: 'dht_storage_disk_capacity_bytes{namespace="s",job="dht",instance="a"}', values: '200x500' }
+      - { series: 'dht_storage_disk_reserve_bytes{namespace="s",job="dht",instance="a"}', values: '50x500' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDiskNearlyFull",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
   - name: DhtDiskFillingUp fires
     interval: 1m
     input_series:

@@ -14,7 +14,8 @@ type Nodes = readonly [SimNode, SimNode, SimNode, SimNode];
 
 const TEXT = generateText('body', 16_000);
 const COUNT = 48;
-const SCALE = 2 ** 16;
+/** Keeps the volumes small enough for their reserve to be a fraction of their size. */
+const SCALE = 2 ** 12;
 /** Simulated transfers are so fast that they would fill a volume between two ordinary samples. */
 const space = { ...NODE_TUNING.store.space, sampleMs: 40, ballastBytes: 0 };
 const TUNING = {

@@ -2,7 +2,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { createFileBodyId, deriveLinkId } from '../../../src/common/domain/ids.ts';
-import { RESERVE_BYTES } from '../../../src/common/domain/space-level.ts';
+import { MIN_RESERVE_BYTES } from '../../../src/common/domain/space-level.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import { BodyDirectories } from '../../../src/storage/bodies/body-directories.ts';
 import { getBodyDirectory, getBodyPath } from '../../../src/storage/bodies/body-format.ts';
@@ -286,7 +286,7 @@ describe('an upload', () => {
     const store = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
     await upload(store, 1);
     await store.accept(key, 'name', ballot(1), tombstone(ballot(1)));
-    disk.setCapacity(disk.usedBytes() + RESERVE_BYTES / 2);
+    disk.setCapacity(disk.usedBytes() + MIN_RESERVE_BYTES / 2);
     clock.advance(1000);
     await expect(upload(store, 2)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
   });

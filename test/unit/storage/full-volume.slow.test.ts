@@ -73,6 +73,74 @@ test('the first write to an idle volume restores the normal interval of the spac
   expect(store.checkCapacity(buildKeyAt(1000), 'client')).toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
 });
 
+describe('a shared volume', () => {
+  /** Reports the returned `space` as the volume's, so that a test can change it. */
+  async function openShared(
+    freeMib: number,
+    tuning: Partial<SpaceTuning> = {},
+  ): Promise<{ store: LocalStore; space: { freeBytes: number }; clock: ReturnType<typeof createTestClock> }> {
+    const clock = createTestClock();
+    const space = { totalBytes: 200 * 1024 * MIB, freeBytes: freeMib * MIB, totalInodes: 0, freeInodes: 0 };
+    const disk = Object.assign(createDisk(16 * MIB).boot(), { getSpace: () => Promise.resolve({ ...space }) });
+    const store = await openStoreOrThrow(disk, { space: { ...storeOptions.space, ...tuning } }, { clock });
+    return { store, space, clock };
+  }
+
+  async function passTime(clock: ReturnType<typeof createTestClock>): Promise<void> {
+    for (let i = 0; i < 20; i++) {
+      clock.advance(500);
+      await flushMicrotasks();
+    }
+  }
+
+  test.each([
+    [1100, {}, true],
+    [1000, {}, false],
+    [1000, { lendsReserve: true }, true],
+    [200, { reserveMib: 128 }, true],
+    [14_000, { reserveMib: 20_000 }, false],
+  ])('with %i MiB free and %j accepts uploads: %s', async (freeMib, tuning, isAccepted) => {
+    const { store } = await openShared(freeMib, tuning);
+    expect(store.checkCapacity(buildKeyAt(1000), 'client') === null).toBe(isAccepted);
+  });
+
+  test('keeps uploads from using up the reserve between two samples', async () => {
+    const { store, space } = await openShared(2000);
+    space.freeBytes = 300 * MIB;
+    const opening = store.openBody(buildKeyAt(1000), bodyId(1), 'size', 'client');
+    await expect(opening).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+  });
+
+  test('gets a ballast although it is too full for uploads', async () => {
+    const { store, clock } = await openShared(500, { ballastBytes: MIB, ballastChunkBytes: MIB });
+    await passTime(clock);
+    expect(store.spaceView()).toMatchObject({ level: 'full', ballastBytes: MIB });
+  });
+
+  test('gets the ballast for its keys without the startup delay', async () => {
+    const tuning = { ballastBytes: 8 * MIB, ballastChunkBytes: MIB, ballastDelayMs: 1e9 };
+    const { store, clock } = await openShared(14_000, tuning);
+    for (let n = 1; n <= 256; n++) await put(store, n, 10);
+    await passTime(clock);
+    expect(store.spaceView().ballastBytes).toBe(2 * MIB);
+  });
+
+  test('logs deletes although another program takes the released space again and again', async () => {
+    const clock = createTestClock();
+    const disk = createDisk(16 * MIB).boot();
+    const space = { ...storeOptions.space, ballastBytes: 128 * 1024, ballastChunkBytes: 16 * 1024 };
+    const store = await openStoreOrThrow(disk, { space }, { clock });
+    for (let n = 1; n <= 400; n++) await put(store, n, 10);
+    await passTime(clock);
+    for (let n = 1; n <= 400; n++) {
+      if (n % 100 === 1) await fillVolume(disk);
+      void store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
+      await flushMicrotasks();
+      expect(store.isKeyDurable(buildKeyAt(n * 1000))).toBe(true);
+    }
+  });
+});
+
 describe('a full volume', () => {
   test('above 97% usage, stores a large body only if that is a step of freeing space', async () => {
     const space = { totalBytes: 10_000 * MIB, freeBytes: 200 * MIB, totalInodes: 0, freeInodes: 0 };
@@ -133,7 +201,7 @@ describe('a full volume', () => {
     const reopened = await openStoreOrThrow(disk.boot(), { space }, { clock });
     disk.setUsedFraction(1);
     await reopened.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
-    expect(ballastBytes()).toBe(0);
+    expect(ballastBytes()).toBe(space.ballastBytes - space.ballastChunkBytes);
     expect(reopened.spaceView().level).toBe('read-only');
     disk.setCapacity(16 * MIB);
     await advanceTime();

@@ -2,6 +2,7 @@
 import { expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { deriveLinkId } from '../../../src/common/domain/ids.ts';
+import { MIN_RESERVE_BYTES } from '../../../src/common/domain/space-level.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import { BodyFiles } from '../../../src/storage/bodies/body-files.ts';
 import { getBodyPath } from '../../../src/storage/bodies/body-format.ts';
@@ -53,6 +54,7 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
   files.addOrphan(orphan);
   const linking = files.link(source, link, { key: null, shard: undefined }, succeed);
   const opening = files.openWriter(upload, {
+    minFreeBytes: MIN_RESERVE_BYTES,
     key: buildKeyAt(1, 1),
     check: 'size',
     onCommit: succeed,

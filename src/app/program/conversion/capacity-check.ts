@@ -2,11 +2,16 @@
 import { formatBytes } from '../../../cli/commands/output.ts';
 import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
 import { MAX_INLINE_BODY_BYTES, MIN_CODED_BODY_BYTES } from '../../../common/domain/limits.ts';
-import { getUnusableBytes } from '../../../common/domain/space-level.ts';
+import {
+  computeReserveBytes,
+  computeReserveInodes,
+  getLendableBytes,
+  getUnusableBytes,
+} from '../../../common/domain/space-level.ts';
 import type { DiskSpace } from '../../../common/ports/disk.ts';
 import { NODE_TUNING } from '../../../node/lifecycle/node-tuning.ts';
 import { INDEX_FULL_RATIO } from '../../../storage/index/index-budget.ts';
-import { BALLAST_DIVISOR } from '../../../storage/volume/space-guard.ts';
+import { getMaxBallastBytes } from '../../../storage/volume/space-guard.ts';
 
 /** In the log and the checkpoints. */
 const RECORD_BYTES = 1_500;
@@ -14,8 +19,6 @@ const RECORD_BYTES = 1_500;
 const FILE_OVERHEAD_BYTES = 4_096;
 const INDEX_ENTRY_BYTES = 80;
 const INDEX_NAME_FACTOR = 1.3;
-/** Uploads stop when this fraction of the inodes, or this number, is left. */
-const SPARE_INODES = { fraction: 0.08, max: 100_000 };
 const MIB = 2 ** 20;
 
 /** What one replica of each object needs, or one shard if it is coded. */
@@ -59,6 +62,8 @@ export interface DriveSpace extends DiskSpace {
   readonly directory: string;
   /** Drives with the same device share their space. */
   readonly device: number;
+  /** The value of --disk-reserve. */
+  readonly reserveMib?: number | null;
 }
 
 export interface FileSystem extends DiskSpace {
@@ -67,6 +72,8 @@ export interface FileSystem extends DiskSpace {
   readonly share: number;
   /** What must stay free for the server to accept uploads. */
   readonly reserveBytes: number;
+  /** The part of the reserve that keys in flight may use. */
+  readonly lendableBytes: number;
 }
 
 export function listFileSystems(code: ErasureCode, drives: readonly DriveSpace[]): readonly FileSystem[] {
@@ -78,9 +85,15 @@ export function listFileSystems(code: ErasureCode, drives: readonly DriveSpace[]
     const { totalBytes } = space;
     // Drives are weighted by their size, but none holds two shards of an object.
     const share = width >= drives.length ? group.length : Math.min(group.length, (width * totalBytes) / allBytes);
-    const ballastBytes = Math.min(NODE_TUNING.store.space.ballastBytes, totalBytes / BALLAST_DIVISOR);
-    const reserveBytes = getUnusableBytes(totalBytes) + group.length * ballastBytes;
-    return { ...space, directories: group.map(({ directory }) => directory), share, reserveBytes };
+    const reserveBytes = computeReserveBytes(totalBytes, space.reserveMib);
+    const ballastBytes = Math.min(NODE_TUNING.store.space.ballastBytes, getMaxBallastBytes(totalBytes, reserveBytes));
+    return {
+      ...space,
+      directories: group.map(({ directory }) => directory),
+      share,
+      reserveBytes: getUnusableBytes({ totalBytes, reserveBytes }) + group.length * ballastBytes,
+      lendableBytes: getLendableBytes(reserveBytes),
+    };
   });
 }
 
@@ -95,9 +108,7 @@ export function findSpaceShortages(demand: Demand, drives: readonly DriveSpace[]
         `${names}: the copy needs ${formatBytes(dataBytes)} and a reserve of ${formatBytes(reserveBytes)}, but ` +
         `${formatBytes(freeBytes)} of ${formatBytes(totalBytes)} are free`
       );
-    const inodes = Math.ceil(
-      share * demand.fileCount + Math.min(SPARE_INODES.fraction * totalInodes, SPARE_INODES.max),
-    );
+    const inodes = Math.ceil(share * demand.fileCount + computeReserveInodes(totalInodes));
     return totalInodes > 0 && inodes > freeInodes
       ? `${names}: the copy needs ${inodes} inodes, but ${freeInodes} are free`
       : [];

@@ -81,11 +81,12 @@ export async function checkDrives({ settings, options, drives }: ServerSetup, is
   if (problems.length > 0) rejectConversion(`the conversion needs all drives. ${problems.join('. ')}`);
 }
 
-export async function measureDrives({ options }: ServerSetup): Promise<readonly DriveSpace[]> {
+export async function measureDrives({ settings, options }: ServerSetup): Promise<readonly DriveSpace[]> {
   const drives = (await inspectDrives(options.volumes)).map(async ({ path, device, volume }) => ({
     ...(await new NodeDisk().getSpace(volume?.existing ?? path)),
     directory: path,
     device,
+    reserveMib: settings.diskReserve,
   }));
   return await Promise.all(drives);
 }

@@ -1,7 +1,6 @@
 /** Estimates whether a conversion fits if it deletes MinIO's files as it goes. Does no I/O. */
 import { formatBytes } from '../../../cli/commands/output.ts';
 import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
-import { getLendableBytes } from '../../../common/domain/space-level.ts';
 import type { MinioKey } from '../../../compat/minio/volume/minio-volume.ts';
 import { Demand, listFileSystems, type DriveSpace, type FileSystem } from './capacity-check.ts';
 
@@ -94,6 +93,6 @@ export class SpacePlan {
   }
 }
 
-function getSpareBytes({ freeBytes, reserveBytes, totalBytes }: FileSystem): number {
-  return freeBytes - reserveBytes + getLendableBytes(totalBytes);
+function getSpareBytes({ freeBytes, reserveBytes, lendableBytes }: FileSystem): number {
+  return freeBytes - reserveBytes + lendableBytes;
 }

@@ -7,7 +7,7 @@ import { formatCode, getCodeWidth } from '../../../../src/common/domain/erasure-
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
 import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
-import { getFullThresholdBytes } from '../../../../src/common/domain/space-level.ts';
+import { computeReserveBytes } from '../../../../src/common/domain/space-level.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { buildPut } from '../../../support/builders.ts';
@@ -317,7 +317,7 @@ class HostRun {
     for (let i = 0; i < 12; i++) await this.#workload.put(`filler ${i}`, 16 * BODIES.chunkBytes);
     await this.#sim.clock.sleep(1_000);
     for (const { disk } of hosts.drives)
-      disk.foreignBytes = VOLUME_BYTES - getFullThresholdBytes(VOLUME_BYTES) - disk.usedBytes() - ROOM_BYTES;
+      disk.foreignBytes = VOLUME_BYTES - computeReserveBytes(VOLUME_BYTES) - disk.usedBytes() - ROOM_BYTES;
     const drive = this.#pickDrive();
     this.#stop(drive, 'one drive');
     await this.#sim.clock.sleep(REMOVAL_MS);

@@ -2,18 +2,23 @@ import { describe, expect, test } from '@jest/globals';
 import {
   maxSpaceLevel,
   isAtLeast,
-  computeSpaceLevel,
+  computeByteLevel,
+  computeInodeLevel,
+  computeReserveBytes,
   SPACE_LEVELS,
   acceptsRepairs,
   type SpaceLevel,
 } from '../../../../src/common/domain/space-level.ts';
 
 const GIB = 2 ** 30;
-const getLevel = (usedFraction: number, previous: SpaceLevel, totalBytes = 100 * GIB): SpaceLevel =>
-  computeSpaceLevel('bytes', { total: totalBytes, free: (1 - usedFraction) * totalBytes }, previous);
+const getLevel = (usedFraction: number, previous: SpaceLevel, totalBytes = 10 * GIB): SpaceLevel =>
+  computeByteLevel(
+    { totalBytes, freeBytes: (1 - usedFraction) * totalBytes, reserveBytes: computeReserveBytes(totalBytes) },
+    previous,
+  );
 
 describe('disk space level', () => {
-  test('rises at 85%, 92% and 97% usage', () => {
+  test('of a small volume rises at 85%, 92% and 97% usage', () => {
     expect([0.849, 0.851, 0.919, 0.921, 0.969, 0.971, 1].map((used) => getLevel(used, 'ample'))).toEqual([
       'ample',
       'low',
@@ -38,14 +43,17 @@ describe('disk space level', () => {
     expect(getLevel(0.1, 'read-only')).toBe('ample');
   });
 
-  test('stays `ample` at 98% usage if a large volume still has hundreds of gigabytes free', () => {
-    expect(getLevel(0.98, 'ample', 100_000 * GIB)).toBe('ample');
-    expect(computeSpaceLevel('bytes', { total: 100_000 * GIB, free: 39 * GIB }, 'ample')).toBe('read-only');
+  test.each([200, 100_000])('of a volume of %i GiB depends only on the free bytes', (totalGib) => {
+    const levels = [14, 1.1, 0.9, 0.3].map((freeGib) => getLevel(1 - freeGib / totalGib, 'ample', totalGib * GIB));
+    expect(levels).toEqual(SPACE_LEVELS);
+  });
+
+  test('of a member that reports no reserve follows the rule of release 0.5.0', () => {
+    expect(computeByteLevel({ totalBytes: 200 * GIB, freeBytes: 14 * GIB })).toBe('full');
   });
 
   test('reflects inode usage if inodes are scarcer than bytes', () => {
-    const getInodeLevel = (free: number, total: number): SpaceLevel =>
-      computeSpaceLevel('inodes', { total, free }, 'ample');
+    const getInodeLevel = (free: number, total: number): SpaceLevel => computeInodeLevel(total, free, 'ample');
     expect([200, 140, 70, 20].map((free) => getInodeLevel(free, 1000))).toEqual(['ample', 'low', 'full', 'read-only']);
     expect(getInodeLevel(2_000_000, 10 ** 9)).toBe('ample');
     expect(getInodeLevel(0, 0)).toBe('ample');

@@ -631,9 +631,28 @@ describe('the volume', () => {
     [{ '/data/photos/a.jpg': '' }, 'not empty or not readable (photos)'],
     [{ '/data/unreadable/': '' }, 'not readable (unreadable)'],
     [{ '/data/cluster-secret': '' }, 'dht node --data-dir /data'],
+    [{ '/data/localhost_4000/node.json': '' }, '(localhost_4000)'],
+    [{ '/data/d1/.minio.sys/format.json': '' }, '(d1)'],
+    [{ '/data/Disk 1/.dht/cluster-secret': '' }, '(Disk 1)'],
     [{ '/data/.dht/localhost_7401/node.json': '', ...USED_VOLUME }, 'several nodes'],
   ])('is refused with %j', async (tree, message) => {
     await expect(plan('/data', {}, tree)).rejects.toThrow(message);
+  });
+
+  test.each([
+    ...['@eaDir/a', '#recycle/a', '@Recently-Snapshot/a', '~snapshot/a', '$RECYCLE.BIN/a', 'found.000/a', 'Thumbs.db'],
+    ...['System Volume Information/a', 'ix-applications/a', 'photos/@eaDir/a', 'photos/desktop.ini', 'photos/._a'],
+  ])('starts silently beside %s', async (path) => {
+    expect((await plan('/data', {}, { [`/data/${path}`]: '' })).warnings).toEqual([]);
+  });
+
+  test.each(['Vendor Folder', 'appdata'])('starts beside %s, with a warning', async (name) => {
+    expect((await plan('/data', {}, { [`/data/${name}/a`]: '' })).warnings).toEqual([expect.stringContaining(name)]);
+  });
+
+  test('has no second node because of an AppleDouble file', async () => {
+    const { settings } = await plan('/data', {}, { ...USED_VOLUME, '/data/.dht/._localhost_7400': '' });
+    expect(settings.port).toBe(7400);
   });
 
   test('that is in use is served despite a directory that is not empty or unreadable, with a warning', async () => {

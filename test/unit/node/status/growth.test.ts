@@ -36,6 +36,7 @@ describe('disk-full forecast', () => {
     name,
     totalBytes: 100 * GIB,
     freeBytes: 50 * GIB,
+    reserveBytes: 2 * GIB,
     samples,
   });
 
@@ -45,8 +46,7 @@ describe('disk-full forecast', () => {
       buildMember('fast:1', buildHourlySamples([0, 2 * GIB, 4 * GIB])),
       buildMember('shrinking:1', buildHourlySamples([9, 5, 1])),
     ]);
-    // Writes are rejected at 8% free space.
-    expect(forecast).toEqual({ name: 'fast:1', seconds: 21 * 3600, measuredSeconds: 2 * 3600 });
+    expect(forecast).toEqual({ name: 'fast:1', seconds: 24 * 3600, measuredSeconds: 2 * 3600 });
   });
 
   test('is null without growth or with too little history', () => {

@@ -121,8 +121,9 @@ const report = fc
       },
       { requiredKeys: [] },
     ),
+    fc.record({ reserveBytes: u64 }, { requiredKeys: [] }),
   )
-  .map(([base, optional]) => ({ ...base, ...optional }));
+  .map(([base, optional, reserve]) => ({ ...base, ...optional, ...(optional.details && reserve) }));
 const gossip = list(
   fc.record({
     nodeId,
@@ -749,6 +750,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     copyBytesPerSecond: u64,
     samples: list(fc.record({ atMs: u64, usedBytes: u64, bodyBytes: u64 })),
     index: fc.record({ usedBytes: u64, budgetBytes: u64 }),
+    reserveBytes: u64,
   }),
   report: fc.record({ kind: literal('report'), startsSync: fc.boolean() }),
   'report-reply': fc.record({ kind: literal('report-reply'), report }),

@@ -20,10 +20,15 @@ function createDrives(devices: readonly number[], freeGib: number, freeInodes = 
 
 test('a copy must leave the reserve free', () => {
   const demand = createDemand(1, 0, 40, GIB);
-  expect(findSpaceShortages(demand, createDrives([1], 49))).toEqual([]);
-  expect(findSpaceShortages(demand, createDrives([1], 48))).toEqual([
-    '/d0: the copy needs 40.0 GiB and a reserve of 8.3 GiB, but 48.0 GiB of 100.0 GiB are free',
+  expect(findSpaceShortages(demand, createDrives([1], 42))).toEqual([]);
+  expect(findSpaceShortages(demand, createDrives([1], 41))).toEqual([
+    '/d0: the copy needs 40.0 GiB and a reserve of 1.3 GiB, but 41.0 GiB of 100.0 GiB are free',
   ]);
+});
+
+test('a configured reserve applies to the copy', () => {
+  const drives = createDrives([1], 49).map((drive) => ({ ...drive, reserveMib: 10_240 }));
+  expect(findSpaceShortages(createDemand(1, 0, 40, GIB), drives)).toEqual([expect.stringContaining('of 10.3 GiB')]);
 });
 
 test('drives on one file system share its space', () => {
@@ -40,8 +45,8 @@ test('drives beyond the width of the code take a share', () => {
 });
 
 test('a large object needs an inode', () => {
-  expect(findSpaceShortages(createDemand(1, 0, 1000, 2 ** 20), createDrives([1], 90, 80_500))).toEqual([
-    '/d0: the copy needs 81000 inodes, but 80500 are free',
+  expect(findSpaceShortages(createDemand(1, 0, 1000, 2 ** 20), createDrives([1], 90, 10_500))).toEqual([
+    '/d0: the copy needs 11000 inodes, but 10500 are free',
   ]);
 });
 

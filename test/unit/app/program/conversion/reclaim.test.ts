@@ -325,10 +325,10 @@ describe('space', () => {
     ).toEqual([]));
 
   test('a key that is too large does not', () =>
-    expect(plan(100, [[80]]).findShortages()).toEqual([expect.stringContaining('80.0 GiB for its largest key')]));
+    expect(plan(80, [[80]]).findShortages()).toEqual([expect.stringContaining('80.0 GiB for its largest key')]));
 
   test('keys that keep their files are growth', () =>
-    expect(plan(100, [[25, true]]).findShortages()).toEqual([expect.stringContaining('25.0 GiB for growth')]));
+    expect(plan(26, [[25, true]]).findShortages()).toEqual([expect.stringContaining('25.0 GiB for growth')]));
 
   test('a key is not copied until the deletions have made room', async () => {
     const { deps, drives, volume, listKeys } = await convert();

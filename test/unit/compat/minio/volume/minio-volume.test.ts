@@ -596,3 +596,24 @@ describe('on disk', () => {
     expect(await readTrace()).not.toBe(trace);
   });
 });
+
+describe('a system folder', () => {
+  test.each([
+    ['@eaDir', 'EACCES', []],
+    ['@eaDir', 'EIO', ['@eaDir/']],
+    ['@scope', 'EACCES', ['@scope/']],
+  ])('%s in a bucket that fails with %s yields %j', async (name, code, keys) => {
+    const builder = createVolume();
+    builder.files.entries.set(`/a/bkt/${name}`, new UnreadableFileError(code));
+    expect((await walk(builder)).map(({ key }) => key)).toEqual(keys);
+  });
+
+  test('is a bucket or a key if MinIO has stored an object in it', async () => {
+    const builder = createVolume();
+    builder.files.entries.set('/a/ix-apps', new UnreadableFileError('EACCES'));
+    builder.putObject('iocage', 'k', 'x');
+    builder.putObject('bkt', '@eaDir/.DS_Store', 'x');
+    expect((await (await builder.open()).listBuckets()).buckets.map(({ name }) => name)).toEqual(['bkt', 'iocage']);
+    expect(await readBucket(builder)).toEqual({ '@eaDir/.DS_Store': ['x'] });
+  });
+});
