@@ -11,7 +11,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${SERVER}/server-volume.ts`, PLAN_TESTS, [
     ["starts beside MinIO's data", 'node, isFromMinio: true,', 'node,'],
     ['starts beside unknown files', 'entries.data.length > 0 && node === null', 'false'],
-    ['starts beside the data of dht node', "names.includes('cluster-secret')", 'false'],
+    ['starts beside the data of dht node', 'NODE_FILES.includes(name)', 'false'],
   ]),
   ...createMutants(
     `${SERVER}/server-volume.ts`,

@@ -112,8 +112,8 @@ const MAX_COPY_FRACTION = 1 / 2;
 const MAX_RECLAIM_FRACTION = 7 / 8;
 /** An upper estimate of a register's size in a checkpoint, without its name. */
 const CHECKPOINT_ENTRY_BYTES = 110;
-/** An upper estimate of what deleting a key writes to the log and the checkpoints, with versioning and events. */
-const DELETION_ENTRY_BYTES = 8192;
+/** Deleting a version logs several records, and copies an inline body if another version becomes current. */
+const DELETION_LOG_FACTOR = 4;
 /** Two checkpoints are kept while a third is written. */
 const MAX_CHECKPOINT_FILES = 3;
 /** Under pressure, segments with at most this live fraction are compacted. */
@@ -187,7 +187,7 @@ export class LogMaintenance {
   }
 
   estimateDeletionBytes(): number {
-    return this.#deps.state.index.registers * DELETION_ENTRY_BYTES;
+    return DELETION_LOG_FACTOR * this.#deps.log.bytes;
   }
 
   /** Starts a round if a checkpoint is due. Called after each durable batch. */

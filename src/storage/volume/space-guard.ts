@@ -41,6 +41,7 @@ import {
   isResourceExhausted,
   openIfExists,
   removeIfExists,
+  withFile,
 } from '../bodies/disk-errors.ts';
 import { hasIdentityFile } from './identity-file.ts';
 import type { WriteOrigin } from '../register-store.ts';
@@ -66,7 +67,7 @@ export interface SpaceReclaimer {
 export interface SpaceTuning {
   /** Interval between free space samples. If it is too long, a fast writer can overshoot a threshold. */
   readonly sampleMs: number;
-  /** Ballast size, capped at the reserve and at 1/64 of the volume. 0 disables the ballast. */
+  /** Ballast size, capped by `getMaxBallastBytes`. 0 disables the ballast. */
   readonly ballastBytes: number;
   /** Size of each ballast write, and the delay between writes. */
   readonly ballastChunkBytes: number;
@@ -104,6 +105,8 @@ export interface SpaceView extends DiskSpace {
 
 /** The ballast is at most the volume size divided by this. */
 const BALLAST_DIVISOR = 64;
+/** That would not last for one DeleteObjects on a tiny volume, which gets up to this much. */
+const TINY_BALLAST = { divisor: 16, maxBytes: 16 * 2 ** 20 };
 /** A release frees this fraction of the ballast, and at least one chunk. */
 const RELEASE_FRACTION = 1 / 16;
 const MIB = 2 ** 20;
@@ -133,7 +136,8 @@ export function formatFreeSpace({
 
 /** Returns the largest ballast for a volume with this size and reserve. */
 export function getMaxBallastBytes(totalBytes: number, reserveBytes: number): number {
-  return Math.floor(Math.min(totalBytes / BALLAST_DIVISOR, reserveBytes));
+  const minBytes = Math.min(totalBytes / TINY_BALLAST.divisor, TINY_BALLAST.maxBytes);
+  return Math.floor(Math.min(Math.max(totalBytes / BALLAST_DIVISOR, minBytes), reserveBytes));
 }
 
 export const BALLAST_NAME = 'ballast';
@@ -223,7 +227,8 @@ export class SpaceGuard {
   /** Limits the size of log segments, so that the space of the ballast suffices to compact some of them. */
   fitSegmentBytes(maxBytes: number): number {
     const { totalBytes } = this.#space;
-    const fittingBytes = Math.max(MIN_SEGMENT_BYTES, Math.floor(this.#maxBallastBytes / SEGMENTS_PER_BALLAST));
+    const ballastBytes = Math.min(totalBytes / BALLAST_DIVISOR, this.#reserveBytes);
+    const fittingBytes = Math.max(MIN_SEGMENT_BYTES, Math.floor(ballastBytes / SEGMENTS_PER_BALLAST));
     return totalBytes === 0 ? maxBytes : Math.min(maxBytes, fittingBytes);
   }
 
@@ -343,10 +348,6 @@ export class SpaceGuard {
     return this.#options.lendsReserve === true ? bytes - getLendableBytes(bytes) : bytes;
   }
 
-  get #maxBallastBytes(): number {
-    return getMaxBallastBytes(this.#space.totalBytes, this.#reserveBytes);
-  }
-
   /** Frees a part of the ballast. Concurrent calls share one step. Returns false if none was left. */
   async releaseBallast(): Promise<boolean> {
     if (this.#ballastBytes === 0) return false;
@@ -414,7 +415,8 @@ export class SpaceGuard {
     const { level } = this;
     this.#updatePressure(level);
     if (this.isUnderPressure) this.#reclaimer?.onSpacePressure();
-    else this.#startBallastWrite(Math.floor((this.#reclaimer?.estimateDeletionBytes() ?? 0) / MIB) * MIB);
+    const neededBytes = Math.min(this.#getBallastTarget(), this.#reclaimer?.estimateDeletionBytes() ?? 0);
+    this.#startBallastWrite(Math.floor(neededBytes / MIB) * MIB, 0);
     if (level === previousLevel) return;
     const fields = { volumeLevel: level, ...space };
     if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${formatFreeSpace(this.view())}`, fields);
@@ -442,13 +444,15 @@ export class SpaceGuard {
   }
 
   #getBallastTarget(): number {
-    return Math.min(this.#options.ballastBytes, this.#maxBallastBytes);
+    return Math.min(this.#options.ballastBytes, getMaxBallastBytes(this.#space.totalBytes, this.#reserveBytes));
   }
 
   /** A shared volume may stay full permanently, and needs the ballast most then. Compaction must keep its room. */
-  #hasRoomForBallast(): boolean {
-    if (this.#isLogOutOfSpace || this.isStalled || this.#ballastRelease !== null) return false;
-    return !isAtLeast(this.level, 'full') || this.freeBytes > this.#getBallastTarget() + this.#estimateHeadroomBytes();
+  #getBallastRoom(): number {
+    if (this.#isLogOutOfSpace || this.isStalled || this.#ballastRelease !== null) return 0;
+    if (!isAtLeast(this.level, 'full')) return Infinity;
+    const spareBytes = this.freeBytes - this.#getBallastTarget() / 2 - this.#estimateHeadroomBytes();
+    return Math.floor(spareBytes / (this.#options.directoryCount ?? 1));
   }
 
   /** Keeps trying until the ballast is complete. */
@@ -460,11 +464,10 @@ export class SpaceGuard {
     });
   }
 
-  #startBallastWrite(maxBytes = Infinity): void {
-    const targetBytes = Math.min(maxBytes, this.#getBallastTarget());
+  #startBallastWrite(maxBytes = Infinity, pauseMs = this.#options.ballastPauseMs): void {
+    const targetBytes = Math.min(maxBytes, this.#getBallastTarget(), this.#ballastBytes + this.#getBallastRoom());
     if (this.#isClosed || this.#ballastWrite !== null || this.#ballastBytes >= targetBytes) return;
-    if (!this.#hasRoomForBallast()) return;
-    this.#ballastWrite = this.#writeBallast(targetBytes)
+    this.#ballastWrite = this.#writeBallast(targetBytes, pauseMs)
       .catch((error: unknown) => {
         if (!isOutOfSpace(error)) this.#deps.log.warn('Failed to write the ballast file', { error: String(error) });
       })
@@ -474,23 +477,23 @@ export class SpaceGuard {
   }
 
   /** Extends the ballast file to `targetBytes`, resuming from its current size. */
-  async #writeBallast(targetBytes: number): Promise<void> {
+  async #writeBallast(targetBytes: number, pauseMs: number): Promise<void> {
     const { disk } = this.#deps;
-    const { ballastChunkBytes, ballastPauseMs } = this.#options;
+    const { ballastChunkBytes } = this.#options;
     const file: DiskFile = (await openIfExists(disk, this.#path, 'update')) ?? (await disk.open(this.#path, 'create'));
     const random = Buffer.from(
       this.#deps.random.hex(Math.min(ballastChunkBytes, targetBytes - this.#ballastBytes)),
       'hex',
     );
     try {
-      while (this.#ballastBytes < targetBytes && !this.#isClosed && this.#hasRoomForBallast()) {
+      while (this.#ballastBytes < targetBytes && !this.#isClosed && this.#getBallastRoom() > 0) {
         const chunk = random.subarray(0, targetBytes - this.#ballastBytes);
         // Reuse the random data to save CPU, but stamp each page with its offset to defeat deduplication.
         for (let offset = 0; offset + PAGE_BYTES <= chunk.length; offset += PAGE_BYTES)
           chunk.writeDoubleLE(this.#ballastBytes + offset, offset);
         await file.write(this.#ballastBytes, [chunk]);
         this.#ballastBytes += chunk.length;
-        await this.#sleep(ballastPauseMs);
+        await this.#sleep(pauseMs);
       }
       await file.sync();
     } finally {
@@ -520,6 +523,25 @@ export class SpaceGuard {
     });
     this.#timers.add(timer);
     return timer;
+  }
+}
+
+/** For startup, before there is a guard. Retries an operation that is out of space until the ballast is used up. */
+export async function retryWithBallast<T>(
+  deps: Pick<SpaceGuardDeps, 'disk' | 'log'>,
+  directory: string,
+  operation: () => Promise<T>,
+): Promise<T> {
+  const path = getBallastPath(directory);
+  for (;;) {
+    try {
+      return await operation();
+    } catch (error) {
+      const bytes = isOutOfSpace(error) ? await withFile(deps.disk, path, (file) => file.size()) : null;
+      if (bytes === null) throw error;
+      await shrinkFile(deps.disk, path, bytes - Math.max(MIB, Math.ceil(bytes * RELEASE_FRACTION)));
+      deps.log.warn('Volume is full; released the space reserved for deletes in order to start', { directory });
+    }
   }
 }
 

@@ -40,7 +40,7 @@ import {
 import { readMinLogEnd } from './log-end-file.ts';
 import { keepTornWrite } from '../salvage/salvage-writer.ts';
 import { SALT_BYTES } from '../log/log-format.ts';
-import { BALLAST_NAME, getBallastPath } from './space-guard.ts';
+import { BALLAST_NAME, getBallastPath, retryWithBallast } from './space-guard.ts';
 import { recoverStore, type RecoveredStore } from '../store-recovery.ts';
 import type { StoreState } from '../store-state.ts';
 
@@ -102,7 +102,7 @@ export async function openStoreDirectory(
   await deps.disk.makeDirectory(options.directory);
   let lock: DiskLock;
   try {
-    lock = await deps.disk.lock(options.directory);
+    lock = await retryWithBallast(deps, options.directory, () => deps.disk.lock(options.directory));
   } catch (error) {
     if (error instanceof DhtError && error.code === 'DHT_ERR_DATA_DIR_IN_USE') return { kind: 'in-use' };
     throw error;
@@ -200,7 +200,7 @@ async function openLocked(
 }
 
 /**
- * Runs the startup writes. If the volume is full, frees space by deleting ballast (space reservation) files one at a
+ * Runs the startup writes. If the volume is full, frees space by releasing ballast (space reservation) files one at a
  * time: first this node's, then those of stopped nodes in sibling directories.
  */
 async function writeReclaimingBallast(
@@ -210,22 +210,18 @@ async function writeReclaimingBallast(
 ): Promise<void> {
   const parent = directory.slice(0, directory.lastIndexOf('/'));
   const siblings = (await disk.list(parent)).map((name) => `${parent}/${name}`).filter((path) => path !== directory);
-  for (const ballastDirectory of [directory, ...siblings]) {
+  for (const ballastDirectory of siblings) {
     try {
-      return await write();
+      return await retryWithBallast({ disk, log }, directory, write);
     } catch (error) {
       if (!isOutOfSpace(error)) throw error;
     }
-    const isReleased =
-      ballastDirectory === directory
-        ? await removeBallast(disk, directory)
-        : await removeUnusedBallast(disk, ballastDirectory);
-    if (isReleased)
+    if (await removeUnusedBallast(disk, ballastDirectory))
       log.warn('Volume is full; released the space reserved for deletes in order to start', {
         directory: ballastDirectory,
       });
   }
-  await write();
+  await retryWithBallast({ disk, log }, directory, write);
 }
 
 /** Returns false if there was no ballast file. */

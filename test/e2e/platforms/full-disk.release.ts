@@ -1,6 +1,7 @@
 /** Another program fills the server's file system to the last byte. Needs root, loop devices and mkfs.xfs. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 import * as s3 from '@aws-sdk/client-s3';
 import pMap from 'p-map';
 import { ConvertingServer, ROOT } from '../../support/converting-server.ts';
@@ -10,7 +11,7 @@ import { reservePortRange } from '../../support/real-cluster.ts';
 const MIB = 2 ** 20;
 const Bucket = 'photos';
 const MKFS = { ext4: 'mkfs.ext4 -q -m 0 -N 50000 -J size=16', xfs: 'mkfs.xfs -q -l size=64m' };
-const TIMEOUT_MS = 120_000;
+const TIMEOUT_MS = 60_000;
 
 test.each([
   ['ext4', '300M', 1],
@@ -36,11 +37,13 @@ test.each([
     let server = start();
     await server.waitUntilReady(TIMEOUT_MS);
     await populate(client);
+    // The ballast follows the data with the next sample of the free space.
+    await sleep(3_000);
     const versions = await list();
     const deleteSome = async (limit: number): Promise<void> => {
       fill(disk);
       const command = new s3.DeleteObjectsCommand({ Bucket, Delete: { Objects: versions.splice(0, limit) } });
-      expect((await client.send(command)).Errors).toBeUndefined();
+      expect((await client.send(command, { abortSignal: AbortSignal.timeout(TIMEOUT_MS) })).Errors).toBeUndefined();
     };
 
     await deleteSome(101);

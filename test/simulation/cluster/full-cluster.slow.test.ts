@@ -206,7 +206,7 @@ describe('a full cluster', () => {
     const cluster = new FullCluster('coded', {}, 3);
     await cluster.check(async (nodes) => {
       await cluster.write('file', 4);
-      for (const freeBytes of [0.05e12, 0.085e12]) {
+      for (const freeBytes of [0.6e9, 1.15e9]) {
         const usage = { totalBytes: 1e12, freeBytes, totalInodes: 0, freeInodes: 0 };
         for (const { disk } of nodes) jest.spyOn(disk, 'space').mockReturnValue(usage);
         await cluster.sleep(1_000);

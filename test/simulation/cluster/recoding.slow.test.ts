@@ -321,7 +321,7 @@ test.each([0.93, 0.98])('recoding frees space on volumes that are %d full', asyn
     await scenario.put(a, 'file', generateText('file'));
     await scenario.sleep(5_000);
     // Unlike `fillVolume`, this leaves more than the bytes that no body may use.
-    const space = { ...a.disk.space(), totalBytes: 100e9, freeBytes: Math.round(100e9 * (1 - usedFraction)) };
+    const space = { ...a.disk.space(), totalBytes: 10e9, freeBytes: Math.round(10e9 * (1 - usedFraction)) };
     const spies = nodes.map(({ disk }) => jest.spyOn(disk, 'space').mockReturnValue(space));
     await scenario.sleep(5_000);
     await service.changeTopology({ code: '2+1', acceptFewerReplicas: true });

@@ -2,7 +2,7 @@
  * Running out of space at any operation must lose no acknowledged change, and the store must resume automatically once
  * space is freed. The ballast is a file that reserves space; the store deletes it when the volume is full.
  */
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import { SimDisk, type SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
@@ -120,9 +120,20 @@ describe('a shared volume', () => {
   test('gets the ballast for its keys without the startup delay', async () => {
     const tuning = { ballastBytes: 8 * MIB, ballastChunkBytes: MIB, ballastDelayMs: 1e9 };
     const { store, clock } = await openShared(14_000, tuning);
-    for (let n = 1; n <= 256; n++) await put(store, n, 10);
+    for (let n = 1; n <= 10; n++) await put(store, n, 60_000);
     await passTime(clock);
     expect(store.spaceView().ballastBytes).toBe(2 * MIB);
+  });
+
+  test('that has no space for the lock gives up a part of the ballast to start', async () => {
+    const clock = createTestClock();
+    const disk = createDisk(256 * MIB).boot();
+    const space = { ...storeOptions.space, ballastBytes: 3 * MIB, ballastChunkBytes: MIB };
+    const store = await openStoreOrThrow(disk, { space }, { clock });
+    await passTime(clock);
+    await store.close();
+    jest.spyOn(disk, 'lock').mockRejectedValueOnce(Object.assign(new Error('full'), { code: 'ENOSPC' }));
+    expect((await openStoreOrThrow(disk, { space }, { clock })).spaceView().ballastBytes).toBe(2 * MIB);
   });
 
   test('logs deletes although another program takes the released space again and again', async () => {

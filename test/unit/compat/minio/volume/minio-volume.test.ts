@@ -604,12 +604,14 @@ describe('a system folder', () => {
     ['@scope', 'EACCES', ['@scope/']],
   ])('%s in a bucket that fails with %s yields %j', async (name, code, keys) => {
     const builder = createVolume();
+    builder.files.entries.set(`/a/bkt/${name}/index`, Buffer.alloc(0));
     builder.files.entries.set(`/a/bkt/${name}`, new UnreadableFileError(code));
     expect((await walk(builder)).map(({ key }) => key)).toEqual(keys);
   });
 
   test('is a bucket or a key if MinIO has stored an object in it', async () => {
     const builder = createVolume();
+    builder.files.entries.set('/a/ix-apps/index', Buffer.alloc(0));
     builder.files.entries.set('/a/ix-apps', new UnreadableFileError('EACCES'));
     builder.putObject('iocage', 'k', 'x');
     builder.putObject('bkt', '@eaDir/.DS_Store', 'x');
