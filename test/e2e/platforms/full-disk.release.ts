@@ -59,7 +59,9 @@ test.each([
     // With a code, the shards are too small to make room for four ballasts.
     if (count > 1) fs.rmSync(`${disk}/other`);
     await server.waitUntilReady(TIMEOUT_MS);
-    await client.send(new s3.PutObjectCommand({ Bucket, Key: 'new', Body: Buffer.alloc(MIB) }));
+    // Coordinators learn the level by gossip, a moment after the health check.
+    const put = new s3.PutObjectCommand({ Bucket, Key: 'new', Body: Buffer.alloc(MIB) });
+    await server.waitFor(() => client.send(put).then(Boolean, () => false));
     await server.stop('SIGTERM');
   },
   4 * TIMEOUT_MS,
