@@ -92,5 +92,6 @@ function fill(disk: string): void {
   fs.appendFileSync(file, '');
   const allocate = (bytes: number): boolean =>
     spawnSync('fallocate', ['-o', String(fs.statSync(file).size), '-l', String(bytes), file]).status === 0;
-  for (let bytes = 2 ** 37; bytes >= 1024;) if (!allocate(bytes)) bytes /= 2;
+  // The server may free space meanwhile, so the step also grows.
+  for (let bytes = 2 ** 37; bytes >= 1024;) bytes = allocate(bytes) ? bytes * 2 : bytes / 4;
 }
