@@ -70,6 +70,8 @@ interface Session {
   pendingCount: number;
   lastActiveAt: MonotonicMs;
   hasWaitingDownload: boolean;
+  /** Whether it is closing only because the upload has paused. */
+  isSuspended: boolean;
   isClosed: boolean;
   readonly whenClosed: Promise<void>;
   readonly resolveClosed: () => void;
@@ -247,16 +249,19 @@ export class UploadSessions {
    * mode, the next step may start before this one completes.
    */
   #enqueue<R>(
-    { kind, name, bodyId }: StageRequest | StageEndRequest,
+    request: StageRequest | StageEndRequest,
     rejection: R,
     mode: 'overlap' | 'exclusive',
     step: (session: Session) => Promise<R>,
   ): Promise<R> {
+    const { kind, name, bodyId } = request;
     const layout = this.#deps.views.current()?.layout;
     if (layout === undefined || this.#deps.sleeper.isStopped) return Promise.resolve(rejection);
     const origin = kind === 'stage-freeing' ? 'frees-space' : 'client';
     const session = this.#sessions.get(bodyId) ?? this.#createSession(objectKey(name, layout.keyBits), bodyId, origin);
     if (session === null) return Promise.resolve(rejection);
+    // A rejection would drop this replica from the upload. The next session resumes the partial file instead.
+    if (session.isSuspended) return session.whenClosed.then(() => this.#enqueue(request, rejection, mode, step));
     session.pendingCount++;
     const completion = session.tail
       .then(() => (session.isClosed ? rejection : step(session)))
@@ -285,6 +290,7 @@ export class UploadSessions {
       pendingCount: 0,
       lastActiveAt: sleeper.clock.monotonicNow(),
       hasWaitingDownload: false,
+      isSuspended: false,
       isClosed: false,
       whenClosed,
       resolveClosed,
@@ -339,7 +345,9 @@ export class UploadSessions {
         : session.hasWaitingDownload
           ? contendedIdleTimeoutMs
           : progressTimeoutMs;
-      if (session.pendingCount === 0 && idleMs >= limitMs) this.#close(bodyId, session, 'keep');
+      if (session.pendingCount > 0 || idleMs < limitMs) continue;
+      session.isSuspended = isOpen(session.writer) && !session.hasWaitingDownload;
+      this.#close(bodyId, session, 'keep');
     }
     this.#idleTimer =
       this.#sessions.size === 0
