@@ -108,6 +108,7 @@ gateway:
   allowedHosts: []
   # -- IP addresses or CIDR ranges of the ingress controller or load balancer. Their X-Forwarded-For and X-Forwarded-Proto
   # headers give the client address and scheme for bucket policies, sign-in throttling and the audit log.
+  # Without it, conditions on aws:SourceIp deny every request through an Ingress or HTTPRoute.
   trustedProxies: []
   # -- Longest lifetime of temporary credentials in seconds, from 900 to 604800. If null, it is 12 hours.
   stsMaxDuration: null

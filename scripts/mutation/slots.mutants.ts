@@ -8,13 +8,17 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/api/http/client.ts',
     ['test/unit/api/memory-budget.test.ts'],
-    [['a presigned URL is charged to its signer', "isPresigned ? 'presigned' : 'user'", "'user'"]],
+    [['a presigned URL is charged to its signer', 'if (!isPresigned)', 'if (true)']],
   ),
+  ...createMutants('src/api/http/client.ts', ADMISSION_TESTS, [
+    ['a visitor is not charged for its link', ', `link ${signatureValue}`', ''],
+  ]),
   ...createMutants('src/common/pacing/fair-shares.ts', SLOT_TESTS, [
-    ['each anonymous address has a full share', '(isAnonymous ? this.#anonymousSlots : 0)', '0'],
+    ['each anonymous address has a full share', 'this.getUsedBy(group)', '0'],
   ]),
   ...createMutants('src/api/http/request-slots.ts', SLOT_TESTS, [
-    ["an anonymous client evicts a user's request", 'client.isAnonymous || !isAnonymous', 'true'],
+    ["an anonymous client evicts a user's request", 'claimant.isAnonymous && !holder.isAnonymous', 'false'],
+    ['a visitor evicts one that is within its share', 'claimant.groups.length === 0', 'true'],
   ]),
   ...createMutants('src/api/http/pending-slots.ts', ADMISSION_TESTS, [
     ['a withheld body keeps its slot', 'this.#findVictim(request.client)', 'undefined'],

@@ -98,9 +98,9 @@ async function stall(count: number, createCall: (index: number) => Call): Promis
 
 const upload = (key: Credential, body = LARGE): Call => ({ line: 'PUT /photos/a', headers: bearer(key), body });
 
-function presignUpload(key: Credential): Call {
-  const query = buildPresignedQuery(key, { method: 'PUT', host: getHost(), path: '/photos/a' });
-  return { line: `PUT /photos/a?${query}`, body: LARGE };
+function presignUpload(key: Credential, path = '/photos/a'): Call {
+  const query = buildPresignedQuery(key, { method: 'PUT', host: getHost(), path });
+  return { line: `PUT ${path}?${query}`, body: LARGE };
 }
 
 function signForm({ id, secret }: Credential): Call {
@@ -163,6 +163,24 @@ const listBuckets = (key: Credential): Call => ({ line: 'GET /v1/buckets', heade
     expect(await send(upload(ANNA))).toBe(200);
   });
 
+  test("a signer's presigned URLs and POST policies share one cap, apart from the signer", async () => {
+    expect(await stall(CAPACITY, (i) => ({ ...presignUpload(ANNA, `/photos/${i}`), from: 10 + i }))).toBe(UPLOAD_SHARE);
+    expect(await send(signForm(ANNAS_OTHER_KEY))).toBe(503);
+    expect(await send(signForm(BERT))).toBe(204);
+    expect(await send(upload(ANNA))).toBe(200);
+  });
+
+  test.each<[string, (link: Call, index: number) => Call]>([
+    ['one link at the same address', (link) => link],
+    ['one link at many addresses', (link, i) => ({ ...link, from: 10 + i })],
+    ['many links at one address', (_link, i) => ({ ...presignUpload(ANNA, `/photos/${i}`), from: 10 })],
+  ])('%s cannot block the links of other visitors', async (_name, createCall) => {
+    const link = presignUpload(ANNA, '/photos/held');
+    await stall(CAPACITY, (i) => createCall(link, i));
+    expect(await send(presignUpload(ANNA))).toBe(200);
+    expect(await send(signForm(ANNA))).toBe(204);
+  });
+
   test('without authentication, each address has a full share', async () => {
     await fixture.stop();
     await start({});
@@ -194,19 +212,12 @@ test('all access keys of a user have one share', async () => {
   expect(await send(upload(BERT, 'x'))).toBe(200);
 });
 
-test('presigned URLs and POST policies share one client, apart from their signer', async () => {
-  expect(await stall(CAPACITY, () => presignUpload(ANNA))).toBe(UPLOAD_SHARE);
-  expect(await send(signForm(ANNAS_OTHER_KEY))).toBe(503);
-  expect(await send(signForm(BERT))).toBe(204);
-  expect(await send(upload(ANNA))).toBe(200);
-});
-
 test('the fields of a POST policy count toward the memory of its client', async () => {
   const canResize = jest.spyOn(MemoryBudget.prototype, 'canResize');
   const form = signForm(ANNA);
   const padding = `--b\r\nContent-Disposition: form-data; name="x-ignore-a"\r\n\r\n${'a'.repeat(5000)}\r\n`;
   expect(await send({ ...form, body: `${padding}${form.body}` })).toBe(204);
-  expect(canResize.mock.calls[1]?.[0].client).toMatch(/^presigned /);
+  expect(canResize.mock.calls[1]?.[0].client.groups[0]).toMatch(/^presigned /);
   canResize.mockRestore();
 });
 

@@ -12,6 +12,8 @@ import { needsSupervisor } from '../../src/app/program/drives/supervise.ts';
 import { EXIT } from '../../src/cli/commands/exit-code.ts';
 import { directory, Program, waitUntil } from '../support/program.ts';
 import { reservePortRange } from '../support/real-cluster.ts';
+import { sendRaw } from '../support/raw-request.ts';
+import { signRequest } from '../support/secured-node.ts';
 
 function isAlive(pid: number): boolean {
   try {
@@ -235,7 +237,7 @@ test("a node's admin port takes the client address only from the supervisor", as
   );
   const post = (port: number, localAddress: string): Promise<unknown> =>
     new Promise((resolve) => {
-      const headers = { 'x-forwarded-for': '203.0.113.9', 'x-dht-proxy-token': 'guess', connection: 'close' };
+      const headers = { 'x-forwarded-for': '203.0.113.9', 'dht-proxy-token': 'guess 203.0.113.9', connection: 'close' };
       const options = { host: '127.0.0.1', port, localAddress, headers, method: 'POST', path: '/v1/ring/recover' };
       http.request(options, resolve).on('error', resolve).end();
     });
@@ -251,6 +253,10 @@ test("a node's admin port takes the client address only from the supervisor", as
   const remove = async (client: string): Promise<number> =>
     (await fetch(url, { method: 'POST', headers: { 'x-forwarded-for': client } })).status;
   expect([await remove('203.0.113.9'), await remove('127.0.0.1')]).toEqual([401, 400]);
+
+  // The supervisor must add no header that a signature has to cover.
+  const status = await sendRaw(Number(adminPort), signRequest('GET', '/v1/ring'));
+  expect([status.status, status.text]).toEqual([200, expect.stringContaining('DHT_TRUSTED_PROXIES')]);
 });
 
 function listEphemeralPorts(pid: number, peerPort: number): readonly number[] {

@@ -363,7 +363,9 @@ describe('gateway with TLS', () => {
       tls: TLS,
       progress: { intervalMs: 30, sentBytesMin: 100, stalledChecksMax: 3 },
     });
-    expect(await sendRawTls('PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\nhello')).toBe('');
+    expect(await sendRawTls('PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\nhello')).toMatch(
+      /^HTTP\/1.1 408 /,
+    );
   });
 
   test('uses a renewed certificate for new connections and keeps existing ones open', async () => {

@@ -117,7 +117,7 @@ test('s3:x-amz-content-sha256 has the value that the signature covers, on every 
   }
   expect(await getStatus('GET', 'objects/photos/a', undefined, anna)).toBe(200);
   expect(await getStatus('PUT', 'objects/photos/a', {}, anna)).toBe(403);
-  const form = encodeForm(Object.entries({ key: 'a', 'x-amz-content-sha256': hash('sha256', 'other') }));
+  const form = encodeForm(Object.entries({ key: 'a', 'x-amz-content-sha256': hash('sha256', 'x') }));
   const headers = { ...unsigned, 'content-type': FORM_TYPE };
   expect(await getSignedStatus('POST', '/logs', { body: form, headers })).toBe(204);
   expect(await getSignedStatus('POST', '/photos', { body: form, headers })).toBe(403);

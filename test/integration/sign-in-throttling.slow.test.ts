@@ -79,3 +79,22 @@ test('policies and the Location header honor X-Forwarded-*; the admin port rejec
     expect((await sendRaw(ports.admin, { method: 'GET', target, headers })).status).toBe(status);
   }
 }, 60_000);
+
+test('behind an untrusted proxy, address conditions deny, status names the setting, and guesses add up', async () => {
+  const { ports, send } = await startSecuredNode();
+  const Condition = { IpAddress: { 'aws:SourceIp': '127.0.0.0/8' } };
+  const Statement = [{ Effect: 'Allow', Principal: '*', Action: 's3:*', Resource: 'arn:aws:s3:::files/*', Condition }];
+  await send('PUT', '/files?policy', JSON.stringify({ Version: '2012-10-17', Statement }));
+  await send('PUT', '/files/a');
+  const readStatus = async (): Promise<string> => (await sendRaw(ports.admin, signRequest('GET', '/v1/ring'))).text;
+  const read = { method: 'GET', target: '/files/a', headers: { host: 'localhost' } };
+  expect((await sendRaw(ports.gateway, read)).status).toBe(200);
+  expect(await readStatus()).not.toContain('DHT_TRUSTED_PROXIES');
+  expect((await sendRaw(ports.gateway, withForwardedFor('127.0.0.1', read))).status).toBe(403);
+  expect(await readStatus()).toContain('DHT_TRUSTED_PROXIES');
+
+  const body = JSON.stringify({ accessKey: 'root', secretKey: 'wrong' });
+  const guess = { method: 'POST', target: '/session', headers: { 'x-console': '1' }, body };
+  const guesses = Array.from({ length: 30 }, (_, i) => sendRaw(ports.console, withForwardedFor(`192.0.2.${i}`, guess)));
+  expect((await Promise.all(guesses)).map(({ status }) => status)).toContain(429);
+}, 60_000);

@@ -212,9 +212,9 @@ describe('slow or misbehaving clients', () => {
       'POST /v1/objects HTTP/1.1\r\nHost: x\r\nContent-Type: multipart/form-data; ' +
         'boundary=b\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n--b\r\n',
     ],
-  ])('a client that %s is disconnected', async (_label, bytes) => {
+  ])('a client that %s gets 408', async (_label, bytes) => {
     await restartFixture({ progress: { intervalMs: 20, sentBytesMin: 1, stalledChecksMax: 3 } });
-    expect(await fixture.sendRaw(bytes)).toBe('');
+    expect(await fixture.sendRaw(bytes)).toMatch(/^HTTP\/1.1 408 [^]*DHT_ERR_REQUEST_TIMEOUT/);
     expect(fixture.node.updates).toEqual([]);
     expect((await put('y', LARGE_BODY)).status).toBe(201);
   });

@@ -94,8 +94,8 @@ export class Admission {
     const ticket = context.issueTicket(this.#pool, this.#getUploadSlots);
     if (this.#pool.usedCount >= MIN_REQUESTS_TO_SHED && context.isHeapNearlyFull()) {
       if (context.client.isAnonymous) throw ticket.reject();
-      // A stalled request may hold memory that it never reserved.
-      this.#pool.requests.evictSlowest(context.client);
+      // A stalled request may hold memory that it never reserved, so the shares of its groups do not matter.
+      this.#pool.requests.evictSlowest({ ...context.client, groups: [] });
     }
     const whenDequeued = ticket.enter();
     if (whenDequeued === null || (await whenDequeued)) await handler.serve(context);

@@ -350,7 +350,7 @@ export class Authenticator {
     signature: Signature | S3Error,
   ): Promise<RequestIdentity | AuthRejection> {
     if (signature instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', signature);
-    const { keyId, isPresigned, attributes, unverifiedPayload } = signature;
+    const { keyId, isPresigned, attributes, unverifiedPayload, value: signatureValue } = signature;
     const token = getSessionToken(signature.headers);
     const session = token === '' ? null : await this.#findSession(req, keyId, token);
     if (session instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', session);
@@ -386,7 +386,7 @@ export class Authenticator {
       );
     applySignature(req, signature);
     abortOnKeyRevocation(req, key, findKey);
-    return { kind: 'accepted', principal: key.user, payload, isPresigned, signature: attributes, key };
+    return { kind: 'accepted', principal: key.user, payload, isPresigned, signature: attributes, signatureValue, key };
   }
 
   /** Returns null for an invalid token if authentication is disabled, because invalid credentials are then ignored. */

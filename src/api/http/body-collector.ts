@@ -5,6 +5,7 @@
  * a limit, so that a client that writes before it reads still receives the response.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ChunkQueue } from './chunk-queue.ts';
 
 export type BodyOutcome =
@@ -54,7 +55,16 @@ export function getContentLength(req: IncomingMessage): number | null {
   return text === undefined ? null : Number(text);
 }
 
-/** Buffers a body of up to `maxBytes` bytes, first sending "100 Continue" if needed. Never rejects. */
+/** The error of a reader that gets the request's "timeout" event (`timeOutRequest`). */
+export function createTimeoutError(): DhtError {
+  return new DhtError('DHT_ERR_REQUEST_TIMEOUT', 'Timed out waiting for the request body.');
+}
+
+/**
+ * Buffers a body of up to `maxBytes` bytes, first sending "100 Continue" if needed.
+ *
+ * @throws DhtError DHT_ERR_REQUEST_TIMEOUT
+ */
 export function collectBody(req: IncomingMessage, res: ServerResponse, maxBytes: number): Promise<BodyOutcome> {
   sendContinue(req, res);
   // The HTTP server emits no stream events for a request that has no body, so do not wait for 'end'.
@@ -63,7 +73,7 @@ export function collectBody(req: IncomingMessage, res: ServerResponse, maxBytes:
   if (!checkBodyGuard(req)) return Promise.resolve({ kind: 'aborted' });
   if (isFullyBuffered)
     return Promise.resolve({ kind: 'body', bytes: (req.read(req.readableLength) as Buffer | null) ?? EMPTY });
-  return new Promise((resolve) => {
+  return new Promise((resolve, reject) => {
     const queue = new ChunkQueue();
     let byteCount = 0;
     const onData = (chunk: Buffer): void => {
@@ -86,11 +96,13 @@ export function collectBody(req: IncomingMessage, res: ServerResponse, maxBytes:
       });
     };
     const onAbort = (): void => finish({ kind: 'aborted' });
-    const finish = (outcome: BodyOutcome): void => {
-      req.off('data', onData).off('end', onEnd).off('close', onAbort);
-      resolve(outcome);
+    const onTimeout = (): void => finish(createTimeoutError());
+    const finish = (outcome: BodyOutcome | DhtError): void => {
+      req.off('data', onData).off('end', onEnd).off('close', onAbort).off('timeout', onTimeout);
+      if (outcome instanceof DhtError) reject(outcome);
+      else resolve(outcome);
     };
-    req.on('data', onData).on('end', onEnd).on('close', onAbort).on('error', onAbort);
+    req.on('data', onData).on('end', onEnd).on('close', onAbort).on('error', onAbort).on('timeout', onTimeout);
     if (req.destroyed) onAbort();
   });
 }

@@ -5,25 +5,40 @@ import type { RemoteClient } from './remote-client.ts';
 
 export interface Client {
   readonly key: string;
-  /** Addresses are cheap, so all anonymous clients together get no more than one user. */
+  /**
+   * Empty for a user. A *visitor* is identified by its address, and addresses are cheap, so it is also charged for what
+   * these groups hold. The first contains any other, and gets no more than one user.
+   */
+  readonly groups: readonly string[];
   readonly isAnonymous: boolean;
 }
 
-/** Stands for all anonymous clients where they count as one. It differs from every key of a client. */
-export const ANONYMOUS_GROUP = 'anonymous';
+interface Identity {
+  readonly principal: Principal;
+  readonly isPresigned: boolean;
+  readonly signatureValue?: string;
+}
 
 /**
- * All access keys and sessions of a user are one client. The user's presigned URLs and POST policies are another,
- * because anyone may hold them. Without credentials, a client is its address. It is not anonymous if authentication is
- * disabled, where there are no users to protect from it.
+ * All access keys and sessions of a user are one client. Anyone may hold the user's presigned URLs and POST policies,
+ * so their holders are visitors, grouped by signer and by link: neither one address nor one link can use up the share
+ * of the others. Anonymous visitors are one group, unless authentication is disabled and there are no users to protect.
  *
  * @param identity - Must be verified: a request that merely names an access key is anonymous.
  */
 export function identifyClient(
-  { principal, isPresigned }: { readonly principal: Principal; readonly isPresigned: boolean },
+  { principal, isPresigned, signatureValue = '' }: Identity,
   request: { readonly remote: RemoteClient },
 ): Client {
-  if (isUnauthenticated(principal))
-    return { key: getClientKey(request.remote.address ?? undefined), isAnonymous: principal.kind === 'anonymous' };
-  return { key: `${isPresigned ? 'presigned' : 'user'} ${String(getCanonicalId(principal))}`, isAnonymous: false };
+  const getAddress = (): string => getClientKey(request.remote.address ?? undefined);
+  if (principal.kind === 'anonymous') return { key: getAddress(), groups: ['anonymous'], isAnonymous: true };
+  if (isUnauthenticated(principal)) return { key: getAddress(), groups: [], isAnonymous: false };
+  const id = String(getCanonicalId(principal));
+  if (!isPresigned) return { key: `user ${id}`, groups: [], isAnonymous: false };
+  return { key: `${getAddress()}@${id}`, groups: [`presigned ${id}`, `link ${signatureValue}`], isAnonymous: false };
+}
+
+/** Returns the key under which a client competes with users: that of a visitor's widest group, or else its own. */
+export function getGroupKey({ key, groups }: Client): string {
+  return groups[0] ?? key;
 }

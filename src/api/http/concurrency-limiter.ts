@@ -1,13 +1,13 @@
 /**
  * An adaptive concurrency limit (AIMD) driven by event-loop lag. When the CPU is saturated, more concurrency adds no
  * throughput. Requests only occupy memory for longer, and eventually replica RPCs time out and are retried. Excess
- * requests are queued with their bodies unread, and dequeued round-robin across clients. The anonymous clients
+ * requests are queued with their bodies unread, and dequeued round-robin across clients. The visitors of a group
  * share one turn.
  */
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { FairQueue } from '../../common/pacing/fair-queue.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { ANONYMOUS_GROUP, type Client } from './client.ts';
+import { getGroupKey, type Client } from './client.ts';
 
 /** Enough to keep the disk and the other nodes busy. */
 const MIN_LIMIT = 128;
@@ -19,8 +19,10 @@ const INCREASE_STEP = 8;
 
 export class ConcurrencyLimiter {
   readonly #clock: Clock;
-  readonly #queue = new FairQueue<() => void>();
-  readonly #anonymousQueue = new FairQueue<() => void>();
+  /** Has one entry for each queued request: the key of its group. */
+  readonly #turns = new FairQueue<string>();
+  /** No queue is empty. */
+  readonly #queuesByGroup = new Map<string, FairQueue<() => void>>();
   #limit = Infinity;
   #inFlight = 0;
   #isMeasuring = false;
@@ -40,8 +42,11 @@ export class ConcurrencyLimiter {
       return null;
     }
     return new Promise((resolve) => {
-      (client.isAnonymous ? this.#anonymousQueue : this.#queue).push(client.key, resolve);
-      if (client.isAnonymous) this.#queue.push(ANONYMOUS_GROUP, () => this.#anonymousQueue.shift()?.());
+      const group = getGroupKey(client);
+      const queue = this.#queuesByGroup.get(group) ?? new FairQueue();
+      queue.push(client.key, resolve);
+      this.#queuesByGroup.set(group, queue);
+      this.#turns.push(group, group);
     });
   }
 
@@ -56,9 +61,12 @@ export class ConcurrencyLimiter {
   }
 
   #dispatch(): void {
-    while (this.#queue.length > 0 && this.#inFlight < this.#limit) {
+    while (this.#turns.length > 0 && this.#inFlight < this.#limit) {
       this.#inFlight++;
-      this.#queue.shift()?.();
+      const group = this.#turns.shift() as string;
+      const queue = this.#queuesByGroup.get(group);
+      queue?.shift()?.();
+      if (queue?.length === 0) this.#queuesByGroup.delete(group);
     }
   }
 

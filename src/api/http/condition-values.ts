@@ -21,7 +21,7 @@ export function createConditionValues(context: RequestContext, fallback: Conditi
       case 'aws:EpochTime':
         return [String(Math.floor(context.wallNow() / 1000))];
       case 'aws:SourceIp':
-        return toValueList(context.remote.address);
+        return toValueList(context.getSourceIp());
       case 'aws:SecureTransport':
         return [String(context.remote.scheme === 'https')];
       case 'aws:Referer':
@@ -47,12 +47,13 @@ function getAuthType({ identity: { principal, signature } }: RequestContext): st
   return signature?.authType ?? (isUnauthenticated(principal) ? null : 'REST-HEADER');
 }
 
-/** The header alone proves nothing: it is verified only if the request is signed, and a form field never is. */
-function getPayloadHash({ req, identity: { payload } }: RequestContext): string | string[] | undefined {
+/** Only a hash that the signature covers counts. */
+function getPayloadHash({ req, identity: { payload, signature } }: RequestContext): string | string[] | undefined {
   const header = req.headers['x-amz-content-sha256'];
   if (payload?.kind === 'hashed') return payload.sha256;
   if (payload?.kind === 'chunked') return header;
-  return header === UNSIGNED || hasRequestBody(req) ? UNSIGNED : undefined;
+  const isVersion4 = payload !== null && signature?.version !== 'AWS';
+  return isVersion4 || header === UNSIGNED || hasRequestBody(req) ? UNSIGNED : undefined;
 }
 
 export function toValueList(value: string | readonly string[] | null | undefined): readonly string[] {

@@ -17,7 +17,7 @@ import { SlotMap } from '../../common/domain/slot-map.ts';
 import { FairShares } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Heap } from '../../common/ports/heap.ts';
-import type { Client } from './client.ts';
+import { getGroupKey, type Client } from './client.ts';
 import { HeapPressure } from './heap-pressure.ts';
 
 /** With the request slots, the connections and the node itself, this fits in 1 GiB and a heap of 512 MiB. */
@@ -50,16 +50,14 @@ export interface MemoryHolder {
 /** The memory of one request. Only the budget changes it. */
 export class Reservation {
   readonly holder: MemoryHolder;
-  readonly client: string;
-  readonly isAnonymous: boolean;
+  readonly client: Client;
   bytes = 0;
   /** Set while `bytes` is not 0. */
   slot: { readonly id: number; readonly resizedAt: MonotonicMs } | null = null;
 
-  constructor(holder: MemoryHolder, { key, isAnonymous }: Client) {
+  constructor(holder: MemoryHolder, client: Client) {
     this.holder = holder;
-    this.client = key;
-    this.isAnonymous = isAnonymous;
+    this.client = client;
   }
 }
 
@@ -74,12 +72,10 @@ export class MemoryBudget {
   readonly #clock: Clock;
   readonly #pressure: HeapPressure | null;
   readonly #reservations = new SlotMap<Reservation>();
-  readonly #bytesByClient = new Map<string, number>();
+  readonly #byteShares = new FairShares(BUDGET_BYTES);
   /** One queue per client. The map's order is the round-robin order. */
   readonly #queues = new Map<string, Waiter[]>();
   readonly #waiterShares = new FairShares(MAX_WAITERS);
-  #usedBytes = 0;
-  #anonymousBytes = 0;
   #isChecking = false;
 
   /** @param heap - Null to rely on the estimates alone. */
@@ -94,11 +90,11 @@ export class MemoryBudget {
 
   /** Whether the heap has room for new work. A lone request always has, so a large idle heap blocks nobody. */
   hasHeapFor(reservation: Reservation, bytes: number): boolean {
-    return bytes <= SMALL_BYTES || this.#usedBytes - reservation.bytes <= SMALL_BYTES || !this.isHeapNearlyFull();
+    return bytes <= SMALL_BYTES || this.usedBytes - reservation.bytes <= SMALL_BYTES || !this.isHeapNearlyFull();
   }
 
   get usedBytes(): number {
-    return this.#usedBytes;
+    return this.#byteShares.used;
   }
 
   /**
@@ -107,7 +103,7 @@ export class MemoryBudget {
    * @returns Null if that was decided immediately, and otherwise a promise that resolves once it is.
    */
   acquire(reservation: Reservation, estimatedBytes: number): Promise<void> | null {
-    const { client, isAnonymous } = reservation;
+    const { key: client, groups } = reservation.client;
     const bytes = Math.min(estimatedBytes, MAX_QUEUED_BYTES);
     const isNext = this.#queues.size === 0 || (bytes <= SMALL_BYTES && this.isHeapNearlyFull());
     if (isNext && this.#canStart(reservation, bytes)) {
@@ -115,8 +111,8 @@ export class MemoryBudget {
       return null;
     }
     // A client's first request may always wait, or it would be rejected even though its own share is free.
-    if (this.#queues.has(client) && !this.#waiterShares.canAcquire(client, isAnonymous)) return null;
-    this.#waiterShares.acquire(client, isAnonymous);
+    if (this.#queues.has(client) && !this.#waiterShares.canAcquire(client, groups)) return null;
+    this.#waiterShares.acquire(client, groups);
     return new Promise((resolve) => {
       const queue = this.#queues.get(client) ?? [];
       queue.push({ reservation, bytes, since: this.#clock.monotonicNow(), resolve });
@@ -135,11 +131,7 @@ export class MemoryBudget {
   resize(reservation: Reservation, bytes: number): void {
     const { client, slot } = reservation;
     const addedBytes = bytes - reservation.bytes;
-    const clientBytes = (this.#bytesByClient.get(client) ?? 0) + addedBytes;
-    if (clientBytes > 0) this.#bytesByClient.set(client, clientBytes);
-    else this.#bytesByClient.delete(client);
-    this.#usedBytes += addedBytes;
-    if (reservation.isAnonymous) this.#anonymousBytes += addedBytes;
+    this.#byteShares.add(client.key, client.groups, addedBytes);
     reservation.bytes = bytes;
     if (slot !== null) this.#reservations.delete(slot.id);
     reservation.slot =
@@ -147,10 +139,11 @@ export class MemoryBudget {
     if (addedBytes < 0) this.#startWaiters();
   }
 
-  #fits({ client, isAnonymous }: Reservation, addedBytes: number, shareFactor: number, freedBytes = 0): boolean {
-    // Addresses are cheap, so each anonymous client is also charged for the memory of all anonymous clients.
-    const heldBytes = (this.#bytesByClient.get(client) ?? 0) + (isAnonymous ? this.#anonymousBytes - freedBytes : 0);
-    return heldBytes + addedBytes <= shareFactor * (BUDGET_BYTES - this.#usedBytes + freedBytes - addedBytes);
+  #fits({ client }: Reservation, addedBytes: number, shareFactor: number, freedBytes = 0): boolean {
+    // A client without priority evicts only within its group, whose charge then falls too.
+    const freedInGroup = this.#hasPriority(client) ? 0 : freedBytes;
+    const heldBytes = this.#byteShares.getCharge(client.key, client.groups) - freedInGroup;
+    return heldBytes + addedBytes <= shareFactor * (BUDGET_BYTES - this.usedBytes + freedBytes - addedBytes);
   }
 
   #canStart(reservation: Reservation, bytes: number): boolean {
@@ -158,7 +151,12 @@ export class MemoryBudget {
   }
 
   #isStarved(client: string): boolean {
-    return (this.#bytesByClient.get(client) ?? 0) < STARVED_BYTES;
+    return this.#byteShares.getUsedBy(client) < STARVED_BYTES;
+  }
+
+  /** A visitor at a new address always holds little, so its group decides. */
+  #hasPriority(client: Client): boolean {
+    return !client.isAnonymous && this.#isStarved(getGroupKey(client));
   }
 
   #startWaiters(): void {
@@ -166,11 +164,11 @@ export class MemoryBudget {
       const { reservation, bytes, resolve } = queue[0] as Waiter;
       if (!this.#canStart(reservation, bytes)) {
         // Let memory drain for a starved user. Otherwise smaller requests could overtake this one forever.
-        if (!reservation.isAnonymous && this.#isStarved(client)) return;
+        if (this.#hasPriority(reservation.client)) return;
         continue;
       }
       queue.shift();
-      this.#waiterShares.release(client, reservation.isAnonymous);
+      this.#waiterShares.release(client, reservation.client.groups);
       this.resize(reservation, bytes);
       // Start on a timer, so that a queue of CPU-bound requests still yields to the event loop.
       this.#clock.after(0, resolve);
@@ -189,7 +187,7 @@ export class MemoryBudget {
       const starved = [...this.#queues].flatMap(([client, [first]]) =>
         first !== undefined && this.#isStarved(client) ? [first] : [],
       );
-      const waiter = starved.find(({ reservation }) => !reservation.isAnonymous) ?? starved[0];
+      const waiter = starved.find(({ reservation }) => this.#hasPriority(reservation.client)) ?? starved[0];
       if (waiter !== undefined) this.#evictFor(waiter);
       this.#scheduleCheck();
     });
@@ -204,7 +202,7 @@ export class MemoryBudget {
       if (waiting.length > 0) this.#queues.set(client, waiting);
       else this.#queues.delete(client);
       for (const { reservation, resolve } of expired) {
-        this.#waiterShares.release(client, reservation.isAnonymous);
+        this.#waiterShares.release(client, reservation.client.groups);
         resolve();
       }
     }
@@ -216,9 +214,10 @@ export class MemoryBudget {
    */
   #evictFor({ reservation, bytes }: Waiter): void {
     const now = this.#clock.monotonicNow();
-    const getClientBytes = ({ client }: Reservation): number => this.#bytesByClient.get(client) ?? 0;
+    const getClientBytes = ({ client }: Reservation): number => this.#byteShares.getUsedBy(client.key);
+    const hasPriority = this.#hasPriority(reservation.client);
     const candidates = [...this.#reservations.values()]
-      .filter(({ isAnonymous }) => isAnonymous || !reservation.isAnonymous)
+      .filter(({ client }) => hasPriority || getGroupKey(client) === getGroupKey(reservation.client))
       .filter(({ holder, slot }) => elapsedMs(slot?.resizedAt ?? now, now) >= MIN_HOLD_MS && holder.isBlockedOnClient())
       .sort((a, b) => getClientBytes(b) - getClientBytes(a) || b.bytes - a.bytes);
     if (!this.hasHeapFor(reservation, bytes)) {

@@ -34,6 +34,7 @@ const PROBLEM = { 'application/problem+json': { schema: { $ref: '#/components/sc
 
 const REQUEST_ERRORS: Operation['errors'] = {
   DHT_ERR_REQUEST_INVALID: 'Invalid request.',
+  DHT_ERR_REQUEST_TIMEOUT: 'The request body did not arrive in time.',
   DHT_ERR_TOO_LARGE: 'Request body too large.',
 };
 const PUBLIC_ERRORS: Operation['errors'] = { DHT_ERR_UNAUTHORIZED: 'The URL is presigned.' };

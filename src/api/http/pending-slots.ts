@@ -6,7 +6,7 @@
  * Cost: acquiring a free slot is O(1). Preemption is linear in the number of clients.
  */
 import { FairShares } from '../../common/pacing/fair-shares.ts';
-import type { Client } from './client.ts';
+import { getGroupKey, type Client } from './client.ts';
 
 export interface PendingRequest {
   /** Must not change while the request holds its slot. */
@@ -27,15 +27,15 @@ export class PendingSlots {
 
   /** Returns false if no slot is available to the request's client. */
   acquire(request: PendingRequest, capacity: number): boolean {
-    const { key, isAnonymous } = request.client;
+    const { key, groups } = request.client;
     this.#shares.setCapacity(capacity);
-    if (!this.#shares.canAcquire(key, isAnonymous)) {
+    if (!this.#shares.canAcquire(key, groups)) {
       const victim = this.#findVictim(request.client);
       if (victim === undefined) return false;
       this.release(victim);
       victim.preempt();
     }
-    this.#shares.acquire(key, isAnonymous);
+    this.#shares.acquire(key, groups);
     const requests = this.#requestsByClient.get(key);
     if (requests === undefined) this.#requestsByClient.set(key, [request]);
     else requests.push(request);
@@ -44,8 +44,8 @@ export class PendingSlots {
 
   /** The request must hold a slot. */
   release(request: PendingRequest): void {
-    const { key, isAnonymous } = request.client;
-    this.#shares.release(key, isAnonymous);
+    const { key, groups } = request.client;
+    this.#shares.release(key, groups);
     const requests = this.#requestsByClient.get(key) ?? [];
     if (requests.length === 1) this.#requestsByClient.delete(key);
     else requests.splice(requests.indexOf(request), 1);
@@ -53,16 +53,16 @@ export class PendingSlots {
 
   #findVictim(client: Client): PendingRequest | undefined {
     const own = this.#requestsByClient.get(client.key) ?? [];
-    const { anonymousUsed } = this.#shares;
+    const ownGroup = getGroupKey(client);
     let victim: PendingRequest | undefined;
     let maxCharge = 0;
     for (const requests of this.#requestsByClient.values()) {
       const oldest = requests[0] as PendingRequest;
-      const { isAnonymous } = oldest.client;
-      // Against a user, the anonymous clients count as one.
-      const otherCount = isAnonymous && !client.isAnonymous ? anonymousUsed : requests.length;
-      const ownCount = client.isAnonymous && !isAnonymous ? anonymousUsed : own.length;
-      const charge = requests.length + (isAnonymous ? anonymousUsed : 0);
+      const otherGroup = getGroupKey(oldest.client);
+      // Against a client outside their group, visitors count as one.
+      const otherCount = otherGroup === ownGroup ? requests.length : this.#shares.getUsedBy(otherGroup);
+      const ownCount = otherGroup === ownGroup ? own.length : this.#shares.getUsedBy(ownGroup);
+      const charge = this.#shares.getCharge(oldest.client.key, oldest.client.groups);
       if (otherCount > 2 * ownCount && charge > maxCharge) [victim, maxCharge] = [oldest, charge];
     }
     return victim ?? own.find((request) => request.isWaitingForBody());

@@ -3,52 +3,74 @@
  *
  * @see docs/operations/proxies.md
  */
-import type { IncomingMessage } from 'node:http';
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { isLoopback } from '../../common/domain/node-address.ts';
-import { isInRange } from '../../iam/access/ip-range.ts';
+import { isInRange, parseIp } from '../../iam/access/ip-range.ts';
 
 export interface RemoteClient {
-  /** IPv4 or IPv6, without a port. Null if the socket has closed or a proxy reported an invalid address. */
+  /**
+   * The nearest hop that is not a trusted proxy, for limits, throttling and logs. No client can choose it with a
+   * header. IPv4 or IPv6, without a port. Null if the socket has closed.
+   */
   readonly address: string | null;
+  /** Set if `address` may be that of a proxy, so that policies must not rely on it. */
+  readonly unknownReason?: 'untrusted-peer' | 'unverified-headers';
   readonly scheme: 'http' | 'https';
 }
 
 /** Bounds the work per request. Real proxy chains are much shorter. */
 const MAX_PROXY_HOPS = 16;
 const ADDRESS_WITH_PORT = /^(?:\[([\da-f:.]+)\](?::\d+)?|([\d.]+):\d+)$/i;
+/** Headers in which proxies and CDNs name the client, besides Forwarded. */
+const ADDRESS_HEADERS = [
+  ...['x-forwarded-for', 'x-real-ip', 'x-original-forwarded-for', 'x-client-ip', 'x-cluster-client-ip'],
+  ...['x-envoy-external-address', 'cf-connecting-ip', 'true-client-ip', 'fastly-client-ip'],
+];
+const FORWARDING_HEADERS: ReadonlySet<string> = new Set([...ADDRESS_HEADERS, 'forwarded', 'via']);
 
 /**
- * Reads X-Forwarded-For and X-Forwarded-Proto if the request's peer is a trusted proxy.
+ * Only X-Forwarded-For and X-Forwarded-Proto from a trusted proxy are believed. Any other forwarding header can make
+ * the address unknown or the scheme insecure, and so only removes permissions.
  *
+ * @param peer - The other end of the connection.
  * @param trustedProxies - IP addresses and CIDR ranges.
- * @returns The forwarded client, or null if the peer is not trusted.
  */
-export function getForwardedClient(req: IncomingMessage, trustedProxies: readonly string[]): RemoteClient | null {
-  if (trustedProxies.length === 0) return null;
+export function resolveClient(
+  peer: RemoteClient,
+  headers: IncomingHttpHeaders,
+  trustedProxies: readonly string[],
+): RemoteClient {
+  if (!hasForwardingHeader(headers)) return peer;
   const isTrusted = (address: string | null): boolean =>
     address !== null && trustedProxies.some((range) => isInRange(address, range));
-  const peer = getDirectClient(req);
-  if (!isTrusted(peer.address)) return null;
+  const isPeerTrusted = isTrusted(peer.address);
+  const scheme = resolveScheme(peer, headers, isPeerTrusted);
+  if (!isPeerTrusted) return { address: peer.address, scheme, unknownReason: 'untrusted-peer' };
 
   // Each proxy appends the address that connected to it. Read from right to left and stop at the first untrusted
-  // address, because the client can forge the entries before it.
-  let { address, scheme } = peer;
-  for (const hop of splitHeaderList(req.headers['x-forwarded-for']).slice(-MAX_PROXY_HOPS).reverse()) {
-    address = parseAddress(hop);
-    if (!isTrusted(address)) break;
-  }
-  // A proxy may append to a value that the client forged, so report https only if every value is https.
-  const schemes = splitHeaderList(req.headers['x-forwarded-proto']);
-  if (schemes.length > 0) scheme = schemes.every((value) => value.toLowerCase() === 'https') ? 'https' : 'http';
-
-  return { address, scheme };
+  // address, because that hop can forge the entries before it.
+  const hops = splitHeaderList(headers['x-forwarded-for']).slice(-MAX_PROXY_HOPS).map(parseAddress);
+  const address = hops.findLast((hop, i) => i === 0 || !isTrusted(hop)) ?? null;
+  // Any other address means that the hop is a proxy too, or that the trusted one passes a forged X-Forwarded-For on.
+  const claims = [...new Set(listClaimedAddresses(headers))];
+  const isVerified = (claim: string | null): boolean => claim === address || isTrusted(claim);
+  if (address !== null && claims.length <= MAX_PROXY_HOPS && claims.map(parseAddress).every(isVerified))
+    return { address, scheme };
+  return { address: address ?? peer.address, scheme, unknownReason: 'unverified-headers' };
 }
 
-/** Whether a proxy reports a client on another machine. It need not be trusted: the claim only removes permissions. */
+function resolveScheme(peer: RemoteClient, headers: IncomingHttpHeaders, isTrusted: boolean): RemoteClient['scheme'] {
+  const schemes = splitHeaderList(headers['x-forwarded-proto']);
+  // A proxy may append to a value that the client forged, so report https only if every value is https.
+  if ([...schemes, ...listForwarded(headers, 'proto')].some((value) => value.toLowerCase() !== 'https')) return 'http';
+  return isTrusted && schemes.length > 0 ? 'https' : peer.scheme;
+}
+
+/** Whether a proxy's client may be on another machine. The proxy need not be trusted: this only removes permissions. */
 export function isForwardedFromRemote({ headers }: IncomingMessage): boolean {
-  const forwarded = splitHeaderList(headers.forwarded).map((hop) => /\bfor="?([^";]*)/i.exec(hop)?.[1] ?? '');
-  const hops = [...splitHeaderList(headers['x-forwarded-for']), ...splitHeaderList(headers['x-real-ip']), ...forwarded];
-  return hops.some((hop) => !isLoopback(parseAddress(hop) ?? ''));
+  if (!hasForwardingHeader(headers)) return false;
+  const hops = listClaimedAddresses(headers);
+  return hops.length === 0 || hops.some((hop) => !isLoopback(parseAddress(hop) ?? ''));
 }
 
 export function getDirectClient({ socket }: IncomingMessage): RemoteClient {
@@ -58,6 +80,21 @@ export function getDirectClient({ socket }: IncomingMessage): RemoteClient {
     address: remoteAddress === undefined ? null : unmapIpv4(remoteAddress),
     scheme: 'encrypted' in socket ? 'https' : 'http',
   };
+}
+
+function hasForwardingHeader(headers: IncomingHttpHeaders): boolean {
+  for (const name in headers) if (FORWARDING_HEADERS.has(name) || name.startsWith('x-forwarded-')) return true;
+  return false;
+}
+
+function listClaimedAddresses(headers: IncomingHttpHeaders): string[] {
+  return [...ADDRESS_HEADERS.flatMap((name) => splitHeaderList(headers[name])), ...listForwarded(headers, 'for')];
+}
+
+/** Returns the values of one parameter of the Forwarded header (RFC 7239). */
+function listForwarded({ forwarded = '' }: IncomingHttpHeaders, parameter: 'for' | 'proto'): string[] {
+  const pairs = [...forwarded.matchAll(/\b(for|proto)="?([^\s",;]*)/gi)];
+  return pairs.flatMap(([, name = '', value = '']) => (name.toLowerCase() === parameter ? [value] : []));
 }
 
 function splitHeaderList(header: string | readonly string[] | undefined): string[] {
@@ -70,7 +107,7 @@ function splitHeaderList(header: string | readonly string[] | undefined): string
 function parseAddress(text: string): string | null {
   const [, ipv6, ipv4] = ADDRESS_WITH_PORT.exec(text) ?? [];
   const address = unmapIpv4((ipv6 ?? ipv4 ?? text).toLowerCase());
-  return isInRange(address, '0.0.0.0/0') || isInRange(address, '::/0') ? address : null;
+  return parseIp(address) === null ? null : address;
 }
 
 function unmapIpv4(address: string): string {

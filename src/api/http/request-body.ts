@@ -12,7 +12,7 @@ import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import { freeBuffer } from '../../common/domain/body-memory.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { checkBodyGuard, expectsContinue, hasRequestBody, sendContinue } from './body-collector.ts';
+import { checkBodyGuard, createTimeoutError, expectsContinue, hasRequestBody, sendContinue } from './body-collector.ts';
 import { ChunkQueue } from './chunk-queue.ts';
 import { repeatContinue } from './keep-alive.ts';
 
@@ -32,7 +32,7 @@ interface PendingRead {
 }
 
 /** "aborted" includes a client disconnect. */
-export type BodyFailure = 'aborted' | 'too-large';
+export type BodyFailure = 'aborted' | 'too-large' | 'timed-out';
 
 export class RequestBody implements BodySource {
   readonly #req: IncomingMessage;
@@ -73,7 +73,11 @@ export class RequestBody implements BodySource {
 
   /** Detaches from the request. The caller must discard any unread data. */
   detach(): void {
-    this.#req.off('data', this.#onData).off('end', this.#onEnd).off('close', this.#onAbort);
+    this.#req
+      .off('data', this.#onData)
+      .off('end', this.#onEnd)
+      .off('close', this.#onAbort)
+      .off('timeout', this.#onTimeout);
     this.#chunks.drain();
   }
 
@@ -91,6 +95,7 @@ export class RequestBody implements BodySource {
     // A request without a body is marked as destroyed from the start.
     if (this.#req.destroyed) return hasRequestBody(this.#req) ? this.#fail('aborted') : this.#onEnd();
     this.#req.on('data', this.#onData).on('end', this.#onEnd).on('close', this.#onAbort).on('error', this.#onAbort);
+    this.#req.once('timeout', this.#onTimeout);
   }
 
   readonly #onData = (bytes: Buffer): void => {
@@ -117,6 +122,8 @@ export class RequestBody implements BodySource {
 
   readonly #onAbort = (): void => this.#fail('aborted');
 
+  readonly #onTimeout = (): void => this.#fail('timed-out');
+
   #fail(failure: BodyFailure): void {
     if (this.#state !== 'flowing') return;
     this.#state = 'failed';
@@ -132,6 +139,7 @@ export class RequestBody implements BodySource {
   }
 
   #createError(): DhtError {
+    if (this.#failure === 'timed-out') return createTimeoutError();
     return this.#failure === 'too-large'
       ? new DhtError('DHT_ERR_TOO_LARGE', `Request body too large (limit ${this.#options.maxBytes} bytes).`)
       : new DhtError('DHT_ERR_REQUEST_INVALID', 'The client aborted the request.');

@@ -8,7 +8,7 @@ import { elapsedMs, type MonotonicMs, type WallMs } from '../../common/domain/in
 import { MAX_CLOCK_ERROR_MS } from '../../common/domain/limits.ts';
 import { assert, assertDefined } from '../../common/domain/assert.ts';
 import { throwIfDisconnected } from '../../common/domain/object-operation.ts';
-import { countTransferredBytes } from '../../common/pacing/socket-progress.ts';
+import { countTransferredBytes, timeOutRequest } from '../../common/pacing/socket-progress.ts';
 import { waitForSlice, yieldIfDue } from '../../common/pacing/time-slice.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -54,6 +54,8 @@ export interface RequestContextDeps {
   /** Null or omitted if auditing is off. */
   readonly audit?: AuditLog | null;
   readonly trace?: TraceRecorder;
+  /** Called when a policy depends on a client address that is unknown. */
+  readonly onUnknownAddress?: () => void;
   /** Omitted in a process that has no node. */
   readonly startup?: {
     readonly isStarted: () => boolean;
@@ -68,6 +70,8 @@ export interface RequestIdentity {
   /** How the signature covers the body, or null if the request is unsigned. */
   readonly payload: Payload | null;
   readonly isPresigned: boolean;
+  /** The verified signature, which tells one presigned URL or POST policy from another. Never log it. */
+  readonly signatureValue?: string;
   /** Absent if neither the request nor its form is signed. */
   readonly signature?: SignatureAttributes;
   /** The access key or temporary credentials that the request presented or was signed with, if any. */
@@ -193,15 +197,22 @@ export class RequestContext implements EvictableRequest {
     this.accessChecks = new AccessChecks(this, this.#receivedAt);
   }
 
-  /** The address and scheme to use for policy conditions, throttling, URLs, cookies and logs. */
+  /** The address and scheme to use for throttling, URLs, cookies and logs. */
   get remote(): RemoteClient {
     return (this.#remote ??= getDirectClient(this.req));
   }
 
-  /** Set before routing if a trusted proxy has forwarded the request. */
+  /** Set before routing, from the forwarding headers. */
   set remote(client: RemoteClient) {
     this.#remote = client;
     this.#client = null;
+  }
+
+  /** Returns the address to use for policy conditions, or null if it is unknown. */
+  getSourceIp(): string | null {
+    if (this.remote.unknownReason === undefined) return this.remote.address;
+    this.#deps.onUnknownAddress?.();
+    return null;
   }
 
   /** Anonymous until authentication has succeeded. */
@@ -501,10 +512,10 @@ export class RequestContext implements EvictableRequest {
     );
   }
 
-  /** Closes the connection of a slow client. An incomplete upload is not stored. */
+  /** Ends the request of a slow client. An incomplete upload is not stored. */
   evict(): void {
     this.metrics?.recordRejection('too_slow');
-    this.req.socket.destroy();
+    timeOutRequest(this);
   }
 
   recordReceived(byteCount: number): void {

@@ -1,7 +1,6 @@
 /**
  * Slots for authorized requests, shared fairly between clients. When none is free, the slowest request below a minimum
- * transfer rate is evicted, which defeats Slowloris attacks. Rates are measured only when a slot is needed. An
- * anonymous client evicts only anonymous requests, or it could exceed the cap that they share.
+ * transfer rate is evicted, which defeats Slowloris attacks. Rates are measured only when a slot is needed.
  *
  * Cost: acquiring and releasing are O(1). All requests are scanned at most once per MEASUREMENT_WINDOW_MS.
  */
@@ -57,24 +56,24 @@ export class RequestSlots {
 
   /** Returns a function that releases the slot, or null if none is available to the client. */
   acquire(request: EvictableRequest, client: Client): (() => void) | null {
-    if (!this.#shares.canAcquire(client.key, client.isAnonymous) && !this.evictSlowest(client)) return null;
+    if (!this.#shares.canAcquire(client.key, client.groups) && !this.evictSlowest(client)) return null;
     const slot: Slot = { id: 0, request, client, lastSample: sampleProgress(request, this.#clock.monotonicNow()) };
     slot.id = this.#slots.add(slot);
-    this.#shares.acquire(client.key, client.isAnonymous);
+    this.#shares.acquire(client.key, client.groups);
     return () => {
       this.#release(slot);
     };
   }
 
   #release(slot: Slot): void {
-    if (this.#slots.delete(slot.id)) this.#shares.release(slot.client.key, slot.client.isAnonymous);
+    if (this.#slots.delete(slot.id)) this.#shares.release(slot.client.key, slot.client.groups);
   }
 
   /** Returns false if no request that the client may evict is slow enough. */
-  evictSlowest({ isAnonymous }: Client): boolean {
+  evictSlowest(claimant: Client): boolean {
     const now = this.#clock.monotonicNow();
     const findCandidate = (): number =>
-      this.#evictionCandidates.findLastIndex(({ client }) => client.isAnonymous || !isAnonymous);
+      this.#evictionCandidates.findLastIndex(({ client }) => this.#mayEvict(claimant, client));
     if (findCandidate() < 0 && (this.#scannedAt === null || elapsedMs(this.#scannedAt, now) >= MEASUREMENT_WINDOW_MS))
       this.#scan(now);
     for (let index = findCandidate(); index >= 0; index = findCandidate()) {
@@ -85,6 +84,13 @@ export class RequestSlots {
       return true;
     }
     return false;
+  }
+
+  #mayEvict(claimant: Client, holder: Client): boolean {
+    // Anonymous clients could otherwise exceed the cap that they share.
+    if (claimant.isAnonymous && !holder.isAnonymous) return false;
+    // Any visitor can use up its own share, which must not end the paused transfers of those who are within theirs.
+    return claimant.groups.length === 0 || !this.#shares.canAcquire(holder.key, holder.groups);
   }
 
   #scan(now: MonotonicMs): void {

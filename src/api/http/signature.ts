@@ -54,6 +54,8 @@ export interface SignatureAttributes {
 
 export interface Signature {
   readonly keyId: string;
+  /** The signature itself. Only one spelling of it is valid. */
+  readonly value: string;
   readonly isPresigned: boolean;
   readonly attributes: SignatureAttributes;
   /** The payload to assume when authentication is disabled. */
@@ -83,7 +85,7 @@ type ServerTimes = readonly [nowMs: number, listOthers: () => readonly number[]]
 const MAX_SKEW_MS = 15 * 60_000;
 const MAX_PRESIGNED_SECONDS = 7 * 24 * 3600;
 const TIMESTAMP = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z$/;
-const SHA256 = /^[0-9a-f]{64}$/;
+export const SHA256 = /^[0-9a-f]{64}$/;
 const EMPTY_SHA256 = hash('sha256', '', 'hex');
 const MAX_REGION_LENGTH = 64;
 const MAX_SIGNING_KEYS = 1024;
@@ -256,8 +258,9 @@ function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], 
     parameters.filter(({ name }) => name !== 'X-Amz-Signature'),
     { scope, timestamp, signedHeaders, signature: field('x-amz-signature'), payloadHash, attributes },
   );
-  // These two headers may be unsigned, so policy conditions must see the signed values instead.
-  const signedValues = { 'x-amz-content-sha256': payloadHash, 'x-amz-date': timestamp };
+  // These two headers may be unsigned, so the signed values replace them. The hash of an unsigned body is kept.
+  const addedHash = payloadHash === UNSIGNED && SHA256.test(headerHash?.toLowerCase() ?? '') ? headerHash : null;
+  const signedValues = { 'x-amz-content-sha256': addedHash ?? payloadHash, 'x-amz-date': timestamp };
   // The AWS SDK for JavaScript v2 moves object headers into the query. As in MinIO, an actual header takes precedence,
   // except for Content-MD5.
   const defaults = toHeaders([...selectParameters(parameters, (name) => OBJECT_HEADERS.test(name))]);
@@ -279,6 +282,7 @@ function createV4Signature(request: SignedRequest, parameters: readonly Paramete
       : { kind: 'chunked', chain: null };
   return {
     keyId: scope.keyId,
+    value: signature,
     isPresigned: attributes !== V4_HEADER,
     attributes,
     unverifiedPayload,
@@ -568,6 +572,7 @@ function createV2Signature(request: SignedRequest, parameters: readonly Paramete
       );
   return {
     keyId: fields.keyId,
+    value: fields.signature,
     isPresigned: fields.attributes !== V2_HEADER,
     attributes: fields.attributes,
     unverifiedPayload: payload,
@@ -604,7 +609,7 @@ function buildCanonicalSubresources(parameters: readonly Parameter[]): string {
 export function parseFormSignature(
   field: (name: string) => string | null,
   nowMs: number,
-): Pick<Signature, 'keyId' | 'attributes' | 'verify'> | null {
+): Pick<Signature, 'keyId' | 'value' | 'attributes' | 'verify'> | null {
   const policy = field('policy') ?? '';
   const toUnsignedPayloadIfValid = (isValid: boolean): Payload | null => (isValid ? { kind: 'unsigned' } : null);
   const isV2 = field('awsaccesskeyid') !== null || field('signature') !== null;
@@ -619,6 +624,7 @@ export function parseFormSignature(
     const sign = (secret: string): string => createHmac('sha1', secret).update(policy).digest('base64');
     return {
       keyId,
+      value: signature,
       attributes: describePresigned('POST', 'AWS', null, nowMs),
       verify: (secret) => toUnsignedPayloadIfValid(constantTimeEqual(sign(secret), signature)),
     };
@@ -630,6 +636,7 @@ export function parseFormSignature(
     createHmac('sha256', deriveSigningKey(secret, scope)).update(policy).digest('hex');
   return {
     keyId: scope.keyId,
+    value: signature,
     attributes: describePresigned('POST', ALGORITHM, parseTimestamp(field('x-amz-date') ?? ''), nowMs),
     verify: (secret) => toUnsignedPayloadIfValid(constantTimeEqual(sign(secret), signature)),
   };

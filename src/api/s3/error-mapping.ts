@@ -7,6 +7,7 @@ import { S3Error, type S3Code } from '../http/s3-error.ts';
 
 const CLUSTER_CODES: Readonly<Partial<Record<ErrorCode, S3Code>>> = {
   DHT_ERR_REQUEST_INVALID: 'InvalidRequest',
+  DHT_ERR_REQUEST_TIMEOUT: 'RequestTimeout',
   DHT_ERR_NAME_TOO_LONG: 'KeyTooLongError',
   DHT_ERR_TOO_LARGE: 'EntityTooLarge',
   DHT_ERR_FORBIDDEN: 'AccessDenied',

@@ -12,6 +12,7 @@ import { ChunkQueue, compactBuffer } from '../http/chunk-queue.ts';
 import type { RequestContext, RequestIdentity } from '../http/request-context.ts';
 import { RequestBody } from '../http/request-body.ts';
 import { estimateDocumentBytes } from '../http/request-memory.ts';
+import { declaresAwsChunked, getDeclaredSha256 } from '../http/signed-body.ts';
 import { AwsChunkedDecoder } from './aws-chunked.ts';
 import { toChecksumHeaderName, type ExpectedChecksum, type HeaderSource } from './checksum-headers.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';
@@ -41,7 +42,7 @@ export async function withUploadBody<T>(
   if (body.size === null && request.req.headers['transfer-encoding'] === undefined)
     throw new S3Error('MissingContentLength', 'The request has no Content-Length.');
   const checksumAlgorithm = expected?.algorithm ?? null;
-  const needsSha256 = request.identity.payload?.kind === 'hashed';
+  const needsSha256 = body.expectedSha256 !== null;
   const { verify } = body;
   if (body.size !== null && body.size <= MAX_INLINE_BODY_BYTES) {
     const data = await body.readInlineBody();
@@ -70,6 +71,8 @@ class UploadBody implements BodySource {
   #byteCount = 0;
   /** Decoded length in bytes, or null if the request does not declare it. */
   readonly size: number | null;
+  /** Hex, or null if the request does not declare it. */
+  readonly expectedSha256: string | null;
 
   /**
    * @param maxBytes - Limit on the decoded length.
@@ -88,6 +91,7 @@ class UploadBody implements BodySource {
       });
     if (expected?.isTrailing === true && this.#decoder === null)
       throw new S3Error('InvalidRequest', 'x-amz-trailer requires an aws-chunked body.');
+    this.expectedSha256 = getDeclaredSha256(req);
     this.#expectedMd5 = parseContentMd5(request);
     this.#expectedChecksum = expected;
     this.#rawBody = new RequestBody(req, context.res, {
@@ -100,7 +104,8 @@ class UploadBody implements BodySource {
 
   /** Returns IncompleteBody if the client aborted or overran the request, and otherwise `error`. */
   toTruncationError(error: unknown): unknown {
-    const isTruncated = this.#rawBody.failure !== null && error instanceof DhtError;
+    const { failure } = this.#rawBody;
+    const isTruncated = failure !== null && failure !== 'timed-out' && error instanceof DhtError;
     return isTruncated ? new S3Error('IncompleteBody', 'The request body was truncated.') : error;
   }
 
@@ -167,8 +172,7 @@ class UploadBody implements BodySource {
   /** Call it after the last byte has been read. @throws S3Error if the body is incomplete or has the wrong digests. */
   readonly verify = (digests: BodyDigests): void => {
     this.#checkComplete();
-    const { payload } = this.#request.identity;
-    if (payload?.kind === 'hashed' && digests.sha256 !== payload.sha256) throw createPayloadHashError();
+    verifySha256(this.expectedSha256, digests.sha256);
     verifyContentMd5(this.#expectedMd5, digests);
     const expected = this.#expectedChecksum;
     const declaredTrailer = expected?.isTrailing === true ? toChecksumHeaderName(expected.algorithm) : null;
@@ -198,8 +202,10 @@ class UploadBody implements BodySource {
   }
 }
 
-export function createPayloadHashError(): S3Error {
-  return new S3Error('XAmzContentSHA256Mismatch', 'The body does not match x-amz-content-sha256.');
+/** @param expected - Hex, or null to accept any digest. @throws S3Error XAmzContentSHA256Mismatch. */
+export function verifySha256(expected: string | null, actual: string | null): void {
+  if (expected !== null && expected !== actual)
+    throw new S3Error('XAmzContentSHA256Mismatch', 'The body does not match x-amz-content-sha256.');
 }
 
 /** @param expected - Base64, or null to accept any digest. @throws S3Error BadDigest. */
@@ -267,10 +273,10 @@ export function parseXmlBody(request: BodyRequest, body: Buffer, document: XmlDo
  * Whether the body is aws-chunked. x-amz-content-sha256 normally indicates this, but presigned and anonymous requests
  * may omit it. Content-Encoding alone is not sufficient, because clients copy that header from object metadata.
  */
-function isAwsChunked({ identity: { payload }, header }: BodyRequest): boolean {
+function isAwsChunked({ identity: { payload }, header, req }: BodyRequest): boolean {
   if (payload?.kind === 'chunked') return true;
   if (payload?.kind === 'hashed') return false;
-  if (header('x-amz-content-sha256')?.startsWith('STREAMING-') === true) return true;
+  if (declaresAwsChunked(req)) return true;
   return header('x-amz-decoded-content-length') !== null && /aws-chunked/i.test(header('content-encoding') ?? '');
 }
 

@@ -21,6 +21,7 @@ const STATUS = {
   MissingAuthenticationToken: 403,
   PackedPolicyTooLarge: 400,
   RequestExpired: 400,
+  RequestTimeout: 400,
   ServiceUnavailable: 503,
   SignatureDoesNotMatch: 403,
   Throttling: 400,
@@ -38,6 +39,7 @@ const S3_CODES: Readonly<Partial<Record<S3Code, StsCode>>> = {
   InvalidAccessKeyId: 'InvalidClientTokenId',
   InvalidToken: 'InvalidClientTokenId',
   RequestTimeTooSkewed: 'RequestExpired',
+  RequestTimeout: 'RequestTimeout',
   SignatureDoesNotMatch: 'SignatureDoesNotMatch',
   SlowDown: 'Throttling',
 };

@@ -13,7 +13,7 @@ import { discardBody, hasRequestBody } from '../http/body-collector.ts';
 import { getContext, type RequestContext } from '../http/request-context.ts';
 import { S3_BUCKET_ROUTE } from '../http/gateway-metrics.ts';
 import { getRawQueryValue, parseRequestTarget } from '../http/request-target.ts';
-import { collectDocument } from '../http/signed-body.ts';
+import { collectSignedBody } from '../http/signed-body.ts';
 import { buildCorsHeaders, selectCorsRules } from '../s3/cors.ts';
 import type { S3Service } from '../s3/s3-request.ts';
 import { serializeXml, type XmlNode } from '../s3/xml.ts';
@@ -68,7 +68,7 @@ export class StsRoutes {
     // AssumeRoleWithWebIdentity never calls the authenticator.
     await this.#deps.access.requireKnownMode('current');
     context.ticket.expectBody();
-    const body = await collectDocument(req, res, MAX_BODY_BYTES);
+    const body = await collectSignedBody(req, res, MAX_BODY_BYTES);
     if (body.kind === 'aborted') return;
     if (body.kind === 'too-large') throw validationError(`The body is too large (limit ${MAX_BODY_BYTES} bytes).`);
     const parameters = parseParameters(req, body.bytes);

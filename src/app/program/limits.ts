@@ -31,13 +31,16 @@ const MAX_PROBE_CONNECTIONS = 32;
 const MAX_HANDSHAKES = 256;
 
 /**
- * Thresholds for disconnecting stalled clients. A download may stall for 100 s: a client that reads 16 KiB/s needs 85 s
- * to drain a third of Linux's 4 MiB send buffer, and the server sees no progress until then.
+ * An upload may pause for 55 s. A bandwidth limiter lets parallel transfers take turns, and 16 of rclone's at 10 KiB/s
+ * wait 51 s each. It times out before a proxy's usual 60 s, so that the client gets an error that it retries.
+ *
+ * A download may stall for 110 s: a client that reads 16 KiB/s needs 85 s to drain a third of Linux's 4 MiB send
+ * buffer, and the server sees no progress until then.
  */
 export const HTTP_STALL_THRESHOLDS: ProgressOptions = {
-  intervalMs: 10_000,
-  sentBytesMin: 10 * 1024,
-  stalledChecksMax: 10,
+  intervalMs: 2_500,
+  sentBytesMin: 1024,
+  stalledChecksMax: 22,
 };
 
 /** Returns the connection limit of each port, before the open file limit is applied. */

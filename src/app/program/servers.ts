@@ -16,7 +16,7 @@ import { createWebsiteApp, rejectWebsiteHosts } from '../../api/website/website-
 import { Authenticator } from '../../api/http/authenticator.ts';
 import type { AuditLog } from '../../api/http/audit-log.ts';
 import { encodeRawProblem } from '../../api/http/problem.ts';
-import { getForwardedClient } from '../../api/http/remote-client.ts';
+import { resolveClient } from '../../api/http/remote-client.ts';
 import { RequestIds } from '../../api/http/request-ids.ts';
 import { SignInThrottle } from '../../api/http/sign-in-throttle.ts';
 import { MetricsRoute } from '../../compat/minio/metrics-route.ts';
@@ -89,8 +89,8 @@ const PREFERRED_CONSOLE_PORT = 9080;
 export interface Supervision {
   readonly warnings: readonly string[];
   readonly ports: { readonly httpPort: number; readonly adminPort: number; readonly consolePort: number };
-  /** Whether the request came through the supervisor's admin port. */
-  hasForwarded(req: Parameters<App>[0]): boolean;
+  /** Returns the address that connected to the supervisor's admin port, or null if the request came directly. */
+  getForwardedPeer(req: Parameters<App>[0]): string | null;
 }
 
 export interface ServersDeps {
@@ -136,6 +136,7 @@ interface AppContext extends ServersDeps {
   readonly startup: NonNullable<RequestContextDeps['startup']>;
   readonly memoryBudget: MemoryBudget;
   readonly throttle: SignInThrottle;
+  readonly onUnknownAddress: () => void;
   readonly hostBucket: ReturnType<typeof createHostBucketResolver>;
   /** The client-facing servers that have started so far. */
   readonly servers: HttpServer[];
@@ -165,12 +166,11 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
   );
   const admin = await withPortHint(
     toSetting('--admin-port'),
-    startClientServer(
-      context,
-      apps.admin,
-      { ...bind(adminListen, settings.adminPort), connectionsMax: connections.admin, tls: null },
-      (req) => (supervisor?.hasForwarded(req) === true ? [LOOPBACK] : settings.trustedProxies),
-    ),
+    startClientServer(context, apps.admin, {
+      ...bind(adminListen, settings.adminPort),
+      connectionsMax: connections.admin,
+      tls: null,
+    }),
   );
   const consoleListen = getConsoleInterface(context);
   const startConsole = (host: string, port: number): Promise<HttpServer> =>
@@ -233,6 +233,7 @@ function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerS
     startup: { isStarted: () => state.node !== null, waitReason: () => state.waitReason },
     memoryBudget: new MemoryBudget(deps.clock, NODE_HEAP),
     throttle: new SignInThrottle(deps.clock, deps.meter),
+    onUnknownAddress: () => state.node?.reportUnknownClientAddress(),
     // The console sends path-style requests, even if its own host name is under the S3 domain.
     hostBucket: (req) => (getContext(req).isConsole ? '' : parseHostBucket(req)),
     servers: [],
@@ -459,15 +460,17 @@ async function startClientServer(
   context: AppContext,
   app: App,
   { isExposed, ...listener }: Listener & { readonly isExposed: boolean },
-  listTrustedProxies: (req: Parameters<App>[0]) => readonly string[] = () => context.settings.trustedProxies,
 ): Promise<HttpServer> {
   const proxiedApp: App = (req, res) => {
-    getContext(req).isExposed = isExposed;
-    const client = getForwardedClient(req, listTrustedProxies(req));
-    if (client !== null) {
-      getContext(req).remote = client;
-      for (const server of context.servers) server.assignTo(req.socket, getContext(req).client.key);
-    }
+    const request = getContext(req);
+    const direct = request.remote;
+    const address = context.supervisor?.getForwardedPeer(req) ?? direct.address;
+    request.isExposed = isExposed;
+    request.remote = resolveClient({ ...direct, address }, req.headers, context.settings.trustedProxies);
+    // Even without a policy, all clients of an untrusted proxy share their limits.
+    if (request.remote.unknownReason === 'untrusted-peer') context.onUnknownAddress();
+    if (request.remote.address !== direct.address)
+      for (const server of context.servers) server.assignTo(req.socket, request.client.key);
     app(req, res);
   };
   const server = await startServer(context, proxiedApp, listener);

@@ -106,6 +106,12 @@ export const ERRORS = {
     title: 'The cluster cannot spare the drive',
     remedy: 'Restore the drives that "dht status" names and let them catch up, or use --force.',
   },
+  DHT_ERR_REQUEST_TIMEOUT: {
+    status: 408,
+    retryable: true,
+    title: 'The request body did not arrive in time',
+    remedy: 'Send the request again. On a slow link, use fewer parallel transfers.',
+  },
   DHT_ERR_LENGTH_REQUIRED: {
     status: 411,
     retryable: false,

@@ -4,16 +4,17 @@
  * 3/7 each. Some slots always remain for a new client, without any reservation. Source: [DynamicThresholds] "The DT
  * scheme".
  *
- * An anonymous client is also charged for the slots of all anonymous clients. One can thus use 3/5 of the slots, and
- * any number of them 3/4, like a single client.
+ * A client is also charged for the slots of each of its groups. One member of a group can thus use 3/5 of the slots,
+ * or 1/2 with two groups, and any number of members 3/4, like a single client.
  */
 const SHARE_FACTOR = 3;
+const NO_GROUPS: readonly string[] = [];
 
 export class FairShares {
   #capacity: number;
-  readonly #slotsByClient = new Map<string, number>();
+  /** Of clients and of groups, whose keys must differ. */
+  readonly #slotsByKey = new Map<string, number>();
   #usedSlots = 0;
-  #anonymousSlots = 0;
 
   constructor(capacity: number) {
     this.#capacity = capacity;
@@ -23,37 +24,42 @@ export class FairShares {
     return this.#usedSlots;
   }
 
-  get anonymousUsed(): number {
-    return this.#anonymousSlots;
-  }
-
   /** Slots that are in use beyond a lower capacity stay valid. */
   setCapacity(capacity: number): void {
     this.#capacity = capacity;
   }
 
-  canAcquire(client: string, isAnonymous = false): boolean {
-    const chargedSlots = (this.#slotsByClient.get(client) ?? 0) + (isAnonymous ? this.#anonymousSlots : 0);
-    return chargedSlots < SHARE_FACTOR * (this.#capacity - this.#usedSlots);
+  canAcquire(client: string, groups = NO_GROUPS): boolean {
+    return this.getCharge(client, groups) < SHARE_FACTOR * (this.#capacity - this.#usedSlots);
   }
 
-  getUsedBy(client: string): number {
-    return this.#slotsByClient.get(client) ?? 0;
+  /** Returns the slots of a client or of a group. */
+  getUsedBy(key: string): number {
+    return this.#slotsByKey.get(key) ?? 0;
+  }
+
+  /** Returns the slots that count toward the client's share. */
+  getCharge(client: string, groups: readonly string[]): number {
+    return groups.reduce((sum, group) => sum + this.getUsedBy(group), this.getUsedBy(client));
   }
 
   /** Acquires a slot without checking the client's share. */
-  acquire(client: string, isAnonymous = false): void {
-    this.#slotsByClient.set(client, (this.#slotsByClient.get(client) ?? 0) + 1);
-    this.#usedSlots++;
-    if (isAnonymous) this.#anonymousSlots++;
+  acquire(client: string, groups = NO_GROUPS): void {
+    this.add(client, groups, 1);
   }
 
-  release(client: string, isAnonymous = false): void {
-    const remaining = (this.#slotsByClient.get(client) ?? 0) - 1;
-    if (remaining > 0) this.#slotsByClient.set(client, remaining);
-    else this.#slotsByClient.delete(client);
-    this.#usedSlots--;
-    if (isAnonymous) this.#anonymousSlots--;
+  release(client: string, groups = NO_GROUPS): void {
+    this.add(client, groups, -1);
+  }
+
+  /** Acquires `count` slots without checking the client's share, or releases them if it is negative. */
+  add(client: string, groups: readonly string[], count: number): void {
+    this.#usedSlots += count;
+    for (const key of [client, ...groups]) {
+      const slots = this.getUsedBy(key) + count;
+      if (slots > 0) this.#slotsByKey.set(key, slots);
+      else this.#slotsByKey.delete(key);
+    }
   }
 }
 
@@ -80,7 +86,7 @@ export function getClientKey(address: string | undefined): string {
   return `${groups.slice(0, 4).join(':')}::/64`;
 }
 
-/** Whether `getClientKey` returned the key. That of an authenticated client has a space, as in "user ID". */
+/** Whether the client is identified by its address. The key of a user has a space, as in "user ID". */
 export function isAddressKey(client: string): boolean {
   return !client.includes(' ');
 }

@@ -1,4 +1,4 @@
-/** Measures a client's progress, for the checks that disconnect slow clients. */
+/** Measures a client's progress, and ends the requests of slow clients. */
 
 /** The counters of a `net.Socket`. */
 export interface SocketCounters {
@@ -26,4 +26,19 @@ export function countTransferredBytes(socket: SocketCounters): number {
       ? socket.bytesWritten - socket.writableLength
       : handle.bytesWritten - handle.writeQueueSize;
   return socket.bytesRead + sentBytes;
+}
+
+/** The parts of a node:http request and its response. */
+interface Exchange {
+  readonly req: { readonly complete: boolean; readonly socket: { destroy(): void }; emit(event: 'timeout'): boolean };
+  readonly res: { readonly headersSent: boolean; shouldKeepAlive: boolean };
+}
+
+/**
+ * Closes the connection of a slow client. If the body is being read, its reader gets a "timeout" event instead and
+ * fails, so that the handler first responds in the format of its API. A second call always disconnects.
+ */
+export function timeOutRequest({ req, res }: Exchange): void {
+  res.shouldKeepAlive = false;
+  if (req.complete || res.headersSent || !req.emit('timeout')) req.socket.destroy();
 }

@@ -118,6 +118,8 @@ class Evaluation implements MatchContext {
   #unknownValueCount = 0;
   /** How often a `jwt:` variable has had no value. */
   #missingClaimCount = 0;
+  /** How often the variable aws:SourceIp has had no value. */
+  #missingAddressCount = 0;
 
   constructor(request: PolicyRequest, budget: Budget) {
     this.budget = budget;
@@ -148,17 +150,28 @@ class Evaluation implements MatchContext {
     return isKnown ? true : undefined;
   }
 
-  /** A claim without a value never satisfies the condition of an Allow, and always satisfies that of a Deny. */
+  /** A missing claim or address never satisfies the condition of an Allow, and always satisfies that of a Deny. */
   #meetsCondition(condition: Condition, isDeny: boolean): boolean {
     const { key, operator, isNegated } = condition;
+    if (this.#isMissingAddress(key)) return isDeny;
     if (isClaimKey(key) && this.#failsClosed(isDeny)) {
       const values = findClaimValues(this.#request.principal, key);
       if (values === null || (values === undefined && operator !== 'Null')) return isDeny;
     }
-    const previousCount = this.#missingClaimCount;
+    const previousCount = this.#countMissingVariables(isDeny);
     const isMet = isConditionMet(condition, this.#getValues(key), this);
-    const isUndecided = this.#missingClaimCount > previousCount && isDeny !== isNegated;
-    return isUndecided && this.#failsClosed(isDeny) ? isDeny : isMet;
+    const isUndecided = this.#countMissingVariables(isDeny) > previousCount && isDeny !== isNegated;
+    return isUndecided ? isDeny : isMet;
+  }
+
+  /** Every client has an address. If the request lacks it, a proxy hides it, and it could be any. */
+  #isMissingAddress(key: string): boolean {
+    return key === 'aws:SourceIp' && this.#getValues(key).length === 0;
+  }
+
+  /** Returns how often a variable that must fail closed has had no value. */
+  #countMissingVariables(isDeny: boolean): number {
+    return this.#missingAddressCount + (this.#failsClosed(isDeny) ? this.#missingClaimCount : 0);
   }
 
   /** A Deny that describes some holders of tokens must not lock out every caller without one. */
@@ -166,14 +179,14 @@ class Evaluation implements MatchContext {
     return !isDeny || hasToken(this.#request.principal);
   }
 
-  /** In the resources of a Deny and the exceptions of an Allow, a claim without a value stands for any value. */
+  /** In the resources of a Deny and the exceptions of an Allow, a missing claim or address stands for any value. */
   #matchesResource(statement: Statement): boolean {
     const { isDeny, resources, isNotResource } = statement;
-    const previousCount = this.#missingClaimCount;
+    const previousCount = this.#countMissingVariables(isDeny);
     const isMatch = this.#matchesPatterns(statement);
-    if (this.#missingClaimCount === previousCount || isDeny === isNotResource || !this.#failsClosed(isDeny))
-      return isMatch;
-    const isMissing = (variable: Variable): boolean => /^jwt:/i.test(variable.key) && this.resolve(variable) === null;
+    if (this.#countMissingVariables(isDeny) === previousCount || isDeny === isNotResource) return isMatch;
+    const isMissing = (variable: Variable): boolean =>
+      /^(?:jwt:|aws:SourceIp$)/i.test(variable.key) && this.resolve(variable) === null;
     for (const pattern of resources) this.#chargeCopy(pattern);
     return this.#matchesPatterns({ ...statement, resources: resources.map((it) => widenVariables(it, isMissing)) });
   }
@@ -213,6 +226,10 @@ class Evaluation implements MatchContext {
   readonly resolve = ({ key, fallback }: Variable): string | null => {
     this.budget.steps -= STEPS_PER_VARIABLE + key.length;
     const canonicalKey = canonicalizeConditionKey(key) ?? key;
+    if (this.#isMissingAddress(canonicalKey)) {
+      this.#missingAddressCount++;
+      return null;
+    }
     if (!isClaimKey(canonicalKey)) return this.#getValues(canonicalKey)[0] ?? fallback;
     const value = resolveClaimVariable(this.#request.principal, canonicalKey, fallback);
     if (value === null) this.#missingClaimCount++;

@@ -8,6 +8,8 @@ import { listShardDomainWarnings } from '../../cluster/ring/single-points-of-fai
 import { formatCode, getCodeWidth, getLayoutCode, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { describeConflict, type ClusterConflict } from '../status/cluster-conflict.ts';
 import { describeCodeOffer } from '../status/code-offer.ts';
@@ -19,8 +21,19 @@ const BOOTSTRAP_FLAGS = [
   ['candidatesPerToken', '--candidates'],
 ] as const;
 const MAX_LISTED_PEERS = 5;
+const UNKNOWN_ADDRESS_WARNING_MS = 3_600_000;
+/** Any client can cause this warning, so it names no address that an operator might then trust. */
+const UNKNOWN_ADDRESS: Problem = {
+  level: 'warn',
+  message: 'Unknown client address',
+  detail:
+    'Requests in the last hour had forwarding headers that no trusted proxy confirms, so conditions on aws:SourceIp ' +
+    'deny them. If you run reverse proxies, list only those in DHT_TRUSTED_PROXIES (Helm: gateway.trustedProxies) ' +
+    'and make them set X-Forwarded-For. Otherwise no action is needed. See docs/operations/proxies.md.',
+};
 
 export interface ConfigurationCheckDeps {
+  readonly clock: Pick<Clock, 'monotonicNow'>;
   readonly log: Log;
   readonly getLayout: () => Layout | null;
   /** Returns the addresses whose latest handshake failed because the cluster secrets differ. */
@@ -49,6 +62,7 @@ export class ConfigurationCheck {
   readonly #explicitRing: NonNullable<NodeOptions['explicitRing']>;
   #keyringFailure: string | null = null;
   #keyServiceProblem: string | null = null;
+  #unknownAddressAt: MonotonicMs | null = null;
   #loggedDetails: readonly string[] = [];
   #checkedLayout: Layout | null = null;
   #placementProblems: readonly Problem[] = [];
@@ -69,13 +83,17 @@ export class ConfigurationCheck {
     this.#keyServiceProblem = problem;
   }
 
+  reportUnknownClientAddress(): void {
+    this.#unknownAddressAt = this.#deps.clock.monotonicNow();
+  }
+
   get hasKeyringFailure(): boolean {
     return this.#keyringFailure !== null;
   }
 
   /** The subset of `listWarnings` that other members show too. */
   listSettingWarnings(): readonly string[] {
-    return this.#findIgnoredSettings().map(({ detail }) => detail);
+    return this.#findSettingProblems().map(({ detail }) => detail);
   }
 
   listWarnings(): readonly string[] {
@@ -109,6 +127,12 @@ export class ConfigurationCheck {
     );
   }
 
+  #findSettingProblems(): readonly Problem[] {
+    const at = this.#unknownAddressAt;
+    const isRecent = at !== null && elapsedMs(at, this.#deps.clock.monotonicNow()) < UNKNOWN_ADDRESS_WARNING_MS;
+    return [...this.#findIgnoredSettings(), ...(isRecent ? [UNKNOWN_ADDRESS] : [])];
+  }
+
   #findProblems(): readonly Problem[] {
     const problems: Problem[] = [];
     const mismatch = this.describeSecretMismatch();
@@ -138,7 +162,7 @@ export class ConfigurationCheck {
       const detail = `${this.#name} ${addressProblem}`;
       problems.push({ level: 'error', message: 'Cannot reconnect at the new address', detail });
     }
-    return [...problems, ...this.#findIgnoredSettings(), ...this.#findCodeOffer()];
+    return [...problems, ...this.#findSettingProblems(), ...this.#findCodeOffer()];
   }
 
   #findCodeOffer(): readonly Problem[] {

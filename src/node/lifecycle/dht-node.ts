@@ -324,6 +324,11 @@ export class DhtNode implements NodeService {
     this.#status.setMaintenanceReason(reason);
   }
 
+  /** Warns in the log and the cluster status that a proxy may be hiding the clients' addresses. */
+  reportUnknownClientAddress(): void {
+    this.#components.configuration.reportUnknownClientAddress();
+  }
+
   /** Includes the stored results of `dht fsck` in the health verdict. */
   setFsckSource(getResults: FsckSource): void {
     this.#components.reporter.setFsckSource(getResults);

@@ -296,7 +296,7 @@ function createRecoder(
 }
 
 function createConfigurationCheck(
-  { log }: NodeDeps,
+  { clock, log }: NodeDeps,
   { explicitRing, plannedCode }: NodeOptions,
   name: string,
   { member, caller, addressBook, discovery, conflicts }: NodePeers & { readonly member: RingMember },
@@ -314,6 +314,7 @@ function createConfigurationCheck(
   const getAddressProblem = (): string | null => discovery.describeProblem();
   return new ConfigurationCheck(
     {
+      clock,
       log,
       getLayout,
       getJoinFailure,

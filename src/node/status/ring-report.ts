@@ -93,7 +93,7 @@ export function buildRingReport(input: RingReportInput): RingView {
     isRemovable,
     removal: adapt(removal),
     recoveries: layout.recoveries,
-    warnings: [...localWarnings, ...listWarnings(input, layout, names, coding !== undefined)].map(adapt),
+    warnings: [...new Set([...localWarnings, ...listWarnings(input, layout, names, coding !== undefined)])].map(adapt),
   };
 }
 

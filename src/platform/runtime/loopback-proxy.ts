@@ -28,6 +28,7 @@ export function proxyToLoopback(
   upstream.on('continue', () => res.writeContinue());
   upstream.on('response', (response) => {
     delete response.headers.connection;
+    if (response.statusCode === 408) res.shouldKeepAlive = false;
     try {
       res.writeHead(response.statusCode ?? 502, response.headers).flushHeaders();
       pipeline(response, res, () => undefined);

@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { request, type IncomingHttpHeaders } from 'node:http';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { sendRaw } from '../../support/raw-request.ts';
 import { reservePorts } from '../../support/real-cluster.ts';
 import { buildSignedHeaders, buildPresignedQuery } from '../../support/sign-request.ts';
 import { startServer } from './background-server.ts';
@@ -97,6 +98,22 @@ test('presigned URLs work', async () => {
     `http://${host}/proxied/presigned?${buildPresignedQuery(credential, { method, host, path: '/proxied/presigned' })}`;
   expect((await fetch(url('PUT'), { method: 'PUT', body: 'text' })).status).toBe(200);
   expect(await (await fetch(url('GET'))).text()).toBe('text');
+});
+
+test("policies test the visitor's address, which no header forges", async () => {
+  const Condition = { IpAddress: { 'aws:SourceIp': ['127.0.0.1', '127.0.0.2'] } };
+  const Statement = [{ Effect: 'Allow', Principal: '*', Action: 's3:*', Resource: 'arn:aws:s3:::intranet', Condition }];
+  const body = JSON.stringify({ Version: '2012-10-17', Statement });
+  await send('PUT', '/intranet');
+  const signed = buildSignedHeaders(credential, { method: 'PUT', host, path: '/intranet', query: 'policy=', body });
+  expect((await fetch(`http://${host}/intranet?policy`, { method: 'PUT', headers: signed, body })).status).toBe(204);
+  const list = async (localAddress: string, headers = {}): Promise<number> => {
+    const listing = { method: 'GET', target: '/intranet', headers: { host, ...headers }, localAddress };
+    return (await sendRaw(Number(host.split(':')[1]), listing)).status;
+  };
+  expect(await list('127.0.0.2')).toBe(200);
+  expect(await list('127.0.0.3')).toBe(403);
+  expect(await list('127.0.0.3', { 'x-forwarded-for': '127.0.0.2', 'x-real-ip': '127.0.0.2' })).toBe(403);
 });
 
 test('boto3 works', async () => {

@@ -217,7 +217,7 @@ test.each([
       service: node,
       requestsMax: 100,
       // Node may never finish a TLS write to a client that has just reset. Only the watchdog closes that connection.
-      progress: { intervalMs: 1_000, sentBytesMin: 0, stalledChecksMax: 4 },
+      progress: { intervalMs: 1_000, sentBytesMin: 0, stalledChecksMax: 2 },
       tls: isTls ? { cert: Buffer.from(CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) } : null,
     });
     await expectHealthy(0);

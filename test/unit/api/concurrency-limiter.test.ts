@@ -35,7 +35,8 @@ function startRequests(
   startedClients: string[] = [],
 ): string[] {
   for (let i = 0; i < count; i++) {
-    const ready = limiter.begin({ key: client, isAnonymous: /^\d/.test(client) });
+    const isAnonymous = /^\d/.test(client);
+    const ready = limiter.begin({ key: client, groups: isAnonymous ? ['anonymous'] : [], isAnonymous });
     if (ready === null) startedClients.push(client);
     else void ready.then(() => startedClients.push(client));
   }

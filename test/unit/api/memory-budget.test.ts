@@ -41,10 +41,12 @@ class FakeRequest {
   isConnected = true;
   isStalled = false;
 
-  constructor(client: string, mebibytes: number, isPresigned = false) {
+  /** @param visitor - The address and the link of the holder of a presigned URL. */
+  constructor(client: string, mebibytes: number, visitor = '') {
     const isAnonymous = /^\d/.test(client);
     const principal = isAnonymous ? ANONYMOUS : createAdminUser(client);
-    this.client = identifyClient({ principal, isPresigned }, { remote: { address: client, scheme: 'http' } });
+    const identity = { principal, isPresigned: visitor !== '', signatureValue: visitor };
+    this.client = identifyClient(identity, { remote: { address: visitor || client, scheme: 'http' } });
     this.memory = new RequestMemory(budget, this);
     this.memory.reserve(mebibytes * MIB).then(
       () => (this.state = 'running'),
@@ -167,9 +169,16 @@ test('a client that holds a little memory still gets slow requests evicted', asy
 });
 
 test("the holders of presigned URLs cannot use up the signer's share", async () => {
-  const completions = Array.from({ length: 10 }, () => new FakeRequest('anna', 36, true));
+  const completions = Array.from({ length: 10 }, (_, i) => new FakeRequest('anna', 36, `10.0.0.${i}`));
   expect(count(await send('anna', 50), 'running')).toBe(1);
   expect(count(completions, 'running')).toBe(3);
+});
+
+test('the holder of one presigned URL leaves memory for the holders of others', async () => {
+  for (let i = 0; i < 50; i++) new FakeRequest('anna', 8, '10.0.0.1');
+  const other = new FakeRequest('anna', 36, '10.0.0.2');
+  await jest.advanceTimersByTimeAsync(1);
+  expect(other.state).toBe('running');
 });
 
 test('a nearly full heap admits one large request and small ones, and the rest once it has room', async () => {

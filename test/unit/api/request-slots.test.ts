@@ -36,8 +36,8 @@ function advance(seconds: number, rates: readonly (readonly [FakeRequest, number
   for (const [request, rate] of rates) request.bytes += seconds * rate;
 }
 
-const user = (key: string): Client => ({ key, isAnonymous: false });
-const anonymous = (key: string): Client => ({ key, isAnonymous: true });
+const user = (key: string): Client => ({ key, groups: [], isAnonymous: false });
+const anonymous = (key: string): Client => ({ key, groups: ['anonymous'], isAnonymous: true });
 
 const acquireMany = (slots: RequestSlots, client: string, count: number): FakeRequest[] =>
   Array.from({ length: count }, () => {
@@ -78,6 +78,22 @@ describe('RequestSlots', () => {
     advance(3, []);
     expect(slots.acquire(new FakeRequest(), anonymous('1'))).toBeNull();
     expect(slots.acquire(new FakeRequest(), user('b'))).not.toBeNull();
+  });
+
+  test("a visitor that has used up its share does not evict another visitor's paused request", () => {
+    const slots = new RequestSlots(clock, 100);
+    const paused = new FakeRequest();
+    slots.acquire(paused, anonymous('1'));
+    advance(3, []);
+    for (let i = 0; i < 200; i++) slots.acquire(new FakeRequest(), anonymous('2'));
+    expect(paused.isEvicted).toBe(false);
+  });
+
+  test('a visitor evicts a slow request once its group has no slot left', () => {
+    const slots = new RequestSlots(clock, 100);
+    for (let i = 0; i < 200; i++) slots.acquire(new FakeRequest(), anonymous(String(i)));
+    advance(3, []);
+    expect(slots.acquire(new FakeRequest(), anonymous('new'))).not.toBeNull();
   });
 
   test('evicts the slowest request first, and never evicts a request above the minimum transfer rate', () => {

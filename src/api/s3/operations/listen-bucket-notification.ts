@@ -2,7 +2,7 @@
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../../common/domain/instant.ts';
 import type { EventFilter } from '../../../model/buckets/notification-rules.ts';
-import { ANONYMOUS_GROUP } from '../../http/client.ts';
+import { getGroupKey } from '../../http/client.ts';
 import type { RequestContext } from '../../http/request-context.ts';
 import { parseRequestTarget } from '../../http/request-target.ts';
 import { S3Error } from '../../http/s3-error.ts';
@@ -21,7 +21,7 @@ export const listenBucketNotification: ResourceHandler = async (request, _authz,
   // Events reveal what a listing does.
   await request.authorize('s3:ListBucket', bucket, null, null, { mode: 'unless-denied' });
   const pingMs = 1000 * request.parseIntegerParameter('ping', DEFAULT_PING_SECONDS, 1, MAX_PING_SECONDS);
-  const client = context.client.isAnonymous ? ANONYMOUS_GROUP : context.client.key;
+  const client = getGroupKey(context.client);
   const polls = request.service.notifications.listeners.listen(bucket, parseFilter(request), client);
   let sentAt = null;
   try {

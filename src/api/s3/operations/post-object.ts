@@ -8,7 +8,7 @@ import { describeSubject } from '../../http/credentials.ts';
 import { createHash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
+import type { BodyDigests, BodyInput } from '../../../model/transaction/body-pipeline.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { abortOnKeyRevocation } from '../../http/authenticator.ts';
 import { redactKeyId } from '../../http/audit-log.ts';
@@ -16,7 +16,7 @@ import { admitBody } from '../../http/admission.ts';
 import { createSessionFinder, findAndAuditSession, SESSION_TOKEN_HEADER } from '../../http/credentials.ts';
 import { toHeaders } from '../../http/header-values.ts';
 import { parseFormSignature } from '../../http/signature.ts';
-import type { FormPart } from '../../http/form-reader.ts';
+import { declaresAwsChunked, getDeclaredSha256, parseSha256 } from '../../http/signed-body.ts';
 import { RequestBody } from '../../http/request-body.ts';
 import type { RequestIdentity } from '../../http/request-context.ts';
 import { estimateDocumentBytes } from '../../http/request-memory.ts';
@@ -29,40 +29,45 @@ import { conflictingFieldError, readPostForm, type PostForm } from '../post-form
 import { checkPostPolicy, getLengthRange, parsePostPolicy } from '../post-policy.ts';
 import { invalidArgument, parseKey, S3Request } from '../s3-request.ts';
 import { checkTags, encodeTagQuery, parseTagging, TAGS_HEADER } from '../tag-document.ts';
-import { createPayloadHashError, parseContentMd5, verifyChecksum, verifyContentMd5 } from '../upload-body.ts';
+import { parseContentMd5, verifyChecksum, verifyContentMd5, verifySha256 } from '../upload-body.ts';
 import { parseXml, XML_TYPE, serializeXml } from '../xml.ts';
 import { MAX_PUT_BYTES } from './put-object.ts';
 
 const HEADER_FIELD = /^(?:x-amz-|x-minio-|content-|if-|cache-control$|expires$)/;
 
 type Fields = PostForm['fields'];
+/** Reads the rest of the request, and throws unless it has the digests in the request's headers. */
+type VerifyRequest = (fileDigests: BodyDigests) => Promise<void>;
 
 /** @param inputs - The headers that this operation supports. Form fields with the same names are treated as headers. */
 export async function postObject(request: S3Request, bucket: Bucket, inputs: InputSet): Promise<void> {
-  const { context, req, identity } = request;
-  if (identity.payload?.kind === 'chunked')
-    throw new S3Error('InvalidRequest', 'POST Object does not support aws-chunked bodies.');
-  const signedHash = identity.payload?.kind === 'hashed' ? identity.payload.sha256 : null;
-  const sha256 = signedHash === null ? null : createHash('sha256');
+  const { context, req } = request;
+  if (declaresAwsChunked(req)) throw new S3Error('InvalidRequest', 'POST Object does not support aws-chunked bodies.');
+  const [expectedSha256, expectedMd5] = [getDeclaredSha256(req), req.headers['content-md5']?.toString() ?? null];
+  const sha256 = expectedSha256 === null ? null : createHash('sha256');
+  const md5 = expectedMd5 === null ? null : createHash('md5');
   context.ticket.expectBody();
   const body = new RequestBody(req, context.res, {
     maxBytes: 2 * MAX_PUT_BYTES,
     onBytes: (bytes) => {
       sha256?.update(bytes);
+      md5?.update(bytes);
       context.recordReceived(bytes.length);
     },
   });
-  const matchesSignedHash = async (): Promise<boolean> => {
-    if (sha256 === null) return true;
+  const verifyRequest: VerifyRequest = async (fileDigests) => {
+    if (sha256 === null && md5 === null) return;
     while ((await body.next()) !== null);
-    return sha256.copy().digest('hex') === signedHash;
+    verifySha256(expectedSha256, sha256?.copy().digest('hex') ?? null);
+    // A script cannot know how the browser encodes the form, so it sends the MD5 of the file.
+    if (md5?.copy().digest('base64') !== expectedMd5) verifyContentMd5(expectedMd5, fileDigests);
   };
   try {
     const form = await readPostForm(req.headers, body, MAX_PUT_BYTES, () => context.pace());
     context.memory.recharge(estimateFieldBytes(form.fields));
     await context.waitToParse(measureFields(form.fields));
     // Reload the bucket, because its policy or ACL may have changed while the form fields were being received.
-    await storeFile(request, await request.reloadBucket(bucket), inputs, form, matchesSignedHash);
+    await storeFile(request, await request.reloadBucket(bucket), inputs, form, verifyRequest);
   } catch (error) {
     if (body.failure === 'aborted') return context.metrics?.recordAbort('upload');
     throw error;
@@ -76,7 +81,7 @@ async function storeFile(
   bucket: Bucket,
   inputs: InputSet,
   { fields, file }: PostForm,
-  matchesSignedHash: () => Promise<boolean>,
+  verifyRequest: VerifyRequest,
 ): Promise<void> {
   const { context, service, store } = request;
   if (!fields.get('key')) throw invalidArgument('key', '', 'Bucket POST must contain a field named "key".');
@@ -103,7 +108,7 @@ async function storeFile(
   const { version } = await store.objects.put(authz, {
     ...objectHeaders,
     encryption: parseEncryptionRequest(upload),
-    body: createFileBody(upload, file, sizes, matchesSignedHash),
+    body: createFileBody(upload, { fields, file }, sizes, verifyRequest),
     event: 'ObjectCreated:Post',
     isClientWaiting: context.isClientWaiting,
   });
@@ -144,7 +149,7 @@ async function authenticate({ identity, service, req, context }: S3Request, fiel
   if (!fields.has('policy')) throw new S3Error('InvalidArgument', 'The form has a signature but no policy.');
   if (identity.payload !== null)
     throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed: sign either the form or the request.');
-  const { keyId } = signature;
+  const { keyId, attributes, value: signatureValue } = signature;
   const token = fields.get(SESSION_TOKEN_HEADER) ?? '';
   const key = await (token === ''
     ? service.findAccessKey(keyId)
@@ -161,7 +166,14 @@ async function authenticate({ identity, service, req, context }: S3Request, fiel
   if (token === '') await service.throttle?.check(req, { mechanism: 'signature', keyId, isValid, isDelegated: true });
   if (!isValid) throw new S3Error('SignatureDoesNotMatch', 'The signature of the policy does not match.');
   abortOnKeyRevocation(req, key, token === '' ? service.findAccessKey : createSessionFinder(service.sessions, token));
-  return { kind: 'accepted', principal: key.user, payload: null, isPresigned: true, signature: signature.attributes };
+  return {
+    kind: 'accepted',
+    principal: key.user,
+    payload: null,
+    isPresigned: true,
+    signature: attributes,
+    signatureValue,
+  };
 }
 
 function respond(request: S3Request, fields: Fields, key: string, etag: string, headers: readonly string[]): void {
@@ -185,16 +197,17 @@ function respond(request: S3Request, fields: Fields, key: string, etag: string, 
  * Streams the uploaded file and verifies its size and digests.
  *
  * @param sizes - Limits in bytes.
- * @param matchesSignedHash - Reads the rest of the request and compares it with x-amz-content-sha256.
  */
 function createFileBody(
   upload: S3Request,
-  file: FormPart,
+  { fields, file }: PostForm,
   sizes: { readonly min: number; readonly max: number },
-  matchesSignedHash: () => Promise<boolean>,
+  verifyRequest: VerifyRequest,
 ): BodyInput {
   const md5 = parseContentMd5(upload);
-  const checksum = parseExpectedChecksum(upload, null);
+  const sha256 = parseSha256(fields.get('x-amz-content-sha256'));
+  const header = (name: string): string | null => upload.header(name) ?? upload.req.headers[name]?.toString() ?? null;
+  const checksum = parseExpectedChecksum({ header }, null);
   const next = async (): Promise<Buffer | null> => {
     const chunk = await file.next();
     if (file.byteCount > sizes.max)
@@ -204,10 +217,12 @@ function createFileBody(
   return {
     data: { next },
     checksumAlgorithm: checksum?.algorithm ?? null,
+    needsSha256: sha256 !== null,
     verify: async (digests) => {
-      if (!(await matchesSignedHash())) throw createPayloadHashError();
+      await verifyRequest(digests);
       if (digests.size < sizes.min)
         throw new S3Error('EntityTooSmall', 'Your proposed upload is smaller than the minimum allowed size');
+      verifySha256(sha256, digests.sha256);
       verifyContentMd5(md5, digests);
       verifyChecksum(checksum?.value ?? null, digests);
     },

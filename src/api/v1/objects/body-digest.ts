@@ -6,6 +6,7 @@
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { CHECKSUM_ALGORITHMS } from '../../../model/records/checksums.ts';
 import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
 
 export interface DeclaredDigest {
@@ -25,8 +26,13 @@ const ALGORITHMS: ReadonlyMap<string, { readonly algorithm: DeclaredDigest['algo
 
 const NO_DIGESTS: readonly DeclaredDigest[] = [];
 
+/** Only the S3 API verifies these, so they are rejected instead of ignored. */
+export const S3_CHECKSUM_HEADERS = CHECKSUM_ALGORITHMS.map((name) => `x-amz-checksum-${name.toLowerCase()}`);
+
 /** Returns the digests to verify, or an error message if a header is malformed. */
 export function parseDigestHeaders(headers: IncomingHttpHeaders): readonly DeclaredDigest[] | string {
+  const s3Header = S3_CHECKSUM_HEADERS.find((name) => headers[name] !== undefined);
+  if (s3Header !== undefined) return `Only the S3 API supports ${s3Header}. Use Content-Digest.`;
   const md5 = headers['content-md5'];
   const contentDigest = headers['content-digest'];
   const reprDigest = headers['repr-digest'];

@@ -19,6 +19,7 @@ import { hasRequestBody } from '../../http/body-collector.ts';
 import type { RequestContext } from '../../http/request-context.ts';
 import { toWriteProblem } from './object-problems.ts';
 import { getCreatedVersionId, storeObject } from './object-writing.ts';
+import { S3_CHECKSUM_HEADERS } from './body-digest.ts';
 import { FormReader, type FormPart } from '../../http/form-reader.ts';
 import { validateObjectName, parseQueryText } from '../../http/object-name.ts';
 import { toProblemJson, type Problem } from '../../http/problem.ts';
@@ -39,6 +40,7 @@ const SINGLE_OBJECT_HEADERS = [
   'content-md5',
   'content-digest',
   'repr-digest',
+  ...S3_CHECKSUM_HEADERS,
   'content-encoding',
   'content-range',
   'idempotency-key',
@@ -126,7 +128,7 @@ export async function uploadForm(
       await context.memory.reserve(MEMORY_PER_RESPONSE_BYTE * responseBytes);
     }
   } catch (error) {
-    if (body.failure !== null) return context.metrics?.recordAbort('upload');
+    if (body.failure === 'aborted') return context.metrics?.recordAbort('upload');
     if (!(error instanceof DhtError)) throw error;
     return context.sendProblem(error.code, error.message, { parts: results });
   } finally {

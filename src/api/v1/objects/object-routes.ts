@@ -34,6 +34,7 @@ import type { Sandbox } from '../../http/sandbox.ts';
 import { readObject } from './object-reading.ts';
 import { deleteObject, putObject } from './object-writing.ts';
 import { parseRequestTarget } from '../../http/request-target.ts';
+import { declaresAwsChunked, getDeclaredSha256 } from '../../http/signed-body.ts';
 import { acceptsMethod, listMethods } from '../../http/dispatcher.ts';
 import { checkAccess, describeCaller } from '../../http/gate.ts';
 
@@ -101,7 +102,7 @@ export class ObjectRoutes {
         'DHT_ERR_REQUEST_INVALID',
         `Unsupported Transfer-Encoding "${encoding}". Only "chunked" is supported.`,
       );
-    if (context.identity.payload?.kind === 'chunked')
+    if (declaresAwsChunked(context.req))
       return context.reject('DHT_ERR_REQUEST_INVALID', 'Only the S3 API supports aws-chunked bodies.');
     if (encodedName === null) await this.#serveCollection(context, query);
     else await this.#serveObject(context, operation.permission, encodedName, query);
@@ -149,7 +150,7 @@ export class ObjectRoutes {
     }
     try {
       if (method === 'DELETE') await deleteObject(context, store, authz);
-      else await putObject(context, store, authz, context.identity.payload, this.#options.objectBytesMax);
+      else await putObject(context, store, authz, this.#options.objectBytesMax);
     } catch (error) {
       if (!(error instanceof PreconditionFailedError) || error.version?.kind !== 'object') throw error;
       const readAuthz = await authorizeRead();
@@ -163,10 +164,10 @@ export class ObjectRoutes {
     const { store } = this.#deps;
     if (method === 'POST') {
       // Each file is stored as it arrives, before a hash of the whole body could be verified.
-      if (context.identity.payload?.kind === 'hashed')
+      if (getDeclaredSha256(context.req) !== null)
         return context.reject(
           'DHT_ERR_REQUEST_INVALID',
-          'Form uploads must be signed with x-amz-content-sha256: UNSIGNED-PAYLOAD.',
+          'Form uploads accept only x-amz-content-sha256: UNSIGNED-PAYLOAD.',
         );
       const authorizeWrite = (name: string): Promise<Authorization | null> =>
         authorize(context, store, { ...describeCaller(context), action: 's3:PutObject' }, name);

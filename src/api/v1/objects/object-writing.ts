@@ -13,7 +13,7 @@ import type { WriteResult } from '../../../model/objects/objects.ts';
 import { NO_PROTECTION } from '../../../model/records/object-version.ts';
 import { NULL_VERSION_ID } from '../../../model/records/seq.ts';
 import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
-import type { Payload } from '../../http/signature.ts';
+import { getDeclaredSha256 } from '../../http/signed-body.ts';
 import { getContentLength, collectBody } from '../../http/body-collector.ts';
 import { HIDDEN_ADDRESS } from '../../http/internal-addresses.ts';
 import { withDigests } from './body-digest.ts';
@@ -21,18 +21,17 @@ import type { RequestContext } from '../../http/request-context.ts';
 import { RequestBody } from '../../http/request-body.ts';
 import { parsePutHeaders, parseWriteHeaders, type PutHeaders } from './write-headers.ts';
 
-/** Handles PUT. `payload` describes how the signature covers the body, and is null for an unsigned request. */
 export async function putObject(
   context: RequestContext,
   store: ObjectModel,
   authz: Authorization,
-  payload: Payload | null,
   maxBytes: number,
 ): Promise<void> {
   const { req } = context;
   const parsedHeaders = parsePutHeaders(req.headers, context.user);
   if (typeof parsedHeaders === 'string') return context.reject('DHT_ERR_REQUEST_INVALID', parsedHeaders);
-  const headers = payload?.kind === 'hashed' ? withSignedDigest(parsedHeaders, payload.sha256) : parsedHeaders;
+  const sha256 = getDeclaredSha256(req);
+  const headers = sha256 === null ? parsedHeaders : withPayloadHash(parsedHeaders, sha256);
   const length = getContentLength(req);
   if (length === null && req.headers['transfer-encoding'] === undefined)
     return context.reject('DHT_ERR_LENGTH_REQUIRED', 'Content-Length or Transfer-Encoding is required.');
@@ -52,7 +51,7 @@ export async function putObject(
   try {
     sendPutResponse(context, await storeObject(context, store, authz, data, headers).finally(() => source.detach()));
   } catch (error) {
-    if (source.failure === null) throw error;
+    if (source.failure === null || source.failure === 'timed-out') throw error;
     if (source.failure === 'aborted') context.metrics?.recordAbort('upload');
     else rejectTooLarge(context, 'The body is too large', maxBytes);
   }
@@ -124,8 +123,8 @@ function rejectTooLarge(context: RequestContext, reason: string, maxBytes: numbe
   context.reject('DHT_ERR_TOO_LARGE', `${reason}. The maximum object size is ${maxBytes} bytes.`);
 }
 
-/** Adds the signed payload hash to the digests, so that the signature cannot be reused for another body. */
-function withSignedDigest(headers: PutHeaders, sha256: string): PutHeaders {
+/** Adds the payload hash to the digests, so that a signature cannot be reused for another body. */
+function withPayloadHash(headers: PutHeaders, sha256: string): PutHeaders {
   const base64 = Buffer.from(sha256, 'hex').toString('base64');
   return { ...headers, digests: [...headers.digests, { header: 'x-amz-content-sha256', algorithm: 'sha256', base64 }] };
 }

@@ -12,8 +12,11 @@ export const DRIVE_NODE_COMMAND = 'drive-node';
 /** The first argument of the private cluster of a conversion, which gets its settings in the same way. */
 export const CONVERSION_COMMAND = 'conversion-cluster';
 
-/** Authenticates the supervisor's forwarding headers, because any local user can connect to a node's admin port. */
-export const PROXY_TOKEN_HEADER = 'x-dht-proxy-token';
+/**
+ * "TOKEN ADDRESS": the peer of a request that the supervisor forwards. The token is needed because any local user can
+ * connect to a node's admin port. The name must not start with x-dht-, because clients must sign such headers.
+ */
+export const PROXY_TOKEN_HEADER = 'dht-proxy-token';
 
 export const HEARTBEAT_MS = 500;
 /** A node that has been silent for this long gets no new connections. */

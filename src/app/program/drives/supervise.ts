@@ -5,7 +5,6 @@ import { CheckLiveness, CheckReadiness, CheckStartup, GetMetrics } from '../../.
 import { createProbesApp } from '../../../api/admin/probes-app.ts';
 import { createSupervisorApp } from '../../../api/admin/supervisor-app.ts';
 import { encodeRawProblem } from '../../../api/http/problem.ts';
-import { getForwardedClient, isForwardedFromRemote } from '../../../api/http/remote-client.ts';
 import { RequestIds } from '../../../api/http/request-ids.ts';
 import { withRequestContext, getContext } from '../../../api/http/request-context.ts';
 import { MemoryBudget } from '../../../api/http/memory-budget.ts';
@@ -162,7 +161,8 @@ async function openAdminPorts(settings: NodeSettings, deps: AdminDeps): Promise<
       port,
       connectionsMax,
       tls: null,
-      progress: HTTP_STALL_THRESHOLDS,
+      // The node must time out first, because it sends the response.
+      progress: { ...HTTP_STALL_THRESHOLDS, intervalMs: 2 * HTTP_STALL_THRESHOLDS.intervalMs },
       formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, requestIds.next()),
     });
   const checks = createHostChecks(supervisor);
@@ -172,7 +172,7 @@ async function openAdminPorts(settings: NodeSettings, deps: AdminDeps): Promise<
     metrics: createHostMetrics(supervisor),
     hosts: { configured: [settings.host, getAdvertisedAddress(settings).host], allowed: settings.allowedHosts },
     driveCount: supervisor.listStatuses().length,
-    forward: (req, res) => forwardToPrimary(settings, supervisor, req, res),
+    forward: (req, res) => forwardToPrimary(supervisor, req, res),
   });
   const admin = await withPortHint(
     toSetting('--admin-port'),
@@ -201,17 +201,12 @@ function createHostChecks(supervisor: Supervisor): HealthChecks {
   ];
 }
 
-function forwardToPrimary(settings: NodeSettings, supervisor: Supervisor, ...[req, res]: Parameters<App>): void {
+function forwardToPrimary(supervisor: Supervisor, ...[req, res]: Parameters<App>): void {
   const port = supervisor.getPrimary()?.adminPort ?? null;
   if (port === null) throw new DhtError('DHT_ERR_NOT_READY', assessSupervisor(supervisor).reason);
-  const { address, scheme } = getForwardedClient(req, settings.trustedProxies) ?? getContext(req).remote;
-  proxyToLoopback(req, res, port, {
-    'x-forwarded-for': address ?? 'unknown',
-    'x-forwarded-proto': scheme,
-    // The node must not take the client of an untrusted local proxy for a local one.
-    ...(isForwardedFromRemote(req) && { forwarded: 'for=unknown' }),
-    [PROXY_TOKEN_HEADER]: supervisor.proxyToken,
-  });
+  const { address } = getContext(req).remote;
+  if (address === null) res.destroy();
+  else proxyToLoopback(req, res, port, { [PROXY_TOKEN_HEADER]: `${supervisor.proxyToken} ${address}` });
 }
 
 /** The supervisor's own series have no `drive` label unless they describe a drive. */

@@ -106,8 +106,9 @@ export class SupervisorLink implements Supervision {
     return outcome.drive;
   };
 
-  hasForwarded({ headers }: Parameters<App>[0]): boolean {
-    return isSameToken(String(headers[PROXY_TOKEN_HEADER]), this.#proxyToken);
+  getForwardedPeer({ headers }: Parameters<App>[0]): string | null {
+    const [token = '', address] = String(headers[PROXY_TOKEN_HEADER] ?? '').split(' ');
+    return address !== undefined && isSameToken(token, this.#proxyToken) ? address : null;
   }
 
   /** Until the supervisor knows, it also routes to nodes that are not ready, and MinIO's health checks alternate. */

@@ -29,7 +29,7 @@ test.each([1024, 4096, 2 ** 20])('downloads cannot occupy every website connecti
   for (const args of [[], TLS, ['--http-connections-max', '64']]) {
     const { website = 0, ...others } = fitConnectionLimits(files, getLimits([...args, ...WEBSITE]));
     const requests = new FairShares(capConcurrentRequests(others.gateway, Infinity));
-    while (requests.canAcquire(`${requests.used}`, true)) requests.acquire(`${requests.used}`, true);
+    while (requests.canAcquire(`${requests.used}`, ['anonymous'])) requests.acquire(`${requests.used}`, ['anonymous']);
     expect(requests.used).toBeLessThan(0.9 * website);
     expect(Object.values(others).reduce((sum, limit) => sum + limit, website)).toBeLessThanOrEqual(0.75 * files);
   }

@@ -86,15 +86,40 @@ describe('statements', () => {
   });
 });
 
+describe('an unknown client address', () => {
+  const onAddress = (operator: string, value: unknown = '10.0.0.0/8'): Elements => ({
+    Condition: { [operator]: { 'aws:SourceIp': value } },
+  });
+
+  test.each<Elements>([
+    ...['IpAddress', 'NotIpAddress', 'IpAddressIfExists', 'StringLike', 'StringNotEquals'].map((it) => onAddress(it)),
+    ...['ForAllValues:IpAddress', 'ForAnyValue:NotIpAddress'].map((it) => onAddress(it)),
+    ...[true, false].map((value) => onAddress('Null', value)),
+    { Condition: { StringEquals: { 'aws:Referer': "${aws:SourceIp, 'a'}" } } },
+    { Condition: { StringNotEquals: { 'aws:Referer': '${aws:sourceip}' } } },
+    { Resource: `${BUCKET}/\${aws:SourceIp}.jpg` },
+    { Resource: undefined, NotResource: `${BUCKET}/\${aws:SourceIp}.jpg` },
+  ])('fails an Allow and meets a Deny with %j', (elements) => {
+    const request = { values: { 'aws:Referer': ['a'] } };
+    expect(evaluate(createPolicy(statement(elements)), request)).toBe('none');
+    expect(evaluate(createPolicy(statement({ ...elements, Effect: 'Deny' })), request)).toBe('deny');
+  });
+
+  test('does not extend a Deny to other resources', () => {
+    const denial = statement({ ...onAddress('IpAddress'), Effect: 'Deny', Resource: `${BUCKET}/private/*` });
+    expect(evaluate(createPolicy(statement(), denial))).toBe('allow');
+  });
+});
+
 describe('conditions', () => {
-  const KEY = 'aws:SourceIp';
+  const KEY = 'aws:Referer';
   const isConditionMet = (operator: string, policyValue: unknown, requestValues: readonly string[]): boolean =>
     evaluate(createPolicy(statement({ Condition: { [operator]: { [KEY]: policyValue } } })), {
       values: { [KEY]: requestValues },
     }) === 'allow';
 
   test('condition keys are case-insensitive', () => {
-    const Condition = { StringEquals: { 'AWS:sourceip': 'a', 's3:existingobjecttag/Color': 'red' } };
+    const Condition = { StringEquals: { 'AWS:referer': 'a', 's3:existingobjecttag/Color': 'red' } };
     const values = { [KEY]: ['a'], 's3:ExistingObjectTag/Color': ['red'] };
     expect(evaluate(createPolicy(statement({ Condition })), { values })).toBe('allow');
   });

@@ -6,6 +6,7 @@ import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { Log } from '../../../../src/common/ports/log.ts';
 import { ConfigurationCheck } from '../../../../src/node/lifecycle/configuration-check.ts';
+import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { adviseBeforeChange } from '../../../../src/node/status/change-preview.ts';
 import { getWholeRingGap, mergeGaps, summarizeGaps, toGaps } from '../../../../src/node/status/gaps.ts';
 import type { RingView } from '../../../../src/node/status/node-service.ts';
@@ -366,7 +367,14 @@ test.each([
   const deps = { getSecretMismatches: () => [], getPeerAddresses: () => [], getAddressProblem: () => null };
   const log = { warn } as unknown as Log;
   const check = new ConfigurationCheck(
-    { ...deps, log, getLayout: () => layout, conflicts: { conflict: null }, getJoinFailure: () => null },
+    {
+      ...deps,
+      clock: new NodeClock(),
+      log,
+      getLayout: () => layout,
+      conflicts: { conflict: null },
+      getJoinFailure: () => null,
+    },
     'n0:1',
   );
   check.logNewProblems();

@@ -21,7 +21,7 @@ class FakeSocket {
 describe('ProgressWatchdog', () => {
   let check: () => void;
   let socket: FakeSocket;
-  const req = { complete: false, readableFlowing: true };
+  const req = { complete: false, readableFlowing: true, emit: () => false };
   const res = { closed: false, writableEnded: false, writableNeedDrain: false, headersSent: false };
 
   beforeEach(() => {
@@ -43,17 +43,27 @@ describe('ProgressWatchdog', () => {
   });
 
   test('disconnects an upload that is below the minimum rate', () => {
-    check();
-    expect(socket.isDestroyed).toBe(false);
-    socket.bytesRead += MIN_PROGRESS_BYTES - 1;
-    check();
+    for (let i = 0; i <= MAX_STALLED_CHECKS; i++) {
+      expect(socket.isDestroyed).toBe(false);
+      socket.bytesRead += MIN_PROGRESS_BYTES / (MAX_STALLED_CHECKS + 1);
+      check();
+    }
     expect(socket.isDestroyed).toBe(true);
+  });
+
+  test('by default, an upload may pause for 55 seconds, and times out before 60', () => {
+    const watchdog = new ProgressWatchdog(HTTP_STALL_THRESHOLDS);
+    const connection = { socket, exchange: { req, res } } as unknown as WatchedConnection;
+    let ms = 0;
+    for (; !socket.isDestroyed && ms < 100_000; ms += HTTP_STALL_THRESHOLDS.intervalMs) watchdog.check([connection]);
+    expect(ms).toBeGreaterThan(55_000);
+    expect(ms).toBeLessThan(60_000);
   });
 
   test('keeps a slow upload that makes progress', () => {
     for (let i = 0; i < 100; i++) {
       check();
-      socket.bytesRead += MIN_PROGRESS_BYTES;
+      socket.bytesRead += MIN_PROGRESS_BYTES / 2;
     }
     expect(socket.isDestroyed).toBe(false);
   });
@@ -61,7 +71,7 @@ describe('ProgressWatchdog', () => {
   test('disconnects a stalled download, and does not count queued bytes as progress', () => {
     req.complete = true;
     res.writableEnded = true;
-    for (let i = 0; i <= MAX_STALLED_CHECKS; i++) {
+    for (let i = 0; i <= 2 * MAX_STALLED_CHECKS; i++) {
       expect(socket.isDestroyed).toBe(false);
       socket.bytesWritten = socket.writableLength = 100_000 * i;
       check();
@@ -89,7 +99,7 @@ describe('ProgressWatchdog', () => {
       if (i % MAX_STALLED_CHECKS === 0) socket.bytesWritten += 1;
     }
     expect(socket.isDestroyed).toBe(false);
-    for (let i = 0; i <= MAX_STALLED_CHECKS; i++) check();
+    for (let i = 0; i <= 2 * MAX_STALLED_CHECKS; i++) check();
     expect(socket.isDestroyed).toBe(true);
   });
 
@@ -98,7 +108,7 @@ describe('ProgressWatchdog', () => {
     for (let i = 0; i < 10; i++) check();
     expect(socket.isDestroyed).toBe(false);
     req.readableFlowing = true;
-    check();
+    for (let i = 0; i < MAX_STALLED_CHECKS; i++) check();
     expect(socket.isDestroyed).toBe(false);
     check();
     expect(socket.isDestroyed).toBe(true);

@@ -1,0 +1,31 @@
+/** Mutants for the checks on clients behind a proxy, and on what they upload. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(
+    'src/api/http/remote-client.ts',
+    ['test/unit/api/remote-client.test.ts'],
+    [
+      ["an untrusted proxy's address is the client's", ", unknownReason: 'untrusted-peer'", ''],
+      ['contradicting headers are ignored', 'claim === address || isTrusted(claim)', 'true'],
+    ],
+  ),
+  ...createMutants(
+    'src/iam/access/policy.ts',
+    ['test/unit/iam/access/policy.test.ts'],
+    [
+      ['an unknown address is an absent key', 'if (this.#isMissingAddress(key)) return isDeny;', ''],
+      ['an unknown address is an absent variable', 'this.#missingAddressCount++;', ''],
+    ],
+  ),
+  ...createMutants(
+    'src/api/http/signed-body.ts',
+    ['test/integration/request-bodies.test.ts'],
+    [['only a signed hash is verified', 'declaresAwsChunked(req) ? null', 'true ? null']],
+  ),
+  ...createMutants(
+    'src/kv/bodies/upload-sessions.ts',
+    ['test/simulation/cluster/slow-clients.slow.test.ts'],
+    [['a closing session rejects a resumed upload', 'if (session.isSuspended)', 'if (false)']],
+  ),
+];
