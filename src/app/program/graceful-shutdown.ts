@@ -97,8 +97,8 @@ export class GracefulShutdown {
     };
     if (installation !== null) return installation.decideShutdownAction(ring);
     const desired = { kind: 'unknown', detail: 'not running in a StatefulSet' } as const;
-    const { leavePolicy: policy } = this.#settings;
-    return Promise.resolve(decideShutdown({ ...ring, policy, ordinal: null, hasOtherOwner: false, desired }));
+    const pod = { ordinal: null, hasOtherOwner: false, retainsVolumes: true, previous: null };
+    return Promise.resolve(decideShutdown({ ...ring, ...pod, policy: this.#settings.leavePolicy, desired }));
   }
 
   async #executeShutdownAction({ kind, reason }: ShutdownDecision): Promise<void> {

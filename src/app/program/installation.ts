@@ -21,7 +21,7 @@ import type { Log } from '../../common/ports/log.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
 import { lookupForSocket } from '../../platform/runtime/name-resolver.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
-import { isInKubernetesPod } from '../../platform/runtime/process-manager.ts';
+import { isChartPod } from '../../platform/runtime/process-manager.ts';
 import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
 import { createSettingFiles, readIfPresent, withRootKey } from './credentials.ts';
 
@@ -128,13 +128,13 @@ export function monitorInstallation(installation: Installation, node: DhtNode, s
   );
 }
 
-/** Returns null unless the node runs in a pod of the chart, which sets the probe port even without API access. */
+/** Returns null unless the node runs in a pod of the chart. */
 export function startDisruptionGuard(
   settings: NodeSettings,
   installation: Installation | null,
   deps: Omit<DisruptionGuardDeps, 'api'>,
 ): DisruptionGuard | null {
-  if (installation === null && (settings.probePort === null || !isInKubernetesPod())) return null;
+  if (installation === null && !isChartPod(settings.probePort !== null)) return null;
   const guard = new DisruptionGuard({ ...deps, api: installation?.api ?? null }, settings.host);
   guard.start();
   return guard;

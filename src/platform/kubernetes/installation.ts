@@ -148,17 +148,13 @@ export class Installation {
       leavePolicy === 'auto'
         ? await this.#readDesiredWithRetry(MAX_SHUTDOWN_READ_ATTEMPTS)
         : ({ kind: 'unknown', detail: 'the StatefulSet was not read' } as const);
-    const isStopped = isReleaseStopped(desiredNodes);
-    const isOutage = leavePolicy === 'auto' && desiredNodes.kind === 'unknown' && !isStopped;
-    // A volume expansion looks like an uninstall at first. After a real one, `waitForForcedStop` ends the wait.
-    if (this.#shutdownDecision?.kind === 'wait' && (isOutage || isStopped)) return this.#shutdownDecision;
-    if (isOutage && !this.#retainsVolumes && ring.memberCount > 1)
-      return { kind: 'wait', reason: 'the replica count cannot be read, and a scale-down would delete this volume' };
     this.#shutdownDecision = decideShutdown({
       policy: leavePolicy,
       ordinal: parseOrdinal(podName, statefulSet),
       hasOtherOwner: desiredNodes.kind === 'known' && !(await this.#isOwnedBy(desiredNodes.uid)),
       desired: desiredNodes,
+      retainsVolumes: this.#retainsVolumes,
+      previous: this.#shutdownDecision,
       ...ring,
     });
     return this.#shutdownDecision;

@@ -34,6 +34,10 @@ export interface ShutdownInput extends ShutdownRing {
   /** Whether the pod is known not to belong to the StatefulSet that `desired` describes. */
   readonly hasOtherOwner: boolean;
   readonly desired: DesiredNodes;
+  /** Whether a scale-down keeps the volume, as of the last successful read of the StatefulSet. */
+  readonly retainsVolumes: boolean;
+  /** The last decision during this shutdown, if any. */
+  readonly previous: ShutdownDecision | null;
 }
 
 export interface ShutdownDecision {
@@ -42,7 +46,23 @@ export interface ShutdownDecision {
   readonly reason: string;
 }
 
+const WAIT_FOR_API: ShutdownDecision = {
+  kind: 'wait',
+  reason: 'the replica count cannot be read, and a scale-down would delete this volume',
+};
+
 export function decideShutdown(input: ShutdownInput): ShutdownDecision {
+  const { policy, desired, previous, retainsVolumes, memberCount } = input;
+  const isStopped = isReleaseStopped(desired);
+  const isOutage = policy === 'auto' && desired.kind === 'unknown' && !isStopped;
+  const awaitsHandoff = previous?.kind === 'wait' && previous !== WAIT_FOR_API;
+  // A volume expansion looks like an uninstall at first. After a real one, `waitForForcedStop` ends the wait.
+  if (awaitsHandoff && (isOutage || isStopped)) return previous;
+  if (isOutage && !retainsVolumes && memberCount > 1) return WAIT_FOR_API;
+  return applyLeavePolicy(input);
+}
+
+function applyLeavePolicy(input: ShutdownInput): ShutdownDecision {
   const { policy, ordinal, desired, isEveryRangeAvailable, memberCount } = input;
   if (policy === 'never') return restart('the leave policy is "never"');
   if (memberCount <= 1) return restart('this is the last member; the data is kept');

@@ -28,17 +28,18 @@ export function detectProcessManager(
     const [, unit = 'dht'] = /\/([\w@.-]+)\.service$/m.exec(read('/proc/self/cgroup') ?? '') ?? [];
     return { kind: 'systemd', unit };
   }
-  // In the chart's pods, which set the probe port, PID 1 is the pause container.
-  const isChartPod = Boolean(KUBERNETES_SERVICE_HOST && variables['DHT_PROBE_PORT']);
+  // In the chart's pods, PID 1 is the pause container.
+  const isInChart = isChartPod(Boolean(variables['DHT_PROBE_PORT']), variables);
   // A development container does not exist for the servers that its shell starts.
-  if (!isChartPod && !SERVER_COMMAND.test(read('/proc/1/cmdline') ?? '')) return null;
+  if (!isInChart && !SERVER_COMMAND.test(read('/proc/1/cmdline') ?? '')) return null;
   if (KUBERNETES_SERVICE_HOST)
     return { kind: 'kubernetes', namespace: variables['POD_NAMESPACE'] ?? read(NAMESPACE_FILE)?.trim() ?? null };
   return container || CONTAINER_FILES.some((path) => read(path) !== null) ? { kind: 'container' } : null;
 }
 
-export function isInKubernetesPod(): boolean {
-  return Boolean(process.env['KUBERNETES_SERVICE_HOST']);
+/** Recognizes a pod of the chart by its probe port, which the chart sets even without API access. */
+export function isChartPod(hasProbePort: boolean, variables: ProcessEnvironment['variables'] = process.env): boolean {
+  return hasProbePort && Boolean(variables['KUBERNETES_SERVICE_HOST']);
 }
 
 function readOptional(path: string): string | null {

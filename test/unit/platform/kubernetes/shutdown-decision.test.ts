@@ -10,6 +10,8 @@ const createInput = (overrides: Partial<ShutdownInput> = {}): ShutdownInput => (
   isCoded: false,
   isStarting: false,
   desired: buildStatefulSet(),
+  retainsVolumes: true,
+  previous: null,
   isEveryRangeAvailable: true,
   memberCount: 5,
   downCount: 0,
@@ -17,6 +19,15 @@ const createInput = (overrides: Partial<ShutdownInput> = {}): ShutdownInput => (
 });
 
 describe('decideShutdown', () => {
+  test.each<[string, Partial<ShutdownInput>, string]>([
+    ['its handoff', { isStarting: true }, 'wait'],
+    ['the API', { desired: { kind: 'unknown', detail: 'timeout' }, retainsVolumes: false }, 'restart'],
+  ])('the StatefulSet is deleted while a pod waits for %s', (_, overrides, kind) => {
+    const previous = decideShutdown(createInput(overrides));
+    expect(previous.kind).toBe('wait');
+    expect(decideShutdown(createInput({ ...overrides, previous, desired: { kind: 'gone' } })).kind).toBe(kind);
+  });
+
   test('leaves the cluster if a scale-down removed the pod ordinal', () => {
     expect(decideShutdown(createInput()).kind).toBe('leave');
     expect(decideShutdown(createInput({ downCount: 1 })).kind).toBe('leave');
