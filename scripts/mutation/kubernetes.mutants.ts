@@ -7,6 +7,9 @@ import { createMutants, type Mutant } from './mutant.ts';
 const TESTS = ['test/unit/platform/kubernetes/kubernetes-cluster-info.test.ts'];
 const SOURCE_TESTS = ['test/unit/services/declaration/declaration-source.test.ts'];
 const GUARD_TESTS = ['test/simulation/cluster/disruptions.slow.test.ts'];
+const RULE_TESTS = ['test/unit/platform/kubernetes/disruption-rules.test.ts'];
+const STARTUP_TESTS = ['test/unit/platform/kubernetes/startup-protection.test.ts'];
+const SECRET_TESTS = ['test/unit/platform/kubernetes/secrets.test.ts'];
 const SCALING_TESTS = [
   'test/unit/platform/kubernetes/shutdown-decision.test.ts',
   'test/unit/platform/kubernetes/orphan-members.test.ts',
@@ -46,6 +49,26 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/platform/kubernetes/disruption-rules.ts', GUARD_TESTS, [
     ['a pod that the rest cannot spare is released', 'cluster.canSpare([...names, ...released])', 'true'],
     ['the budget opens without a spare replica', "cluster.canSpare([pod.name]) ? null : 'blocked'", 'null'],
+  ]),
+  ...createMutants('src/platform/kubernetes/disruption-rules.ts', RULE_TESTS, [
+    ['a handoff is abandoned during a rebalance', '!cluster.isRebalancing && cluster.members', 'cluster.members'],
+    ['a handoff is abandoned by a member', 'cluster.members.every(({ podName }) => podName !== self.podName)', 'true'],
+    ['a handoff is abandoned in a complete cluster', 'incomplete.length > 0 && incomplete.every', 'incomplete.every'],
+    ['a handoff is abandoned during a rebuild', "condition === 'down' && machine ===", 'machine ==='],
+    ['a handoff is abandoned while another host is down', '&& machine === self.machine', ''],
+    ['a handoff is abandoned while data is unavailable', '&& cluster.canSpare([])', ''],
+  ]),
+  ...createMutants('src/platform/kubernetes/startup-protection.ts', STARTUP_TESTS, [
+    ['a starting pod can be evicted', "replaceLabel(deps, null, 'blocked')", 'Promise.resolve(false)'],
+    ['a starting pod drops its label as a member', '!isMember(node)', 'true'],
+    ['a starting pod keeps its label after a failure', 'await release();', ''],
+    ['a starting pod removes the label of a guard', 'if (await blocking)', ''],
+    ['a starting pod overrules a ready peer', '|| listing.value.some(({ isReady }) => isReady)', ''],
+  ]),
+  ...createMutants('src/platform/kubernetes/kubernetes-declaration-source.ts', SECRET_TESTS, [
+    ['a secret key passes to another access key', '&& owner === accessKey', ''],
+    ['a secret key is generated without an owner', ', [OWNER_ANNOTATION]: accessKey', ''],
+    ['a secret key without an owner is overwritten', '?? accessKey', ''],
   ]),
   ...createMutants('src/platform/kubernetes/shutdown-decision.ts', SCALING_TESTS, [
     ['a shrink needs no consent', 'desired.acceptsFewerReplicas', 'true'],

@@ -100,6 +100,11 @@ describe('the source of declarations', () => {
     expect(keys.size).toBe(2);
   });
 
+  test('keeps a secret key that it did not generate', async () => {
+    api.updateSecret({ AWS_ACCESS_KEY_ID: 'app', AWS_SECRET_ACCESS_KEY: 'supplied-secret' });
+    expect(await createSource().ensureSecretKey(NAMES.secret, 'app')).toBe('supplied-secret');
+  });
+
   test('leaves a Secret alone that was not created for the key', async () => {
     await expect(createSource().ensureSecretKey(NAMES.secret, 'app')).rejects.toThrow('is not app');
     expect(api.secret.data).toBeUndefined();
