@@ -4,6 +4,11 @@ import { createMutants, type Mutant } from './mutant.ts';
 const TESTS = ['test/unit/node/status/health-verdict.test.ts', 'test/simulation/cluster/health.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(
+    'src/node/lifecycle/status-reporter.ts',
+    ['test/simulation/cluster/status-while-scaling.slow.test.ts'],
+    [['departed members count as down', 'member.membership.isLayoutSuperseded', 'false']],
+  ),
   ...createMutants('src/node/status/health-verdict.ts', TESTS, [
     ['a silent member is healthy', '  checkSilentMembers,\n', ''],
     ['a full member is healthy', '  checkFullMembers,\n', ''],

@@ -42,7 +42,10 @@ export function implementMembershipChanges({
   readonly platform: DeploymentPlatform;
 }): Implementation[] {
   const fetchCluster = async (): Promise<RingJson> => {
-    await node().refreshReports();
+    // The change has been applied, so the request must succeed even if this node is now exiting.
+    await node()
+      .refreshReports()
+      .catch(() => undefined);
     return node().ring();
   };
   return [

@@ -227,6 +227,12 @@ export class Membership {
     return this.#failureDetector.getLiveness(nodeId);
   }
 
+  /** Whether a leaving member has announced its departure, which it does only once a later layout has removed it. */
+  get isLayoutSuperseded(): boolean {
+    const members = this.#layoutState.layout?.members ?? [];
+    return members.some(({ nodeId, state }) => state === 'leaving' && this.#memberTable.getState(nodeId) === 'left');
+  }
+
   get incarnation(): number {
     return this.#failureDetector.incarnation;
   }

@@ -391,8 +391,7 @@ export class DhtNode implements NodeService {
   }
 
   refreshReports(purpose?: 'scrape'): Promise<void> {
-    const { collector } = this.#components;
-    return purpose === 'scrape' ? collector.refreshForScrape() : collector.refresh();
+    return this.#status.refreshReports(purpose);
   }
 
   repair(): RepairView {

@@ -8,6 +8,7 @@ import { computeNeighbors } from '../../cluster/ring/neighbors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getNamePosition, computeNodeKey } from '../../common/domain/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
 import { MAX_FILES_PAGE_SIZE, OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
 import { getRingSize } from '../../common/domain/ring-position.ts';
 import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-checker.ts';
@@ -48,6 +49,10 @@ import type { NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import { isConfiguredForPeers } from './previous-identity.ts';
 import { formatLogSummary } from './maintenance-metrics.ts';
+
+/** Shorter than the lifetime of the reports, which are gathered first. */
+const LAYOUT_WAIT_MS = 3_000;
+const LAYOUT_POLL_MS = 20;
 
 /**
  * Builds the read-only status views of a running node. `NodeService` documents their contracts.
@@ -111,6 +116,20 @@ export class StatusReporter {
     const view = this.#components.member.driver.current();
     if (view === null) return { files: [], backUpFiles: [], cursor: null };
     return listFilesPage(this.#components.store, view, cursor, Math.min(Math.max(limit, 1), MAX_FILES_PAGE_SIZE));
+  }
+
+  async refreshReports(purpose?: 'scrape'): Promise<void> {
+    const { collector, member, transfers } = this.#components;
+    const { clock } = this.#node.deps;
+    await (purpose === 'scrape' ? collector.refreshForScrape() : collector.refresh());
+    const startedAt = clock.monotonicNow();
+    // In a superseded layout, the members that have left would count as replicas that are down.
+    const awaitsLayout = (): boolean =>
+      member.membership.isLayoutSuperseded && elapsedMs(startedAt, clock.monotonicNow()) < LAYOUT_WAIT_MS;
+    while (this.#node.getTermination() === null && awaitsLayout()) await transfers.sleeper.wait(LAYOUT_POLL_MS);
+    // A terminated node closes its peer connections, so the missing reports say nothing about the cluster.
+    if (this.#node.getTermination() !== null)
+      throw new DhtError('DHT_ERR_NOT_READY', 'this node is exiting; ask another node');
   }
 
   getRingView(): RingView {

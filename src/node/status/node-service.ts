@@ -151,8 +151,10 @@ export interface NodeService extends ReplicaChecker {
   /** The verdict and the members' figures need a preceding `refreshReports`. Without one, they count as unknown. */
   ring(): RingView;
   /**
-   * Gathers the members' status reports. Needs no quorum, never rejects, and takes at most a few seconds. For a metrics
-   * scrape, the reports may be a few seconds old.
+   * Gathers the members' status reports. Needs no quorum, and takes at most a few seconds. For a metrics scrape, the
+   * reports may be a few seconds old.
+   *
+   * @throws DhtError DHT_ERR_NOT_READY if the node has terminated.
    */
   refreshReports(purpose?: 'scrape'): Promise<void>;
   explainPlacement(name: string): Promise<ExplainView>;

@@ -70,6 +70,40 @@ test('a rebalance ends during a poll that began before it', () =>
     expect(await status).toMatchObject({ phase: 'stable', ranges: { unavailable: 0 } });
   }));
 
+test.each(['leave', 'stop'] as const)('a node gives no verdict after a %s, even to a request in flight', (action) =>
+  run('2+1', COPIES, async (scenario, [first]) => {
+    const instance = scenario.getInstance(first);
+    const { service } = instance;
+    scenario.hold(({ kind }, from) => (kind === 'report' || kind === 'reports') && from === first.name);
+    const scrape = (): Promise<unknown> =>
+      service.refreshReports('scrape').then(
+        () => service.ring().ranges,
+        (error: unknown) => error,
+      );
+    const inFlight = scrape();
+    await (action === 'leave' ? service.leave() : instance.stop());
+    expect([await inFlight, await scrape()]).toMatchObject([
+      { code: 'DHT_ERR_NOT_READY' },
+      { code: 'DHT_ERR_NOT_READY' },
+    ]);
+  }),
+);
+
+test('two nodes leave at once, and a member is slow to persist the last layout', () =>
+  run('2+1', COPIES, async (scenario, [first, , third]) => {
+    const names = await joinBoth(scenario);
+    await scenario.waitUntil(() => scenario.cluster.newestLayout()?.phase === 'stable', 'the joins end');
+    await scenario.waitUntilHealthy(first);
+    const proposals = scenario.hold(({ kind }) => kind === 'layout-prepare');
+    for (const name of names) void scenario.getInstance(scenario.getNode(name)).service.leave();
+    await scenario.sleep(500);
+    proposals.drop();
+    await scenario.waitUntil(() => scenario.getInstance(third).layout()?.phase === 'moving', 'the handoff starts');
+    third.setDiskLatency(1_000);
+    expect(await listOutages(scenario, 10_000)).toEqual([]);
+    expect(scenario.getInstance(third).layout()?.members).toHaveLength(3);
+  }));
+
 test('two nodes report late', () =>
   run('2+1', COPIES, async (scenario, [first]) => {
     await scenario.sleep(6_000);

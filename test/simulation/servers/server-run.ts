@@ -150,7 +150,7 @@ export class ServerRun implements ServerWorld {
   async #waitUntil(describePending: () => Promise<string | null> | string | null): Promise<void> {
     const deadlineMs = this.sim.clock.nowMs() + SETTLE_TIMEOUT_MS;
     for (;;) {
-      for (const { nodes } of this.machines) void nodes[0]?.refreshReports();
+      for (const { nodes } of this.machines) void nodes[0]?.refreshReports().catch(() => undefined);
       await this.sim.clock.sleep(500);
       const pending = await describePending();
       if (pending === null) return;

@@ -169,10 +169,12 @@ export class HostCluster {
   }
 
   fetchStatus(drive = this.pickGateway()): Promise<RingView | null> {
-    return this.call(drive, async (node) => {
-      await node.refreshReports();
-      return node.ring();
-    });
+    return this.call(drive, (node) =>
+      node.refreshReports().then(
+        () => node.ring(),
+        () => null,
+      ),
+    );
   }
 
   /** Call this right before injecting a fault. */
