@@ -55,7 +55,7 @@ export function buildCapacityView({ layout }: ClusterView, capacity: ReadonlyMap
       const reply = capacity.get(nodeId);
       if (reply === undefined) return { name, capacity: null };
       const { kind: _, samples: __, index: ___, ...memberCapacity } = reply;
-      return { name, capacity: { ...memberCapacity, reserveBytes: getUnusableBytes(reply) } };
+      return { name, capacity: { ...memberCapacity, reserveBytes: Math.ceil(getUnusableBytes(reply)) } };
     }),
   };
 }
