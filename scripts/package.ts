@@ -48,7 +48,7 @@ function installDependencies(directory: string, platform: string): readonly stri
   run('npm', ['ci', ...target, ...flags, '--no-audit'], directory);
   // npm ignores an optional dependency that it fails to download.
   const addons = ['@node-rs/crc32', '@napi-rs/blake-hash'].map((name) => `${name}-${platform}*/*.node`);
-  for (const pattern of [`node-*${platform}/bin/node`, ...addons])
+  for (const pattern of [`node-*${platform}/bin/node`, `fs-native-extensions/prebuilds/${platform}/*.node`, ...addons])
     if (fs.globSync(`node_modules/${pattern}`, { cwd: directory }).length === 0)
       throw new Error(`npm did not install ${pattern}.`);
   return Object.keys(readLockedPackages(directory))

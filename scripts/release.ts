@@ -90,6 +90,14 @@ const SUITES: Readonly<Record<string, Suite>> = {
     ],
     environment: { LONG_RUN: '1' },
   },
+  'file-systems': {
+    description: 'the directory lock on real mounts; needs root, FUSE, and the tools of each tested file system',
+    checkPrerequisites: () => {
+      for (const program of ['bindfs', 'sshfs', 'mergerfs', 'mkfs.xfs', 'mkfs.exfat', 'mount.exfat-fuse', 'mkfs.ntfs'])
+        requireCommand('which', program);
+    },
+    commands: [[...JEST, 'file-systems.release']],
+  },
   mutation: {
     description: 'mutation testing of the checks that guard deletions and permissions',
     commands: [['scripts/mutation/main.ts']],

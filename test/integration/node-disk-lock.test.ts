@@ -4,7 +4,12 @@ import { once } from 'node:events';
 import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { isDirectoryLocked } from '../../src/platform/runtime/directory-lock.ts';
+import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
+import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
+import { DirectoryGuard } from '../../src/storage/volume/directory-guard.ts';
+import { silentLog } from '../support/silent-log.ts';
 
 const NODE_DISK = path.resolve(import.meta.dirname, '../../src/platform/runtime/node-disk.ts');
 
@@ -53,17 +58,35 @@ test('locks a directory whose path exceeds the socket path limit', async () => {
   await (await disk.lock(directory)).release();
 });
 
-/** The next tests use sysfs, which lacks sockets and fsync. They need root, or a permission error would come first. */
-const isRootOnLinux = process.platform === 'linux' && process.getuid?.() === 0;
-
-(isRootOnLinux ? test : test.skip)('rejects a volume without Unix sockets', async () => {
-  await expect(new NodeDisk().lock('/sys/kernel')).rejects.toMatchObject({
-    code: 'DHT_ERR_SETTING_INVALID',
-    message: expect.stringMatching(
-      /^the directory cannot be locked .*from \/sys\/kernel to another volume$/,
-    ) as unknown,
-  });
+test.each(['lock', 'lock.file'])('stays locked if only %s is deleted', async (name) => {
+  const directory = mkdtempSync(path.join(tempRoot, 'node-'));
+  const lock = await new NodeDisk().lock(directory);
+  rmSync(path.join(directory, name));
+  expect(await isDirectoryLocked(directory)).toBe(true);
+  await expect(new NodeDisk().lock(directory)).rejects.toMatchObject({ code: 'DHT_ERR_DATA_DIR_IN_USE' });
+  await lock.release();
+  expect(await isDirectoryLocked(directory)).toBe(false);
 });
+
+test('a process whose lock file was deleted writes and deletes nothing', async () => {
+  const directory = mkdtempSync(path.join(tempRoot, 'node-'));
+  const losses: unknown[] = [];
+  const deps = { disk: new NodeDisk(), clock: new NodeClock(), random: new NodeRandom(), log: silentLog };
+  const { disk } = new DirectoryGuard(
+    { ...deps, onWait: () => undefined, onLost: (error) => losses.push(error) },
+    directory,
+  );
+  const lock = await disk.lock(directory);
+  const file = await disk.open(`${directory}/data`, 'create');
+  rmSync(`${directory}/lock.file`);
+  await expect(file.writeDurably(0, [Buffer.from('x')])).rejects.toThrow('lock file has disappeared');
+  await expect(disk.remove(`${directory}/data`)).rejects.toThrow('lock file has disappeared');
+  expect([await file.size(), losses.length > 0]).toEqual([0, true]);
+  await Promise.all([file.close(), lock.release()]);
+});
+
+/** The next test uses sysfs, which lacks fsync. It needs root, or a permission error would come first. */
+const isRootOnLinux = process.platform === 'linux' && process.getuid?.() === 0;
 
 (isRootOnLinux ? test : test.skip)('rejects a directory that does not support fsync', async () => {
   await expect(new NodeDisk().syncDirectory('/sys/kernel')).rejects.toMatchObject({

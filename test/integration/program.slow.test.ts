@@ -126,18 +126,17 @@ describe('dht node', () => {
   });
 
   const testOnLinux = process.platform === 'linux' ? test : test.skip;
-  // On a network volume, the lock does not exclude other machines. Simulate that by deleting the lock and starting a
-  // second node on 127.0.0.2.
-  testOnLinux('exits if another process opens its data directory despite the lock', async () => {
+  testOnLinux('exits if its lock is deleted and another process opens its data directory', async () => {
     const args = ['node', '--host', 'localhost', '--http-port', '0', '--admin-port', '0'];
     const first = new Program([...args, '--port', '0', '--listen', '127.0.0.1']);
     const { port } = await first.waitForLog('Node listening');
     await first.waitForLog('Ready');
-    fs.unlinkSync(path.join(directory, `data/localhost_${String(port)}/lock`));
+    for (const name of ['lock', 'lock.file'])
+      fs.unlinkSync(path.join(directory, `data/localhost_${String(port)}`, name));
     const second = new Program([...args, '--port', String(port), '--listen', '127.0.0.2']);
     await second.waitForLog('Node listening');
     expect(await first.exit).toBe(1);
-    expect(first.stderr).toContain('another process, possibly on another machine, has opened the data directory');
+    expect(first.stderr).toMatch(/has opened the data directory|its lock file has disappeared/);
     expect(second.hasExited).toBe(false);
   });
 

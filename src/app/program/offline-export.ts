@@ -19,7 +19,9 @@ import type { Keyring } from '../../iam/identity/keyring.ts';
 import type { StaticKey } from '../../iam/identity/secret-encryption.ts';
 import { deriveWrappingKey, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import { checkExportDirectory, NodeExportDirectory } from '../../platform/runtime/export-directory.ts';
-import { isDirectoryLocked, NodeDisk } from '../../platform/runtime/node-disk.ts';
+import { isDirectoryLocked } from '../../platform/runtime/directory-lock.ts';
+import { NodeDisk } from '../../platform/runtime/node-disk.ts';
+import { createGuardedDisk } from './guarded-disk.ts';
 import { findSecretCorrection, readLocalSecret, type SecretCorrection } from './secret-correction.ts';
 import { createServerFiles } from './server-files.ts';
 import { parseStoredSecret } from './stored-secret.ts';
@@ -51,7 +53,7 @@ async function* salvage(deps: OfflineExportDeps, path: string, options: SalvageO
   const directories = await findDirectories(disk, resolve(path));
   for (const directory of directories) if (await isDirectoryLocked(directory)) throw createRunningError(directory);
   for (const directory of directories) {
-    const result = await salvageNode({ ...deps, disk }, directory, options);
+    const result = await salvageNode({ ...deps, disk: createGuardedDisk(directory) }, directory, options);
     const isCorrected = await correctSecret(deps, directory, options);
     yield isCorrected && result.outcome === 'intact' ? { ...result, outcome: 'corrected' } : result;
   }

@@ -30,15 +30,14 @@ export async function runServer(args: readonly string[]): Promise<void> {
   try {
     const parsed = parseServerArguments(args);
     if (parsed === 'help') return new ProcessTerminal().print(SERVER_HELP);
-    const plan = await planServer(parsed, process.env, withListTimeout(createServerFiles()), locateHost);
+    const createPlan = (): Promise<ServerPlan> =>
+      planServer(parsed, process.env, withListTimeout(createServerFiles()), locateHost);
+    const plan = await createPlan();
     const settings = toSettings(plan);
     const run = async (log: Log): Promise<void> => {
       warnIfRuntimeUnpatched(log);
       for (const detail of plan.warnings) log.warn('MinIO compatibility', { detail });
-      const setup = { ...plan, settings };
-      // Imported lazily, so that other volumes load neither the reader nor the import.
-      const conversion = plan.isFromMinio ? await import('./conversion/prepare-volume.ts') : null;
-      await runNodes({ ...setup, options: (await conversion?.prepareMinioVolume(setup, log)) ?? plan.options }, log);
+      await runNodes(await prepareVolume(plan, createPlan, log), log);
     };
     await runProcess(settings, getLogFields(settings, plan), run, 'server');
   } catch (error) {
@@ -47,6 +46,18 @@ export async function runServer(args: readonly string[]): Promise<void> {
     const isUsageError = error instanceof DhtError && error.code === 'DHT_ERR_SETTING_INVALID';
     process.exitCode = isUsageError ? EXIT.USAGE : EXIT.ERROR;
   }
+}
+
+async function prepareVolume(plan: ServerPlan, createPlan: () => Promise<ServerPlan>, log: Log): Promise<ServerSetup> {
+  const setup = { ...plan, settings: toSettings(plan) };
+  if (!plan.isFromMinio) return setup;
+  // Imported lazily, so that other volumes load neither the reader nor the import.
+  const { prepareMinioVolume } = await import('./conversion/prepare-volume.ts');
+  const options = await prepareMinioVolume(setup, log);
+  if (options !== null) return { ...setup, options };
+  // Another server has named the volume's node by now.
+  const next = await createPlan();
+  return await prepareVolume({ ...next, options: { ...next.options, isLiveAtOnce: true } }, createPlan, log);
 }
 
 /** The child process of conversion/private-cluster.ts. It reports its ports only to its parent. */

@@ -455,8 +455,8 @@ async function startNode(
   };
   await rejectChangedHostName(deps.disk, nodeOptions);
   const onBlocked = (detail: string | null): void => void (state.blockedReason = detail);
-  const onRestoreProgress = (detail: string | null): void => void (state.waitReason = detail);
-  const open = (): Promise<DhtNode> => DhtNode.start(deps, nodeOptions, onBlocked, onRestoreProgress);
+  const onStartupWait = (detail: string | null): void => void (state.waitReason = detail);
+  const open = (): Promise<DhtNode> => DhtNode.start(deps, nodeOptions, onBlocked, onStartupWait);
   const start = (): Promise<DhtNode> =>
     installation?.protectStartup(open, (node) => node.view().clusterId !== null) ?? open();
   if (options.peerPort === 'configured') return await withPortHint('--port', start());

@@ -40,6 +40,7 @@ import { createAdminUser, ROOT_USER } from '../../iam/access/principal.ts';
 import { needsClusterKey } from '../../iam/identity/auth-mode.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
+import { LOCK_WAIT_REASON } from '../../common/domain/lock-files.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { listPlausibleTimes, replaceWallTime } from '../../common/ports/cluster-time.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -422,6 +423,7 @@ function createMinioRoutes(context: AppContext, access: Authenticator, metrics: 
     }),
     serveAdmin: createMinioAdminApi(context, access, metrics),
     isLiveAtOnce: context.options.isLiveAtOnce,
+    isWaiting: () => state.blockedReason !== null || state.waitReason === LOCK_WAIT_REASON,
     isReady: () =>
       state.isProvisioned &&
       (state.drainReason ?? state.maintenanceReason) === null &&

@@ -30,7 +30,7 @@ export interface ViewSource {
   /**
    * Returns null if replica requests may be served now. Otherwise, the caller must await the promise and call this
    * method again. Requests are blocked while a newer layout is being persisted (R14). They are also blocked after a
-   * restart, until peers confirm that no log entries were lost (R16).
+   * restart, until peers confirm that no log entries were lost (R16), and while the directory lease is overdue.
    */
   layoutBarrier(): Promise<void> | null;
   /** Adopts a peer's layout if it is newer than the local one. Resolves once the layout is persisted or ignored. */

@@ -515,6 +515,7 @@ export const HEALTH_STATUSES = ['healthy', 'degraded', 'unavailable'] as const;
 export const HEALTH_CAUSE_CODES = [
   'not-joined',
   'maintenance',
+  'disk-stalled',
   'no-quorum',
   'too-few-shards',
   'too-few-copies',

@@ -37,7 +37,25 @@ export interface DiskSpace {
   readonly freeInodes: number;
 }
 
+/** A volume on which the operating system's lock may not exclude every process. */
+export interface SharedVolume {
+  /** Equal for two processes only if their locks exclude each other. Hex digits, or null if unknown. */
+  readonly scope: string | null;
+  /** Discards the cached attributes of a file, or entries of a directory. Never rejects. */
+  revalidate(path: string): Promise<void>;
+  /** Gives the empty file `target` the owner of `source`, if this process may. Never rejects. */
+  copyOwner(source: string, target: string): Promise<void>;
+  /** Until the lock is released, keeps release 0.5.0 from replacing a socket that it takes for stale. */
+  pinSocket(): Promise<void>;
+  /** Replaces the socket of the previous process, which must have stopped. */
+  replaceSocket(): Promise<void>;
+}
+
 export interface DiskLock {
+  /** If set, the holder also needs a lease before it writes. */
+  readonly shared?: SharedVolume;
+  /** Rejects if the lock has been lost. Returns null if it is known to be held without I/O. */
+  readonly verify?: () => Promise<void> | null;
   release(): Promise<void>;
 }
 
@@ -63,8 +81,8 @@ export interface Disk {
   syncDirectory(path: string): Promise<void>;
   getSpace(path: string): Promise<DiskSpace>;
   /**
-   * Locks the directory with a Unix socket, because Node has no flock and PIDs are not unique across containers.
-   * Rejects with DHT_ERR_DATA_DIR_IN_USE if a running process holds the lock. A stale socket is replaced.
+   * Locks the directory until the lock is released or the process ends. Rejects with DHT_ERR_DATA_DIR_IN_USE if another
+   * process holds the lock. Writers call this through a `DirectoryGuard`, which also covers other machines.
    */
   lock(directory: string): Promise<DiskLock>;
 }

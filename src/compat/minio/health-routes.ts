@@ -25,6 +25,8 @@ export interface HealthRoutesDeps {
   readonly clock: Clock;
   /** Whether the liveness check passes before the node is first ready. */
   readonly isLiveAtOnce?: boolean | undefined;
+  /** Whether the node is waiting for its disk or directory lock. It is then live, as a restart would not help. */
+  readonly isWaiting?: () => boolean;
   /** Whether the node serves clients, is not draining, and has created its initial users and buckets. */
   readonly isReady: () => boolean;
   /** Returns the cluster's verdict from current reports, or null while the node is starting. */
@@ -69,7 +71,7 @@ export class HealthRoutes {
   }
 
   #isLive(): boolean {
-    if (this.#deps.isLiveAtOnce === true) return true;
+    if (this.#deps.isLiveAtOnce === true || this.#deps.isWaiting?.() === true) return true;
     const uptimeMs = elapsedMs(this.#startedAt, this.#deps.clock.monotonicNow());
     return this.#isReady() || this.#hasBeenReady || uptimeMs >= LIVENESS_STARTUP_MS;
   }

@@ -7,7 +7,7 @@ import { isReservedName } from '../../common/domain/reserved-name.ts';
 import type { ClientOperation } from '../../common/pacing/background-throttle.ts';
 import { FENCED_REASON } from '../status/cluster-conflict.ts';
 import type { NodeContext } from './node-context.ts';
-import type { StatusReporter } from './status-reporter.ts';
+import { STALLED_REASON, type StatusReporter } from './status-reporter.ts';
 
 type NotReady<K extends string> = Promise<{ kind: K; code: ErrorCode; detail: string }>;
 
@@ -21,6 +21,9 @@ export function createClientOperations(node: NodeContext, status: StatusReporter
   const { clock } = node.deps;
 
   function rejectIfNotReady(): NotReady<'not-applied'> | null {
+    // Each request would leave work queued for the disk, however long the stall lasts.
+    if ((getComponents().diskMonitor.stall?.durationMs ?? 0) > node.options.tuning.diskMonitor.stallTimeoutMs)
+      return Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_NOT_READY', detail: STALLED_REASON });
     const view = getComponents().member.driver.current();
     if (node.getTermination() === null && view !== null) return null;
     return Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_NOT_READY', detail: status.state().detail });

@@ -164,15 +164,15 @@ export class DhtNode implements NodeService {
    * to serve; see `readiness`.
    *
    * @param onBlocked - Called with the reason when startup is blocked, and with null when it resumes.
-   * @param onRestoreProgress - Likewise, while the node merges snapshots. That can wait for other nodes indefinitely.
-   * @throws DhtError if the data directory is corrupt, locked, in a newer format or owned by another node, if the port
-   * is in use, or if the disk fails or stalls.
+   * @param onStartupWait - Likewise, while the node waits for the directory lock or merges snapshots. Neither times out.
+   * @throws DhtError if the data directory is corrupt, in a newer format or owned by another node, if the port
+   * is in use, or if the disk fails.
    */
   static async start(
     deps: NodeDeps,
     options: NodeOptions,
     onBlocked: (detail: string | null) => void = () => {},
-    onRestoreProgress: (detail: string | null) => void = () => {},
+    onStartupWait: (detail: string | null) => void = () => {},
   ): Promise<DhtNode> {
     assertLimits();
     const node = new DhtNode(deps, options);
@@ -180,15 +180,16 @@ export class DhtNode implements NodeService {
       const code = termination.kind === 'failed' ? termination.code : 'DHT_ERR_DISK_FAILED';
       throw new DhtError(code, 'detail' in termination ? termination.detail : termination.kind);
     });
-    const events = { ...node.#createEventHandlers(onBlocked), onRestoreProgress };
+    const events = { ...node.#createEventHandlers(onBlocked), onStartupWait };
     node.#componentsOrNull = await Promise.race([failure, assembleNode(deps, options, node.#counters, events)]);
     node.#startComponents();
     return node;
   }
 
-  #createEventHandlers(onBlocked: (detail: string | null) => void): Omit<NodeEvents, 'onRestoreProgress'> {
+  #createEventHandlers(onBlocked: (detail: string | null) => void): Omit<NodeEvents, 'onStartupWait'> {
     return {
       onStartupBlocked: onBlocked,
+      isDispensable: () => this.#componentsOrNull !== null && this.#status.isDispensable(),
       onTerminated: (termination) => {
         this.#terminate(termination);
       },
@@ -274,7 +275,7 @@ export class DhtNode implements NodeService {
     return (this.#localReplica ??= new NodeReplica({
       store,
       getView: () => (this.#termination === null ? member.driver.current() : null),
-      disk: this.#deps.disk,
+      disk: this.#components.guard.wrap(this.#deps.disk),
       directory: getNodeDirectory(this.#options.dataDirectory, address),
     }));
   }

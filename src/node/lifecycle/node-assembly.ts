@@ -28,6 +28,7 @@ import { checkShards, createScanCache } from '../status/shard-check.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import { Scrub } from '../../storage/scrub.ts';
 import { SystemCopyFile } from '../../storage/system-copy-file.ts';
+import type { DirectoryGuard } from '../../storage/volume/directory-guard.ts';
 import type { DiskMonitor } from '../../storage/volume/disk-monitor.ts';
 import { ConfigurationCheck } from './configuration-check.ts';
 import { LocalReporter } from './local-report.ts';
@@ -52,6 +53,7 @@ export interface NodeComponents
   readonly address: NodeAddress;
   readonly store: LocalStore;
   readonly diskMonitor: DiskMonitor;
+  readonly guard: DirectoryGuard;
   readonly scrub: Scrub;
   readonly lostKeys: LostKeys;
   readonly recoder: Recoder;
@@ -92,21 +94,21 @@ export async function assembleNode(
     onCorrupt,
     onBodyDamaged: (bodyId) => coreRef.core?.transfers.lostBodies.forget(bodyId),
   });
-  const { store, diskMonitor, operations } = storage;
+  const { store, diskMonitor, guard, operations } = storage;
   const options = withKeyBits(requested, store.layout()?.keyBits ?? requested.ring.keyBits);
   const closeAndRethrow = async (error: unknown): Promise<never> => {
     await closeStorage(storage);
     throw error;
   };
   const restoreContext = { deps, options, names, port: address.port, store, meters };
-  await restoreFromSnapshots({ ...restoreContext, onProgress: events.onRestoreProgress }).catch(closeAndRethrow);
+  await restoreFromSnapshots({ ...restoreContext, onProgress: events.onStartupWait }).catch(closeAndRethrow);
   const handler: RequestHandler = {
     handle: (from, request, remainingMs, epoch) =>
       assertDefined(coreRef.core ?? null, 'node core').router.handle(from, request, remainingMs, epoch),
   };
   const getMember = (): RingMember | null => coreRef.core?.member ?? null;
   const directory = getNodeDirectory(options.dataDirectory, address);
-  const files = new NodeReplica({ store, getView: () => null, disk: diskMonitor.disk, directory });
+  const files = new NodeReplica({ store, getView: () => null, disk: guard.disk, directory });
   const onFenced = (): void => configuration.logNewProblems();
   const peers = createNodePeers(deps, options, names, { meters, store, handler, member: getMember, files, onFenced });
   const { caller, addressBook, discovery, listPeers, conflicts, server } = peers;
@@ -115,12 +117,13 @@ export async function assembleNode(
     const { totalBytes, freeBytes } = store.spaceView();
     return { usedBytes: totalBytes - freeBytes, bodyBytes: store.totals().bodyBytes };
   };
-  const history = new CapacityHistory({ clock: deps.clock, disk: deps.disk, directory, measure: measureUsage });
+  const disk = guard.wrap(deps.disk);
+  const history = new CapacityHistory({ clock: deps.clock, disk, directory, measure: measureUsage });
   const getCapacity = (): Promise<CapacityReply> =>
     buildCapacityReply(store, assertDefined(coreRef.core ?? null, 'node core').repair, history);
   const getSystemRecords = (): SystemRecords => systemRecords;
   const scope = new TaskScope(deps.clock, deps.log);
-  const drives = createMemberDrives({ disk: deps.disk, scope, caller, directory }, options, store, getMember);
+  const drives = createMemberDrives({ disk, scope, caller, directory }, options, store, getMember);
   const health: HealthService = {
     syncDrives: drives?.handle.bind(drives),
     report: (startsSync) => reporter.report(startsSync),
@@ -142,6 +145,7 @@ export async function assembleNode(
       listPeers,
       dialBack: (...args) => server.dialBack(...args),
       getSweeper: () => sweeper,
+      getStoreBarrier: () => guard.getBarrier(),
       isRestoring,
     },
     { ...options, ...describeWeight(options, store), getDrives: drives?.list.bind(drives) },
@@ -162,7 +166,7 @@ export async function assembleNode(
     },
     options.tuning.bodySweeper,
   );
-  const file = new SystemCopyFile({ disk: diskMonitor.disk, log: deps.log }, directory);
+  const file = new SystemCopyFile({ disk: guard.disk, log: deps.log }, directory);
   const systemRecords = createSystemRecords({ ...deps, caller, store, file }, core, options);
   coreRef.systemRecords = systemRecords;
   const { lostItems, transfers } = core;
@@ -173,13 +177,7 @@ export async function assembleNode(
   });
   const configuration = createConfigurationCheck(deps, options, names.name, { ...peers, member: core.member });
   const scrub = new Scrub(
-    {
-      disk: diskMonitor.disk,
-      clock: deps.clock,
-      store,
-      onVerified: counters.onScrubbed,
-      onCorrupt,
-    },
+    { disk: guard.disk, clock: deps.clock, store, onVerified: counters.onScrubbed, onCorrupt },
     { ...options.tuning.scrub, directory },
   );
   const reporter = new LocalReporter(deps.clock, {
@@ -204,6 +202,7 @@ export async function assembleNode(
     address,
     store,
     diskMonitor,
+    guard,
     scrub,
     systemRecords,
     lostKeys,

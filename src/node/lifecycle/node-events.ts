@@ -4,8 +4,10 @@ import type { NodeTermination } from './node-options.ts';
 /** Callbacks from the node's components to `DhtNode`. */
 export interface NodeEvents extends MembershipDriverEvents {
   onStartupBlocked: (detail: string | null) => void;
-  /** The progress of a restore that precedes the startup, and then null. */
-  onRestoreProgress: (detail: string | null) => void;
+  /** What the startup is waiting for, which is the directory lock or a restore, and then null. */
+  onStartupWait: (detail: string | null) => void;
+  /** Whether the cluster stays available without this node. False during startup. */
+  isDispensable: () => boolean;
   onTerminated: (end: NodeTermination) => void;
   onCleanupDone: () => void;
 }

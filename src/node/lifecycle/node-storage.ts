@@ -1,11 +1,13 @@
 /** Opens the node's store and monitors its data volume for failures and stalls. */
 import type { NodeAddress } from '../../common/domain/node-address.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
+import { isInUseError, LOCK_WAIT_REASON } from '../../common/domain/lock-files.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
-import { getDiskErrorCode, formatDiskError } from '../../storage/bodies/disk-errors.ts';
+import { formatDiskError } from '../../storage/bodies/disk-errors.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import { StoreOperationMetrics } from '../../storage/store-operations.ts';
+import { DirectoryGuard } from '../../storage/volume/directory-guard.ts';
 import { DiskMonitor } from '../../storage/volume/disk-monitor.ts';
 import type { NodeEvents } from './node-events.ts';
 import type { NodeCounters } from './node-counters.ts';
@@ -24,6 +26,7 @@ export interface NodeStorageDeps {
 export interface NodeStorage {
   readonly store: LocalStore;
   readonly diskMonitor: DiskMonitor;
+  readonly guard: DirectoryGuard;
   readonly operations: StoreOperationMetrics;
 }
 
@@ -36,26 +39,27 @@ export async function openStorage(
   const directory = getNodeDirectory(options.dataDirectory, address);
   const operations = new StoreOperationMetrics(deps.meter, deps.clock);
   const { diskMonitor, onFailure } = startDiskMonitor(deps, options, directory, operations, events);
-  const { disk } = diskMonitor;
-  const { onStartupBlocked } = events;
-  const context = {
-    deps,
-    options,
-    address,
-    directory,
-    disk,
-    meters,
-    counters,
-    onFailure,
-    onStartupBlocked,
-    ...listeners,
+  let isWaiting = false;
+  const onWait = (): void => {
+    if (isWaiting) return;
+    isWaiting = true;
+    events.onStartupWait(LOCK_WAIT_REASON);
+    deps.log.warn('Data directory is locked by another process; waiting for it to exit', {
+      directory,
+      detail: LOCK_WAIT_REASON,
+    });
   };
+  const random = deps.random.fork('lease');
+  const guard = new DirectoryGuard({ ...deps, disk: diskMonitor.disk, random, onWait, onLost: onFailure }, directory);
+  const { disk } = guard;
+  const context = { deps, options, address, directory, disk, meters, counters, onFailure, onWait, ...listeners };
   const store = await openNodeStore(context).catch(async (error: unknown) => {
     await diskMonitor.stop();
     throw error;
   });
   diskMonitor.enableProbe(directory);
-  return { store, diskMonitor, operations };
+  events.onStartupWait(null);
+  return { store, diskMonitor, guard, operations };
 }
 
 /** Returns the node's `<host>_<port>` subdirectory of the data directory. */
@@ -73,7 +77,7 @@ function startDiskMonitor(
 ): { readonly diskMonitor: DiskMonitor; readonly onFailure: (error: unknown) => void } {
   const onFailure = (error: unknown): void => {
     const detail = `data directory ${directory} is no longer usable: ${formatDiskError(error)}`;
-    const isInUse = getDiskErrorCode(error) === 'DHT_ERR_DATA_DIR_IN_USE';
+    const isInUse = isInUseError(error);
     events.onTerminated({ kind: 'failed', code: isInUse ? 'DHT_ERR_DATA_DIR_IN_USE' : 'DHT_ERR_DISK_FAILED', detail });
   };
   const stallMessage = `I/O on data directory ${directory} is stalled; check its volume`;
@@ -82,6 +86,7 @@ function startDiskMonitor(
       disk,
       clock,
       onFailure,
+      isDispensable: events.isDispensable,
       onSync: (durationMs, isOk) => {
         operations.observe('fsync', durationMs, isOk);
       },
@@ -92,11 +97,11 @@ function startDiskMonitor(
           return;
         }
         const exitAfterMs = tuning.diskMonitor.stallTimeoutMs;
-        // Public log fields: `waitsFor` is the blocked path, and the node exits after `endsAfterMs`.
+        // Public log fields: `waitsFor` is the blocked path, and the node exits after `endsAfterMs`, if that is set.
         log.warn('Data directory I/O is stalled; check its volume', {
           directory,
           waitsFor: stall.path,
-          endsAfterMs: exitAfterMs,
+          ...(events.isDispensable() && { endsAfterMs: exitAfterMs }),
         });
       },
     },

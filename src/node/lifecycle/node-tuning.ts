@@ -29,7 +29,6 @@ import type { ScrubTuning } from '../../storage/scrub.ts';
 import type { BodyDownloadOptions } from '../../kv/bodies/download.ts';
 import type { RemoteBodyReaderOptions } from '../../kv/bodies/body-reader.ts';
 import type { CorruptLogStartupOptions } from './corrupt-log-startup.ts';
-import type { LockWaitOptions } from './lock-wait.ts';
 
 export type StoreTuning = Pick<
   LocalStoreOptions,
@@ -39,7 +38,6 @@ export type StoreTuning = Pick<
 export interface NodeTuning extends BackgroundRateOptions {
   readonly hotKeys: HotKeyHistoryOptions;
   readonly diskMonitor: DiskMonitorOptions;
-  readonly lockWait: LockWaitOptions;
   readonly corruptLogStartup: CorruptLogStartupOptions;
   readonly scrub: ScrubTuning;
   readonly corruptions: CorruptionRepairOptions;
@@ -110,7 +108,6 @@ export const NODE_TUNING: NodeTuning = {
     stallMs: 3_000,
     stallTimeoutMs: 60_000,
   },
-  lockWait: { waitMs: 30_000, retryMs: 250 },
   corruptLogStartup: { waitMs: 20_000, retryMs: 500, callTimeoutMs: 2_000 },
   scrub: { passDurationMs: 14 * 24 * 60 * 60_000, chunkDelayMs: 50, saveIntervalMs: 60_000 },
   corruptions: { pendingMax: 10_000, delayMinMs: 1_000, delayMaxMs: 600_000 },

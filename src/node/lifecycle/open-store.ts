@@ -13,6 +13,7 @@ import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { Dialer } from '../../rpc/peer/dialer.ts';
 import { PeerClient } from '../../rpc/peer/peer-client.ts';
 import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { getDiskErrorCode, formatDiskError, isOutOfSpace } from '../../storage/bodies/disk-errors.ts';
@@ -23,16 +24,17 @@ import { LocalStore, type OpenOutcome } from '../../storage/local-store.ts';
 import { decideCorruptLogStartup, type CorruptLogDecision } from './corrupt-log-startup.ts';
 import { createDetachedNode } from './detached-node.ts';
 import { findPendingRestore } from './pending-restore.ts';
-import { openWhenUnlocked } from './lock-wait.ts';
 import type { NodeCounters } from './node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
+
+const LOCK_RETRY_MS = 250;
 
 export interface OpenStoreContext {
   readonly deps: NodeDeps;
   readonly options: NodeOptions;
   readonly address: NodeAddress;
   readonly directory: string;
-  /** The node's disk, wrapped by the disk monitor. */
+  /** The node's disk, wrapped by the disk monitor and the directory guard. */
   readonly disk: Disk;
   readonly meters: PeerMeters;
   readonly counters: NodeCounters;
@@ -40,8 +42,8 @@ export interface OpenStoreContext {
   /** Called when an object's stored data is corrupt. */
   readonly onCorrupt: (key: ObjectKey) => void;
   readonly onBodyDamaged: (bodyId: BodyId) => void;
-  /** Called with the reason when startup is blocked, and with null when it resumes. */
-  readonly onStartupBlocked: (detail: string | null) => void;
+  /** Called whenever another process is found to hold the directory lock. */
+  readonly onWait: () => void;
 }
 
 /** @throws DhtError if the data directory is unusable. */
@@ -52,18 +54,7 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
     disk,
     counters,
   } = context;
-  const { lockWait } = context.options.tuning;
-  const outcome = await openWhenUnlocked(
-    clock,
-    lockWait,
-    () => openWithStoredKeyBits(context),
-    () => {
-      log.warn('Data directory is locked by another process; waiting for it to exit', {
-        directory,
-        waitMs: lockWait.waitMs,
-      });
-    },
-  ).catch((error: unknown) => {
+  const outcome = await openWhenUnlocked(context).catch((error: unknown) => {
     throw toStartupError(directory, error);
   });
   if (outcome.kind !== 'corrupt') {
@@ -93,6 +84,16 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
   });
   await renewIdentity({ disk, random: random.fork('renewal') }, directory, decision.rejoinSeeds);
   return requireOpened(await open(context), directory);
+}
+
+/** Waits without a limit. Exiting would cause a crash loop, whose backoff delays the start once the lock is free. */
+async function openWhenUnlocked(context: OpenStoreContext): Promise<OpenOutcome> {
+  for (;;) {
+    const outcome = await openWithStoredKeyBits(context);
+    if (outcome.kind !== 'in-use') return outcome;
+    context.onWait();
+    await new Sleeper(context.deps.clock).wait(LOCK_RETRY_MS);
+  }
 }
 
 /** Rejoins empty only if the cluster has a quorum without this node, which it lacks after a mass rollback. */

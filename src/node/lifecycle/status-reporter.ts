@@ -53,6 +53,7 @@ import { formatLogSummary } from './maintenance-metrics.ts';
 /** Shorter than the lifetime of the reports, which are gathered first. */
 const LAYOUT_WAIT_MS = 3_000;
 const LAYOUT_POLL_MS = 20;
+export const STALLED_REASON = 'I/O on the data directory is stalled; waiting for its volume to respond';
 
 /**
  * Builds the read-only status views of a running node. `NodeService` documents their contracts.
@@ -159,6 +160,7 @@ export class StatusReporter {
       reports: this.#indexReports([this.#components.reporter.buildReport(), ...this.#components.collector.reports]),
       expectedHostOutages: this.expectedHostOutages,
       maintenanceReason: this.#maintenanceReason,
+      isWaitingForDisk: this.#isWaitingForDisk(),
       deployment: this.#node.options.deployment,
       conflict: this.#components.conflicts.conflict,
       hasSecretMismatch: configuration.describeSecretMismatch() !== null,
@@ -187,10 +189,25 @@ export class StatusReporter {
 
   /** Whether this node could hand off its data. A restarting replica counts, so that it cannot prevent a scale-down. */
   hasLiveReplicas(): boolean {
+    return this.#isAvailableWith((nodeId) => isLive(this.liveness(nodeId)));
+  }
+
+  /** Whether the others can serve all data. One with a slow disk does not count, as it may share this node's device. */
+  isDispensable(): boolean {
+    const view = this.#components.member.driver.current();
+    if (view === null) return false;
+    const { self, unreachable, overload } = view;
+    return this.#isAvailableWith((nodeId) => nodeId !== self && !unreachable.has(nodeId) && !overload.slow.has(nodeId));
+  }
+
+  #isWaitingForDisk(): boolean {
+    return this.#components.diskMonitor.stall !== null && !this.isDispensable();
+  }
+
+  #isAvailableWith(isUp: (nodeId: NodeId) => boolean): boolean {
     const layout = this.#components.member.driver.current()?.layout;
     if (layout === undefined) return false;
     const dataShards = findMaxDataShards(layout, indexReports([this.#components.reporter.buildReport()]));
-    const isUp = (nodeId: NodeId): boolean => isLive(this.liveness(nodeId));
     return getAllReplicaSets(layout).every((sets) => isRangeAvailable(sets, dataShards, isUp));
   }
 
@@ -293,6 +310,7 @@ export class StatusReporter {
 
   readiness(): HealthView {
     if (this.#components.conflicts.isFenced) return { isOk: false, reason: FENCED_REASON };
+    if (this.#isWaitingForDisk()) return { isOk: false, reason: STALLED_REASON };
     const { state, detail } = this.state();
     const diskStatus = this.getStorageView().detail;
     return {

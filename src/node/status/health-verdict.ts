@@ -35,6 +35,8 @@ export interface HealthInput {
   readonly liveness: (nodeId: NodeId) => Liveness;
   /** Why the cluster rejects all clients regardless of its quorums, such as a restore from snapshots, or null. */
   readonly maintenanceReason: string | null;
+  /** Whether this node's disk is stalled, and no other replicas can serve in its place. */
+  readonly isWaitingForDisk?: boolean;
   /** Whether a member rejects this node's cluster secret, and so only seems to be down. */
   readonly hasSecretMismatch: boolean;
   /** A conflict with another cluster that this node has seen itself. Other members report only that they have one. */
@@ -185,6 +187,7 @@ export function findUnverifiedMembers(layout: Layout, reports: HealthInput['repo
 /** In order of severity. Those that make the cluster unavailable come first. */
 const CHECKS: readonly ((cluster: Cluster) => HealthCause | HealthCause[] | null)[] = [
   checkMaintenance,
+  checkOwnDisk,
   checkQuorums,
   checkReadability,
   checkWritability,
@@ -211,6 +214,13 @@ function checkMaintenance({ maintenanceReason }: Cluster): HealthCause | null {
   if (maintenanceReason === null) return null;
   const nextStep = 'Keep all nodes running and wait. See docs/operations/snapshot-restore.md.';
   return { code: 'maintenance', health: 'unavailable', nodes: [], summary: `${maintenanceReason}.`, nextStep };
+}
+
+function checkOwnDisk({ isWaitingForDisk }: Cluster): HealthCause | null {
+  if (isWaitingForDisk !== true) return null;
+  const summary = "This node's disk does not respond, and no other replicas can serve in its place.";
+  const nextStep = 'Check the drive or file server. The node resumes by itself.';
+  return { code: 'disk-stalled', health: 'unavailable', nodes: [], summary, nextStep };
 }
 
 function checkQuorums(cluster: Cluster): HealthCause | null {

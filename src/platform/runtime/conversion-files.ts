@@ -3,10 +3,10 @@ import { appendFileSync, createReadStream, type Dirent } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import { createInterface } from 'node:readline';
+import { isLockFile } from '../../common/domain/lock-files.ts';
 import { isSystemEntry } from '../../common/domain/system-entries.ts';
 import { listNodeDirectories } from './drive-files.ts';
 import { getErrnoCode } from './error-code.ts';
-import { LOCK_NAME } from './node-disk.ts';
 
 const MODE = 0o640;
 
@@ -57,7 +57,7 @@ export async function clearDirectory(directory: string, keptName: string): Promi
   for (const entry of await listOwnEntries(directory)) {
     const { name } = entry;
     const isKept = entry.isDirectory() ? listNodeDirectories([name]).length === 0 : name === keptName;
-    if (!isKept && name !== LOCK_NAME) await discardEntry(entry);
+    if (!isKept && !isLockFile(name)) await discardEntry(entry);
   }
   await syncDirectory(directory);
 }

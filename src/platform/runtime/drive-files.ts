@@ -5,7 +5,8 @@ import { CONFIRMATION_FILE } from '../../common/domain/drive-confirmation.ts';
 import { isSystemEntry } from '../../common/domain/system-entries.ts';
 import { getErrnoCode } from './error-code.ts';
 import { isNodeDirectory, isWithinDirectory } from './file-walk.ts';
-import { isDirectoryLocked, NodeDisk } from './node-disk.ts';
+import { isDirectoryLocked } from './directory-lock.ts';
+import { NodeDisk } from './node-disk.ts';
 import { NodeLocalFiles } from './node-local-files.ts';
 import { retryOnResourceShortage } from './resource-shortage.ts';
 

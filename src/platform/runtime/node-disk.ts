@@ -3,33 +3,21 @@
  * each level of a new directory, and locks the data directory. File descriptor or memory exhaustion (a resource
  * shortage) is retried instead of being treated as a disk failure.
  *
- * The lock is a Unix socket in the directory, because Node.js has no flock and PID files do not work across containers.
- * A socket that accepts no connections is considered stale and is renamed. If a concurrently starting process turns out
- * to be listening on the renamed socket, the rename is undone. Socket paths are limited to 108 bytes on Linux and 104
- * elsewhere, so long paths go through /proc/self/fd.
- *
- * Volumes without Unix sockets (exFAT, SMB) or without directory fsync are rejected. Data would be lost if two nodes
- * shared a directory or if a log file disappeared in a power failure.
+ * Volumes without directory fsync are rejected, because a log file could disappear in a power failure.
  */
 import { constants, readFile } from 'node:fs';
 import * as fs from 'node:fs/promises';
-import * as net from 'node:net';
 import * as path from 'node:path';
 import { allocateBuffer, isPageAligned, PAGE_BYTES } from '../../common/domain/body-memory.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints } from '../../common/ports/disk.ts';
+import { lockDirectory } from './directory-lock.ts';
 import { getErrnoCode } from './error-code.ts';
 import { FileDescriptor } from './file-descriptor.ts';
 import { makeDirectory } from './make-directory.ts';
 import { limitRead } from './read-limit.ts';
 import { retryOnResourceShortage, toShortageError } from './resource-shortage.ts';
 
-export const LOCK_NAME = 'lock';
-const STALE_LOCK_NAME = 'lock.stale';
-/** A socket path length that all platforms support. */
-const MAX_SOCKET_PATH_BYTES = 100;
-/** The kernel accepts connections on behalf of the lock holder, so even a busy process responds within this time. */
-const LOCK_PROBE_TIMEOUT_MS = 2000;
 /** Error codes that file systems return for unsupported operations. */
 const UNSUPPORTED_CODES: readonly unknown[] = ['EPERM', 'EIO', 'EINVAL', 'ENOSYS', 'ENOTSUP', 'EOPNOTSUPP'];
 
@@ -284,10 +272,11 @@ export class NodeDisk implements Disk {
       // Here EIO indicates a disk failure rather than an unsupported operation.
       if (!opened.isOpen || getErrnoCode(error) === 'EIO' || !UNSUPPORTED_CODES.includes(getErrnoCode(error)))
         throw error;
-      throw createUnsupportedVolumeError(
-        directory,
-        'does not support fsync, so a power failure could lose new files',
-        error,
+      throw new DhtError(
+        'DHT_ERR_SETTING_INVALID',
+        'the directory does not support fsync, so a power failure could lose new files ' +
+          `(${String(getErrnoCode(error))}); move --data-dir from ${directory} to another volume`,
+        { cause: error },
       );
     }
   }
@@ -312,122 +301,7 @@ export class NodeDisk implements Disk {
     return { totalBytes, freeBytes, totalInodes: files, freeInodes: ffree };
   }
 
-  async lock(directory: string): Promise<DiskLock> {
-    const directoryHandle = await fs.open(directory, constants.O_RDONLY);
-    try {
-      const socketDir = getSocketDirectory(directory, directoryHandle.fd);
-      const server = await lockBySocket(directory, socketDir);
-      if (server === null) throw new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is in use by another process`);
-      return {
-        release: async () => {
-          await new Promise<void>((resolve) => {
-            server.close(() => {
-              resolve();
-            });
-          });
-          await directoryHandle.close();
-        },
-      };
-    } catch (error) {
-      await directoryHandle.close();
-      throw error;
-    }
+  lock(directory: string): Promise<DiskLock> {
+    return lockDirectory(directory);
   }
-}
-
-/** Whether a running process holds the directory's lock. Unlike `lock`, this writes nothing. */
-export async function isDirectoryLocked(directory: string): Promise<boolean> {
-  const directoryHandle = await fs.open(directory, constants.O_RDONLY);
-  try {
-    return await isListening(path.join(getSocketDirectory(directory, directoryHandle.fd), LOCK_NAME));
-  } finally {
-    await directoryHandle.close();
-  }
-}
-
-/** Returns a path to the directory that is short enough to hold a Unix socket. */
-function getSocketDirectory(directory: string, fd: number): string {
-  const relative = path.relative(process.cwd(), directory);
-  for (const socketDir of [directory, relative]) {
-    if (Buffer.byteLength(path.join(socketDir, STALE_LOCK_NAME)) <= MAX_SOCKET_PATH_BYTES) return socketDir;
-  }
-  if (process.platform === 'linux') return `/proc/self/fd/${fd}`;
-  throw new DhtError(
-    'DHT_ERR_SETTING_INVALID',
-    `the data directory path is too long for its lock socket; use a shorter --data-dir: ${directory}`,
-  );
-}
-
-/** Returns null if a running process holds the lock. */
-async function lockBySocket(directory: string, socketDir: string): Promise<net.Server | null> {
-  try {
-    return (await listenOn(path.join(socketDir, LOCK_NAME))) ?? (await replaceStaleLock(directory, socketDir));
-  } catch (error) {
-    if (!UNSUPPORTED_CODES.includes(getErrnoCode(error))) throw error;
-    throw createUnsupportedVolumeError(directory, 'cannot be locked because it does not support Unix sockets', error);
-  }
-}
-
-/** Builds the error for a volume that lacks a feature required for durability. */
-function createUnsupportedVolumeError(directory: string, problem: string, cause: unknown): DhtError {
-  const code = String(getErrnoCode(cause));
-  const detail = `the directory ${problem} (${code}); move --data-dir from ${directory} to another volume`;
-  return new DhtError('DHT_ERR_SETTING_INVALID', detail, { cause });
-}
-
-/** Returns null if the socket path already exists. */
-function listenOn(socket: string): Promise<net.Server | null> {
-  return new Promise((resolve, reject) => {
-    const server = net.createServer((stream) => {
-      stream.destroy();
-    });
-    server.once('error', (error) => {
-      if (getErrnoCode(error) === 'EADDRINUSE') resolve(null);
-      else reject(error);
-    });
-    server.listen(socket, () => {
-      // A failed accept must not crash the process.
-      server.on('error', () => undefined);
-      server.unref();
-      resolve(server);
-    });
-  });
-}
-
-function isListening(socket: string): Promise<boolean> {
-  return new Promise((resolve) => {
-    const stream = net.connect(socket);
-    const timer = setTimeout(() => {
-      finish(true);
-    }, LOCK_PROBE_TIMEOUT_MS);
-    const finish = (isAlive: boolean): void => {
-      clearTimeout(timer);
-      stream.destroy();
-      resolve(isAlive);
-    };
-    stream.once('connect', () => {
-      finish(true);
-    });
-    stream.once('error', (error) => {
-      finish(getErrnoCode(error) !== 'ECONNREFUSED' && getErrnoCode(error) !== 'ENOENT');
-    });
-  });
-}
-
-/** Takes over the lock of a dead process. Returns null if the holder is alive. */
-async function replaceStaleLock(directory: string, socketDir: string): Promise<net.Server | null> {
-  if (await isListening(path.join(socketDir, LOCK_NAME))) return null;
-  const lockPath = path.join(directory, LOCK_NAME);
-  const stalePath = path.join(directory, STALE_LOCK_NAME);
-  await fs.rename(lockPath, stalePath).catch(ignoreMissing);
-  if (await isListening(path.join(socketDir, STALE_LOCK_NAME))) {
-    await fs.rename(stalePath, lockPath);
-    return null;
-  }
-  await fs.unlink(stalePath).catch(ignoreMissing);
-  return listenOn(path.join(socketDir, LOCK_NAME));
-}
-
-function ignoreMissing(error: unknown): void {
-  if (getErrnoCode(error) !== 'ENOENT') throw error;
 }

@@ -2,9 +2,11 @@
  * Wraps a Disk to monitor fsync latency and detect stalls.
  *
  *   slow     an fsync exceeded `slowMs`; clears after `recoveryMs` without another
- *   stalled  operations are pending and none has completed for `stallMs`
+ *   stalled  operations are pending and none has completed for `stallMs`, or one fsync has been the oldest that long
  *   fatal    an fsync exceeded `syncTimeoutMs`, or a stall lasted `stallTimeoutMs`, or the directory has
  *            disappeared; the process exits
+ *
+ * A timeout is fatal only while other replicas can serve in the node's place. Otherwise the node waits for its disk.
  *
  * Any completed operation counts as progress, so a long recovery is not mistaken for a stall. Reads have only a share
  * of the threads, which hung files can use up while writes go on, so a stall of all reads is fatal too. One hung read
@@ -38,6 +40,8 @@ export interface DiskMonitorDeps {
   readonly onFailure: (error: unknown) => void;
   /** Called when the disk stalls, and with null when it recovers. */
   readonly onStall: (stall: DiskStall | null) => void;
+  /** Whether the cluster stays available without this node. */
+  readonly isDispensable: () => boolean;
 }
 
 export interface DiskStall {
@@ -64,6 +68,7 @@ export interface DiskMonitorOptions {
 }
 
 interface PendingSync {
+  readonly isProbe: boolean;
   startedAt: MonotonicMs;
   /** When a check first found no older fsync pending. */
   oldestSince?: MonotonicMs;
@@ -125,9 +130,10 @@ export class DiskMonitor {
 
   /** The current stall, or null if the disk is responsive or idle. */
   get stall(): DiskStall | null {
+    if (!this.#isStalled) return null;
     const [oldest] = this.#pendingOperations.values();
-    if (oldest === undefined || !this.#isStalled) return null;
-    return { path: oldest.path, durationMs: elapsedMs(this.#lastProgressAt, this.#deps.clock.monotonicNow()) };
+    const durationMs = this.#measureStallMs(this.#deps.clock.monotonicNow());
+    return { path: oldest?.path ?? this.#probe?.directory ?? '', durationMs };
   }
 
   /** Enables idle probing with a file in the given directory. */
@@ -172,7 +178,7 @@ export class DiskMonitor {
 
   async #timeSync(sync: () => Promise<void>, { isProbe = false } = {}): Promise<void> {
     const { clock } = this.#deps;
-    const pendingSync: PendingSync = { startedAt: clock.monotonicNow() };
+    const pendingSync: PendingSync = { isProbe, startedAt: clock.monotonicNow() };
     const slot = this.#pendingSyncs.add(pendingSync);
     this.#ensureCheckWithin(this.#options.checkIntervalMs);
     let isOk = false;
@@ -217,42 +223,54 @@ export class DiskMonitor {
   }
 
   #check(): void {
-    const { slowMs, syncTimeoutMs, checkIntervalMs, stallMs } = this.#options;
+    const { slowMs, checkIntervalMs, stallMs } = this.#options;
     const now = this.#deps.clock.monotonicNow();
     const wasPaused = elapsedMs(this.#nextCheckAt, now) > PAUSE_DETECTION_INTERVALS * checkIntervalMs;
     const syncs = this.#pendingSyncs.values();
-    if (wasPaused) for (const sync of syncs) sync.startedAt = now;
+    if (wasPaused) {
+      for (const sync of syncs) sync.startedAt = now;
+      this.#lastProgressAt = this.#lastReadProgressAt = now;
+    }
     const [oldest] = syncs;
     if (oldest !== undefined) {
-      oldest.oldestSince ??= now;
-      const ageMs = elapsedMs(oldest.startedAt, now);
-      if (ageMs > slowMs) this.#lastSlowAt = now;
-      if (ageMs > syncTimeoutMs && elapsedMs(oldest.oldestSince, now) >= stallMs) {
-        this.#fail(new Error(`fsync timed out after ${Math.round(ageMs / 1000)} s`));
-        return;
-      }
+      if (wasPaused || oldest.oldestSince === undefined) oldest.oldestSince = now;
+      if (elapsedMs(oldest.startedAt, now) > slowMs) this.#lastSlowAt = now;
     }
-    if (wasPaused) this.#lastProgressAt = this.#lastReadProgressAt = now;
-    this.#checkStall(now);
+    if (this.#measureStallMs(now) >= stallMs !== this.#isStalled) {
+      this.#isStalled = !this.#isStalled;
+      this.#deps.onStall(this.stall);
+    }
+    const timeout = this.#describeTimeout(now);
+    if (timeout !== null && this.#deps.isDispensable()) this.#fail(new Error(timeout));
     if (!this.#isStopped && this.#pendingSyncs.size === 0 && elapsedMs(this.#lastSyncAt, now) >= this.#probeIntervalMs)
       this.#startProbe();
   }
 
-  #checkStall(now: MonotonicMs): void {
-    const { stallMs, stallTimeoutMs } = this.#options;
-    const durationMs = this.#pendingOperations.size === 0 ? 0 : elapsedMs(this.#lastProgressAt, now);
-    if (durationMs >= stallMs !== this.#isStalled) {
-      this.#isStalled = !this.#isStalled;
-      this.#deps.onStall(this.stall);
-    }
-    if (durationMs >= stallTimeoutMs)
-      this.#fail(
-        new Error(
-          `disk I/O stalled for ${Math.round(durationMs / 1000)} s (oldest operation: ${this.stall?.path ?? ''})`,
-        ),
-      );
-    else if (this.#pendingReadCount > 0 && elapsedMs(this.#lastReadProgressAt, now) >= stallTimeoutMs)
-      this.#fail(new Error(`no disk read has completed for ${Math.round(stallTimeoutMs / 1000)} s`));
+  #measureStallMs(now: MonotonicMs): number {
+    // A frozen file system still completes reads.
+    const [oldestSync] = this.#pendingSyncs.values();
+    return Math.max(
+      this.#pendingOperations.size === 0 ? 0 : elapsedMs(this.#lastProgressAt, now),
+      elapsedMs(oldestSync?.oldestSince ?? now, now),
+      this.#areReadsOverdue(now) ? elapsedMs(this.#lastReadProgressAt, now) : 0,
+    );
+  }
+
+  #areReadsOverdue(now: MonotonicMs): boolean {
+    return this.#pendingReadCount > 0 && elapsedMs(this.#lastReadProgressAt, now) >= this.#options.stallTimeoutMs;
+  }
+
+  #describeTimeout(now: MonotonicMs): string | null {
+    const { syncTimeoutMs, stallTimeoutMs } = this.#options;
+    const { stall } = this;
+    if (stall === null) return null;
+    // A probe gets the longer timeout, within which idle peers on the same device report that they are stalled too.
+    const sync = this.#pendingSyncs.values().find(({ isProbe }) => !isProbe);
+    const ageMs = elapsedMs(sync?.startedAt ?? now, now);
+    if (ageMs > syncTimeoutMs) return `fsync timed out after ${Math.round(ageMs / 1000)} s`;
+    if (this.#areReadsOverdue(now)) return `no disk read has completed for ${Math.round(stallTimeoutMs / 1000)} s`;
+    if (stall.durationMs < stallTimeoutMs) return null;
+    return `disk I/O stalled for ${Math.round(stall.durationMs / 1000)} s (oldest operation: ${stall.path})`;
   }
 
   #startProbe(): void {

@@ -131,6 +131,10 @@ export function getIdentityPath(directory: string): string {
   return `${directory}/${FILE_NAME}`;
 }
 
+export function getIdentityTempPath(directory: string): string {
+  return `${directory}/${TEMP_FILE_NAME}`;
+}
+
 /** Returns no bytes if the file's sector is unreadable. */
 export async function readIdentityBytes(disk: Disk, directory: string): Promise<Buffer> {
   const file = await disk.open(getIdentityPath(directory), 'read');
@@ -138,7 +142,7 @@ export async function readIdentityBytes(disk: Disk, directory: string): Promise<
 }
 
 export async function writeIdentity(disk: Disk, directory: string, identity: Identity): Promise<void> {
-  const tempPath = `${directory}/${TEMP_FILE_NAME}`;
+  const tempPath = getIdentityTempPath(directory);
   await overwrite(disk, tempPath, Buffer.from(formatIdentity(identity)));
   await disk.rename(tempPath, `${directory}/${FILE_NAME}`);
   await disk.syncDirectory(directory);
@@ -147,7 +151,7 @@ export async function writeIdentity(disk: Disk, directory: string, identity: Ide
 
 /** Preallocates the temporary file, using the space freed by the replaced identity file. */
 async function preallocateTempFile(disk: Disk, directory: string): Promise<void> {
-  await overwrite(disk, `${directory}/${TEMP_FILE_NAME}`, Buffer.alloc(TEMP_FILE_BYTES, ' '));
+  await overwrite(disk, getIdentityTempPath(directory), Buffer.alloc(TEMP_FILE_BYTES, ' '));
   await disk.syncDirectory(directory);
 }
 

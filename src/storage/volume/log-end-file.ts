@@ -22,7 +22,7 @@ const FILE_BYTES = 12;
 
 /** Returns the position that the log is known to have reached, according to this file and the last clean shutdown. */
 export async function readMinLogEnd(disk: Disk, directory: string, identity: Identity): Promise<number> {
-  const bytes = await withFile(disk, getPath(directory), (file) => file.read(0, FILE_BYTES)).catch(() => null);
+  const bytes = await withFile(disk, getLogEndPath(directory), (file) => file.read(0, FILE_BYTES)).catch(() => null);
   const isValid = bytes?.length === FILE_BYTES && bytes.readUInt32BE(POSITION_BYTES) === computeCrc(bytes, identity);
   return Math.max(identity.logEnd ?? 0, isValid ? getU64(bytes, 0) : 0);
 }
@@ -38,7 +38,7 @@ export class LogEndFile {
 
   constructor(disk: Disk, directory: string, identity: Identity) {
     this.#disk = disk;
-    this.#path = getPath(directory);
+    this.#path = getLogEndPath(directory);
     this.#identity = identity;
   }
 
@@ -65,7 +65,7 @@ export class LogEndFile {
   }
 }
 
-function getPath(directory: string): string {
+export function getLogEndPath(directory: string): string {
   return `${directory}/durable-position`;
 }
 

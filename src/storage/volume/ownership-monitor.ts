@@ -1,8 +1,7 @@
 /**
- * Detects another process taking over the data directory. The directory lock works only within one machine, so it does
- * not protect a network volume. Every startup increments the boot count in `node.json`, and this process exits if
- * that counter changes. The check runs every few seconds and before creating a log segment or checkpoint. Writes made
- * before detection may be lost; the cluster then recovers as it does after any loss of log data.
+ * Ends the process if its data directory disappears, or if the boot count in `node.json` changes. That is how a
+ * successor stops a node that holds no lease (takeover.ts), such as one on the file server's own disk. The check runs
+ * every few seconds and before creating a log segment or checkpoint.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';

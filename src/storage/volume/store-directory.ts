@@ -15,15 +15,15 @@
  *   lost-keys        the registers that were last known to be lost (see node/lifecycle/lost-keys.ts)
  *   token-state      the gateway tokens of release 0.3.0; read, but no longer written
  *   salvaged/        damaged bytes that were set aside (see salvage-writer.ts); never deleted
- *   lock             held while a process uses the directory
+ *   lock, lock.*     the directory lock (see common/domain/lock-files.ts)
  *
  * Unrecoverable data fails startup. The store never starts empty in a directory that had data.
  *
  * Source: protocol#identities, protocol#log-recovery.
  */
 import { hash } from 'node:crypto';
-import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
+import { isInUseError } from '../../common/domain/lock-files.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk, DiskLock } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -104,7 +104,7 @@ export async function openStoreDirectory(
   try {
     lock = await retryWithBallast(deps, options.directory, () => deps.disk.lock(options.directory));
   } catch (error) {
-    if (error instanceof DhtError && error.code === 'DHT_ERR_DATA_DIR_IN_USE') return { kind: 'in-use' };
+    if (isInUseError(error)) return { kind: 'in-use' };
     throw error;
   }
   let outcome: DirectoryOutcome | null = null;

@@ -2,7 +2,7 @@
 import type { DriveControl } from '../../../src/common/domain/drive-control.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
-import type { NodeOptions } from '../../../src/node/lifecycle/node-options.ts';
+import type { NodeDeps, NodeOptions } from '../../../src/node/lifecycle/node-options.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { BASE_NODE_OPTIONS } from '../../support/node-options.ts';
 import { SimDisk } from '../harness/sim-disk.ts';
@@ -16,6 +16,8 @@ export interface Machine {
   readonly host: string;
   readonly port: number;
   readonly disk: SimDisk;
+  /** Used instead of the simulation's clock and a new boot of `disk`. */
+  readonly ports?: Pick<NodeDeps, 'clock' | 'disk'>;
 }
 
 export class MachineCluster {
@@ -39,7 +41,7 @@ export class MachineCluster {
   }
 
   start(
-    { host, port, disk }: Machine,
+    { host, port, disk, ports }: Machine,
     join: readonly string[],
     onStatus?: Parameters<typeof DhtNode.start>[2],
     overrides: Partial<NodeOptions> = {},
@@ -47,10 +49,10 @@ export class MachineCluster {
     const address = `${host}:${port}`;
     return DhtNode.start(
       {
-        clock: this.sim.clock,
+        clock: ports?.clock ?? this.sim.clock,
         random: this.sim.random.fork(`${address}, life ${this.#bootCount++}`),
         network: this.network.endpoint(address),
-        disk: disk.boot(),
+        disk: ports?.disk ?? disk.boot(),
         log: new SimLog((level, text) => {
           this.logLines.push(`${level}: ${text}`);
           this.sim.note(address, `${level}: ${text}`);

@@ -49,6 +49,7 @@ async function createFixture(): Promise<Fixture> {
       onFailure: (error) => {
         failures.push(error);
       },
+      isDispensable: () => true,
       onStall: (stall) => {
         stalls.push(stall?.path ?? null);
       },
@@ -142,8 +143,10 @@ describe('DiskMonitor', () => {
     monitor.enableProbe('/data');
     await advance(5_500);
     expect(syncs.length).toBe(1);
-    Object.assign(syncLatency, { minMs: 60_000, maxMs: 60_000 });
+    Object.assign(syncLatency, { minMs: 90_000, maxMs: 90_000 });
     await advance(20_000);
+    expect([monitor.stall?.path, failures]).toEqual(['/data', []]);
+    await advance(50_000);
     expect(failures.length).toBe(1);
   });
 

@@ -126,6 +126,7 @@ test('resource exhaustion during a health probe of an idle disk is not a disk fa
       clock,
       onSync: () => undefined,
       onFailure: (error) => failures.push(error),
+      isDispensable: () => true,
       onStall: () => undefined,
     },
     {

@@ -11,8 +11,9 @@ import { CONVERSION_FILE } from '../../../compat/minio/server/server-volume.ts';
 import type { MinioVolume } from '../../../compat/minio/volume/minio-volume.ts';
 import { clearDirectory } from '../../../platform/runtime/conversion-files.ts';
 import { listNodeDirectories } from '../../../platform/runtime/drive-files.ts';
-import { isDirectoryLocked, NodeDisk } from '../../../platform/runtime/node-disk.ts';
+import { isDirectoryLocked } from '../../../platform/runtime/directory-lock.ts';
 import { createSettingFiles, loadRootKey } from '../credentials.ts';
+import { createGuardedDisk } from '../guarded-disk.ts';
 import { Demand } from './capacity-check.ts';
 import { rejectConversion } from './conversion-error.ts';
 import {
@@ -171,11 +172,11 @@ async function surveyVolume(host: MinioHost, volume: MinioVolume, previous: Conv
 
 /** Keeps a second server from converting, or discarding, at the same time. */
 async function lockDrives({ files }: MinioHost, previous: ConversionState | null): Promise<DiskLock> {
-  const disk = new NodeDisk();
   const locks: DiskLock[] = [];
   const release = async (): Promise<void> => void (await Promise.all(locks.map((lock) => lock.release())));
   try {
     for (const directory of files.dataDirectories) {
+      const disk = createGuardedDisk(directory);
       await disk.makeDirectory(directory);
       locks.push(await disk.lock(directory));
       for (const name of listNodeDirectories(await disk.list(directory)))

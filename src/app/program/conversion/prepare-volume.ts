@@ -2,10 +2,12 @@
 import { resolve } from 'node:path';
 import { EXIT } from '../../../cli/commands/exit-code.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { isInUseError, LOCK_WAIT_REASON } from '../../../common/domain/lock-files.ts';
 import { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import { appendSentence, VolumeRefusalError } from '../../../compat/minio/volume/volume-refusal.ts';
+import { isDirectoryLocked } from '../../../platform/runtime/directory-lock.ts';
 import { exitProcess } from '../../../platform/runtime/exit-process.ts';
 import { onStopSignal } from '../../../platform/runtime/process-signals.ts';
 import { ChangeCheck } from './change-check.ts';
@@ -21,14 +23,15 @@ import { isRemovingSystem, removeSystemFiles } from './system-removal.ts';
 
 /** After this time, a scan continues in the background or, if MinIO has run, with the ports open. */
 const QUICK_SCAN_MS = 3_000;
+const LOCK_POLL_MS = 2_000;
 
 /**
  * Converts the volume, or checks that MinIO has not changed it since. Afterward, ends the process if MinIO does.
  *
- * @returns The options to serve with.
+ * @returns The options to serve with, or null after a wait for another server, which makes the setup stale.
  * @throws DhtError DHT_ERR_MINIO_VOLUME, which says how to continue.
  */
-export async function prepareMinioVolume(setup: ServerSetup, log: Log): Promise<ServerOptions> {
+export async function prepareMinioVolume(setup: ServerSetup, log: Log): Promise<ServerOptions | null> {
   // Every step can be interrupted, and the private cluster exits with this process.
   const removeHandler = onStopSignal((signal) => {
     log.info('Stopping; the next start resumes from here', { signal });
@@ -42,23 +45,23 @@ export async function prepareMinioVolume(setup: ServerSetup, log: Log): Promise<
   return options;
 }
 
-async function prepare(host: MinioHost, scope: TaskScope): Promise<ServerOptions> {
+async function prepare(host: MinioHost, scope: TaskScope): Promise<ServerOptions | null> {
   const { setup, files, progress, log } = host;
   const liveOptions = { ...setup.options, isLiveAtOnce: true };
-  const withPorts = async (work: () => Promise<void>): Promise<void> => {
+  const withPorts = async <T>(work: () => Promise<T>): Promise<T> => {
     const close = await showProgress(setup.settings, liveOptions, { progress, scope, log });
-    await work();
+    const result = await work();
     await close();
+    return result;
   };
   let drives = await files.inspect();
   let decision = decideStart(drives, setup.settings.minioAccept);
   const isConverting = decision.kind === 'convert';
   if (decision.kind === 'convert') {
     const { state } = decision;
-    await withPorts(async () => {
-      await convertVolume(host, state);
-      drives = await files.inspect();
-    });
+    const converted = await withPorts(() => convertOrWait(host, scope, state));
+    if (converted === null) return null;
+    drives = converted;
     decision = decideStart(drives, null);
   }
   if (decision.kind !== 'check')
@@ -80,6 +83,26 @@ async function prepare(host: MinioHost, scope: TaskScope): Promise<ServerOptions
     directories: files.directories.map((it) => resolve(it)),
   };
   return { ...(isConverting || (!isDone && isSuspect) ? liveOptions : setup.options), minioDrives };
+}
+
+/** Returns the converted drives. If another server is converting them, waits until it stops, and returns null. */
+async function convertOrWait(
+  host: MinioHost,
+  scope: TaskScope,
+  state: ConversionState | null,
+): Promise<readonly DriveFinding[] | null> {
+  const { files, log } = host;
+  try {
+    await convertVolume(host, state);
+    return await files.inspect();
+  } catch (error) {
+    if (!isInUseError(error)) throw error;
+  }
+  log.warn('Another server is converting the volume', { detail: LOCK_WAIT_REASON });
+  const isLocked = (directory: string): Promise<boolean> => isDirectoryLocked(directory).catch(() => false);
+  do await scope.wait(LOCK_POLL_MS);
+  while ((await Promise.all(files.dataDirectories.map(isLocked))).includes(true));
+  return null;
 }
 
 /** A failure leaves only files that nothing needs, so it does not keep the server from starting. */

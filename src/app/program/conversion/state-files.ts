@@ -3,7 +3,7 @@ import { posix } from 'node:path';
 import { coalesce } from '../../../api/admin/coalesce.ts';
 import { sleep } from '../../../cli/commands/command-context.ts';
 import type { RingJson } from '../../../common/domain/api-types.ts';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { isInUseError } from '../../../common/domain/lock-files.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { DiskLock } from '../../../common/ports/disk.ts';
 import { CONVERSION_FILE, DATA_DIRECTORY, MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
@@ -13,6 +13,7 @@ import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
 import { NodeDisk } from '../../../platform/runtime/node-disk.ts';
 import { NodeLocalFiles } from '../../../platform/runtime/node-local-files.ts';
 import { withFileTimeout, withReadTimeout } from '../../../platform/runtime/read-timeout.ts';
+import { createGuardedDisk } from '../guarded-disk.ts';
 import type { DriveFinding } from './conversion-rules.ts';
 import { decodeState, encodeState, type ConversionState } from './conversion-state.ts';
 
@@ -91,14 +92,26 @@ export class StateFiles {
     const release = async (): Promise<void> => void (await Promise.all(locks.map((lock) => lock.release())));
     for (const directory of this.directories) {
       try {
-        locks.push(await this.access(directory, () => new NodeDisk().lock(getDataDirectory(directory))));
+        locks.push(await this.#lockDrive(directory));
       } catch (error) {
-        if (!(error instanceof DhtError && error.code === 'DHT_ERR_DATA_DIR_IN_USE')) continue;
+        if (!isInUseError(error)) continue;
         await release();
         return attempts > 1 ? await sleep(this.#clock, LOCK_RETRY_MS).then(() => this.lock(attempts - 1)) : null;
       }
     }
     return { release };
+  }
+
+  /** The wait for an abandoned lease does not count toward the drive's timeout. */
+  async #lockDrive(directory: string): Promise<DiskLock> {
+    const path = getDataDirectory(directory);
+    const { locking } = await this.access(directory, async () => {
+      const waiting = Promise.withResolvers<null>();
+      const lock = createGuardedDisk(path, () => waiting.resolve(null)).lock(path);
+      await Promise.race([lock, waiting.promise]);
+      return { locking: lock };
+    });
+    return await locking;
   }
 
   isStalled(directory: string): boolean {

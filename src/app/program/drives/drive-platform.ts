@@ -6,7 +6,8 @@ import {
   setUpDrive,
   writeDrive,
 } from '../../../platform/runtime/drive-files.ts';
-import { isDirectoryLocked, NodeDisk } from '../../../platform/runtime/node-disk.ts';
+import { isDirectoryLocked } from '../../../platform/runtime/directory-lock.ts';
+import { NodeDisk } from '../../../platform/runtime/node-disk.ts';
 import { SupervisedProcess } from '../../../platform/runtime/supervised-process.ts';
 import { readIdentity } from '../../../storage/volume/identity-file.ts';
 import type { NodeCommand, NodeReport } from './drive-state.ts';

@@ -110,7 +110,7 @@ export function assessNode(report: NodeReport | null, silentMs: number): Pick<Dr
 /** Returns the ready nodes. Failing that, those that can tell a client why, or that may merely be overloaded. */
 export function listRoutable<T extends Pick<DriveStatus, 'state'>>(drives: readonly T[]): readonly T[] {
   const byState = Map.groupBy(drives, ({ state }) => state);
-  return byState.get('ready') ?? byState.get('waiting') ?? byState.get('unresponsive') ?? [];
+  return byState.get('ready') ?? byState.get('waiting') ?? byState.get('stalled') ?? byState.get('unresponsive') ?? [];
 }
 
 /**

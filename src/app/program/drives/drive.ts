@@ -63,6 +63,7 @@ export class Drive {
   #process: NodeProcess | null = null;
   #report: NodeReport | null = null;
   #heardAtMs = 0;
+  #checkedAtMs = Infinity;
   #name: string | null = null;
   #failure: string | null = null;
   #sentWarnings = '';
@@ -308,9 +309,13 @@ export class Drive {
 
   /** Kills the node if it has sent no heartbeat for `timeoutMs`, or is overdue to go offline. */
   checkHeartbeat(timeoutMs: number): void {
+    const nowMs = this.#deps.clock.monotonicNow();
+    // The supervisor was paused too, as when a laptop sleeps.
+    if (nowMs - this.#checkedAtMs > HANDOFF_TIMEOUT_MS) this.#heardAtMs = nowMs;
+    this.#checkedAtMs = nowMs;
     if (this.#getSilentMs() > HANDOFF_TIMEOUT_MS) this.#process?.dropQueuedConnections();
     const limitMs = this.#report === null ? STARTUP_TIMEOUT_FACTOR * timeoutMs : timeoutMs;
-    if (this.#getSilentMs() > limitMs || this.#deps.clock.monotonicNow() > this.#killAtMs) this.kill();
+    if (this.#getSilentMs() > limitMs || nowMs > this.#killAtMs) this.kill();
   }
 
   /** Does nothing unless the node is running. */

@@ -6,6 +6,7 @@ import { findDirectoryOverlap, listDataDirectories } from '../../config/data-dir
 import type { NodeSettings } from '../../config/settings.ts';
 import type { DriveRequest } from '../../../common/domain/drive-control.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { LOCK_WAIT_REASON } from '../../../common/domain/lock-files.ts';
 import { formatAddress } from '../../../common/domain/node-address.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
@@ -263,7 +264,11 @@ export class Supervisor implements EnrollingDrives {
         const namesake = findNamesake(rename, memberLists, hostList, enroll !== undefined);
         return { namesake, previousId: rename.previousId };
       }
-      if (polls === 0) log.warn('Waiting for another server on these drives to stop', { host: rename.previousHost });
+      if (polls === 0)
+        log.warn('Waiting for another server on these drives to stop', {
+          host: rename.previousHost,
+          detail: LOCK_WAIT_REASON,
+        });
       await this.#scope.wait(TICK_MS);
     }
   }

@@ -60,6 +60,8 @@ export interface MembershipDriverDeps {
   readonly isEmpty: () => boolean;
   /** Awaited before each join request, because a node that rejoins discards its records (L10). Never rejects. */
   readonly prepareJoin: () => Promise<void>;
+  /** Blocks replica requests while another process may have taken over the store. See `layoutBarrier`. */
+  readonly getStoreBarrier?: (() => Promise<void> | null) | undefined;
   readonly recordPeerPosition: (peer: NodeId, bootCount: number, position: number) => void;
   /** Called before bootstrapping a cluster. Null if no authorization is required. */
   readonly authorizeBootstrap: (() => Promise<BootstrapAuthorization>) | null;
@@ -109,7 +111,7 @@ export class MembershipDriver implements ViewSource {
   }
 
   layoutBarrier(): Promise<void> | null {
-    return this.#barrier?.promise ?? null;
+    return this.#barrier?.promise ?? this.#deps.getStoreBarrier?.() ?? null;
   }
 
   async adopt(layout: Layout): Promise<void> {

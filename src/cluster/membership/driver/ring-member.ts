@@ -38,6 +38,7 @@ export interface RingMemberDeps {
   readonly authorizeBootstrap: ((nodeId: NodeId) => Promise<BootstrapAuthorization>) | null;
   /** See `MembershipDriverDeps`. */
   readonly prepareJoin: () => Promise<void>;
+  readonly getStoreBarrier?: MembershipDriverDeps['getStoreBarrier'];
   readonly authorizeJoin?: MembershipDriverDeps['authorizeJoin'];
   readonly events: MembershipDriverEvents;
 }
@@ -149,6 +150,7 @@ export class RingMember {
         getLogPosition: () => this.position(),
         isEmpty: () => store.totals().registers === 0,
         prepareJoin: deps.prepareJoin,
+        getStoreBarrier: deps.getStoreBarrier,
         authorizeJoin: deps.authorizeJoin,
         recordPeerPosition: (peer, bootCount, position) => {
           this.#peerLogPositions.record(peer, { bootCount, position });

@@ -39,3 +39,24 @@ test.each([
   clock.advance(60_000);
   expect(drive.isDue).toBe(isReplaced);
 });
+
+test('the time that the whole machine has slept does not count against a heartbeat', () => {
+  const clock = createTestClock();
+  const ignore = (): void => undefined;
+  const spawn: typeof DRIVE_PLATFORM.spawn = () => ({
+    pid: 1,
+    exited: new Promise(ignore),
+    send: ignore,
+    kill: ignore,
+    dropQueuedConnections: ignore,
+  });
+  const platform = { ...DRIVE_PLATFORM, spawn };
+  const drive = new Drive('a', { clock, platform, log: silentLog, proxyToken: '', onReport: ignore, onExit: ignore });
+  drive.start(DEFAULT_SETTINGS, '', { httpPort: 1, adminPort: 2, consolePort: 3 });
+  const isRunningAfter = (ms: number): boolean => {
+    clock.advance(ms);
+    drive.checkHeartbeat(1_000);
+    return drive.isRunning;
+  };
+  expect([0, 3_600_000, 10_000].map(isRunningAfter)).toEqual([true, true, false]);
+});

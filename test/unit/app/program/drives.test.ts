@@ -210,7 +210,8 @@ describe('routing', () => {
   test('connections go to ready nodes, or else to those that can explain why they are not', () => {
     expect(route('failed', 'stalled', 'ready', 'unresponsive', 'waiting', 'starting', 'left')).toEqual(['ready']);
     expect(route('failed', 'stalled', 'unresponsive', 'waiting', 'closed')).toEqual(['waiting']);
-    expect(route('failed', 'stalled', 'unresponsive')).toEqual(['unresponsive']);
+    expect(route('failed', 'stalled', 'unresponsive')).toEqual(['stalled']);
+    expect(route('failed', 'unresponsive')).toEqual(['unresponsive']);
   });
 
   test('a silent node is not ready, whatever it last reported', () => {

@@ -1,0 +1,21 @@
+/** Mutants for the directory lock. Each entry is [injected bug, original code, replacement]. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const TESTS = ['test/simulation/cluster/shared-volume.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/storage/volume/directory-guard.ts', TESTS, [
+    ['a late write is acknowledged', 'await (lease?.renew() ?? this.#verify());', ''],
+    ['a file is deleted without the lock', 'this.#modify(() => disk.remove(path), path)', 'disk.remove(path)'],
+  ]),
+  ...createMutants('src/storage/volume/lease.ts', TESTS, [
+    ['a lease outlasts a suspension', 'clock.wallNow() - wall', '0'],
+  ]),
+  ...createMutants('src/storage/volume/takeover.ts', TESTS, [
+    ['a late write reaches the log', 'if (isDirty || hasForeignSocket)', 'if (false)'],
+    ['release 0.5.0 keeps writing', 'if (hasForeignSocket) await evict(deps, directory);', ''],
+  ]),
+  ...createMutants('src/node/lifecycle/node-assembly.ts', TESTS, [
+    ['a replaced node serves stale reads', 'guard.getBarrier()', 'null'],
+  ]),
+];
