@@ -21,6 +21,7 @@ import type { Log } from '../../common/ports/log.ts';
 import { checkPortIsFree } from '../../platform/runtime/bind-server.ts';
 import { deriveAdminToken, type ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import type { ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
+import { isLockedOnThisMachine } from '../../platform/runtime/directory-lock.ts';
 import { DriveDisk, markDecommissioned, SingleDriveDisk } from '../../platform/runtime/drive-files.ts';
 import { detectProcessManager } from '../../platform/runtime/process-manager.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
@@ -453,7 +454,7 @@ async function startNode(
     // The chart lists the same seeds at any scale, but the bootstrap count follows the StatefulSet.
     ...(installation !== null && { hasPlannedPeers: settings.bootstrapExpect > 1 }),
   };
-  await rejectChangedHostName(deps.disk, nodeOptions);
+  await rejectChangedHostName(deps.disk, nodeOptions, isLockedOnThisMachine);
   const onBlocked = (detail: string | null): void => void (state.blockedReason = detail);
   const onStartupWait = (detail: string | null): void => void (state.waitReason = detail);
   const open = (): Promise<DhtNode> => DhtNode.start(deps, nodeOptions, onBlocked, onStartupWait);

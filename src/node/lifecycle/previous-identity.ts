@@ -20,9 +20,14 @@ export type BootstrapOptions = Pick<
  * Rejects the start of a new node that may bootstrap a cluster, if a sibling directory has the same port and another
  * host. The directories of running nodes and of seeds belong to other nodes and are ignored.
  *
+ * @param isRunningHere - Must ignore other machines, where the node may be this one's predecessor in a rolling update.
  * @throws DhtError DHT_ERR_DATA_DIR_FOREIGN, naming the previous identity.
  */
-export async function rejectChangedHostName(disk: Disk, options: BootstrapOptions): Promise<void> {
+export async function rejectChangedHostName(
+  disk: Disk,
+  options: BootstrapOptions,
+  isRunningHere: (directory: string) => Promise<boolean>,
+): Promise<void> {
   const { address, dataDirectory } = options;
   if (!mayBootstrap(options)) return;
   const entries = await disk.list(dataDirectory).catch((): string[] => []);
@@ -32,7 +37,7 @@ export async function rejectChangedHostName(disk: Disk, options: BootstrapOption
     if (!(await isNodeDirectory(disk, directory))) continue;
     const host = (await readHost(disk, directory)) ?? entry.slice(0, entry.lastIndexOf('_'));
     const name = formatAddress({ host, port: address.port });
-    if (isOtherSeed(name, options) || (await isInUse(disk, directory))) continue;
+    if (isOtherSeed(name, options) || (await isRunningHere(directory).catch(() => false))) continue;
     throw new DhtError(
       'DHT_ERR_DATA_DIR_FOREIGN',
       `${directory} holds the data of node ${name}, but this node is named ${formatAddress(address)} and would ` +
@@ -73,13 +78,4 @@ function isNodeDirectory(disk: Disk, directory: string): Promise<boolean> {
 async function readHost(disk: Disk, directory: string): Promise<string | null> {
   const outcome = await readIdentity(disk, directory).catch(() => null);
   return outcome?.kind === 'identity' ? (parseAddress(outcome.identity.name)?.host ?? null) : null;
-}
-
-async function isInUse(disk: Disk, directory: string): Promise<boolean> {
-  try {
-    await (await disk.lock(directory)).release();
-    return false;
-  } catch (error) {
-    return error instanceof DhtError && error.code === 'DHT_ERR_DATA_DIR_IN_USE';
-  }
 }

@@ -57,11 +57,16 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
  * a process on another machine that is paused or of release 0.5.0. Takes 3 s if there is a lease.
  */
 export async function isDirectoryLocked(directory: string): Promise<boolean> {
-  const socket = await LockSocket.open(directory);
-  if (await socket.isListening().finally(() => socket.close())) return true;
+  if (await isLockedOnThisMachine(directory)) return true;
   const file = await fs.open(path.join(directory, LOCK_FILES.file), 'r').catch(() => null);
   if (file !== null && (await tryLock(file, 'shared').finally(() => file.close())) === 'in-use') return true;
   return await isLeaseRenewed(directory);
+}
+
+/** Writes nothing. Always false on a file system without Unix sockets. */
+export async function isLockedOnThisMachine(directory: string): Promise<boolean> {
+  const socket = await LockSocket.open(directory);
+  return await socket.isListening().finally(() => socket.close());
 }
 
 /** Returns null if the file system has no locks, or no space for the file. The file is never deleted. */

@@ -15,7 +15,9 @@ afterEach(() => cluster.stop());
 
 function readDataFiles(): Record<string, string> {
   const entries = globSync('data/**', { cwd: cluster.directory, withFileTypes: true });
-  const files = entries.filter((entry) => entry.isFile()).map(({ parentPath, name }) => path.join(parentPath, name));
+  const files = entries
+    .filter((entry) => entry.isFile() && entry.name !== 'lock.file')
+    .map(({ parentPath, name }) => path.join(parentPath, name));
   return Object.fromEntries(files.map((file) => [file, readFileSync(file, 'base64')]));
 }
 

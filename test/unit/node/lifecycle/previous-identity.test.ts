@@ -3,6 +3,7 @@ import * as os from 'node:os';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { rejectChangedHostName, type BootstrapOptions } from '../../../../src/node/lifecycle/previous-identity.ts';
+import { isLockedOnThisMachine } from '../../../../src/platform/runtime/directory-lock.ts';
 import { NodeDisk } from '../../../../src/platform/runtime/node-disk.ts';
 import { formatIdentity } from '../../../../src/storage/volume/identity-file.ts';
 
@@ -27,7 +28,11 @@ function createNode(entry: string, name: string): void {
 
 function check(options: Partial<BootstrapOptions> = {}): Promise<void> {
   const defaults = { advertise: null, join: [], bootstrapExpect: 1, isAutoJoinDisabled: false };
-  return rejectChangedHostName(disk, { ...defaults, dataDirectory, address: { host: 'new', port: 7400 }, ...options });
+  return rejectChangedHostName(
+    disk,
+    { ...defaults, dataDirectory, address: { host: 'new', port: 7400 }, ...options },
+    isLockedOnThisMachine,
+  );
 }
 
 test.each<[string, Partial<BootstrapOptions>]>([
