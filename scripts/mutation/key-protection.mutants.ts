@@ -12,7 +12,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['the copy is deleted without the command', 'keyring.isProtected ? secured : valid', 'secured'],
     ['the only copy is deleted', "source === 'external'", 'true'],
     ['an unknown secret is deleted', '!external.includes(line)', '!hasExternalSecret'],
-    ['a revoked secret stays', '!this.#isRevoked(line)', 'true'],
+    ['a revoked secret stays', 'keyring.isRevoked(key)', 'false'],
   ]),
   ...createMutants('src/iam/identity/keyring.ts', TESTS, [
     [
@@ -21,7 +21,11 @@ export const MUTANTS: readonly Mutant[] = [
       '!this.isExposed',
     ],
     ['a running node keeps using the exposed key', 'if (!isRotating) return loaded;', 'return loaded;'],
-    ['a reset abandons usable keys', 'this.unwrapExported(document.value as StoredKeyring, []) !== null', 'false'],
+    [
+      'a reset abandons usable keys',
+      'this.unwrapExported(document.value as StoredKeyring, storedKeys) !== null',
+      'false',
+    ],
   ]),
   ...createMutants('src/model/encryption/kms-keys.ts', TESTS, [
     ['an exposed KMS key protects new objects', 'if (version === null) key = await this.#renew(key);', ''],

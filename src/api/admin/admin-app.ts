@@ -55,7 +55,7 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
     ...implementActivity(services),
     ...implementMembershipChanges(services),
     ...implementDriveService(services),
-    ...implementClusterSecret(deps.secretProtection),
+    ...implementClusterSecret(deps),
     implement(CreateSignInLink, (_input, context) => createSignInLink(deps, context)),
   ];
   const router = createRouter();

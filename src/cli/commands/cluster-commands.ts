@@ -73,6 +73,9 @@ interface RecoverOptions {
 const POLL_INTERVAL_MS = 1000;
 export const MAX_WAIT_SECONDS = 7 * 24 * 3600;
 
+const EXPOSURE_NOTICE =
+  'Once it has left, its drive may still yield credentials; see docs/guides/encryption.md#what-a-drive-yields.';
+
 export function registerClusterCommands(program: Command, context: CommandContext): void {
   program
     .command('status')
@@ -188,13 +191,13 @@ async function leave(context: CommandContext, member: string | undefined, option
   const client = new NodeClient(context);
   if (member === undefined) {
     const node = await client.callFor(nodeStateSchema, LeaveCluster, { force: isForced });
-    return printResult(context, node, [formatRemoval(formatAddress(node), false)]);
+    return printResult(context, node, [formatRemoval(formatAddress(node), false), EXPOSURE_NOTICE]);
   }
   // Release 0.4.0 rejects the field, so it is sent only if it is set.
   const body = { member, ...(acceptDataLoss === true && { acceptDataLoss }) };
   const ring = await client.callFor(statusSchema.pick({ members: true }), RemoveMember, { body });
   const isDown = ring.members.some(({ name, liveness }) => name === member && liveness === 'down');
-  printResult(context, ring, [formatRemoval(member, isDown)]);
+  printResult(context, ring, [formatRemoval(member, isDown), EXPOSURE_NOTICE]);
 }
 
 function formatRemoval(name: string, isDown: boolean): string {

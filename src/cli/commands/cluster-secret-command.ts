@@ -16,7 +16,7 @@ import { formatTable, printNotice, printResult } from './output.ts';
 const POLL = { intervalMs: 500, attempts: 60 };
 
 const STATES: Readonly<Record<SecretState, string>> = {
-  absent: 'not stored',
+  absent: 'no usable copy',
   encrypted: 'encrypted with the KMS key',
   protectable: 'plaintext, until "dht cluster-secret protect"',
   plaintext: 'plaintext',
@@ -69,7 +69,8 @@ async function protect(context: CommandContext, hasBackup: boolean): Promise<voi
     throw new ReportedFailure(EXIT.UNKNOWN, 'the remaining members follow once they run and can write to their drives');
   printNotice(
     context.deps.terminal,
-    'earlier snapshots and discarded drives still have the secret; see docs/operations/credentials.md#after-a-lost-drive',
+    'earlier snapshots, and drives that have left the cluster, still have the secret. Erase them, or see ' +
+      'docs/operations/credentials.md#after-a-lost-drive',
   );
 }
 

@@ -91,11 +91,12 @@ export class AuthRequirement {
     return this.#isRootKeyRevoked;
   }
 
-  /** Says which members of `dht server` run with the current root key. Returns null unless this node has that key. */
-  describeHolders(): { readonly fingerprint: string; readonly includes: (member: string) => boolean } | null {
-    const { rootKey } = this.#deps;
+  /** Says which members of `dht server` were started with this root key. Returns null unless it is the current one. */
+  describeHolders(
+    rootKey: Credential,
+  ): { readonly fingerprint: string; readonly includes: (member: string) => boolean } | null {
     const { salt, current, configured = {} } = this.#record;
-    if (rootKey === null || salt === undefined || this.#isRootKeyRevoked) return null;
+    if (salt === undefined || this.#isListed(rootKey)) return null;
     const fingerprint = this.#getFingerprint(rootKey, salt);
     const includes = (member: string): boolean => configured[toKey(member)] === current;
     return fingerprint === current ? { fingerprint, includes } : null;

@@ -151,15 +151,20 @@ export class Keyring {
   /**
    * Abandons the master keys, which this node's secret does not unwrap, and generates a new one. Deletes nothing.
    *
+   * @param storedKeys - The wrapping keys of the secrets on this node's drive.
    * @returns False unless every member is upgraded.
    * @throws DhtError DHT_ERR_CONFLICT if the secret is not a new one.
    */
-  async reset(): Promise<boolean> {
+  async reset(storedKeys: readonly Buffer[]): Promise<boolean> {
     const { documents, random } = this.#deps;
     const keys = this.#requireWrappingKeys();
     const document = await documents.read(KEYRING_NAME);
-    if (document === null || this.unwrapExported(document.value as StoredKeyring, []) !== null)
-      throw new DhtError('DHT_ERR_CONFLICT', 'The cluster secret is not lost. Nothing was changed.');
+    if (document === null || this.unwrapExported(document.value as StoredKeyring, storedKeys) !== null)
+      throw new DhtError(
+        'DHT_ERR_CONFLICT',
+        'The cluster secret is not lost: this node has it in its settings, or in the file cluster-secret on its ' +
+          'drive. Nothing was changed.',
+      );
     const stored = document.value as StoredKeyring;
     if (keys.some((key) => isRevoked(stored, key)))
       throw new DhtError('DHT_ERR_CONFLICT', 'This cluster secret has been revoked. Use its successor, or a new one.');

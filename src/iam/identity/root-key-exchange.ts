@@ -87,12 +87,16 @@ export class RootKeyExchange {
     const { requirement, identities, rootKey, isSender, getMembers, findOutdated } = this.#deps;
     const { self, all } = getMembers();
     if (this.needsKey || (isSender && all.length > 1)) await this.#publish(ROOT_KEY_PREFIX + self);
-    const holders = isSender ? requirement.describeHolders() : null;
-    if (holders === null || rootKey === null) return;
+    if (!isSender) return;
+    // Passing on a received key spares a restarted member the wait for the hosts that have it in their settings.
+    const key = this.needsKey ? await this.findReceived() : rootKey;
+    const holders = key && requirement.describeHolders(key);
+    if (key === null || holders === null) return;
+    const recipients = all.filter((name) => name !== self && !holders.includes(name));
+    for (const name of recipients) await this.#send(ROOT_KEY_PREFIX + name, key, holders.fingerprint);
+    if (key !== rootKey) return;
     // The node was the only member when it started, or has been renamed since.
     if (all.length > 1 && !holders.includes(self)) await requirement.enable(null);
-    const recipients = all.filter((name) => name !== self && !holders.includes(name));
-    for (const name of recipients) await this.#send(ROOT_KEY_PREFIX + name, rootKey, holders.fingerprint);
     if (recipients.length > 0 && (await findOutdated(recipients)).length > 0) {
       this.#mayBeStored = true;
       // The stored key may be a newer one.

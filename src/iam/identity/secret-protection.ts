@@ -132,7 +132,9 @@ export class SecretProtection {
 
   /** See `Keyring.reset`. @throws DhtError DHT_ERR_CONFLICT */
   async reset(): Promise<void> {
-    if (!(await this.#deps.keyring.reset())) throw createNotUpgradedError();
+    const { keyring, file } = this.#deps;
+    const storedKeys = this.#listWrappingKeys(listSecretLines((await file?.read()) ?? ''));
+    if (!(await keyring.reset(storedKeys))) throw createNotUpgradedError();
   }
 
   async #readState(member: string): Promise<SecretState> {
@@ -143,7 +145,7 @@ export class SecretProtection {
   async #updateFile(file: SecretFile): Promise<SecretState> {
     const { keyring, log } = this.#deps;
     const [stored, source] = [listSecretLines(await file.read()), await file.findSource()];
-    const valid = stored.filter((line) => !this.#isRevoked(line));
+    const valid = stored.filter((line) => !this.#listWrappingKeys([line]).some((key) => keyring.isRevoked(key)));
     const secured = await this.#secure(valid, source === 'external');
     const lines = keyring.isProtected ? secured : valid;
     if (lines.join('\n') !== stored.join('\n')) {
@@ -152,7 +154,8 @@ export class SecretProtection {
     }
     if (source === 'drive' || !secured.every(isLineEncrypted)) return 'plaintext';
     if (!lines.every(isLineEncrypted)) return 'protectable';
-    return lines.length === 0 ? 'absent' : 'encrypted';
+    // A copy under a lost KMS key is kept, but cannot replace the external secret.
+    return this.#listWrappingKeys(lines).length === 0 ? 'absent' : 'encrypted';
   }
 
   /** Encrypts the lines if possible. Otherwise drops only those that the node also has from elsewhere. */
@@ -163,10 +166,10 @@ export class SecretProtection {
     return lines.filter((line) => !external.includes(line));
   }
 
-  #isRevoked(line: string): boolean {
-    const { keyring, kmsKey, deriveWrappingKey } = this.#deps;
-    const secret = decryptLine(line, kmsKey);
-    return secret !== null && keyring.isRevoked(deriveWrappingKey(Buffer.from(secret)));
+  /** Skips the lines that this node cannot decrypt. */
+  #listWrappingKeys(lines: readonly string[]): Buffer[] {
+    const { kmsKey, deriveWrappingKey } = this.#deps;
+    return lines.flatMap((line) => decryptLine(line, kmsKey) ?? []).map((it) => deriveWrappingKey(Buffer.from(it)));
   }
 }
 

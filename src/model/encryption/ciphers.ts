@@ -199,7 +199,7 @@ export class KeyringCiphers implements Ciphers {
   async #getNameKey(masterKeyId: string, name: string): Promise<Buffer> {
     const nameKey = await this.#findNameKey(masterKeyId, name);
     if (nameKey !== null) return nameKey;
-    throw new DhtError('DHT_ERR_SECRET_NEEDED', 'The object is encrypted under a cluster secret that was lost.');
+    throw new ModelError('KmsKeyDisabled', 'The object is encrypted under a cluster secret that was lost.');
   }
 }
 

@@ -27,6 +27,8 @@ interface LocalSecretOptions {
   readonly isRequired?: boolean;
 }
 
+/** An empty file in place of a deleted secret, so that the node never runs without one. */
+export const EXTERNAL_SECRET_MARKER = 'needs-external-secret';
 const MAX_FILE_BYTES = 4096;
 /** How long a new joining node waits for the bootstrap node to create the file. */
 const SECRET_WAIT_MS = 3_000;
@@ -65,7 +67,7 @@ export async function loadLocalSecret(
     log.info('Using the cluster secret from the data directory', { file });
     return secret;
   }
-  if (hasNodes && isRequired)
+  if (hasNodes && (isRequired || (await readdir(dataDir)).includes(EXTERNAL_SECRET_MARKER)))
     throw new DhtError(
       'DHT_ERR_SETTING_INVALID',
       `the drive holds data, but no cluster secret. Nothing was changed. Set DHT_CLUSTER_SECRET_FILE as before, or ` +

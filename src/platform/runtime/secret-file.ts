@@ -3,6 +3,7 @@ import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import { readIfPresent, SECRET_FILE } from './drive-files.ts';
 import { isWithinDirectory } from './file-walk.ts';
+import { EXTERNAL_SECRET_MARKER } from './local-secret.ts';
 import { NodeDisk } from './node-disk.ts';
 
 export interface SecretFileOptions {
@@ -30,7 +31,7 @@ export class NodeSecretFile {
 
   async write(text: string): Promise<void> {
     await using previous = await fs.open(this.#path, 'r+').catch(() => null);
-    await (text === '' ? fs.rm(this.#path, { force: true }) : this.#replace(text));
+    await (text === '' ? this.#delete() : this.#replace(text));
     await new NodeDisk().syncDirectory(this.#options.dataDirectory);
     if (previous !== null) await erase(previous).catch(() => undefined);
   }
@@ -44,6 +45,11 @@ export class NodeSecretFile {
     if (own !== null && own.dev === configured?.dev && own.ino === configured.ino) return 'file';
     const realPath = await fs.realpath(configuredFile).catch(() => configuredFile);
     return isWithinDirectory(realPath, await fs.realpath(drive)) ? 'drive' : 'external';
+  }
+
+  async #delete(): Promise<void> {
+    await fs.writeFile(path.join(this.#options.dataDirectory, EXTERNAL_SECRET_MARKER), '');
+    await fs.rm(this.#path, { force: true });
   }
 
   async #replace(text: string): Promise<void> {

@@ -9,7 +9,7 @@ import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { TaskScope } from '../../../src/common/pacing/task-scope.ts';
 import { Documents } from '../../../src/documents/documents.ts';
 import { KEYRING_NAME } from '../../../src/documents/reserved-names.ts';
-import { decryptSecret } from '../../../src/iam/identity/secret-encryption.ts';
+import { decryptSecret, encryptSecret } from '../../../src/iam/identity/secret-encryption.ts';
 import { toKeyParent } from '../../../src/iam/sts/sessions.ts';
 import type { ManagedKey } from '../../../src/model/encryption/object-cipher.ts';
 import { EMPTY_SSE_KEY } from '../../../src/model/encryption/sse-key.ts';
@@ -23,7 +23,6 @@ import { silentLog } from '../../support/silent-log.ts';
 import { BUCKET, buildPut } from '../../support/store-fixture.ts';
 import { SIM_METER } from '../harness/sim-meter.ts';
 import type { SimNode } from '../harness/sim-node.ts';
-import { toCode } from './model-fixture.ts';
 import { runOnThreeNodes } from './run-scenario.ts';
 
 const [OLD, NEW] = ['5f0c7a1e9b3d48c6a2e4f8071d6b93ca', 'c41d09b7e6a35f28907be1d4a6c3f582'];
@@ -55,7 +54,7 @@ class Server {
 
   async restart({ secrets, password = 'first-password', kmsKey }: Settings = {}): Promise<void> {
     const { clock, random } = this.#scenario.sim;
-    this.#scope?.stop();
+    this.stop();
     const scope = (this.#scope = new TaskScope(clock, silentLog));
     const secret = parseClusterSecret(secrets?.join('\n') ?? decryptSecret(this.file, kmsKey ?? null));
     const settings = { ...DEFAULT_SETTINGS, rootAccessKey: password && 'admin', rootSecretKey: password };
@@ -79,6 +78,10 @@ class Server {
     watchKeys(services, getNode(), scope);
   }
 
+  stop(): void {
+    this.#scope?.stop();
+  }
+
   async findSecret(id: string): Promise<string | undefined> {
     return (await this.services.findAccessKey(id))?.secret;
   }
@@ -91,7 +94,7 @@ class Server {
     await this.services.store.objects.put(authorizeOwner(BUCKET, key), { ...buildPut(key), encryption });
   }
 
-  /** Maps each key to its listed ETag and its body or error code. */
+  /** Maps each key to its listed ETag and its body or error. */
   async readAll(): Promise<Record<string, { etag: string; body: string }>> {
     const { buckets, reader, listings } = this.services.store;
     const bucketId = (await buckets.get(BUCKET)).id;
@@ -103,7 +106,7 @@ class Server {
     };
     const { objects } = await listings.listKeys(authorize(''), { prefix: '', delimiter: null, limit: 99, after: null });
     const entries = objects.map(
-      async ({ key, version }) => [key, { etag: version.content.etag, body: await read(key).catch(toCode) }] as const,
+      async ({ key, version }) => [key, { etag: version.content.etag, body: await read(key).catch(String) }] as const,
     );
     return Object.fromEntries(await Promise.all(entries));
   }
@@ -156,6 +159,10 @@ test('one restart rotates the root key on all members, and no record ever yields
     }
     await b.restart();
     expect(await b.findSecret('admin')).toBe('third-password');
+    await scenario.sleep(SETTLE_MS);
+    a.stop();
+    await c.restart();
+    expect(await c.findSecret('admin')).toBe('third-password');
     await expect(c.addKey('admin')).rejects.toMatchObject(CONFLICT);
     expect(recover('admin', 'early')).toEqual(['early-secret']);
   }));
@@ -294,10 +301,13 @@ test('a reset serves the unencrypted objects, and the lost secret restores the o
     const objects = await a.readAll();
     await expect(a.services.secretProtection.reset()).rejects.toThrow('not lost');
     await expect(a.restart({ secrets: [NEW] })).rejects.toMatchObject({ code: 'DHT_ERR_SECRET_NEEDED' });
+    await expect(a.services.secretProtection.reset()).rejects.toThrow('not lost');
+    a.file = encryptSecret(OLD, KMS_KEY);
     await a.services.secretProtection.reset();
     await restartAll({ secrets: [NEW] });
+    expect((await a.services.secretProtection.describe()).members[0]?.state).toBe('absent');
     await b.put('later', SSE_KMS);
-    const [lost, later] = [{ body: 'DHT_ERR_SECRET_NEEDED' }, { body: 'later' }];
+    const [lost, later] = [{ body: expect.stringContaining('secret that was lost') }, { body: 'later' }];
     expect(await b.readAll()).toMatchObject({ plain: objects['plain'], s3: lost, kms: lost, later });
     expect(await b.findSecret('early')).toMatch(/^[\da-f]{64}$/);
     await b.services.configBackup.export();

@@ -372,7 +372,8 @@ describe('cluster commands', () => {
     const member = { name: 'b:2', state: 'member', liveness, key: 1, zone: '', isVoter: false };
     adapters.responses = [jsonResponse(202, { members: [{ ...member, ownedShare: 0, heldShare: 0 }] })];
     expect(await run(['leave', 'b:2'])).toBe(EXIT.OK);
-    expect(adapters.stdout).toBe(message);
+    expect(adapters.stdout).toContain(message);
+    expect(adapters.stdout).toContain('may still yield credentials');
   });
 
   test("prints an error's title once if the detail starts with it", async () => {

@@ -2,7 +2,10 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import * as path from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import { loadLocalSecret } from '../../../../src/platform/runtime/local-secret.ts';
+import { NodeLocalFiles } from '../../../../src/platform/runtime/node-local-files.ts';
 import { NodeSecretFile } from '../../../../src/platform/runtime/secret-file.ts';
+import { silentLog } from '../../../support/silent-log.ts';
 
 const STORED = 'drive/.dht/cluster-secret';
 let root = '';
@@ -38,5 +41,14 @@ test.each(['', 'encrypted'])('writing %j overwrites the previous blocks', async 
 test('a hard link keeps the secret', async () => {
   fs.linkSync(resolve(STORED), resolve('backup'));
   await open().write('');
-  expect([fs.readdirSync(resolve('drive/.dht')), fs.readFileSync(resolve('backup'), 'utf8')]).toEqual([[], 'secret']);
+  expect([fs.existsSync(resolve(STORED)), fs.readFileSync(resolve('backup'), 'utf8')]).toEqual([false, 'secret']);
+});
+
+test('a node whose copy was deleted does not start without a secret', async () => {
+  const dataDir = resolve('drive/.dht');
+  fs.mkdirSync(`${dataDir}/localhost_7400/log`, { recursive: true });
+  fs.writeFileSync(`${dataDir}/localhost_7400/node.json`, '');
+  await open().write('');
+  const deps = { files: new NodeLocalFiles(), generate: () => '', log: silentLog };
+  await expect(loadLocalSecret(deps, { dataDir, isJoining: false })).rejects.toThrow('DHT_CLUSTER_SECRET_FILE');
 });
