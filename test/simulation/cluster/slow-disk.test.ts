@@ -26,6 +26,7 @@ describe('disk latency', () => {
     await runOnThreeNodes(async (scenario, [a, b, c]) => {
       c.expectExits(true);
       c.setDiskLatency(600_000);
+      expect(await scenario.put(a, 'file', 'earlier')).toBe('stored');
       await scenario.waitUntil(() => !c.isUp(), 'the process exits');
       expect(await scenario.put(a, 'file', 'content')).toBe('stored');
       c.setDiskLatency(null);
