@@ -10,7 +10,7 @@ const ROUTE_TESTS = ['test/unit/compat/minio/minio-routes.test.ts'];
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${SERVER}/server-volume.ts`, PLAN_TESTS, [
     ["starts beside MinIO's data", 'node, isFromMinio: true,', 'node,'],
-    ['starts beside unknown files', 'entries.data.length > 0 && node === null', 'false'],
+    ['starts beside unknown files', 'refused.length > 0 && node === null', 'false'],
     ['starts beside the data of dht node', 'NODE_FILES.includes(name)', 'false'],
   ]),
   ...createMutants(

@@ -15,6 +15,18 @@ const ROOT_NAMES = [
   /^(?:Network Trash Folder|Temporary Items|TheVolumeSettingsFolder|Backups\.backupdb)$/,
   /^(?:RECYCLE[DR]|Recovery|Config\.Msi|(?:found|FOUND)\.\d{3}|(?:pagefile|swapfile|hiberfil)\.sys)$/,
 ];
+/** Excludes what any directory may have, such as `lost+found` and the files of a file manager. */
+const MANAGED_VOLUME_MARKERS = [
+  /^(?:[@#$~]|\.@|\.Trash|\.Spotlight-|\.fseventsd$|System Volume Information$)/,
+  // Synology, Unraid, Proxmox, Linux and Windows
+  /^(?:homes|surveillance|web_packages|NetBackup|appdata|isos|dump|template|timeshift|swap|msdownld\.tmp)$/,
+  ...ROOT_NAMES,
+];
+
+/** Whether this entry of a volume's root shows that a NAS or an operating system keeps its own folders there. */
+export function marksManagedVolume(name: string): boolean {
+  return MANAGED_VOLUME_MARKERS.some((pattern) => pattern.test(name));
+}
 
 /** For the root of a volume, and for our own directories. */
 export function isSystemEntry(name: string): boolean {

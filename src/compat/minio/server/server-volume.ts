@@ -2,7 +2,7 @@
 import { posix } from 'node:path';
 import { CONFIRMATION_FILE } from '../../../common/domain/drive-confirmation.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
-import { isSystemEntry } from '../../../common/domain/system-entries.ts';
+import { isSystemEntry, marksManagedVolume } from '../../../common/domain/system-entries.ts';
 import { isBucketName } from '../../../model/buckets/bucket.ts';
 import { GUIDE, IMPORT_COMMAND } from './server-error.ts';
 import type { ServerFiles } from './server-files.ts';
@@ -17,8 +17,9 @@ export const MINIO_BUCKET_NAME = /^[A-Za-z0-9][\w.:-]{1,61}[A-Za-z0-9]$/;
 const NODE_DIRECTORY = /^(.+)_(\d{1,5})$/;
 const NODE_FILES = ['cluster-secret', 'drives.json'];
 const STORE_ENTRIES = [DATA_DIRECTORY, MINIO_DIRECTORY, 'node.json', ...NODE_FILES];
-/** Unraid creates these on its disks. An empty one may just as well be meant as a bucket. */
-const NAS_SHARES = ['appdata', 'domains', 'isos', 'system'];
+const NODE_ENTRY = /^(?:node\.json|log(?:[.-].+)?)$/;
+/** Default shares whose names are too common to identify a NAS. An empty one may be meant as a bucket. */
+const NAS_SHARES = ['docker', 'domains', 'home', 'music', 'photo', 'system', 'video', 'web'];
 const MAX_LISTED_NAMES = 10;
 
 export interface ServerVolume {
@@ -31,8 +32,8 @@ export interface ServerVolume {
   readonly warnings: readonly string[];
 }
 
-/** `data` is a store, or looks like a bucket with objects. Any other directory with contents is `unrelated`. */
-type EntryKind = 'bucket' | 'invalid-name' | 'file' | 'data' | 'unrelated';
+/** A directory with contents is a `store`, `data` if it looks like a bucket with objects, or else `unrelated`. */
+type EntryKind = 'bucket' | 'invalid-name' | 'file' | 'store' | 'data' | 'unrelated';
 
 /** @throws DhtError DHT_ERR_DATA_DIR_FOREIGN if the volume holds data of `dht node` or what looks like buckets. */
 export async function inspectVolume(files: ServerFiles, directory: string): Promise<ServerVolume> {
@@ -44,19 +45,20 @@ export async function inspectVolume(files: ServerFiles, directory: string): Prom
   if (node === null) await rejectNestedVolume((path) => files.isDirectory(path), directory);
   // The other entries are MinIO's buckets, which the conversion examines.
   if (names.includes(MINIO_DIRECTORY)) return { directory, dataDirectory, node, isFromMinio: true, warnings: [] };
-  const entries: Record<EntryKind, string[]> = { bucket: [], 'invalid-name': [], file: [], data: [], unrelated: [] };
-  for (const name of names.filter(isVisibleEntry)) entries[await classifyEntry(files, directory, name)].push(name);
-  entries.file = entries.file.filter((name) => name !== CONFIRMATION_FILE);
+  const entries = await classifyEntries(files, directory, names);
+  // No list has every folder that a system and its packages create.
+  const refused = names.some(marksManagedVolume) ? entries.store : [...entries.store, ...entries.data];
   // A stray file must not keep a node from serving the data that it already has.
-  if (entries.data.length > 0 && node === null)
+  if (refused.length > 0 && node === null)
     rejectVolume(
-      `${directory} has directories that are not empty or not readable (${formatNames(entries.data)}), and dht ` +
+      `${directory} has directories that are not empty or not readable (${formatNames(refused)}), and dht ` +
         `does not serve files in place. Start dht on an empty volume, and upload them with "dht put -r" or, from ` +
         `MinIO, with "${IMPORT_COMMAND}"`,
     );
   const warn = (kind: EntryKind, text: string): string[] =>
     entries[kind].length === 0 ? [] : [`${text} in ${directory}: ${formatNames(entries[kind])}`];
   const warnings = [
+    ...warn('store', 'these stores are not served'),
     ...warn('data', 'the contents of these directories are not served'),
     ...warn('unrelated', 'these directories are ignored'),
     ...warn('file', 'these files are not served'),
@@ -125,6 +127,23 @@ export function isVisibleEntry(name: string): boolean {
   return !name.startsWith('.') && !isSystemEntry(name);
 }
 
+async function classifyEntries(
+  files: ServerFiles,
+  directory: string,
+  names: readonly string[],
+): Promise<Record<EntryKind, string[]>> {
+  const entries: Record<EntryKind, string[]> = {
+    bucket: [],
+    'invalid-name': [],
+    file: [],
+    store: [],
+    data: [],
+    unrelated: [],
+  };
+  for (const name of names.filter(isVisibleEntry)) entries[await classifyEntry(files, directory, name)].push(name);
+  return { ...entries, file: entries.file.filter((name) => name !== CONFIRMATION_FILE) };
+}
+
 export async function classifyEntry(files: ServerFiles, directory: string, name: string): Promise<EntryKind> {
   const path = posix.join(directory, name);
   // A dangling symbolic link counts as a file.
@@ -132,8 +151,17 @@ export async function classifyEntry(files: ServerFiles, directory: string, name:
   // An unreadable directory may hold data.
   const entries = await files.list(path).catch(() => null);
   if (entries?.every(isSystemEntry) === true) return isBucketName(name) ? 'bucket' : 'invalid-name';
-  const isStore = [name, ...(entries ?? [])].some((it) => STORE_ENTRIES.includes(it) || isNodeName(it));
-  return isStore || (isBucketName(name) && !NAS_SHARES.includes(name)) ? 'data' : 'unrelated';
+  if (entries === null ? isNodeName(name) : await isStore(files, path, entries)) return 'store';
+  return isBucketName(name) && !NAS_SHARES.includes(name) ? 'data' : 'unrelated';
+}
+
+async function isStore(files: ServerFiles, path: string, entries: readonly string[]): Promise<boolean> {
+  if (entries.some((name) => STORE_ENTRIES.includes(name))) return true;
+  // The name alone proves nothing: "Trip_2019" has the same form.
+  const paths = [path, ...entries.map((name) => posix.join(path, name))];
+  for (const candidate of paths.filter((each) => isNodeName(posix.basename(each))))
+    if ((await files.list(candidate).catch(() => [])).some((name) => NODE_ENTRY.test(name))) return true;
+  return false;
 }
 
 function isNodeName(name: string): boolean {

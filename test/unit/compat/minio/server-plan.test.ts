@@ -632,6 +632,8 @@ describe('the volume', () => {
     [{ '/data/unreadable/': '' }, 'not readable (unreadable)'],
     [{ '/data/cluster-secret': '' }, 'dht node --data-dir /data'],
     [{ '/data/localhost_4000/node.json': '' }, '(localhost_4000)'],
+    [{ '/data/images/a': '', '/data/video/a': '', '/data/lost+found/': '', '/data/.DS_Store': '' }, '(images)'],
+    [{ '/data/@eaDir/a': '', '/data/old/localhost_4000/log/a': '' }, '(old)'],
     [{ '/data/d1/.minio.sys/format.json': '' }, '(d1)'],
     [{ '/data/Disk 1/.dht/cluster-secret': '' }, '(Disk 1)'],
     [{ '/data/.dht/localhost_7401/node.json': '', ...USED_VOLUME }, 'several nodes'],
@@ -649,6 +651,14 @@ describe('the volume', () => {
   test.each(['Vendor Folder', 'appdata'])('starts beside %s, with a warning', async (name) => {
     expect((await plan('/data', {}, { [`/data/${name}/a`]: '' })).warnings).toEqual([expect.stringContaining(name)]);
   });
+
+  test.each(['@eaDir any-package', 'dump images', 'docker web', 'Trip_2019', 'NetBackup/DiskStation_1'])(
+    'starts beside the folders %s',
+    async (names) => {
+      const tree = Object.fromEntries(names.split(' ').map((name) => [`/data/${name}/a`, '']));
+      expect((await plan('/data', {}, tree)).warnings).toHaveLength(1);
+    },
+  );
 
   test('has no second node because of an AppleDouble file', async () => {
     const { settings } = await plan('/data', {}, { ...USED_VOLUME, '/data/.dht/._localhost_7400': '' });
