@@ -10,11 +10,17 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/storage/volume/lease.ts', TESTS, [
     ['a lease outlasts a suspension', 'clock.wallNow() - wall', '0'],
+    ["a waiting successor deletes the holder's ballast", 'if (rivals.size === 0) throw error;', 'throw error;'],
   ]),
   ...createMutants('src/storage/volume/takeover.ts', TESTS, [
     ['a late write reaches the log', 'if (isDirty || hasForeignSocket)', 'if (false)'],
     ['release 0.5.0 keeps writing', 'if (hasForeignSocket) await evict(deps, directory);', ''],
   ]),
+  ...createMutants(
+    'src/platform/runtime/directory-lock.ts',
+    ['test/integration/node-disk-lock.test.ts'],
+    [['a revoked file lock is still trusted', 'opened.size === size', 'true']],
+  ),
   ...createMutants('src/node/lifecycle/node-assembly.ts', TESTS, [
     ['a replaced node serves stale reads', 'guard.getBarrier()', 'null'],
   ]),

@@ -639,6 +639,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#indexBudget.getUsage();
   }
 
+  /** @see SpaceGuard.releaseBallast */
+  releaseBallast(): Promise<boolean> {
+    return this.#spaceGuard.releaseBallast();
+  }
+
   spaceView(): SpaceView {
     return this.#spaceGuard.view();
   }

@@ -1,7 +1,7 @@
 import { afterAll, expect, test } from '@jest/globals';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { isDirectoryLocked } from '../../src/platform/runtime/directory-lock.ts';
@@ -83,6 +83,29 @@ test('a process whose lock file was deleted writes and deletes nothing', async (
   await expect(disk.remove(`${directory}/data`)).rejects.toThrow('lock file has disappeared');
   expect([await file.size(), losses.length > 0]).toEqual([0, true]);
   await Promise.all([file.close(), lock.release()]);
+});
+
+test('a client of the file server revokes a file lock by extending the file', async () => {
+  const directory = mkdtempSync(path.join(tempRoot, 'node-'));
+  const local = await new NodeDisk().lock(directory);
+  truncateSync(`${directory}/lock.file`, 1);
+  await expect(local.verify?.()).rejects.toMatchObject({ code: 'DHT_ERR_DATA_DIR_IN_USE' });
+  await local.release();
+  writeFileSync(`${directory}/lock.lease.client`, '');
+  const leased = await new NodeDisk().lock(directory);
+  await leased.shared?.revokeFileLock();
+  expect(statSync(`${directory}/lock.file`).size).toBe(2);
+  await leased.release();
+});
+
+test.each([true, false])('a socket of release 0.5.0 needs a takeover only if the log changes: %s', async (isBusy) => {
+  const directory = mkdtempSync(path.join(tempRoot, 'node-'));
+  mkdirSync(`${directory}/log`);
+  for (const name of ['lock', 'log/segment']) writeFileSync(`${directory}/${name}`, '');
+  const writer = isBusy ? setInterval(() => writeFileSync(`${directory}/log/segment`, 'x'), 20) : undefined;
+  const lock = await new NodeDisk().lock(directory).finally(() => clearInterval(writer));
+  await lock.release();
+  expect(lock.shared !== undefined).toBe(isBusy);
 });
 
 /** The next test uses sysfs, which lacks fsync. It needs root, or a permission error would come first. */

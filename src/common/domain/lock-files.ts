@@ -2,7 +2,7 @@
 import { DhtError } from './error-catalog.ts';
 
 export const LOCK_FILES = {
-  /** Carries the operating system's lock. */
+  /** Carries the operating system's lock. Each holder of a lease extends it by a byte. */
   file: 'lock.file',
   socket: 'lock',
   /** A directory that keeps release 0.5.0 from replacing the socket. */

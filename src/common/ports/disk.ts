@@ -45,6 +45,8 @@ export interface SharedVolume {
   revalidate(path: string): Promise<void>;
   /** Gives the empty file `target` the owner of `source`, if this process may. Never rejects. */
   copyOwner(source: string, target: string): Promise<void>;
+  /** Makes `DiskLock.verify` fail for a process on the file server's own disk, which holds no lease. */
+  revokeFileLock(): Promise<void>;
   /** Until the lock is released, keeps release 0.5.0 from replacing a socket that it takes for stale. */
   pinSocket(): Promise<void>;
   /** Replaces the socket of the previous process, which must have stopped. */

@@ -50,10 +50,12 @@ export async function openStorage(
     });
   };
   const random = deps.random.fork('lease');
-  const guard = new DirectoryGuard({ ...deps, disk: diskMonitor.disk, random, onWait, onLost: onFailure }, directory);
+  let store: LocalStore | null = null;
+  const callbacks = { onWait, onLost: onFailure, onOutOfSpace: () => void store?.releaseBallast() };
+  const guard = new DirectoryGuard({ ...deps, ...callbacks, disk: diskMonitor.disk, random }, directory);
   const { disk } = guard;
   const context = { deps, options, address, directory, disk, meters, counters, onFailure, onWait, ...listeners };
-  const store = await openNodeStore(context).catch(async (error: unknown) => {
+  store = await openNodeStore(context).catch(async (error: unknown) => {
     await diskMonitor.stop();
     throw error;
   });

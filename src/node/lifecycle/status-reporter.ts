@@ -201,7 +201,8 @@ export class StatusReporter {
   }
 
   #isWaitingForDisk(): boolean {
-    return this.#components.diskMonitor.stall !== null && !this.isDispensable();
+    const { diskMonitor, guard } = this.#components;
+    return (diskMonitor.stall !== null || guard.leaseFailure !== null) && !this.isDispensable();
   }
 
   #isAvailableWith(isUp: (nodeId: NodeId) => boolean): boolean {
@@ -310,6 +311,8 @@ export class StatusReporter {
 
   readiness(): HealthView {
     if (this.#components.conflicts.isFenced) return { isOk: false, reason: FENCED_REASON };
+    const { leaseFailure } = this.#components.guard;
+    if (leaseFailure !== null) return { isOk: false, reason: `cannot renew the directory lease: ${leaseFailure}` };
     if (this.#isWaitingForDisk()) return { isOk: false, reason: STALLED_REASON };
     const { state, detail } = this.state();
     const diskStatus = this.getStorageView().detail;

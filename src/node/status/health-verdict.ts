@@ -35,7 +35,7 @@ export interface HealthInput {
   readonly liveness: (nodeId: NodeId) => Liveness;
   /** Why the cluster rejects all clients regardless of its quorums, such as a restore from snapshots, or null. */
   readonly maintenanceReason: string | null;
-  /** Whether this node's disk is stalled, and no other replicas can serve in its place. */
+  /** Whether this node's disk is stalled or its lease is overdue, and no other replicas can serve in its place. */
   readonly isWaitingForDisk?: boolean;
   /** Whether a member rejects this node's cluster secret, and so only seems to be down. */
   readonly hasSecretMismatch: boolean;
@@ -218,8 +218,9 @@ function checkMaintenance({ maintenanceReason }: Cluster): HealthCause | null {
 
 function checkOwnDisk({ isWaitingForDisk }: Cluster): HealthCause | null {
   if (isWaitingForDisk !== true) return null;
-  const summary = "This node's disk does not respond, and no other replicas can serve in its place.";
-  const nextStep = 'Check the drive or file server. The node resumes by itself.';
+  const summary =
+    "This node's disk does not respond or rejects all changes, and no other replicas can serve in its place.";
+  const nextStep = 'Check the drive or file server, and its free space. The node resumes by itself.';
   return { code: 'disk-stalled', health: 'unavailable', nodes: [], summary, nextStep };
 }
 

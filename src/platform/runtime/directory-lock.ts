@@ -5,16 +5,17 @@
  * Source: protocol#directory-lock.
  */
 import { hash } from 'node:crypto';
-import { constants, fstatSync } from 'node:fs';
+import { constants, fstatSync, type Stats } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { createInUseError, LEASE_RENEWAL_MS, LOCK_FILES, parseLeaseName } from '../../common/domain/lock-files.ts';
-import type { DiskLock } from '../../common/ports/disk.ts';
+import type { DiskLock, SharedVolume } from '../../common/ports/disk.ts';
 import { getErrnoCode } from './error-code.ts';
 import { classifyFileSystem } from './file-system-kind.ts';
 import { LockSocket } from './lock-socket.ts';
+import { mayHaveRemoteWriter } from './remote-writer.ts';
 
 /** How long a lease is watched for a renewal. */
 const LEASE_WATCH_MS = 3 * LEASE_RENEWAL_MS;
@@ -27,28 +28,59 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
   const release = (): Promise<void> => socket.close().finally(() => file?.close());
   try {
     if (await socket.isListening()) throw createInUseError(directory);
+    const earlierNames = await fs.readdir(directory);
     file = await lockFile(directory);
     const kind = await classifyFileSystem(directory);
-    // A lease on a local disk belongs to a client of this file server.
-    const isLocal = kind !== 'shared' && !(await fs.readdir(directory)).includes(LOCK_FILES.dirty);
+    // Created first, so that it detects every client that the following check misses.
+    const verify = file && (await createVerifier(directory, file, kind === 'local'));
+    const isLocal = kind !== 'shared' && !(await mayHaveClient(directory, earlierNames));
     const hasSocket = isLocal && (await socket.listen());
-    if (isLocal && file !== null) return { release, verify: createVerifier(directory, file, kind === 'local') };
-    if (hasSocket) return { release };
-    const shared = {
-      scope: file && (await identifyScope(file)),
-      revalidate: (target: string) => fs.lutimes(target, new Date(), new Date()).catch(() => undefined),
-      copyOwner: (source: string, target: string) =>
-        fs
-          .open(target, OPEN_FLAGS)
-          .then((opened) => copyOwner(source, opened).finally(() => opened.close()))
-          .catch(() => undefined),
-      pinSocket: () => socket.pin(),
-      replaceSocket: async () => void (await socket.listen()),
-    };
-    return { release, shared };
+    if (isLocal && verify !== null) return { release, verify };
+    return hasSocket ? { release } : { release, shared: await createSharedVolume(directory, file, socket) };
   } catch (error) {
     await release();
     throw error;
+  }
+}
+
+/** Whether a client of this file server may be using a local directory. */
+async function mayHaveClient(directory: string, earlierNames: readonly string[]): Promise<boolean> {
+  const hasLegacySocket = earlierNames.includes(LOCK_FILES.socket) && !earlierNames.includes(LOCK_FILES.file);
+  if (hasLegacySocket && (await mayHaveRemoteWriter(directory))) return true;
+  return (await fs.readdir(directory)).some((name) => name === LOCK_FILES.dirty || parseLeaseName(name) !== null);
+}
+
+async function createSharedVolume(
+  directory: string,
+  file: fs.FileHandle | null,
+  socket: LockSocket,
+): Promise<SharedVolume> {
+  return {
+    scope: file && (await identifyScope(file)),
+    revalidate,
+    copyOwner: (source, target) =>
+      fs
+        .open(target, OPEN_FLAGS)
+        .then((opened) => copyOwner(source, opened).finally(() => opened.close()))
+        .catch(() => undefined),
+    revokeFileLock: () => growLockFile(path.join(directory, LOCK_FILES.file), file),
+    pinSocket: () => socket.pin(),
+    replaceSocket: async () => void (await socket.listen()),
+  };
+}
+
+function revalidate(target: string): Promise<void> {
+  return fs.lutimes(target, new Date(), new Date()).catch(() => undefined);
+}
+
+/** Unlike replacing the file, this keeps our own lock on it. SMB lets only the locking descriptor modify it. */
+async function growLockFile(name: string, locked: fs.FileHandle | null): Promise<void> {
+  await revalidate(name);
+  const file = locked ?? (await fs.open(name, OPEN_FLAGS, 0o640));
+  try {
+    await file.truncate((await file.stat()).size + 1);
+  } finally {
+    if (locked === null) await file.close();
   }
 }
 
@@ -111,17 +143,24 @@ async function tryLock(
 }
 
 /**
- * A lock on a deleted file excludes no other process.
+ * A lock on a deleted file excludes no other process. A successor that the lock does not reach changes the file's size.
  *
  * @param isInKernel - Whether fstat only reads memory. FUSE may block, and hides an open file instead of deleting it.
  */
-function createVerifier(directory: string, file: fs.FileHandle, isInKernel: boolean): () => Promise<void> | null {
-  const reject = (): Promise<never> =>
-    Promise.reject(new DhtError('DHT_ERR_DISK_FAILED', 'its lock file has disappeared'));
-  if (isInKernel) return () => (fstatSync(file.fd).nlink > 0 ? null : reject());
+async function createVerifier(
+  directory: string,
+  file: fs.FileHandle,
+  isInKernel: boolean,
+): Promise<() => Promise<void> | null> {
+  const { size } = await file.stat();
+  const check = (opened: Stats, isDeleted = opened.nlink === 0): Promise<never> | null => {
+    if (isDeleted) return Promise.reject(new DhtError('DHT_ERR_DISK_FAILED', 'its lock file has disappeared'));
+    return opened.size === size ? null : Promise.reject(createInUseError(directory));
+  };
+  if (isInKernel) return () => check(fstatSync(file.fd));
   return async () => {
     const [opened, named] = await Promise.all([file.stat(), fs.stat(path.join(directory, LOCK_FILES.file))]);
-    if (opened.ino !== named.ino) await reject();
+    await check(opened, opened.ino !== named.ino);
   };
 }
 

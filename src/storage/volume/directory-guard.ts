@@ -10,8 +10,7 @@ import type { Disk, DiskFile, DiskLock, SharedVolume } from '../../common/ports/
 import type { Log } from '../../common/ports/log.ts';
 import { isOutOfSpace, removeIfExists } from '../bodies/disk-errors.ts';
 import { Lease, type LeaseDeps } from './lease.ts';
-import { getBallastPath } from './space-guard.ts';
-import { removeBallast } from './store-directory.ts';
+import { getBallastPath, retryWithBallast } from './space-guard.ts';
 import { takeOver } from './takeover.ts';
 
 export interface DirectoryGuardDeps extends LeaseDeps {
@@ -31,6 +30,11 @@ export class DirectoryGuard {
     this.#deps = deps;
     this.#directory = directory;
     this.disk = this.wrap(deps.disk);
+  }
+
+  /** The error that has made the lease overdue, or null. The directory can be neither served nor modified meanwhile. */
+  get leaseFailure(): string | null {
+    return this.#lease?.failure ?? null;
   }
 
   /**
@@ -106,10 +110,7 @@ export class DirectoryGuard {
     this.#verifyLock = lock.verify;
     if (shared === undefined) return { release: () => this.#release(lock) };
     try {
-      await this.#takeOver(shared).catch(async (error: unknown) => {
-        if (!isOutOfSpace(error) || !(await removeBallast(this.disk, this.#directory))) throw error;
-        await this.#takeOver(shared);
-      });
+      await retryWithBallast({ ...this.#deps, disk: this.disk }, this.#directory, () => this.#takeOver(shared));
     } catch (error) {
       await this.#release(lock);
       throw error;

@@ -79,6 +79,8 @@ interface PendingOperation {
 }
 
 const PROBE_BYTES = 4096;
+/** A file system may refuse to allocate its last few blocks. */
+const MIN_FREE_BYTES = 64 * PROBE_BYTES;
 /** After this many fast probes without another fsync, their interval is multiplied by the same number. */
 const PROBE_BACKOFF = 6;
 /** If a check runs this many intervals late, the process was paused, so that time does not count against the disk. */
@@ -278,12 +280,18 @@ export class DiskMonitor {
     if (probe === null || probe.running !== null) return;
     // Time the whole probe, because the disk may hang before the fsync is reached.
     probe.running = this.#timeSync(() => this.#writeProbe(probe), { isProbe: true })
-      .catch((error: unknown) => {
-        if (!isTransientDiskError(error) && !this.#isStopped) this.#fail(error);
+      .catch(async (error: unknown) => {
+        if (!isTransientDiskError(error) && !(await this.#isFull(probe.directory))) this.#fail(error);
       })
       .finally(() => {
         probe.running = null;
       });
+  }
+
+  /** sshfs reports a full volume as EIO or EPERM. The probe holds no data, so its failure has lost nothing. */
+  async #isFull(directory: string): Promise<boolean> {
+    const space = await this.disk.getSpace(directory).catch(() => null);
+    return space !== null && space.totalBytes > 0 && space.freeBytes < MIN_FREE_BYTES;
   }
 
   async #writeProbe(probe: { readonly directory: string; file: DiskFile | null }): Promise<void> {

@@ -15,7 +15,7 @@ import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { getDiskErrorCode, removeIfExists } from '../bodies/disk-errors.ts';
+import { formatDiskError, getDiskErrorCode, isOutOfSpace, removeIfExists } from '../bodies/disk-errors.ts';
 
 /** How long after the start of a renewal the holder may begin to modify the directory. */
 const VALIDITY_MS = 10_000;
@@ -34,6 +34,8 @@ export interface LeaseDeps {
   readonly onWait: () => void;
   /** Called once, when the lock is lost. The process must exit. */
   readonly onLost: (error: unknown) => void;
+  /** Called every second while the volume is too full for a renewal, as a copy-on-write file system can be. */
+  readonly onOutOfSpace?: () => void;
 }
 
 export class Lease {
@@ -47,6 +49,7 @@ export class Lease {
   #tail: Promise<unknown> = Promise.resolve();
   #nextRenewal: Promise<void> | null = null;
   #loss: DhtError | null = null;
+  #renewalError: string | null = null;
 
   /**
    * Acquires the lease, after waiting about 15 s for an abandoned one to expire.
@@ -82,6 +85,11 @@ export class Lease {
     this.#directory = directory;
     this.#holder = holder;
     this.#sleeper = new Sleeper(deps.clock);
+  }
+
+  /** The error that has made the lease overdue, or null. */
+  get failure(): string | null {
+    return this.#isValid() ? null : this.#renewalError;
   }
 
   /** Returns null while no successor can have taken over. Otherwise renews the lease, and rejects if that fails. */
@@ -121,21 +129,33 @@ export class Lease {
     const { disk } = this.#deps;
     try {
       for (const path of [this.#getPath(0), this.#getPath()]) await (await disk.open(path, 'create')).close();
-      const rivals = Map.groupBy(await disk.list(this.#directory), (name) => parseLeaseName(name) ?? this.#holder);
-      rivals.delete(this.#holder);
+      const rivals = await this.#listRivals();
       if (rivals.size > 0) await this.release();
       else await this.renew().then(() => void this.#keepRenewing());
       return rivals;
     } catch (error) {
       await this.release();
-      throw error;
+      // Waiting needs no space, and the ballast is not ours to release while another holder may be running.
+      const rivals = await this.#listRivals();
+      if (rivals.size === 0) throw error;
+      return rivals;
     }
+  }
+
+  async #listRivals(): Promise<Map<string, string[]>> {
+    const names = await this.#deps.disk.list(this.#directory);
+    const rivals = Map.groupBy(names, (name) => parseLeaseName(name) ?? this.#holder);
+    rivals.delete(this.#holder);
+    return rivals;
   }
 
   async #keepRenewing(): Promise<void> {
     while (this.#loss === null) {
       await this.#sleeper.wait(LEASE_RENEWAL_MS);
-      await this.renew().catch(() => undefined);
+      await this.renew().catch((error: unknown) => {
+        this.#renewalError = formatDiskError(error);
+        if (isOutOfSpace(error)) this.#deps.onOutOfSpace?.();
+      });
     }
   }
 
@@ -155,6 +175,7 @@ export class Lease {
     for (let attempt = 0; attempt < 2; attempt++) {
       if (!(await this.#advanceToken())) continue;
       this.#renewedAt = startedAt;
+      this.#renewalError = null;
       return;
     }
     this.#loss = new DhtError(

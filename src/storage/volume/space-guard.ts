@@ -528,7 +528,7 @@ export class SpaceGuard {
 
 /** For startup, before there is a guard. Retries an operation that is out of space until the ballast is used up. */
 export async function retryWithBallast<T>(
-  deps: Pick<SpaceGuardDeps, 'disk' | 'log'>,
+  deps: { readonly disk: Disk; readonly log: Pick<Log, 'warn'> },
   directory: string,
   operation: () => Promise<T>,
 ): Promise<T> {

@@ -31,6 +31,7 @@ export interface TakeoverDeps {
 /** Waits only if a process without a lease may be running. If it is interrupted, the next call repeats it. */
 export async function takeOver(deps: TakeoverDeps, directory: string): Promise<void> {
   const { disk, volume } = deps;
+  await volume.revokeFileLock().catch(rethrowUnlessOutOfSpace);
   const names = await disk.list(directory);
   const isDirty = names.includes(LOCK_FILES.dirty);
   // Release 0.5.0 cannot run without its socket, and deletes it when it stops.

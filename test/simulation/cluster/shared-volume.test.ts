@@ -9,6 +9,7 @@ import { SharedMount } from '../harness/shared-mount.ts';
 import { MachineCluster } from './machine-cluster.ts';
 
 const IN_USE = { code: 'DHT_ERR_DATA_DIR_IN_USE' };
+const NO_SPACE = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
 
 class Volume {
   readonly cluster = new MachineCluster();
@@ -186,4 +187,32 @@ test('a successor starts on a full volume', () =>
     mount.process.kill();
     volume.machine.disk.setUsedFraction(1);
     expect(await read(await volume.start(), volume.acknowledged[0] ?? '')).toBe('found');
+  }));
+
+test('a holder that has no space to renew its lease releases ballast, and is not ready until it succeeds', () =>
+  simulate(async (volume) => {
+    const mount = volume.mount();
+    const node = await volume.start(mount);
+    await volume.sleep(5_000);
+    const usedBytes = volume.machine.disk.usedBytes();
+    mount.onCall = (method) => {
+      if (method === 'rename') throw NO_SPACE;
+    };
+    await volume.sleep(12_000);
+    expect(volume.machine.disk.usedBytes()).toBeLessThan(usedBytes);
+    expect(node.readiness()).toEqual({ isOk: false, reason: expect.stringMatching(/lease.*space/) });
+    mount.onCall = () => undefined;
+    await volume.sleep(2_000);
+    expect(node.readiness().isOk).toBe(true);
+  }));
+
+test('a successor without space for its claim leaves the ballast to the holder', () =>
+  simulate(async (volume) => {
+    await (await volume.lock()).disk.open('/data/ballast', 'create');
+    const mount = volume.mount();
+    mount.onCall = (method, path) => {
+      if (method === 'open' && path.includes('lease')) throw NO_SPACE;
+    };
+    await expect(volume.lock(mount)).rejects.toMatchObject(IN_USE);
+    expect(await volume.server.list('/data')).toContain('ballast');
   }));

@@ -56,6 +56,7 @@ export class SharedMount {
       scope: this.scope,
       revalidate: ignore,
       copyOwner: ignore,
+      revokeFileLock: ignore,
       pinSocket: ignore,
       replaceSocket: removeSocket,
     };

@@ -14,6 +14,7 @@ const OPTIONS: DiskMonitorOptions = {
 };
 
 interface Fixture {
+  readonly disk: SimDisk;
   readonly clock: TestClock;
   /** Latency of fsyncs. `otherLatency` applies to all other operations. */
   readonly latency: { minMs: number; maxMs: number };
@@ -62,7 +63,7 @@ async function createFixture(): Promise<Fixture> {
       for (let i = 0; i < 20; i++) await Promise.resolve();
     }
   };
-  return { clock, latency: syncLatency, otherLatency, monitor, failures, syncs, stalls, advance };
+  return { disk, clock, latency: syncLatency, otherLatency, monitor, failures, syncs, stalls, advance };
 }
 
 describe('DiskMonitor', () => {
@@ -136,6 +137,19 @@ describe('DiskMonitor', () => {
     clock.monotonicNow = () => (realNow() + 25_000) as ReturnType<typeof realNow>;
     await advance(500);
     expect(failures).toEqual([]);
+  });
+
+  test.each([
+    [1, 0],
+    [null, 1],
+  ])('a probe that gets EIO is fatal unless the volume is full (used: %s)', async (usedFraction, failureCount) => {
+    const { disk, monitor, advance, failures } = await createFixture();
+    await (await monitor.disk.open('/data/other', 'create')).write(0, [Buffer.alloc(4096)]);
+    disk.setUsedFraction(usedFraction);
+    disk.failNext('write', 'EIO');
+    monitor.enableProbe('/data');
+    await advance(6_000);
+    expect(failures).toHaveLength(failureCount);
   });
 
   test('probes an idle disk', async () => {
