@@ -21,6 +21,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/integration/node-disk-lock.test.ts'],
     [['a revoked file lock is still trusted', 'opened.size === size', 'true']],
   ),
+  ...createMutants(
+    'src/app/program/drives/supervisor.ts',
+    ['test/unit/app/program/startup.test.ts'],
+    [['two supervisors split the drives', '!this.#drives.some(({ isOpening }) => isOpening)', 'true']],
+  ),
   ...createMutants('src/node/lifecycle/node-assembly.ts', TESTS, [
     ['a replaced node serves stale reads', 'guard.getBarrier()', 'null'],
   ]),

@@ -7,6 +7,7 @@ import * as path from 'node:path';
 import { promisify } from 'node:util';
 import { expect, test } from '@jest/globals';
 import aws4 from 'aws4';
+import { lockStartupDirectory } from '../../src/app/program/startup-lock.ts';
 import { directory, Program, waitUntil } from '../support/program.ts';
 import { buildSignedHeaders, type SigningKey } from '../support/sign-request.ts';
 import { reservePortRange } from '../support/real-cluster.ts';
@@ -203,7 +204,7 @@ test('names the variable of an internal port that is in use, while it can still 
   expect(await getError({ DHT_PORT: free, DHT_ADMIN_PORT: free })).toContain('DHT_PORT and DHT_ADMIN_PORT are both');
   expect(await getError({ DHT_PORT: free, DHT_ADMIN_PORT: busy })).toContain('use DHT_ADMIN_PORT to choose another');
   expect(await getError({ DHT_PORT: busy })).toContain('use DHT_PORT to choose another port');
-  expect(fs.readdirSync(path.join(directory, 'data/.dht'))).toEqual(['cluster-secret']);
+  expect(fs.readdirSync(path.join(directory, 'data/.dht'))).toEqual(['cluster-secret', 'lock.startup']);
   fs.mkdirSync(path.join(directory, `data/.dht/localhost_${busy}`));
   expect(await getError({})).toContain('the volume keeps its first peer port');
   occupant.close();
@@ -260,3 +261,17 @@ test('mc replaces an unwritable home with a private directory', async () => {
 test('"minio gateway" fails and says why', async () => {
   await expect(runScript('minio gateway s3')).rejects.toThrow('only supported command');
 });
+
+test('a first start waits for another, and adopts the name that it has given the node', async () => {
+  const port = await reservePortRange(2);
+  const [address, dataDirectory] = [`127.0.0.1:${port}`, path.join(directory, 'data/.dht')];
+  const lock = await lockStartupDirectory(dataDirectory, () => undefined);
+  const environment = { HOME: directory, MINIO_ROOT_USER: FIRST_KEY.id, MINIO_ROOT_PASSWORD: FIRST_KEY.secret };
+  const server = new Program(['server', '--address', address, 'data'], environment);
+  expect((await server.waitForLog('Another server is starting on these drives'))['detail']).toContain('Recreate');
+  expect((await fetch(`http://${address}/minio/health/live`)).status).toBe(200);
+  expect(fs.readdirSync(dataDirectory)).toEqual(['lock.startup']);
+  fs.mkdirSync(path.join(dataDirectory, `localhost_${port + 1}`));
+  await lock.release();
+  expect(await server.waitForLog('Node listening')).toMatchObject({ port: port + 1, httpPort: port });
+}, 60_000);

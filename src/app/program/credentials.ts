@@ -16,7 +16,7 @@ import { NodeRandom } from '../../platform/runtime/node-random.ts';
 import { loadLocalSecret } from '../../platform/runtime/local-secret.ts';
 import { type FileReloaderDeps, watchFiles } from '../../platform/runtime/file-reloader.ts';
 import { SettingFiles } from '../../platform/runtime/setting-files.ts';
-import { withFileTimeout, withReadTimeout } from '../../platform/runtime/read-timeout.ts';
+import { withReadTimeout } from '../../platform/runtime/read-timeout.ts';
 import { checkTls, type TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 import { NodeSecretFile } from '../../platform/runtime/secret-file.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
@@ -49,6 +49,15 @@ export function createSettingFiles(settings: NodeSettings, clock: Clock): Settin
   ]);
 }
 
+interface ClusterSecretDeps {
+  readonly files: SettingFiles;
+  readonly clock: NodeClock;
+  readonly random: NodeRandom;
+  readonly log: Log;
+  /** Called with the reason if the data directory stalls, and with null once it has responded. */
+  readonly onBlocked?: (reason: string | null) => void;
+}
+
 /**
  * Loads the cluster secret from the first available source: the environment, a file, the Kubernetes Secret, or the data
  * directory.
@@ -58,12 +67,7 @@ export function createSettingFiles(settings: NodeSettings, clock: Clock): Settin
  */
 export async function loadClusterSecret(
   settings: NodeSettings,
-  {
-    files,
-    clock,
-    random,
-    log,
-  }: { readonly files: SettingFiles; readonly clock: NodeClock; readonly random: NodeRandom; readonly log: Log },
+  { files, clock, random, log, onBlocked }: ClusterSecretDeps,
   installation: Installation | null,
   { command, kmsKey }: ServerOptions,
 ): Promise<ClusterSecret | null> {
@@ -85,7 +89,12 @@ export async function loadClusterSecret(
     { files: new NodeLocalFiles(), generate: () => generateStoredSecret(random, { kmsKey, protocolMax }), log },
     { dataDir, isJoining: noJoin || join.length > 0, isRequired: command === 'server' },
   );
-  const text = await withFileTimeout(localSecret, clock, FILE_TIMEOUT_MS, `Cannot access ${dataDir}`);
+  const timer = clock.after(FILE_TIMEOUT_MS, () => {
+    log.warn('Data directory I/O is stalled; check its volume', { directory: dataDir });
+    onBlocked?.(`I/O on data directory ${dataDir} is stalled; check its volume`);
+  });
+  const text = await localSecret.finally(() => timer.cancel());
+  onBlocked?.(null);
   return text === null ? null : parse(text);
 }
 

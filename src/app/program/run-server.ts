@@ -4,13 +4,18 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
 import { translateNodeFlags } from '../../common/domain/setting-names.ts';
 import type { Log, LogFields } from '../../common/ports/log.ts';
-import { parseServerArguments, SERVER_HELP, translatePortFlags } from '../../compat/minio/server/server-arguments.ts';
+import {
+  parseServerArguments,
+  SERVER_HELP,
+  translatePortFlags,
+  type ServerArguments,
+} from '../../compat/minio/server/server-arguments.ts';
 import { rejectSetting } from '../../compat/minio/server/server-error.ts';
-import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
 import { planServer, type ServerPlan } from '../../compat/minio/server/server-plan.ts';
+import { exitProcess } from '../../platform/runtime/exit-process.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
+import { onStopSignal } from '../../platform/runtime/process-signals.ts';
 import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
-import { withFileTimeout } from '../../platform/runtime/read-timeout.ts';
 import { connectToParent } from '../../platform/runtime/supervised-process.ts';
 import { findWebsiteConflict } from '../../common/domain/website-hosts.ts';
 import { getWebsiteHosts } from '../config/website-settings.ts';
@@ -21,23 +26,20 @@ import { supervise } from './drives/supervise.ts';
 import { locateHost, prepareEnrollment } from './enrollment/enrolling-server.ts';
 import { announceServer } from './local-server.ts';
 import { runProcess, warnIfRuntimeUnpatched } from './run-node.ts';
-import { serve } from './serve.ts';
-import { createServerFiles } from './server-files.ts';
-
-const LIST_TIMEOUT_MS = 15_000;
+import { serve, StalePlanError } from './serve.ts';
+import { createServerFiles, retryAfterStall } from './server-files.ts';
 
 export async function runServer(args: readonly string[]): Promise<void> {
   try {
     const parsed = parseServerArguments(args);
     if (parsed === 'help') return new ProcessTerminal().print(SERVER_HELP);
-    const createPlan = (): Promise<ServerPlan> =>
-      planServer(parsed, process.env, withListTimeout(createServerFiles()), locateHost);
+    const createPlan = (): Promise<ServerPlan> => planWhenResponsive(parsed);
     const plan = await createPlan();
     const settings = toSettings(plan);
     const run = async (log: Log): Promise<void> => {
       warnIfRuntimeUnpatched(log);
       for (const detail of plan.warnings) log.warn('MinIO compatibility', { detail });
-      await runNodes(await prepareVolume(plan, createPlan, log), log);
+      await runPlan(plan, createPlan, log);
     };
     await runProcess(settings, getLogFields(settings, plan), run, 'server');
   } catch (error) {
@@ -48,16 +50,26 @@ export async function runServer(args: readonly string[]): Promise<void> {
   }
 }
 
-async function prepareVolume(plan: ServerPlan, createPlan: () => Promise<ServerPlan>, log: Log): Promise<ServerSetup> {
+async function runPlan(plan: ServerPlan, createPlan: () => Promise<ServerPlan>, log: Log): Promise<void> {
+  try {
+    const setup = await prepareVolume(plan, log);
+    if (setup !== null) return await runNodes(setup, log);
+  } catch (error) {
+    if (!(error instanceof StalePlanError)) throw error;
+  }
+  // Another server has named the volume's node by now.
+  const next = await createPlan();
+  await runPlan({ ...next, options: { ...next.options, isLiveAtOnce: true } }, createPlan, log);
+}
+
+/** Returns null after a wait for another server. */
+async function prepareVolume(plan: ServerPlan, log: Log): Promise<ServerSetup | null> {
   const setup = { ...plan, settings: toSettings(plan) };
   if (!plan.isFromMinio) return setup;
   // Imported lazily, so that other volumes load neither the reader nor the import.
   const { prepareMinioVolume } = await import('./conversion/prepare-volume.ts');
   const options = await prepareMinioVolume(setup, log);
-  if (options !== null) return { ...setup, options };
-  // Another server has named the volume's node by now.
-  const next = await createPlan();
-  return await prepareVolume({ ...next, options: { ...next.options, isLiveAtOnce: true } }, createPlan, log);
+  return options && { ...setup, options };
 }
 
 /** The child process of conversion/private-cluster.ts. It reports its ports only to its parent. */
@@ -90,11 +102,14 @@ async function runNodes(
   });
 }
 
-/** A hung drive must not keep the others from starting. */
-function withListTimeout(files: ServerFiles): ServerFiles {
-  const list: ServerFiles['list'] = (directory) =>
-    withFileTimeout(files.list(directory), new NodeClock(), LIST_TIMEOUT_MS, `Cannot access ${directory}`);
-  return { ...files, list };
+/** Runs before the log exists. */
+function planWhenResponsive(args: ServerArguments): Promise<ServerPlan> {
+  // As PID 1, the process would otherwise ignore the signal.
+  const removeHandler = onStopSignal(() => exitProcess(EXIT.OK));
+  const onStall = (directories: string[]): void =>
+    void process.stderr.write(`dht server: I/O on ${directories.join(', ')} is stalled; waiting\n`);
+  const deps = { files: createServerFiles(), clock: new NodeClock(), onStall };
+  return retryAfterStall(deps, (files) => planServer(args, process.env, files, locateHost)).finally(removeHandler);
 }
 
 function toSettings({ environment, options, rootKey, certificates, drives }: ServerPlan): NodeSettings {

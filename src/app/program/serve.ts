@@ -7,8 +7,10 @@ import { formatAddress, isLoopback } from '../../common/domain/node-address.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
+import { LOCK_WAIT_REASON } from '../../common/domain/lock-files.ts';
 import { ALL_RULES } from '../../common/domain/rules.ts';
 import { DEFAULT_SERVER_OPTIONS, type ServerOptions } from '../../compat/minio/server/server-options.ts';
+import { findNode } from '../../compat/minio/server/server-volume.ts';
 import type { Installation } from '../../platform/kubernetes/installation.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { needsClusterKey } from '../../iam/identity/auth-mode.ts';
@@ -44,6 +46,7 @@ import {
   createSettingFiles,
   loadRootKey,
 } from './credentials.ts';
+import { DRIVE_PLATFORM } from './drives/drive-platform.ts';
 import type { SupervisorLink } from './drives/supervisor-link.ts';
 import {
   loadInstallation,
@@ -70,6 +73,7 @@ import { createServerFiles } from './server-files.ts';
 import { withPortAdvice, withPortHint, openServers, type ServerState, type Servers } from './servers.ts';
 import { GracefulShutdown } from './graceful-shutdown.ts';
 import { completeRestore } from './restore.ts';
+import { StartupLock } from './startup-lock.ts';
 import { warnIfHostsUnresolved } from './unresolved-hosts.ts';
 import { loadKeyService } from './vault.ts';
 
@@ -92,6 +96,11 @@ const INITIAL_STATE = {
   isProvisioningOverdue: false,
   operatorToken: null,
 };
+
+/** Another `dht server` has given the node of a new volume a different name. The ports are closed again. */
+export class StalePlanError extends Error {
+  override readonly name = 'StalePlanError';
+}
 
 export async function serve(
   parsedSettings: NodeSettings,
@@ -171,14 +180,21 @@ export async function serve(
       .then(() => (state.node === null ? exitProcess(EXIT.OK) : onSignal(signal)));
   };
   // The kubelet repeats the signal when it or the container runtime restarts, which must not end a handoff.
-  onStopSignal((signal) => {
+  const removeSignalHandler = onStopSignal((signal) => {
     if (supervisor === null) notifySystemd('STOPPING', log);
     onSignal(signal);
   }, installation !== null);
   supervisor?.attach({ scope: processScope, state, servers, services, stop: () => onSignal('supervisor') });
 
+  const startupLock = await lockNewVolume(settings, options, state, { scope, log }).catch(async (error: unknown) => {
+    removeSignalHandler();
+    processScope.stop();
+    await Promise.all([gateway.close(0), website?.close(0), servers.close()]);
+    throw error;
+  });
+  const onBlocked = (reason: string | null): void => void (state.blockedReason = reason);
   state.waitReason = 'waiting for the cluster secret';
-  secret = await loadClusterSecret(settings, { files, clock, random, log }, installation, options);
+  secret = await loadClusterSecret(settings, { files, clock, random, log, onBlocked }, installation, options);
   state.waitReason = null;
   if (secret !== null) state.operatorToken = deriveAdminToken(secret);
   const bootstrapExpect = (await installation?.readBootstrapCount(settings.code)) ?? settings.bootstrapExpect;
@@ -215,7 +231,7 @@ export async function serve(
       supervisor,
     },
     state,
-  );
+  ).finally(() => startupLock?.release());
   node.setPorts(ports);
   node.setFsckSource(() => services.fsckResults.getCached());
   state.node = node;
@@ -262,6 +278,26 @@ export async function serve(
   const whenStopped = exitWhenStopped(node, { options, supervisor, processScope, shutdown, servers, audit, log });
   const refusal = await Promise.race([whenStopped, whenRefused]);
   if (refusal !== undefined) throw refusal;
+}
+
+/** Returns null if the node's name is settled, because its own lock then suffices. @throws StalePlanError */
+async function lockNewVolume(
+  settings: NodeSettings,
+  { peerPort, conversionKey }: ServerOptions,
+  state: ServerState,
+  deps: { readonly scope: TaskScope; readonly log: Log },
+): Promise<StartupLock | null> {
+  // A conversion has locked the whole data directory.
+  if (peerPort !== 'unrecorded' || conversionKey !== undefined) return null;
+  const { dataDir } = settings;
+  const onWait = (): void => void (state.waitReason = LOCK_WAIT_REASON);
+  const lock = new StartupLock({ ...deps, platform: DRIVE_PLATFORM, onWait });
+  await lock.acquire([dataDir], true);
+  const node = await findNode(createServerFiles(), dataDir);
+  if (node === null) return lock;
+  await lock.release();
+  if (getNodeDirectory(dataDir, node) !== getNodeDirectory(dataDir, settings)) throw new StalePlanError();
+  return null;
 }
 
 interface Provisioning {

@@ -1,6 +1,11 @@
+import type { Clock } from '../../common/ports/clock.ts';
 import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
+import { getErrnoCode } from '../../platform/runtime/error-code.ts';
 import { NodeDisk } from '../../platform/runtime/node-disk.ts';
 import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
+import { withFileTimeout } from '../../platform/runtime/read-timeout.ts';
+
+const LIST_TIMEOUT_MS = 15_000;
 
 export function createServerFiles(): ServerFiles {
   const disk = new NodeDisk();
@@ -10,4 +15,33 @@ export function createServerFiles(): ServerFiles {
     isDirectory: (path) => files.isDirectory(path),
     read: (path, maxBytes) => files.read(path, maxBytes),
   };
+}
+
+/**
+ * Runs `read` with a timeout on listings, because a hung drive must not keep the others from starting. If it fails
+ * after a timeout, runs it again once a stalled directory has responded.
+ */
+export async function retryAfterStall<T>(
+  deps: { readonly files: ServerFiles; readonly clock: Clock; readonly onStall: (directories: string[]) => void },
+  read: (files: ServerFiles) => Promise<T>,
+): Promise<T> {
+  const { files, clock, onStall } = deps;
+  const stalled = new Map<string, Promise<unknown>>();
+  const list: ServerFiles['list'] = (directory) => {
+    const listing = files.list(directory);
+    return withFileTimeout(listing, clock, LIST_TIMEOUT_MS, `Cannot access ${directory}`).catch((error: unknown) => {
+      if (getErrnoCode(error) === 'ETIMEDOUT') stalled.set(directory, listing);
+      throw error;
+    });
+  };
+  try {
+    return await read({ ...files, list });
+  } catch (error) {
+    if (stalled.size === 0) throw error;
+    onStall([...stalled.keys()]);
+    await Promise.any(stalled.values()).catch(() => {
+      throw error;
+    });
+    return await retryAfterStall(deps, read);
+  }
 }

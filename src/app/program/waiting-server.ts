@@ -1,15 +1,25 @@
 /** The HTTP servers of a `dht server` whose nodes cannot start yet, so that a liveness probe does not restart it. */
+import { MemoryBudget } from '../../api/http/memory-budget.ts';
 import { encodeRawProblem } from '../../api/http/problem.ts';
 import { getContext, withRequestContext, type RequestContextDeps } from '../../api/http/request-context.ts';
+import { RequestIds } from '../../api/http/request-ids.ts';
 import { isApiPath, parseRequestTarget } from '../../api/http/request-target.ts';
 import { S3Error } from '../../api/http/s3-error.ts';
 import { buildCorsHeaders } from '../../api/s3/cors.ts';
 import { sendS3Error } from '../../api/s3/s3-routes.ts';
+import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
 import { HealthRoutes } from '../../compat/minio/health-routes.ts';
 import { ADMIN_PATH } from '../../compat/minio/minio-routes.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-server.ts';
+import { NodeClock } from '../../platform/runtime/node-clock.ts';
+import { NodeRandom } from '../../platform/runtime/node-random.ts';
+import type { Connection } from '../../platform/runtime/supervised-process.ts';
+import { LOOPBACK } from '../config/parse-settings.ts';
+import type { NodeSettings } from '../config/settings.ts';
+import { createSettingFiles, watchGatewayTls } from './credentials.ts';
 import { HTTP_STALL_THRESHOLDS, MAX_ADMIN_CONNECTIONS } from './limits.ts';
 import type { App } from './servers.ts';
 
@@ -45,4 +55,31 @@ export async function startWaitingServer(
   });
   server.drain();
   return server;
+}
+
+export interface WaitingGateway {
+  readonly serve: (connection: Connection) => void;
+  readonly close: () => void;
+}
+
+/** For the connections that a supervisor accepts. @throws DhtError DHT_ERR_SETTING_INVALID for a bad certificate. */
+export async function startWaitingGateway(
+  settings: NodeSettings,
+  options: Pick<ServerOptions, 'defaultCors' | 'isLiveAtOnce'>,
+  message: string,
+  log: Log,
+): Promise<WaitingGateway> {
+  const clock = new NodeClock();
+  const scope = new TaskScope(clock, log);
+  const files = createSettingFiles(settings, clock);
+  let server: HttpServer | null = null;
+  const tls = await watchGatewayTls(settings, { scope, files, log }, (identity) => server?.renewTls(identity));
+  const deps = { clock, log, requestIds: new RequestIds(new NodeRandom()), memoryBudget: new MemoryBudget(clock) };
+  const app = createWaitingGateway(clock, options, message);
+  server = await startWaitingServer(deps, app, { host: LOOPBACK, port: 0, tls });
+  const close = (): void => {
+    scope.stop();
+    void server.close(0);
+  };
+  return { serve: (connection) => server.adopt(connection), close };
 }

@@ -9,6 +9,8 @@ export const LOCK_FILES = {
   pin: 'lock.stale',
   /** Exists from a lease holder's first write until it releases the lock. */
   dirty: 'lock.dirty',
+  /** A directory beside those of the nodes, which a server locks while it starts them. */
+  startup: 'lock.startup',
 } as const;
 
 export const LEASE_RENEWAL_MS = 1_000;

@@ -2,6 +2,7 @@
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import { CONFIRMATION_FILE } from '../../common/domain/drive-confirmation.ts';
+import { LOCK_FILES } from '../../common/domain/lock-files.ts';
 import { isSystemEntry } from '../../common/domain/system-entries.ts';
 import { getErrnoCode } from './error-code.ts';
 import { isNodeDirectory, isWithinDirectory } from './file-walk.ts';
@@ -117,6 +118,11 @@ export async function setUpDrive(dataDirectory: string, { directoryId, volume }:
   if (volume !== undefined) await fs.rm(path.join(volume.directory, CONFIRMATION_FILE), { force: true });
 }
 
+/** Makes a network file system drop its cached listing. Never rejects. */
+export function revalidateDirectory(directory: string): Promise<void> {
+  return fs.utimes(directory, new Date(), new Date()).catch(() => undefined);
+}
+
 /** Durably records that the node of a data directory has left its cluster. */
 export async function markDecommissioned(dataDirectory: string): Promise<void> {
   await fs.writeFile(path.join(dataDirectory, DECOMMISSIONED_FILE), '');
@@ -125,7 +131,7 @@ export async function markDecommissioned(dataDirectory: string): Promise<void> {
 
 /** Whether an empty drive may hold it. */
 function isNeutralEntry(name: string): boolean {
-  return name === CONFIRMATION_FILE || isSystemEntry(name);
+  return name === CONFIRMATION_FILE || name === LOCK_FILES.startup || isSystemEntry(name);
 }
 
 async function exists(file: string): Promise<boolean> {

@@ -196,6 +196,8 @@ export class ServerMachine {
       readVolumeDrive: read,
       readMembers: (path) => access(path, (drive) => drive.readMembers()),
       isDirectoryLocked: () => Promise.resolve(false),
+      lockStartupDirectory: () => Promise.resolve({ release: () => Promise.resolve() }),
+      revalidateDirectory: () => Promise.resolve(),
       setUpDrive: (path) => change(path, { isSetUp: true, isConfirmed: true }),
       renameNodeDirectory: (path, _id, _from, nodeDirectory) => change(path, { nodeDirectory }),
       writeDrive: async (path, _id, manifestText, secret) => {

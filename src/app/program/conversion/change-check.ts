@@ -109,14 +109,25 @@ export class ChangeCheck {
     const host = this.#host;
     const traces = await host.readTraces();
     if (traces.length === 0) return { traces, hasMinioRun: false, contents: '' };
-    const contents = await this.#scan(state).catch((error: unknown) => {
-      if (error instanceof DhtError && error.code === 'DHT_ERR_MINIO_VOLUME') return error.message;
-      throw error;
-    });
+    const contents = await this.#readContents(state);
     const after = await host.readTraces();
     // The files may have been deleted during the scan.
     if (after.length === 0) return { traces: after, hasMinioRun: false, contents: '' };
     return { traces, hasMinioRun: hasMinioRun(this.#state, [...traces, ...after]), contents };
+  }
+
+  /** Retries a scan that has failed without the stalled drives, because that says nothing about MinIO's files. */
+  async #readContents(state: ConversionState): Promise<Observation['contents']> {
+    const { files } = this.#host;
+    const stalled = files.directories.filter((directory) => files.isStalled(directory));
+    try {
+      return await this.#scan(state);
+    } catch (error) {
+      if (!(error instanceof DhtError && error.code === 'DHT_ERR_MINIO_VOLUME')) throw error;
+      const hasResumed = (): boolean => stalled.some((directory) => !files.isStalled(directory));
+      const mayRetry = stalled.length > 0 && (await this.#scope.waitUntil(hasResumed, TRACE_POLL_MS));
+      return mayRetry ? await this.#readContents(state) : error.message;
+    }
   }
 
   async #scan(state: ConversionState): Promise<Observation['contents']> {

@@ -24,22 +24,18 @@ export class MinioDrives {
   readonly files: StateFiles;
   readonly #minioFiles = new NodeReadOnlyFiles();
 
-  constructor(directories: readonly string[]) {
-    this.files = new StateFiles(directories, this.clock);
+  constructor(directories: readonly string[], onStall?: () => void) {
+    this.files = new StateFiles(directories, this.clock, onStall);
   }
 
-  /** Returns one trace for each drive that MinIO could start on. Never rejects. */
+  /** Returns one trace for each drive that MinIO could start on. Waits while all are stalled. Never rejects. */
   async readTraces(): Promise<readonly string[]> {
     const read = async (directory: string): Promise<string | null> => {
       const trace = await readActivityTrace(this.#minioFiles, [directory]);
       // format.json is deleted first, so if it is still there, the trace was not one of our own deletions.
       return (await this.#minioFiles.stat(directory, `${MINIO_DIRECTORY}/format.json`)) && trace;
     };
-    const results = await Promise.all(
-      this.files.directories.map((directory) =>
-        this.files.access(directory, () => read(directory)).catch(() => UNREADABLE),
-      ),
-    );
+    const results = await this.files.readAll(read, () => UNREADABLE);
     const traces = results.filter((trace) => trace !== null);
     const readable = traces.filter((trace) => trace !== UNREADABLE);
     // One dead drive says nothing about MinIO, but files that are hidden from this user are not gone.
@@ -68,7 +64,7 @@ export class MinioHost extends MinioDrives {
 
   constructor(setup: ServerSetup, log: Log) {
     const { volumes, kmsKey } = setup.options;
-    super(volumes);
+    super(volumes, () => log.warn('Drive I/O is stalled; waiting', { drives: volumes.join(', ') }));
     this.setup = setup;
     this.log = log;
     this.kmsKey = kmsKey === null ? undefined : Buffer.from(kmsKey.key, 'base64');

@@ -21,6 +21,7 @@ import { decodeState, encodeState, type ConversionState } from './conversion-sta
 const BACKUP_FILE = `${CONVERSION_FILE}.backup`;
 const NODE_STATE = /^(?:node\.json|log)/;
 const LOCK_RETRY_MS = 1_000;
+const STALL_POLL_MS = 1_000;
 export const DELETE_COMMAND = 'dht minio-files delete';
 /** Enough for 200,000 buckets. */
 const MAX_STATE_BYTES = 64 * 2 ** 20;
@@ -31,10 +32,12 @@ export class StateFiles {
   /** The volumes that the operator has named. */
   readonly directories: readonly string[];
   readonly #clock: Clock;
+  readonly #onStall: () => void;
   readonly #stalled = new Set<string>();
   #generation = 0;
 
-  constructor(directories: readonly string[], clock: Clock) {
+  constructor(directories: readonly string[], clock: Clock, onStall: () => void = () => undefined) {
+    this.#onStall = onStall;
     this.directories = directories;
     this.#clock = clock;
   }
@@ -54,15 +57,26 @@ export class StateFiles {
       return { directory, failure: null, hasMinioFiles, hasNode, state };
     };
     const unknown = { hasMinioFiles: false, hasNode: false, state: null };
-    return Promise.all(
-      this.directories.map((directory) =>
-        this.access(directory, () => inspect(directory)).catch((error: unknown): DriveFinding => ({
-          directory,
-          failure: String(error),
-          ...unknown,
-        })),
-      ),
-    );
+    return this.readAll(inspect, (directory, error) => ({ directory, failure: String(error), ...unknown }));
+  }
+
+  /** Reads every drive. While none is readable and one is stalled, nothing is known about the volume, so this waits. */
+  async readAll<T>(
+    read: (directory: string) => Promise<T>,
+    onError: (directory: string, error: unknown) => T,
+  ): Promise<readonly T[]> {
+    for (let polls = 0; ; polls++) {
+      const errorCodes: unknown[] = [];
+      const readDrive = (directory: string): Promise<T> =>
+        this.access(directory, () => read(directory)).catch((error: unknown) => {
+          errorCodes.push(getErrnoCode(error));
+          return onError(directory, error);
+        });
+      const results = await Promise.all(this.directories.map(readDrive));
+      if (errorCodes.length < results.length || !errorCodes.includes('ETIMEDOUT')) return results;
+      if (polls === 0) this.#onStall();
+      await sleep(this.#clock, STALL_POLL_MS);
+    }
   }
 
   /**
@@ -105,13 +119,15 @@ export class StateFiles {
   /** The wait for an abandoned lease does not count toward the drive's timeout. */
   async #lockDrive(directory: string): Promise<DiskLock> {
     const path = getDataDirectory(directory);
-    const { locking } = await this.access(directory, async () => {
-      const waiting = Promise.withResolvers<null>();
-      const lock = createGuardedDisk(path, () => waiting.resolve(null)).lock(path);
-      await Promise.race([lock, waiting.promise]);
-      return { locking: lock };
+    const waiting = Promise.withResolvers<null>();
+    let locking: Promise<DiskLock> | undefined;
+    const lock = (): Promise<DiskLock> => (locking ??= createGuardedDisk(path, () => waiting.resolve(null)).lock(path));
+    await this.access(directory, () => Promise.race([lock(), waiting.promise])).catch((error: unknown) => {
+      // A stalled drive grants the lock when it resumes.
+      void locking?.then((late) => late.release()).catch(() => undefined);
+      throw error;
     });
-    return await locking;
+    return await lock();
   }
 
   isStalled(directory: string): boolean {
@@ -120,7 +136,8 @@ export class StateFiles {
 
   /** Gives up on a hung drive, and leaves it alone until it responds, because each call occupies a thread. */
   async access<T>(directory: string, operation: () => Promise<T>): Promise<T> {
-    if (this.#stalled.has(directory)) throw new Error('I/O on the drive is stalled');
+    if (this.#stalled.has(directory))
+      throw Object.assign(new Error('I/O on the drive is stalled'), { code: 'ETIMEDOUT' });
     let isPending = true;
     const result = operation().finally(() => {
       isPending = false;

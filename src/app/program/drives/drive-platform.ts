@@ -3,6 +3,7 @@ import {
   readDrive,
   readVolumeDrive,
   renameNodeDirectory,
+  revalidateDirectory,
   setUpDrive,
   writeDrive,
 } from '../../../platform/runtime/drive-files.ts';
@@ -10,6 +11,7 @@ import { isDirectoryLocked } from '../../../platform/runtime/directory-lock.ts';
 import { NodeDisk } from '../../../platform/runtime/node-disk.ts';
 import { SupervisedProcess } from '../../../platform/runtime/supervised-process.ts';
 import { readIdentity } from '../../../storage/volume/identity-file.ts';
+import { lockStartupDirectory } from '../startup-lock.ts';
 import type { NodeCommand, NodeReport } from './drive-state.ts';
 
 export type NodeProcess = Pick<
@@ -23,7 +25,9 @@ export const DRIVE_PLATFORM = {
   writeDrive,
   setUpDrive,
   renameNodeDirectory,
+  revalidateDirectory,
   isDirectoryLocked,
+  lockStartupDirectory,
   readMembers,
   spawn: (args: readonly string[], onReport: (report: NodeReport) => void): NodeProcess =>
     new SupervisedProcess<NodeCommand, NodeReport>(args, onReport),

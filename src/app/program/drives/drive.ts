@@ -132,6 +132,16 @@ export class Drive {
     this.#failure = null;
   }
 
+  /** Whether the node is on its way to taking its directory lock. */
+  get isOpening(): boolean {
+    return !['failed', 'offline', 'left'].includes(this.state) && this.#report?.clusterId === undefined;
+  }
+
+  /** True after an operation has timed out, until the drive responds. */
+  get hasPendingIo(): boolean {
+    return this.#hasPendingIo;
+  }
+
   /** Whether the node is running and has no cluster. */
   get isEmpty(): boolean {
     return this.state === 'waiting' && this.#report?.clusterId === null;

@@ -42,6 +42,7 @@ import type { NodeSettings } from '../../config/settings.ts';
 import { getConfiguredConnectionLimits, HTTP_STALL_THRESHOLDS } from '../limits.ts';
 import { announceServer } from '../local-server.ts';
 import { bindConsolePort, withPortHint, type App } from '../servers.ts';
+import { startWaitingGateway, type WaitingGateway } from '../waiting-server.ts';
 import { DRIVE_TIMEOUT_MS } from './drive.ts';
 import { registerDriveMetrics } from './drive-metrics.ts';
 import { parseManifest } from './drive-plan.ts';
@@ -51,6 +52,7 @@ import { Supervisor, type SupervisorDeps } from './supervisor.ts';
 /** Below Prometheus's default scrape timeout, so that one hung node does not hide the metrics of the others. */
 const SCRAPE_TIMEOUT_MS = 5_000;
 const MAX_SCRAPE_BYTES = 16 * 1024 * 1024;
+const WAIT_MESSAGE = 'The server is waiting for its drives. Its log says why.';
 
 interface AdminDeps {
   readonly clock: Clock;
@@ -96,14 +98,9 @@ export async function supervise(settings: NodeSettings, log: Log, server?: Super
   const clock = new NodeClock();
   await rejectAmbiguousList(settings.dataDir, clock);
   const random = new NodeRandom();
-  const socketDirectory = createSocketDirectory();
-  const supervisor = new Supervisor(settings, { ...server, clock, random, log, socketDirectory, exit: exitProcess });
+  const { supervisor, routeGateway } = createSupervisor(settings, { clock, random, log }, server);
   const { httpListen } = getBindInterfaces(settings);
   const toSetting = (flag: string): string => (server === undefined ? flag : translatePortFlags(flag));
-  const routeGateway = (connection: Connection): void =>
-    supervisor.isEnrolling && server?.serveWaiting
-      ? server.serveWaiting(connection)
-      : supervisor.route('gateway', connection);
   const gateway = await withPortHint(
     toSetting('--http-port'),
     acceptConnections(httpListen, settings.httpPort, routeGateway),
@@ -147,6 +144,33 @@ export async function supervise(settings: NodeSettings, log: Log, server?: Super
   if (supervisor.isStopping) return;
   log.info('Supervisor listening', { ...ports, drives: supervisor.listStatuses().length });
   if (await supervisor.waitUntilServing()) notifySystemd('READY', log);
+}
+
+/** `routeGateway` keeps `dht server` live while its nodes cannot start. */
+function createSupervisor(
+  settings: NodeSettings,
+  deps: Pick<SupervisorDeps, 'clock' | 'random' | 'log'>,
+  server?: SupervisedServer,
+): { readonly supervisor: Supervisor; readonly routeGateway: (connection: Connection) => void } {
+  let waiting: WaitingGateway | null = null;
+  let serving: Promise<void> | undefined;
+  const serveWaiting = async (): Promise<void> => {
+    if (server === undefined) return;
+    waiting = await startWaitingGateway(settings, { ...server.minio, isLiveAtOnce: true }, WAIT_MESSAGE, deps.log);
+    await supervisor.waitUntilServing();
+    waiting.close();
+    waiting = null;
+  };
+  // The nodes report a bad certificate.
+  const onWait = (): void => void (serving ??= serveWaiting().catch(() => undefined));
+  const socketDirectory = createSocketDirectory();
+  const supervisor = new Supervisor(settings, { ...server, ...deps, socketDirectory, onWait, exit: exitProcess });
+  const routeGateway = (connection: Connection): void => {
+    if (waiting !== null && supervisor.getPrimary() === undefined) waiting.serve(connection);
+    else if (supervisor.isEnrolling && server?.serveWaiting) server.serveWaiting(connection);
+    else supervisor.route('gateway', connection);
+  };
+  return { supervisor, routeGateway };
 }
 
 /** Opens the admin port and the optional probe port. Returns the bound admin port. */

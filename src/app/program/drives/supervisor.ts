@@ -22,8 +22,9 @@ import type { Connection } from '../../../platform/runtime/supervised-process.ts
 import type { Admission, Grant } from '../enrollment/enrollment-rules.ts';
 import type { EnrollingDrives, EnrollmentOptions } from '../enrollment/enrollment.ts';
 import { checkKmsKey, checkParity } from '../refusal.ts';
+import { StartupLock } from '../startup-lock.ts';
 import { generateStoredSecret } from '../stored-secret.ts';
-import { Drive } from './drive.ts';
+import { Drive, DRIVE_TIMEOUT_MS } from './drive.ts';
 import { findOnlineProblem, findReplacementProblem } from './drive-checks.ts';
 import {
   deriveNodeSettings,
@@ -43,7 +44,7 @@ import {
   type Manifest,
   type NodeRecord,
 } from './drive-plan.ts';
-import type { DrivePlatform } from './drive-platform.ts';
+import { DRIVE_PLATFORM, type DrivePlatform } from './drive-platform.ts';
 import {
   assessHost,
   listDriveWarnings,
@@ -87,6 +88,8 @@ export interface SupervisorDeps {
   readonly hostList?: HostList | null | undefined;
   /** Set if the cluster secret is shared with other hosts. */
   readonly enroll?: Enroll | undefined;
+  /** Called, possibly many times, if the nodes cannot start yet because of another server or stalled drives. */
+  readonly onWait?: () => void;
 }
 
 /** Resolves to the cluster secret, or to null if the scope stops first. */
@@ -115,11 +118,14 @@ export class Supervisor implements EnrollingDrives {
   #isBusy = false;
   #waitingCommands = 0;
   readonly #scope: TaskScope;
+  readonly #startupLock: StartupLock;
 
   constructor(settings: NodeSettings, deps: SupervisorDeps) {
     this.#settings = settings;
     this.#deps = deps;
     this.#scope = new TaskScope(deps.clock, deps.log);
+    const { log, platform = DRIVE_PLATFORM, onWait = () => undefined } = deps;
+    this.#startupLock = new StartupLock({ scope: this.#scope, log, platform, onWait });
     this.proxyToken = deps.random.hex(PROXY_TOKEN_BYTES);
     this.#drives = listDataDirectories(settings.dataDir).map(
       (directory) =>
@@ -180,7 +186,8 @@ export class Supervisor implements EnrollingDrives {
 
   /** @throws DhtError if the directories overlap or none is usable. */
   async start(ports: PublicPorts): Promise<void> {
-    const inspections = await this.#inspect();
+    const inspections = await this.#inspectWhenResponsive();
+    if (this.isStopping) return;
     const overlap = findDirectoryOverlap(
       inspections.map((it) => (it.kind === 'readable' ? it.realPath : it.directory)),
     );
@@ -191,12 +198,16 @@ export class Supervisor implements EnrollingDrives {
       });
     const prepared = this.#deps.minio === undefined ? inspections : await this.#prepareServer(inspections);
     if (prepared === null) return;
-    await this.#reconcile(this.#restoreOffline(prepared), ports);
-    if (!this.#scope.isStopped && this.#drives.every(({ state }) => state === 'failed' || state === 'offline'))
-      throw new DhtError(
-        'DHT_ERR_DISK_FAILED',
-        `no drive is usable. ${listDriveWarnings(this.listStatuses()).join('. ')}`,
-      );
+    await this.#startupLock.acquire(this.#listLockable(prepared), isUnusedHost(prepared));
+    // Another server may have changed the drives.
+    const current = await this.#inspectWhenResponsive();
+    if (this.#scope.isStopped) return;
+    await this.#reconcile(this.#restoreOffline(current), ports);
+    if (this.#drives.every(({ state, hasPendingIo }) => state === 'offline' || (state === 'failed' && !hasPendingIo))) {
+      await this.#releaseStartupLock();
+      const warnings = listDriveWarnings(this.listStatuses());
+      throw new DhtError('DHT_ERR_DISK_FAILED', `no drive is usable. ${warnings.join('. ')}`);
+    }
     this.#scope.every(TICK_MS, 'supervision', () => this.#tick(ports), { startsNow: true });
   }
 
@@ -222,6 +233,39 @@ export class Supervisor implements EnrollingDrives {
     this.#broadcast({ kind: 'stop' });
     await this.#waitUntil(() => !this.#drives.some(({ isRunning }) => isRunning), STOP_TIMEOUT_MS);
     for (const drive of this.#drives) drive.kill();
+    await this.#releaseStartupLock();
+  }
+
+  /** Returns the data directories that exist and are about to get a node. All others stay untouched. */
+  #listLockable(inspections: readonly Inspection[]): readonly string[] {
+    const { decisions } = planDrives(this.#settings, inspections, this.#manifest);
+    const offline = listOfflineDirectories(inspections);
+    return inspections
+      .filter((_, index) => decisions[index]?.kind === 'run')
+      .filter((it) => it.kind === 'readable' && (it.volume?.existing ?? it.directory) === it.directory)
+      .map(({ directory }) => directory)
+      .filter((directory) => !offline.includes(directory));
+  }
+
+  async #releaseStartupLock(): Promise<void> {
+    await new Sleeper(this.#deps.clock).withTimeout(this.#startupLock.release(), DRIVE_TIMEOUT_MS);
+  }
+
+  /** A hung drive must not delay the others, but without any other, a pause is no reason to give up. */
+  async #inspectWhenResponsive(): Promise<readonly Inspection[]> {
+    for (;;) {
+      const inspections = await this.#inspect();
+      const stalled = this.#drives.filter(({ hasPendingIo }) => hasPendingIo);
+      if (stalled.length === 0 || inspections.some(({ kind }) => kind === 'readable')) return inspections;
+      if (!(await this.#waitForAnyDrive(stalled))) return inspections;
+    }
+  }
+
+  /** Returns false if the supervisor stops first. */
+  #waitForAnyDrive(stalled: readonly Drive[]): Promise<boolean> {
+    this.#deps.log.warn('Drive I/O is stalled; waiting', { drives: stalled.map(({ path }) => path).join(', ') });
+    this.#deps.onWait?.();
+    return this.#scope.waitUntil(() => stalled.some(({ hasPendingIo }) => !hasPendingIo), TICK_MS);
   }
 
   /** Obtains the cluster secret, and only then writes to unused drives. Returns null if the supervisor stops first. */
@@ -244,12 +288,24 @@ export class Supervisor implements EnrollingDrives {
       log.info('Renaming the drives of this host', { from: rename.previousHost, to: this.#settings.host });
     }
     if (!isUnused && storedSecret !== null) return initial;
-    // The wait may have been long.
-    const inspections = await this.#inspect();
-    if (!this.#checkFirstStart(inspections, admission?.hasDataDrive)) return inspections;
-    for (const [index, inspection] of inspections.entries())
-      if (inspection.kind === 'readable') await this.#drives[index]?.setUp(inspection);
-    return await this.#inspect();
+    return await this.#setUpUnusedHost(admission?.hasDataDrive);
+  }
+
+  /** Inspects the drives again, because enrollment may have taken long. Returns null if the supervisor stops first. */
+  async #setUpUnusedHost(expectsDataDrive?: boolean): Promise<readonly Inspection[] | null> {
+    const inspections = await this.#inspectWhenResponsive();
+    if (this.#scope.isStopped) return null;
+    if (!this.#checkFirstStart(inspections, expectsDataDrive)) return inspections;
+    for (const [index, drive] of this.#drives.entries()) {
+      const inspection = inspections[index];
+      try {
+        if (inspection?.kind === 'readable') await drive.setUp(inspection);
+      } catch (error) {
+        if (!drive.hasPendingIo) throw error;
+        if (!(await this.#waitForAnyDrive([drive]))) return null;
+      }
+    }
+    return await this.#inspectWhenResponsive();
   }
 
   /** Waits until no other server runs on the drives. @throws RefusalError if they cannot take this host's name. */
@@ -269,6 +325,7 @@ export class Supervisor implements EnrollingDrives {
           host: rename.previousHost,
           detail: LOCK_WAIT_REASON,
         });
+      this.#deps.onWait?.();
       await this.#scope.wait(TICK_MS);
     }
   }
@@ -306,6 +363,10 @@ export class Supervisor implements EnrollingDrives {
   }
 
   #tick(ports: PublicPorts): void {
+    // The lock would keep a failed or offline drive from being unmounted.
+    const locked = this.#drives.find(({ directory }) => directory === this.#startupLock.directory);
+    if (locked?.state === 'failed' || locked?.state === 'offline' || !this.#drives.some(({ isOpening }) => isOpening))
+      void this.#startupLock.release();
     for (const drive of this.#drives) drive.checkHeartbeat(HEARTBEAT_TIMEOUT_MS);
     const statuses = this.listStatuses();
     for (const drive of this.#drives) drive.sendFaults(statuses);

@@ -1,32 +1,26 @@
 /** Connects the supervisor of `dht server` to the other hosts in its arguments. */
-import { MemoryBudget } from '../../../api/http/memory-budget.ts';
-import { RequestIds } from '../../../api/http/request-ids.ts';
 import { assertDefined } from '../../../common/domain/assert.ts';
 import { isWildcardHost, formatAddress } from '../../../common/domain/node-address.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
-import { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { HostList, LocateHost } from '../../../compat/minio/server/server-drives.ts';
 import { rejectSetting } from '../../../compat/minio/server/server-error.ts';
 import { findOwnHosts } from '../../../compat/minio/server/server-hosts.ts';
 import type { CorsRule } from '../../../model/buckets/bucket.ts';
-import { exitProcess } from '../../../platform/runtime/exit-process.ts';
-import type { HttpServer } from '../../../platform/runtime/http-server.ts';
 import { getHostName, isLocalAddress } from '../../../platform/runtime/machine-identity.ts';
 import { resolveHost } from '../../../platform/runtime/name-resolver.ts';
 import { deriveArgon2Key } from '../../../platform/runtime/node-argon2.ts';
 import { NodeClock } from '../../../platform/runtime/node-clock.ts';
 import { NodeNetwork } from '../../../platform/runtime/node-network.ts';
 import { NodeRandom } from '../../../platform/runtime/node-random.ts';
-import { onStopSignal } from '../../../platform/runtime/process-signals.ts';
 import type { TransportKeys } from '../../../platform/runtime/cluster-secret.ts';
-import { getBindInterfaces, getOwnHost, LOOPBACK } from '../../config/parse-settings.ts';
+import { getBindInterfaces, getOwnHost } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { openAudit } from '../audit.ts';
-import { createSettingFiles, loadRootKey, watchGatewayTls } from '../credentials.ts';
+import { createSettingFiles, loadRootKey } from '../credentials.ts';
 import type { SupervisedServer } from '../drives/supervise.ts';
 import type { Enroll } from '../drives/supervisor.ts';
-import { createWaitingGateway, startWaitingServer } from '../waiting-server.ts';
+import { startWaitingGateway } from '../waiting-server.ts';
 import { Enrollment } from './enrollment.ts';
 
 const MAX_HANDSHAKES = 64;
@@ -35,16 +29,12 @@ const POLLS_PER_REPORT = 15;
 
 /** Waits until exactly one of the candidates is this machine. Runs before the log exists. */
 export const locateHost: LocateHost = async (candidates, gateway) => {
-  let isWaiting = true;
-  // As PID 1, the process would otherwise ignore the signal.
-  onStopSignal(() => isWaiting && exitProcess(0));
   const resolve = (host: string): Promise<string | null> => resolveHost(host).catch(() => null);
   for (let polls = 0; ; polls++) {
     const bound = gateway.host === null || isWildcardHost(gateway.host) ? null : await resolve(gateway.host);
     const isOwnAddress = (address: string): boolean => (bound === null ? isLocalAddress(address) : address === bound);
     const matches = await findOwnHosts(candidates, { hostName: getHostName(), isOwnAddress, resolve });
     const [self] = matches;
-    isWaiting = self === undefined;
     if (matches.length > 1)
       rejectSetting(
         `${matches.map(formatAddress).join(' and ')} are all this machine. Give each its own port, or name this ` +
@@ -89,17 +79,11 @@ export async function prepareEnrollment(
     protocolMax: settings.protocolMax,
     listenHost: getBindInterfaces(settings).listen,
   };
-  const waitingScope = new TaskScope(clock, log);
-  let waiting: HttpServer | null = null;
-  const tls = await watchGatewayTls(settings, { scope: waitingScope, files, log }, (it) => waiting?.renewTls(it));
-  const contextDeps = { clock, log, requestIds: new RequestIds(random), memoryBudget: new MemoryBudget(clock) };
-  const app = createWaitingGateway(clock, { defaultCors }, 'The server is waiting for other hosts.');
-  waiting = await startWaitingServer(contextDeps, app, { host: LOOPBACK, port: 0, tls });
+  const waiting = await startWaitingGateway(settings, { defaultCors }, 'The server is waiting for other hosts.', log);
   const enroll: Enroll = async (scope, drives, found) => {
     const admission = await new Enrollment({ ...deps, scope, drives }, { ...options, ...found }).start();
-    waitingScope.stop();
-    void waiting.close(0);
+    waiting.close();
     return admission;
   };
-  return { enroll, serveWaiting: (connection) => waiting.adopt(connection) };
+  return { enroll, serveWaiting: waiting.serve };
 }

@@ -72,14 +72,23 @@ export async function inspectVolume(files: ServerFiles, directory: string): Prom
  * For several drives. An unreadable one is left to the supervisor, which runs the others.
  *
  * @throws DhtError as `inspectVolume` does, for any of them.
+ * @throws Error with the code ETIMEDOUT if a drive is stalled and none is readable, so that their contents are unknown.
  */
-export function inspectVolumes(files: ServerFiles, directories: readonly string[]): Promise<readonly ServerVolume[]> {
+export async function inspectVolumes(
+  files: ServerFiles,
+  directories: readonly string[],
+): Promise<readonly ServerVolume[]> {
+  const failures: unknown[] = [];
   const inspect = (directory: string): Promise<ServerVolume> =>
     inspectVolume(files, directory).catch((error: unknown) => {
       if (error instanceof DhtError) throw error;
+      failures.push(error);
       return { directory, dataDirectory: posix.join(directory, DATA_DIRECTORY), node: null, warnings: [] };
     });
-  return Promise.all(directories.map(inspect));
+  const volumes = await Promise.all(directories.map(inspect));
+  const timeout = failures.find((error): error is Error => (error as { code?: unknown }).code === 'ETIMEDOUT');
+  if (timeout !== undefined && failures.length === directories.length) throw timeout;
+  return volumes;
 }
 
 /**
@@ -113,7 +122,8 @@ export async function rejectNestedVolume(isDirectory: ServerFiles['isDirectory']
   }
 }
 
-async function findNode(files: ServerFiles, dataDirectory: string): Promise<ServerVolume['node']> {
+/** @throws DhtError DHT_ERR_DATA_DIR_FOREIGN if there are several. */
+export async function findNode(files: ServerFiles, dataDirectory: string): Promise<ServerVolume['node']> {
   const matches = (await files.list(dataDirectory)).filter(isVisibleEntry).flatMap((name) => {
     const [, host, port] = NODE_DIRECTORY.exec(name) ?? [];
     return host === undefined ? [] : [{ host, port: Number(port) }];
