@@ -16,10 +16,10 @@ export const MUTANTS: readonly Mutant[] = [
     ['the issuer does not select the provider', '&& issuer.value === iss', ''],
   ]),
   ...createMutants('src/iam/oidc/provider.ts', UNIT, [
-    ['signatures are not verified', 'await this.#verifySignature(token, header);', ''],
+    ['signatures are not verified', 'await this.#verifySignature(token, header, caller);', ''],
     ['an unverified email address is a subject', "rejectUnverified(claims, 'sub', [subject]);", ''],
     ['the ID token overrides a mark in UserInfo', '[claims, { ...tokenClaims, ...userInfo }]', '[claims]'],
-    ['rotated keys are not fetched', 'await this.#keys.refresh()', 'cachedKeys'],
+    ['rotated keys are not fetched', 'await this.#keys.refresh(caller)', 'cachedKeys'],
     ['the discovery document may name another issuer', "metadata['issuer'] !== issuer", 'false'],
   ]),
   ...createMutants('src/iam/oidc/remote-document.ts', UNIT, [
@@ -27,7 +27,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['withdrawn keys are used without an outage', '!(error instanceof OutageError)', 'false'],
     ['keys outlast any outage', '< MAX_STALE_MS', '< Infinity'],
     ['every bad token causes a fetch', '< COOLDOWN_MS', '< 0'],
-    ['any number of requests waits for a provider', '> MAX_WAITERS', '> Infinity'],
+    ['any number of requests waits for a provider', '!this.#waiters.canAcquire(caller)', 'false'],
   ]),
   ...createMutants('src/iam/oidc/provider-client.ts', UNIT, [
     ['keys are fetched over plain HTTP', '!isAllowedUrl(url, this.#config)', 'false'],

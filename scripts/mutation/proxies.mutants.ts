@@ -8,7 +8,13 @@ export const MUTANTS: readonly Mutant[] = [
     [
       ["an untrusted proxy's address is the client's", ", unknownReason: 'untrusted-peer'", ''],
       ['contradicting headers are ignored', 'claim === address || isTrusted(claim)', 'true'],
+      ['an unlisted inner proxy is the client', '!isInternal(address)', 'true'],
     ],
+  ),
+  ...createMutants(
+    'src/api/http/sign-in-throttle.ts',
+    ['test/unit/api/sign-in-throttle.test.ts'],
+    [['a forged address gets new guesses', 'unverifiedPeer === undefined', 'true']],
   ),
   ...createMutants(
     'src/iam/access/policy.ts',

@@ -102,8 +102,8 @@ function setUp(behavior: Behavior, clientSecret = SECRET) {
   const provider = assertDefined(providers.find('corp'), 'the provider');
   /** Returns the subject, or the error. */
   const signIn = async (alter = (query: string) => query): Promise<string> => {
-    const query = alter(await authorize(await provider.startSignIn(client, 'flow')));
-    return await provider.finishSignIn(client, 'flow', query).then(({ subject }) => subject, String);
+    const query = alter(await authorize(await provider.startSignIn(client, 'flow', 'caller')));
+    return await provider.finishSignIn(client, 'flow', query, 'caller').then(({ subject }) => subject, String);
   };
   return { counts, client, providers, signIn };
 }
@@ -122,6 +122,7 @@ test.each<Behavior>([
   { ...STRICT, rejection: [200, '{"error":"incorrect_client_credentials"}'] },
   { ...STRICT, rejection: [401, '', { 'www-authenticate': 'Basic realm="corp"' }] },
   { ...STRICT, rejection: [500, '<html>'] },
+  { ...STRICT, rejection: [403, '<html>'] },
   { ...STRICT, burnsCode: true },
   { ...STRICT, burnsCode: true, isBasicUnescaped: true },
   { ...STRICT, checksCodeFirst: true },
@@ -162,6 +163,9 @@ test.each([BASIC, POST])(
 
 test.each([
   [503, true],
+  [521, true],
+  [403, true],
+  [404, true],
   [500, false],
   [429, false],
 ])('status %i of the token endpoint is an outage: %s', async (status, isOutage) => {
@@ -171,4 +175,15 @@ test.each([
   expect((await providers.findOutage()) !== null).toBe(isOutage);
   behavior.status = undefined;
   expect([await providers.findOutage(), await signIn()]).toEqual([null, 'ann']);
+});
+
+test('status 500 is an outage if the token endpoint used to reject a made-up code properly', async () => {
+  const behavior = { ...STRICT };
+  const { providers, signIn } = setUp(behavior);
+  await signIn();
+  behavior.status = 500;
+  await signIn();
+  expect(await providers.findOutage()).toContain('status 500');
+  behavior.status = undefined;
+  expect(await providers.findOutage()).toBeNull();
 });

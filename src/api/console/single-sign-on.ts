@@ -17,8 +17,9 @@ import type { Provider, SignInClient } from '../../iam/oidc/provider.ts';
 import type { SsoSession, SsoSessions } from '../../iam/oidc/sso-sessions.ts';
 import type { SessionCredentials } from '../../iam/sts/session-token.ts';
 import { MIN_DURATION_SECONDS, SessionError, type Sessions } from '../../iam/sts/sessions.ts';
+import { getSignInKey } from '../http/client.ts';
 import { invalidRequest } from '../http/json-requests.ts';
-import { getAudit } from '../http/request-context.ts';
+import { getAudit, getContext } from '../http/request-context.ts';
 import { formatCookie, readCookie } from './cookies.ts';
 
 export interface SingleSignOnServices {
@@ -71,7 +72,8 @@ export class SingleSignOn {
     getAudit(req)?.set({ provider: name });
     if (origin !== client.url) throw invalidRequest(`To sign in with this provider, open ${client.url}.`);
     const secret = this.#deps.random.hex(SECRET_BYTES);
-    const url = await provider.startSignIn(client, secret).catch(rethrowAsDhtError);
+    const caller = getSignInKey(getContext(req).remote);
+    const url = await provider.startSignIn(client, secret, caller).catch(rethrowAsDhtError);
     const suffix = provider.config.console?.url === null ? `.${Buffer.from(origin).toString('base64url')}` : '';
     return { url, cookie: formatCookie(req, 'sign-in', `${name}.${secret}${suffix}`, SIGN_IN_SECONDS) };
   }
@@ -88,7 +90,8 @@ export class SingleSignOn {
       throw new DhtError('DHT_ERR_UNAUTHORIZED', 'The sign-in has expired, or was started in another browser.');
     const { provider, client } = this.#findClient(name, Buffer.from(origin, 'base64url').toString());
     getAudit(req)?.set({ provider: name });
-    const mapping = provider.finishSignIn(client, secret, query).then(async (identity) => {
+    const signIn = provider.finishSignIn(client, secret, query, getSignInKey(getContext(req).remote));
+    const mapping = signIn.then(async (identity) => {
       getAudit(req)?.set({ subject: identity.subject });
       return { identity, parent: await federation.mapToPermissions(identity, { needsRecord: true }) };
     });

@@ -42,3 +42,8 @@ export function identifyClient(
 export function getGroupKey({ key, groups }: Client): string {
   return groups[0] ?? key;
 }
+
+/** Returns the key by which sign-ins share an OpenID provider. Addresses that may be forged count as one client. */
+export function getSignInKey({ address, unverifiedPeer }: RemoteClient): string {
+  return getClientKey(unverifiedPeer ?? address ?? undefined);
+}

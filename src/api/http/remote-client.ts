@@ -5,16 +5,18 @@
  */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { isLoopback } from '../../common/domain/node-address.ts';
-import { isInRange, parseIp } from '../../iam/access/ip-range.ts';
+import { createRangeMatcher, isInRange, parseIp, parseRange } from '../../iam/access/ip-range.ts';
 
 export interface RemoteClient {
   /**
-   * The nearest hop that is not a trusted proxy, for limits, throttling and logs. No client can choose it with a
-   * header. IPv4 or IPv6, without a port. Null if the socket has closed.
+   * The nearest hop that is not a trusted proxy, for limits, throttling and logs. It may be forged if
+   * `unverifiedPeer` is set. IPv4 or IPv6, without a port. Null if the socket has closed.
    */
   readonly address: string | null;
   /** Set if `address` may be that of a proxy, so that policies must not rely on it. */
   readonly unknownReason?: 'untrusted-peer' | 'unverified-headers';
+  /** The address of the trusted proxy that passed on unverified headers. */
+  readonly unverifiedPeer?: string | undefined;
   readonly scheme: 'http' | 'https';
 }
 
@@ -27,6 +29,12 @@ const ADDRESS_HEADERS = [
   ...['x-envoy-external-address', 'cf-connecting-ip', 'true-client-ip', 'fastly-client-ip'],
 ];
 const FORWARDING_HEADERS: ReadonlySet<string> = new Set([...ADDRESS_HEADERS, 'forwarded', 'via']);
+/** Private, shared (RFC 6598), loopback and link-local addresses. */
+const INTERNAL_RANGES = [
+  ...['10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10', '127.0.0.0/8', '169.254.0.0/16'],
+  ...['fc00::/7', '::1', 'fe80::/10'],
+];
+const matchesInternalRange = createRangeMatcher(INTERNAL_RANGES.flatMap((range) => parseRange(range) ?? []));
 
 /**
  * Only X-Forwarded-For and X-Forwarded-Proto from a trusted proxy are believed. Any other forwarding header can make
@@ -51,12 +59,36 @@ export function resolveClient(
   // address, because that hop can forge the entries before it.
   const hops = splitHeaderList(headers['x-forwarded-for']).slice(-MAX_PROXY_HOPS).map(parseAddress);
   const address = hops.findLast((hop, i) => i === 0 || !isTrusted(hop)) ?? null;
-  // Any other address means that the hop is a proxy too, or that the trusted one passes a forged X-Forwarded-For on.
-  const claims = [...new Set(listClaimedAddresses(headers))];
-  const isVerified = (claim: string | null): boolean => claim === address || isTrusted(claim);
-  if (address !== null && claims.length <= MAX_PROXY_HOPS && claims.map(parseAddress).every(isVerified))
-    return { address, scheme };
-  return { address: address ?? peer.address, scheme, unknownReason: 'unverified-headers' };
+  if (address !== null && isClientAddress(address, headers, isTrusted)) return { address, scheme };
+  const unverifiedPeer = peer.address ?? undefined;
+  return { address: address ?? peer.address, scheme, unknownReason: 'unverified-headers', unverifiedPeer };
+}
+
+/** Returns false if the headers suggest that this X-Forwarded-For entry is forged, or is an unlisted reverse proxy. */
+function isClientAddress(
+  address: string,
+  headers: IncomingHttpHeaders,
+  isTrusted: (address: string | null) => boolean,
+): boolean {
+  const isConsistent = (claim: string | null): boolean => claim === address || isTrusted(claim);
+  // A proxy that sets only X-Real-IP passes a forged X-Forwarded-For on.
+  if (!checkClaims(splitHeaderList(headers['x-real-ip']), isConsistent)) return false;
+  if (isTrusted(address)) return checkClaims(listClaimedAddresses(headers), isConsistent);
+  // A public hop is the client or its forward proxy, so what it says about its own clients is irrelevant.
+  if (!isInternal(address)) return true;
+  // A forward proxy that hides its clients sends "unknown" (RFC 7239, section 6.2).
+  const claims = listClaimedAddresses(headers).filter((claim) => claim !== 'unknown');
+  return checkClaims(claims, (claim) => isInternal(claim) || isTrusted(claim));
+}
+
+function checkClaims(claims: readonly string[], isAcceptable: (address: string | null) => boolean): boolean {
+  const distinct = [...new Set(claims)];
+  return distinct.length <= MAX_PROXY_HOPS && distinct.map(parseAddress).every(isAcceptable);
+}
+
+function isInternal(address: string | null): boolean {
+  const ip = parseIp(address ?? '');
+  return ip !== null && matchesInternalRange(ip);
 }
 
 function resolveScheme(peer: RemoteClient, headers: IncomingHttpHeaders, isTrusted: boolean): RemoteClient['scheme'] {

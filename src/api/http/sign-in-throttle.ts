@@ -81,17 +81,20 @@ export class SignInThrottle {
     if (this.isExempt(req, attempt)) return;
     const { mechanism, keyId, isValid, isDelegated = false } = attempt;
     const client = getClient(req);
-    const bucket = `${client} ${mechanism} ${keyId}`;
+    const { unverifiedPeer } = getContext(req).remote;
+    // An unverified address may be forged anew for each guess.
+    const payers = unverifiedPeer === undefined ? [client] : [client, `via ${getClientKey(unverifiedPeer)}`];
+    const buckets = payers.map((payer) => `${payer} ${mechanism} ${keyId}`);
     if (!isValid) this.#exemptions.delete(req.socket);
     const limit = LIMITS[mechanism];
-    const delayMs = this.#buckets.getDelayMs(bucket, limit);
+    const delayMs = Math.max(...buckets.map((bucket) => this.#buckets.getDelayMs(bucket, limit)));
     if (delayMs > 0) this.#throttled.add(1, { mechanism });
     if (delayMs > limit.maxDelayMs)
       throw new DhtError('DHT_ERR_TOO_MANY_ATTEMPTS', 'Too many failed sign-ins from this address. Try again shortly.');
     if (!isValid) {
       // Attempts rejected above are not counted, because the public /metrics would reveal which guess was correct.
       this.#failures.add(1, { mechanism });
-      this.#buckets.charge(bucket, limit);
+      for (const bucket of buckets) this.#buckets.charge(bucket, limit);
     }
     if (delayMs > 0)
       await new Promise<void>((resolve) => {

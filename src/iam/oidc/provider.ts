@@ -5,6 +5,7 @@
  */
 import { createHmac } from 'node:crypto';
 import { SUBJECT } from '../../common/domain/identity-names.ts';
+import { FairShares } from '../../common/pacing/fair-shares.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Counter } from '../../common/ports/meter.ts';
 import type { CodeFlow, JsonObject, OpenIdProtocol } from '../../common/ports/openid.ts';
@@ -77,7 +78,7 @@ const MAX_KEYS = 100;
 /** Anyone can make a node redeem a made-up code. */
 export const MAX_CONCURRENT_SIGN_INS = 16;
 
-/** Every method throws OidcError. */
+/** Every method throws OidcError. `caller` is the key by which anonymous clients share the provider (FairShares). */
 export class Provider {
   readonly config: ProviderConfig;
   readonly #deps: ProviderDeps;
@@ -88,7 +89,7 @@ export class Provider {
   readonly #tokenEndpoint = new TokenEndpoint();
   /** Set from a failed token request until the endpoint is seen to work. */
   #isTokenProbeDue = false;
-  #activeSignIns = 0;
+  readonly #signIns = new FairShares(MAX_CONCURRENT_SIGN_INS);
 
   constructor(deps: ProviderDeps, config: ProviderConfig) {
     this.config = config;
@@ -102,9 +103,9 @@ export class Provider {
     });
   }
 
-  async getIssuer(): Promise<string> {
-    if (this.config.discoveryUrl !== undefined) return (await this.#metadata.get()).issuer;
-    return this.config.issuer ?? (await this.#ownIssuer.get());
+  async getIssuer(caller = ''): Promise<string> {
+    if (this.config.discoveryUrl !== undefined) return (await this.#metadata.get(caller)).issuer;
+    return this.config.issuer ?? (await this.#ownIssuer.get(caller));
   }
 
   /**
@@ -112,10 +113,10 @@ export class Provider {
    *
    * @param accessToken - For the UserInfo endpoint, if the provider's `policySource` uses it.
    */
-  async verifyToken(token: string, accessToken?: string): Promise<VerifiedIdentity> {
-    const { claims, ...identity } = await this.#verify(token, this.config.audiences);
+  async verifyToken(token: string, caller: string, accessToken?: string): Promise<VerifiedIdentity> {
+    const { claims, ...identity } = await this.#verify(token, this.config.audiences, caller);
     const usesUserInfo = this.config.policySource?.usesUserInfo === true;
-    const userInfo = usesUserInfo ? await this.#fetchUserInfo(identity.subject, accessToken) : {};
+    const userInfo = usesUserInfo ? await this.#fetchUserInfo(identity.subject, caller, accessToken) : {};
     return { ...identity, ...this.#describe(claims, userInfo) };
   }
 
@@ -124,8 +125,8 @@ export class Provider {
    *
    * @param secret - Random, and known only to this browser. `finishSignIn` needs it again, on any node.
    */
-  async startSignIn(client: SignInClient, secret: string): Promise<string> {
-    const flow = await this.#createFlow(client, secret);
+  async startSignIn(client: SignInClient, secret: string, caller: string): Promise<string> {
+    const flow = await this.#createFlow(client, secret, caller);
     const url = flow.metadata['authorization_endpoint'];
     if (typeof url === 'string' && isAllowedUrl(url, this.config))
       return await this.#deps.protocol.buildAuthorizationUrl(flow, client.scopes ?? listSupportedScopes(flow.metadata));
@@ -133,17 +134,17 @@ export class Provider {
   }
 
   /** @param query - The query string of the callback. */
-  async finishSignIn(client: SignInClient, secret: string, query: string): Promise<VerifiedIdentity> {
-    if (this.#activeSignIns >= MAX_CONCURRENT_SIGN_INS)
+  async finishSignIn(client: SignInClient, secret: string, query: string, caller: string): Promise<VerifiedIdentity> {
+    if (!this.#signIns.canAcquire(caller))
       throw new OidcError('unavailable', `Too many concurrent sign-ins (limit ${MAX_CONCURRENT_SIGN_INS}).`);
-    this.#activeSignIns++;
+    this.#signIns.acquire(caller);
     try {
-      return await this.#redeemCode(client, await this.#createFlow(client, secret), query);
+      return await this.#redeemCode(client, await this.#createFlow(client, secret, caller), query, caller);
     } catch (error) {
       if (error instanceof OidcError) throw error;
       throw new OidcError('denied', `Sign-in with provider "${this.config.name}" failed: ${describe(error)}`);
     } finally {
-      this.#activeSignIns--;
+      this.#signIns.release(caller);
     }
   }
 
@@ -175,7 +176,7 @@ export class Provider {
     return clientSecret ?? (await this.#client.readFile(clientSecretFile));
   }
 
-  async #redeemCode(client: ConsoleConfig, flow: CodeFlow, query: string): Promise<VerifiedIdentity> {
+  async #redeemCode(client: ConsoleConfig, flow: CodeFlow, query: string, caller: string): Promise<VerifiedIdentity> {
     const secret = await this.#reportFailure(this.#readSecret(client));
     const send: TokenClient['send'] = (request) => this.#track(this.#client.send(request));
     const requestTokens: TokenClient['send'] = async (request) => {
@@ -191,7 +192,7 @@ export class Provider {
       query,
       send: (request) => (request.method === 'POST' ? requestTokens(request) : send(request)),
     });
-    const { claims, ...identity } = await this.#verify(redeemed.idToken, [client.clientId]);
+    const { claims, ...identity } = await this.#verify(redeemed.idToken, [client.clientId], caller);
     // Many providers leave profile claims out of the ID token.
     const { nameClaim, groupsClaim = nameClaim } = this.config;
     const needed = [nameClaim, groupsClaim];
@@ -203,10 +204,10 @@ export class Provider {
     return { ...identity, ...this.#describe(claims, userInfo) };
   }
 
-  async #fetchUserInfo(subject: string, accessToken = ''): Promise<JsonObject> {
+  async #fetchUserInfo(subject: string, caller: string, accessToken = ''): Promise<JsonObject> {
     if (!/^[!-~]+$/.test(accessToken))
       throw new OidcError('claims', `Provider "${this.config.name}" requires a WebIdentityAccessToken.`);
-    const url = String((await this.#metadata.get())['userinfo_endpoint']);
+    const url = String((await this.#metadata.get(caller))['userinfo_endpoint']);
     const userInfo = await this.#client.fetchJson(url, accessToken).catch((error: unknown) => {
       if (error instanceof OutageError) throw this.#toUnavailableError(error);
       throw new OidcError('denied', `Cannot fetch the UserInfo of the access token: ${describe(error)}`);
@@ -215,12 +216,16 @@ export class Provider {
     return userInfo;
   }
 
-  async #createFlow({ url, callbackPath = CALLBACK_PATH, clientId }: SignInClient, secret: string): Promise<CodeFlow> {
+  async #createFlow(
+    { url, callbackPath = CALLBACK_PATH, clientId }: SignInClient,
+    secret: string,
+    caller: string,
+  ): Promise<CodeFlow> {
     // The provider's name is part of each value, so that the response of one provider is useless with another.
     const derive = (use: string): string =>
       createHmac('sha256', secret).update(`${this.config.name} ${use}`).digest('base64url');
     return {
-      metadata: await this.#metadata.get(),
+      metadata: await this.#metadata.get(caller),
       clientId,
       redirectUri: url + callbackPath,
       state: derive('state'),
@@ -232,10 +237,11 @@ export class Provider {
   async #verify(
     token: string,
     audiences: readonly string[],
+    caller: string,
   ): Promise<Omit<VerifiedIdentity, 'readProfile' | 'details'> & { readonly claims: JsonObject }> {
     const { header, claims } = decodeJwt(token);
-    const issuer = await this.getIssuer();
-    await this.#verifySignature(token, header);
+    const issuer = await this.getIssuer(caller);
+    await this.#verifySignature(token, header, caller);
     if (claims['iss'] !== issuer)
       throw new OidcError('issuer', `The token's issuer ${quote(claims['iss'])} is not ${quote(issuer)}.`);
     // MinIO also accepts a token that was issued to its client for another audience, such as Keycloak's access tokens.
@@ -248,13 +254,13 @@ export class Provider {
     return { provider: this.config.name, subject, issuer, audience, expiresMs: Number(claims['exp']) * 1000, claims };
   }
 
-  async #verifySignature(token: string, { kid, alg }: JsonObject): Promise<void> {
+  async #verifySignature(token: string, { kid, alg }: JsonObject, caller: string): Promise<void> {
     const { protocol } = this.#deps;
-    const cachedKeys = await this.#keys.get();
+    const cachedKeys = await this.#keys.get(caller);
     let result = await protocol.verifySignature(token, cachedKeys);
     if (result === 'valid') return;
     // The provider may have rotated its keys, possibly without changing the key ID.
-    const keys = await this.#keys.refresh();
+    const keys = await this.#keys.refresh(caller);
     if (keys !== cachedKeys) result = await protocol.verifySignature(token, keys);
     const { name } = this.config;
     if (result === 'unknown-key')

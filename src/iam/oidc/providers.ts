@@ -67,8 +67,8 @@ export class Providers {
    *
    * @throws OidcError
    */
-  async verifyToken(token: string): Promise<VerifiedIdentity> {
-    return await (await this.#findIssuer(token)).verifyToken(token);
+  async verifyToken(token: string, caller: string): Promise<VerifiedIdentity> {
+    return await (await this.#findIssuer(token, caller)).verifyToken(token, caller);
   }
 
   /** Contacts every provider. Returns why some cannot be used, or null. */
@@ -89,10 +89,10 @@ export class Providers {
     }
   }
 
-  async #findIssuer(token: string): Promise<Provider> {
+  async #findIssuer(token: string, caller: string): Promise<Provider> {
     const { iss } = decodeJwt(token).claims;
     const providers = this.#providers;
-    const issuers = await Promise.allSettled(providers.map((provider) => provider.getIssuer()));
+    const issuers = await Promise.allSettled(providers.map((provider) => provider.getIssuer(caller)));
     const provider = providers[issuers.findIndex((issuer) => issuer.status === 'fulfilled' && issuer.value === iss)];
     if (provider !== undefined) return provider;
     throw (

@@ -1,5 +1,6 @@
 /** Caches a provider's discovery document or signing keys. Clients cannot cause more than one fetch per cooldown. */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { FairShares } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { OidcError, OutageError } from './oidc-error.ts';
 
@@ -17,18 +18,19 @@ export class RemoteDocument<T> {
   #cached: { readonly value: T; readonly loadedAt: MonotonicMs } | null = null;
   /** `endedAt` is null while the fetch is in flight. */
   #attempt: { readonly result: Promise<T>; readonly endedAt: MonotonicMs | null } | null = null;
-  #waiterCount = 0;
+  #waiters = new FairShares(MAX_WAITERS);
 
   constructor(clock: Clock, load: () => Promise<T>) {
     this.#clock = clock;
     this.#load = load;
   }
 
-  async get(): Promise<T> {
+  /** @param caller - The key by which waiting requests share MAX_WAITERS. Omitted for the node's own requests. */
+  async get(caller = ''): Promise<T> {
     const cached = this.#cached;
     if (cached !== null && this.#getAgeMs(cached.loadedAt) < FRESH_MS) return cached.value;
     try {
-      return await this.refresh();
+      return await this.refresh(caller);
     } catch (error) {
       // Any other failure, such as too many waiting requests, can be caused by a client with a withdrawn key.
       if (!(error instanceof OutageError)) throw error;
@@ -42,12 +44,13 @@ export class RemoteDocument<T> {
    *
    * @throws OidcError if too many callers are waiting for the fetch.
    */
-  refresh(): Promise<T> {
+  refresh(caller: string): Promise<T> {
     const last = this.#attempt;
-    if (last?.endedAt === null && ++this.#waiterCount > MAX_WAITERS)
+    if (last?.endedAt === null && !this.#waiters.canAcquire(caller))
       return Promise.reject(
         new OidcError('unavailable', `Too many requests are waiting for the provider (limit ${MAX_WAITERS}).`),
       );
+    if (last?.endedAt === null) this.#waiters.acquire(caller);
     if (last !== null && (last.endedAt === null || this.#getAgeMs(last.endedAt) < COOLDOWN_MS)) return last.result;
     const result: Promise<T> = this.#load()
       .then((value) => {
@@ -56,7 +59,8 @@ export class RemoteDocument<T> {
       })
       .finally(() => (this.#attempt = { result, endedAt: this.#clock.monotonicNow() }));
     this.#attempt = { result, endedAt: null };
-    this.#waiterCount = 1;
+    this.#waiters = new FairShares(MAX_WAITERS);
+    this.#waiters.acquire(caller);
     return result;
   }
 

@@ -28,8 +28,7 @@ interface Attempt {
   readonly error: string | null;
 }
 
-/** Omits 500, with which some providers respond to an unknown code or to missing credentials. */
-const OUTAGE_STATUSES = [502, 503, 504];
+const OAUTH_ERRORS = /^(?:(?:invalid|unauthorized|unsupported)_\w+|access_denied)$/;
 const CLIENT_ERRORS = /^(?:invalid|unauthorized)_client$/;
 /** Long enough to be a PKCE code verifier too. */
 const PROBE_CODE = 'dht-checks-its-client-authentication-with-this-code';
@@ -41,6 +40,8 @@ export class TokenEndpoint {
   #methods: readonly Method[] | null = null;
   /** Whether the first method has obtained tokens. */
   #isConfirmed = false;
+  /** Whether a probe has returned invalid_grant. Some providers always respond to an unknown code with 500. */
+  #hasRejectedProbeCode = false;
 
   /**
    * Adds the client's credentials to a token request, and returns the successful response.
@@ -60,10 +61,17 @@ export class TokenEndpoint {
   /** Redeems a made-up code. @throws Error if the endpoint is down, or explicitly rejects the client. */
   async probe(client: TokenClient): Promise<void> {
     const attempts = await this.#tryMethods(client, buildProbe(client), true);
-    const isDown = attempts.some(({ response }) => OUTAGE_STATUSES.includes(response.status));
+    this.#hasRejectedProbeCode ||= attempts.some(({ error }) => error === 'invalid_grant');
     const errors = attempts.filter(({ method }) => method !== 'unescaped-basic').map(({ error }) => error ?? '');
     const isRejected = attempts.every(mayRejectMethod) && errors.every((error) => CLIENT_ERRORS.test(error));
-    if (isDown || isRejected) throw new Error(`the token endpoint returned ${describeFailure(attempts, client)}`);
+    if (this.#isDown(attempts) || isRejected)
+      throw new Error(`the token endpoint returned ${describeFailure(attempts, client)}`);
+  }
+
+  #isDown(attempts: readonly Attempt[]): boolean {
+    const statuses = attempts.map(({ response }) => response.status);
+    if (statuses.some((status) => status > 500) || attempts.every(isBlockedOrMissing)) return true;
+    return this.#hasRejectedProbeCode && statuses.includes(500) && attempts.every(mayRejectMethod);
   }
 
   async #tryMethods(client: TokenClient, request: Request, stopsAtInvalidGrant: boolean): Promise<Attempt[]> {
@@ -133,7 +141,12 @@ function readError({ status, body }: HttpResponse): string | null {
 }
 
 function isBusy({ status }: HttpResponse): boolean {
-  return status === 429 || OUTAGE_STATUSES.includes(status);
+  return status === 429 || status > 500;
+}
+
+/** Whether a firewall or router responded in place of the endpoint. */
+function isBlockedOrMissing({ error, response }: Attempt): boolean {
+  return [403, 404].includes(response.status) && !OAUTH_ERRORS.test(error ?? '');
 }
 
 /** Providers reject a method with all kinds of statuses and error codes. */

@@ -29,6 +29,14 @@ test.each<IncomingHttpHeaders>([
 
 test.each([
   [{}, true],
+  [{ 'x-forwarded-for': '192.168.1.7, 192.0.2.1', 'x-real-ip': '192.0.2.1' }, true],
+  [{ 'x-forwarded-for': 'unknown, 192.0.2.1', forwarded: 'for=_a', 'cf-connecting-ip': '203.0.113.7' }, true],
+  [{ 'x-forwarded-for': '203.0.113.7, 2001:db8::1' }, true],
+  [{ 'x-forwarded-for': 'unknown, 192.168.1.7, 172.16.0.1' }, true],
+  [{ 'x-forwarded-for': '192.0.2.1', 'x-real-ip': '203.0.113.7' }, false],
+  [{ 'x-forwarded-for': '192.168.0.1', 'x-real-ip': '192.168.0.2' }, false],
+  [{ 'x-forwarded-for': '192.0.2.1, 192.168.0.1, 100.64.0.1' }, false],
+  [{ 'x-forwarded-for': 'malformed, fe80::1' }, false],
   [{ 'x-forwarded-for': '192.0.2.1, 10.0.0.2', 'x-real-ip': '10.0.0.2' }, true],
   [{ 'x-forwarded-for': '2001:db8::1', forwarded: 'for="[2001:db8::1]:80";proto=https' }, true],
   [{ 'x-forwarded-for': 'unknown' }, false],

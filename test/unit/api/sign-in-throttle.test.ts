@@ -1,6 +1,8 @@
 import type { IncomingMessage } from 'node:http';
 import { beforeEach, expect, test } from '@jest/globals';
 import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
+import { resolveClient } from '../../../src/api/http/remote-client.ts';
+import { getContext } from '../../../src/api/http/request-context.ts';
 import { SignInThrottle, type Attempt } from '../../../src/api/http/sign-in-throttle.ts';
 import { RecordingMeter } from '../../support/recording-meter.ts';
 import { createFakeRequest } from '../../support/fake-request.ts';
@@ -47,6 +49,18 @@ test('valid credentials are rejected while the client is throttled, and accepted
   expect(await isAllowed({ isValid: true })).toBe(false);
   nowMs += 1000;
   expect(await isAllowed({ isValid: true })).toBe(true);
+});
+
+test('addresses that are forged through a trusted proxy share one limit, which spares verified clients', async () => {
+  const forward = (claimed: string, actual: string): IncomingMessage => {
+    const context = getContext(connect('10.0.0.1'));
+    context.remote = resolveClient(context.remote, { 'x-forwarded-for': claimed, 'x-real-ip': actual }, ['10.0.0.1']);
+    return context.req;
+  };
+  const guesses = Array.from({ length: 50 }, (_, i) => isAllowed({}, forward(`203.0.113.${i}`, '192.0.2.1')));
+  expect((await Promise.all(guesses)).filter(Boolean)).toHaveLength(22);
+  expect(await isAllowed({ isValid: true }, forward('192.0.2.2', '192.0.2.2'))).toBe(true);
+  expect(await isAllowed({ isValid: true }, connect('10.0.0.1'))).toBe(true);
 });
 
 test('successes neither consume nor restore attempts', async () => {

@@ -9,6 +9,7 @@ import { ACCOUNT_ID } from '../../../iam/access/account.ts';
 import { OidcError, type OidcFailure } from '../../../iam/oidc/oidc-error.ts';
 import type { VerifiedIdentity } from '../../../iam/oidc/provider.ts';
 import type { SessionParent } from '../../../iam/sts/session-token.ts';
+import { getSignInKey } from '../../http/client.ts';
 import type { XmlNode } from '../../s3/xml.ts';
 import { StsError, type StsCode } from '../sts-error.ts';
 import {
@@ -85,6 +86,7 @@ async function authenticate(
   context.audit?.set({ targetUser: user });
   const identity = await (provider ?? federation.providers).verifyToken(
     token,
+    getSignInKey(context.remote),
     parameters.get('WebIdentityAccessToken'),
   );
   context.audit?.set({ provider: identity.provider, subject: identity.subject });

@@ -53,8 +53,8 @@ class Fixture {
   }
 
   /** Returns "valid", or the reason and message of the refusal. */
-  verify(token = this.issuer.sign()): Promise<string> {
-    const profile = this.providers.verifyToken(token).then(({ readProfile }) => readProfile());
+  verify(token = this.issuer.sign(), caller = 'a'): Promise<string> {
+    const profile = this.providers.verifyToken(token, caller).then(({ readProfile }) => readProfile());
     return this.providers.count(profile).then(() => 'valid', describeRefusal);
   }
 
@@ -90,10 +90,10 @@ describe('token verification', () => {
       audience: 'dht',
       expiresMs: expect.any(Number),
     };
-    const { readProfile, details: _details, ...verified } = await fixture.providers.verifyToken(token);
+    const { readProfile, details: _details, ...verified } = await fixture.providers.verifyToken(token, 'a');
     expect([verified, readProfile()]).toEqual([identity, { name: 'app', groups: [] }]);
     fixture.configure({ nameClaim: 'email', groupsClaim: 'realm.roles' });
-    expect((await fixture.providers.verifyToken(token)).readProfile()).toEqual({ name: 'a@b', groups: ['r'] });
+    expect((await fixture.providers.verifyToken(token, 'a')).readProfile()).toEqual({ name: 'a@b', groups: ['r'] });
   });
 
   test.each<[Record<string, unknown>, Record<string, unknown>, RegExp]>([
@@ -311,15 +311,17 @@ describe('console sign-in', () => {
   test('does not send the browser to a script URL', async () => {
     const { fixture, provider, client } = createClient();
     fixture.respond = (url) => ({ ...fixture.issuer.getDocument(url), authorization_endpoint: 'javascript:alert(1)' });
-    await expect(provider.startSignIn(client, 'secret')).rejects.toThrow('is unavailable');
+    await expect(provider.startSignIn(client, 'secret', 'a')).rejects.toThrow('is unavailable');
     expect(fixture.warnings).toEqual([expect.stringContaining('is not an https URL')]);
   });
 
-  test('limits concurrent requests to the provider', async () => {
-    const { fixture, provider, client } = createClient();
-    fixture.respond = () => null;
-    for (let i = 0; i < MAX_CONCURRENT_SIGN_INS; i++) void provider.finishSignIn(client, 'secret', '');
-    await expect(provider.finishSignIn(client, 'secret', '')).rejects.toThrow('Too many concurrent sign-ins');
+  test('limits concurrent requests to the provider, and keeps slots for other clients', async () => {
+    const { provider, client } = createClient();
+    const isAdmitted = (caller: string): Promise<unknown> =>
+      provider.finishSignIn(client, 'secret', '', caller).catch((error) => !String(error).includes('Too many'));
+    const callers = [...Array<string>(MAX_CONCURRENT_SIGN_INS).fill('a'), 'b'];
+    expect((await Promise.all(callers.map(isAdmitted))).slice(-2)).toEqual([false, true]);
+    expect(await isAdmitted('a')).toBe(true);
   });
 
   test.each([
@@ -343,7 +345,7 @@ describe('console sign-in', () => {
     const client = provider?.config.console;
     if (provider === undefined || client === undefined) throw new Error('The provider has no console.');
     const profile = provider
-      .finishSignIn({ ...client, url: 'https://console.example' }, 'secret', '')
+      .finishSignIn({ ...client, url: 'https://console.example' }, 'secret', '', 'a')
       .then(({ readProfile }) => readProfile().name);
     expect(await profile.catch(describeRefusal)).toMatch(row.isValid ? /^a@b$/ : /^claims: .*not verified/);
   });
@@ -363,4 +365,12 @@ test.each<[unknown, string]>([
   [undefined, 'not valid JSON'],
 ])('case %#: an invalid providers file is rejected', (value, message) => {
   expect(() => parseProviders(JSON.stringify(value) ?? '')).toThrow(message);
+});
+
+test("one client's tokens do not keep others from waiting for the signing keys", async () => {
+  const fixture = new Fixture();
+  const token = fixture.issuer.sign();
+  const callers = [...Array<string>(MAX_WAITERS).fill('a'), 'b'];
+  const results = await Promise.all(callers.map((caller) => fixture.verify(token, caller)));
+  expect(results.slice(-2)).toEqual([expect.stringContaining('Too many requests'), 'valid']);
 });
