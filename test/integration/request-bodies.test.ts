@@ -71,6 +71,26 @@ test('a hash is verified beside a presigned URL, in a form field and for a JSON 
   expect(await sendAll({ [SHA256]: hash('sha256', '{}') })).toEqual(['accepted', 'accepted', 'accepted']);
 });
 
+test('a digest is verified in a /v1 form part, and rejected in a /v1 trailer or an unsigned query', async () => {
+  await start({ rootKey: ROOT });
+  const sendPart = (content: string): Promise<string | null> => {
+    const form = encodeForm([], 'a').replace('\r\n', `\r\nContent-MD5: ${hash('md5', content, 'base64')}\r\n`);
+    return send('POST /v1/objects?prefix=public/', form, { ...FORM, ...BEARER });
+  };
+  expect(await sendPart('other')).toBe('DHT_ERR_DIGEST_MISMATCH');
+  expect(await send('PUT /v1/objects/public/a', 'x', { trailer: 'Content-Digest' })).toBe('DHT_ERR_REQUEST_INVALID');
+  expect(await send('PUT /public/a?Content-MD5=x', 'x')).toBe('InvalidArgument');
+  expect(await send('GET /public/a', '', BEARER)).toBe('NoSuchKey');
+  expect(await sendPart('x')).toBe('accepted');
+});
+
+test('a form whose redirect is too long once encoded stores nothing', async () => {
+  await start({ rootKey: ROOT });
+  const form = encodeForm(Object.entries({ key: 'a', success_action_redirect: `http://a/${'<'.repeat(7000)}` }));
+  expect(await send('POST /public', form, FORM)).toBe('InvalidArgument');
+  expect(await send('GET /public/a', '', BEARER)).toBe('NoSuchKey');
+});
+
 test.each([
   ['a small object', 'PUT /public/a', 'x'.repeat(100), {}],
   ['a large object', 'PUT /public/a', LARGE, {}],

@@ -45,12 +45,12 @@ function buildPolicy(Principal: string, bucket: string): string {
   return JSON.stringify({ Statement: { Effect: 'Allow', Principal, Action: 's3:*', Resource } });
 }
 
-/** Sends all but the last byte, revokes access, sends the rest, and returns whether the request succeeded. */
+/** Sends all but the last byte, revokes access, sends the rest, and returns the status, or 0 if there is none. */
 async function sendWithRevocation(
   name: string,
   operation: keyof typeof REQUESTS,
   revocation: Revocation,
-): Promise<boolean> {
+): Promise<number> {
   const saveUser = (permissions: readonly UserPermission[], roles: readonly Role[] = []): Promise<unknown> =>
     gateway.identities.saveUser(
       { name, grants: [{ resource: `${name}/`, permissions }], mayCreateBuckets: false, roles },
@@ -74,12 +74,13 @@ async function sendWithRevocation(
         buildSignedHeaders(credential, { method, host: gateway.host, path, query, body, headers: {} })),
   };
   const pendingRequest = request(`http://${gateway.host}${target}`, { method, headers, agent: false });
-  const outcome = new Promise<boolean>((resolve) => {
-    pendingRequest.on('error', () => resolve(false));
+  const outcome = new Promise<number>((resolve) => {
+    pendingRequest.on('error', () => resolve(0));
     pendingRequest.on('response', (response) => {
       response.toArray().then(
-        (chunks) => resolve((response.statusCode ?? 500) < 300 && !chunks.join('').includes('<Error>')),
-        () => resolve(false),
+        // DeleteObjects reports a denial in its body.
+        (chunks) => resolve(chunks.join('').includes('AccessDenied') ? 403 : (response.statusCode ?? 0)),
+        () => resolve(0),
       );
     });
   });
@@ -94,7 +95,7 @@ async function sendWithRevocation(
   return await outcome;
 }
 
-test('an in-flight request succeeds only if its access was not revoked', async () => {
+test('an in-flight request gets 403 if its access is revoked', async () => {
   const document = JSON.stringify({ Statement: { Effect: 'Deny', Action: 's3:*', Resource: '*' } });
   await gateway.identities.policies.save({ name: 'deny-all', document });
   const operations = (Object.keys(REQUESTS) as (keyof typeof REQUESTS)[]).filter((name) => name !== 'PutUser');
@@ -107,7 +108,9 @@ test('an in-flight request succeeds only if its access was not revoked', async (
   const outcomes = await Promise.all(
     cases.map(([operation, revocation], i) => sendWithRevocation(`case${i}`, operation, revocation)),
   );
-  expect(cases.filter((_, i) => outcomes[i])).toEqual(cases.filter(([, revocation]) => revocation === 'none'));
+  expect(cases.filter(([, revocation], i) => !(revocation === 'none' ? /20\d/ : /403/).test(`${outcomes[i]}`))).toEqual(
+    [],
+  );
 }, 30_000);
 
 test('a queued DeleteObjects does not block other users, and fails if its grant is revoked', async () => {

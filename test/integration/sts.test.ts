@@ -184,18 +184,18 @@ test('an upload in flight survives a recheck of its session', async () => {
   expect(new Set(await Promise.all(uploads.map(({ outcome }) => outcome)))).toEqual(new Set(['stored']));
 });
 
-test('an upload in flight is closed when its session expires or is revoked', async () => {
+test('an upload in flight is rejected when its session expires or is revoked', async () => {
   const parent = await gateway.addUser('leaver', [{ resource: 'data/', permissions: ['write'] }]);
   const sessions = [await assumeRole(ROOT_KEY, { DurationSeconds: '900' }), await assumeRole(parent)];
   const find = jest.spyOn(gateway.sessions, 'find');
-  const closures = sessions.flatMap((session) =>
+  const outcomes = sessions.flatMap((session) =>
     Object.values(UPLOADS).map((build) => startUpload(build(session, 'slow')).outcome),
   );
-  while (find.mock.calls.length < closures.length) await sleep(20);
+  while (find.mock.calls.length < outcomes.length) await sleep(20);
   await Promise.all(find.mock.results.map(({ value }) => value));
   await gateway.identities.deleteKey(parent.id);
   advanceServerClock(901_000);
-  expect(new Set(await Promise.all(closures))).toEqual(new Set(['closed']));
+  expect(new Set(await Promise.all(outcomes))).toEqual(new Set(['rejected']));
 });
 
 test("a session has at most its parent's current permissions, including the limit of the parent key", async () => {

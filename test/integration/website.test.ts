@@ -143,6 +143,11 @@ describe('pages', () => {
     expect(await site.get('/moved')).toBe(expected);
   });
 
+  test('a redirect that is too long once encoded is an error', async () => {
+    await put(`/${site.name}/far`, '', { 'x-amz-website-redirect-location': `/${'a '.repeat(5000)}a` });
+    expect(await site.get('/far')).toBe('400 InvalidRequest');
+  });
+
   test.each([
     ['AES256', '200 body'],
     ['aws:kms', '400 InvalidRequest'],

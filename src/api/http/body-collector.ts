@@ -60,10 +60,15 @@ export function createTimeoutError(): DhtError {
   return new DhtError('DHT_ERR_REQUEST_TIMEOUT', 'Timed out waiting for the request body.');
 }
 
+/** The error of a reader that gets the request's "revoked" event (revocation.ts). */
+export function createRevocationError(): DhtError {
+  return new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
+}
+
 /**
  * Buffers a body of up to `maxBytes` bytes, first sending "100 Continue" if needed.
  *
- * @throws DhtError DHT_ERR_REQUEST_TIMEOUT
+ * @throws DhtError DHT_ERR_REQUEST_TIMEOUT, or DHT_ERR_FORBIDDEN if access is revoked meanwhile.
  */
 export function collectBody(req: IncomingMessage, res: ServerResponse, maxBytes: number): Promise<BodyOutcome> {
   sendContinue(req, res);
@@ -97,12 +102,19 @@ export function collectBody(req: IncomingMessage, res: ServerResponse, maxBytes:
     };
     const onAbort = (): void => finish({ kind: 'aborted' });
     const onTimeout = (): void => finish(createTimeoutError());
+    const onRevoked = (): void => finish(createRevocationError());
     const finish = (outcome: BodyOutcome | DhtError): void => {
-      req.off('data', onData).off('end', onEnd).off('close', onAbort).off('timeout', onTimeout);
+      req
+        .off('data', onData)
+        .off('end', onEnd)
+        .off('close', onAbort)
+        .off('timeout', onTimeout)
+        .off('revoked', onRevoked);
       if (outcome instanceof DhtError) reject(outcome);
       else resolve(outcome);
     };
-    req.on('data', onData).on('end', onEnd).on('close', onAbort).on('error', onAbort).on('timeout', onTimeout);
+    req.on('data', onData).on('end', onEnd).on('close', onAbort).on('error', onAbort);
+    req.on('timeout', onTimeout).on('revoked', onRevoked);
     if (req.destroyed) onAbort();
   });
 }

@@ -51,3 +51,6 @@ export function joinRepeatedHeaders({
   }
   return Object.fromEntries(joined);
 }
+
+/** Of a percent-encoded redirect URL. Proxies treat oversized response headers as a failure of the server. */
+export const MAX_REDIRECT_BYTES = 16 * 1024;

@@ -28,6 +28,8 @@ export interface PartHeaders {
   readonly contentType: string;
   /** Content-Transfer-Encoding in lowercase. Defaults to "binary". */
   readonly encoding: string;
+  /** Every header, by lowercase name. */
+  readonly all: ReadonlyMap<string, string>;
 }
 
 export const malformedFormError = (reason: string): DhtError =>
@@ -123,6 +125,7 @@ export class PartHeaderExtractor {
       field: parameters.get('name') ?? '',
       contentType: headers.get('content-type') || 'text/plain',
       encoding: headers.get('content-transfer-encoding')?.toLowerCase() ?? 'binary',
+      all: headers,
     };
   }
 }

@@ -12,7 +12,14 @@ import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import { freeBuffer } from '../../common/domain/body-memory.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { checkBodyGuard, createTimeoutError, expectsContinue, hasRequestBody, sendContinue } from './body-collector.ts';
+import {
+  checkBodyGuard,
+  createRevocationError,
+  createTimeoutError,
+  expectsContinue,
+  hasRequestBody,
+  sendContinue,
+} from './body-collector.ts';
 import { ChunkQueue } from './chunk-queue.ts';
 import { repeatContinue } from './keep-alive.ts';
 
@@ -32,7 +39,7 @@ interface PendingRead {
 }
 
 /** "aborted" includes a client disconnect. */
-export type BodyFailure = 'aborted' | 'too-large' | 'timed-out';
+export type BodyFailure = 'aborted' | 'too-large' | 'timed-out' | 'revoked';
 
 export class RequestBody implements BodySource {
   readonly #req: IncomingMessage;
@@ -77,7 +84,8 @@ export class RequestBody implements BodySource {
       .off('data', this.#onData)
       .off('end', this.#onEnd)
       .off('close', this.#onAbort)
-      .off('timeout', this.#onTimeout);
+      .off('timeout', this.#onTimeout)
+      .off('revoked', this.#onRevoked);
     this.#chunks.drain();
   }
 
@@ -95,7 +103,7 @@ export class RequestBody implements BodySource {
     // A request without a body is marked as destroyed from the start.
     if (this.#req.destroyed) return hasRequestBody(this.#req) ? this.#fail('aborted') : this.#onEnd();
     this.#req.on('data', this.#onData).on('end', this.#onEnd).on('close', this.#onAbort).on('error', this.#onAbort);
-    this.#req.once('timeout', this.#onTimeout);
+    this.#req.once('timeout', this.#onTimeout).once('revoked', this.#onRevoked);
   }
 
   readonly #onData = (bytes: Buffer): void => {
@@ -124,6 +132,8 @@ export class RequestBody implements BodySource {
 
   readonly #onTimeout = (): void => this.#fail('timed-out');
 
+  readonly #onRevoked = (): void => this.#fail('revoked');
+
   #fail(failure: BodyFailure): void {
     if (this.#state !== 'flowing') return;
     this.#state = 'failed';
@@ -140,6 +150,7 @@ export class RequestBody implements BodySource {
 
   #createError(): DhtError {
     if (this.#failure === 'timed-out') return createTimeoutError();
+    if (this.#failure === 'revoked') return createRevocationError();
     return this.#failure === 'too-large'
       ? new DhtError('DHT_ERR_TOO_LARGE', `Request body too large (limit ${this.#options.maxBytes} bytes).`)
       : new DhtError('DHT_ERR_REQUEST_INVALID', 'The client aborted the request.');

@@ -5,10 +5,10 @@
  * @see docs/guides/authorization.md
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { RequestAudit } from './audit-log.ts';
+import { createRevocationError } from './body-collector.ts';
 
 /** Resolves to false if the access has been revoked. */
 type AccessCheck = () => Promise<boolean>;
@@ -60,11 +60,21 @@ export class AccessChecks {
       const results = await Promise.all([...this.#checks.values()].map((check) => check().catch(() => null)));
       if (res.closed || !isInFlight()) return;
       failures = results.includes(null) ? failures + 1 : 0;
-      if (results.includes(false)) this.#request.audit?.recordRevocation();
-      if (results.includes(false) || failures >= MAX_FAILED_RECHECKS) req.socket.destroy();
+      if (results.includes(false)) this.#rejectBody();
+      else if (failures >= MAX_FAILED_RECHECKS) req.socket.destroy();
       else timer = clock.after(RECHECK_INTERVAL_MS, () => void recheck());
     };
     let timer = clock.after(RECHECK_INTERVAL_MS, () => void recheck());
+    res.once('close', () => timer.cancel());
+  }
+
+  /** Fails the body's reader, so that the handler responds before the connection closes. Without one, disconnects. */
+  #rejectBody(): void {
+    const { req, res, clock, audit } = this.#request;
+    audit?.recordRevocation();
+    res.shouldKeepAlive = false;
+    if (req.complete || res.headersSent || !req.emit('revoked')) return void req.socket.destroy();
+    const timer = clock.after(RECHECK_INTERVAL_MS, () => req.socket.destroy());
     res.once('close', () => timer.cancel());
   }
 
@@ -92,7 +102,6 @@ export class AccessChecks {
       this.#checkedAt = now;
       this.#hasAccess = this.#hasAccess?.then((hasAccess) => hasAccess && this.recheck()) ?? this.recheck();
     }
-    if ((await this.#hasAccess) === false)
-      throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
+    if ((await this.#hasAccess) === false) throw createRevocationError();
   }
 }

@@ -133,7 +133,7 @@ function isDefault(input: string, value: string, isWrite: boolean, { key = '', q
 }
 
 /**
- * Rejects x-amz-* query parameters in an unsigned write. They act as headers only in a signed request.
+ * Rejects x-amz-* and Content-MD5 query parameters in an unsigned write. They act as headers only in a signed request.
  *
  * @throws S3Error InvalidArgument if ignoring such a parameter would change the meaning of the write.
  */
@@ -141,8 +141,8 @@ export function rejectQueryHeaders(operation: Parameters<typeof selectInputs>[0]
   if (!operation.isWrite) return;
   const sets = [operation.inputs, UNSUPPORTED_INPUTS, PRECONDITIONS, SELECTORS];
   for (const name of query.keys().map((parameter) => parameter.toLowerCase()))
-    if (name.startsWith('x-amz-') && sets.some((inputs) => inputs.has(name)))
-      throw new S3Error('InvalidArgument', 'An unsigned request must send x-amz-* inputs as headers.', {
+    if (name === 'content-md5' || (name.startsWith('x-amz-') && sets.some((inputs) => inputs.has(name))))
+      throw new S3Error('InvalidArgument', 'An unsigned request must send this input as a header.', {
         details: { ArgumentName: name },
       });
 }

@@ -105,7 +105,7 @@ class UploadBody implements BodySource {
   /** Returns IncompleteBody if the client aborted or overran the request, and otherwise `error`. */
   toTruncationError(error: unknown): unknown {
     const { failure } = this.#rawBody;
-    const isTruncated = failure !== null && failure !== 'timed-out' && error instanceof DhtError;
+    const isTruncated = (failure === 'aborted' || failure === 'too-large') && error instanceof DhtError;
     return isTruncated ? new S3Error('IncompleteBody', 'The request body was truncated.') : error;
   }
 

@@ -14,6 +14,7 @@ import { S3_OBJECT_ROUTE } from '../http/gateway-metrics.ts';
 import type { RequestContext } from '../http/request-context.ts';
 import { getRequestHost, parseRequestTarget } from '../http/request-target.ts';
 import { hasDuplicateHost } from '../http/router.ts';
+import { MAX_REDIRECT_BYTES } from '../http/header-values.ts';
 import { S3Error } from '../http/s3-error.ts';
 import { buildCorsHeaders, evaluatePreflight } from '../s3/cors.ts';
 import { toS3Error } from '../s3/error-mapping.ts';
@@ -189,6 +190,8 @@ function sendPreflight(context: RequestContext, { cors }: Bucket): void {
 }
 
 function sendRedirect(context: RequestContext, { status, location }: Redirect): void {
+  if (location.length > MAX_REDIRECT_BYTES)
+    throw new S3Error('InvalidRequest', `The redirect URL is too long (limit ${MAX_REDIRECT_BYTES} bytes).`);
   sendEmpty(context, status, ['location', location]);
 }
 

@@ -150,6 +150,7 @@ export const PostObject = defineOperation({
       'file, as for a PUT. "parts" has the result of each part that was processed.',
     DHT_ERR_NOT_FOUND: 'The bucket does not exist.',
     DHT_ERR_LENGTH_REQUIRED: 'The request has no body.',
+    DHT_ERR_DIGEST_MISMATCH: 'A file does not match the digest in the headers of its part.',
     DHT_ERR_TOO_LARGE: 'Too many parts or too much non-file data. "parts" has the results of the preceding parts.',
     DHT_ERR_DISK_FULL: 'Out of disk space.',
   },

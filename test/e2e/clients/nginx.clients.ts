@@ -22,7 +22,7 @@ function buildConfiguration(upstream: S3Cluster): string {
   const document = readFileSync(path.join(import.meta.dirname, '../../../docs/operations/proxies.md'), 'utf8');
   let block = /```nginx\n(.*?)```/s.exec(document)?.[1] ?? '';
   for (const index of [0, 1, 2] as const)
-    block = block.replace(`dht${index + 1}:9000`, `127.0.0.1:${new URL(upstream.endpoint(index)).port}`);
+    block = block.replaceAll(`dht${index + 1}:9000`, `127.0.0.1:${new URL(upstream.endpoint(index)).port}`);
   const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`);
   const http = `access_log off; ${paths.join(' ')}\n${block.replace('listen 8000', `listen ${host}`)}`;
   return `daemon off; pid nginx.pid; events {} http { ${http} }`;

@@ -14,7 +14,7 @@ import { abortOnKeyRevocation } from '../../http/authenticator.ts';
 import { redactKeyId } from '../../http/audit-log.ts';
 import { admitBody } from '../../http/admission.ts';
 import { createSessionFinder, findAndAuditSession, SESSION_TOKEN_HEADER } from '../../http/credentials.ts';
-import { toHeaders } from '../../http/header-values.ts';
+import { MAX_REDIRECT_BYTES, toHeaders } from '../../http/header-values.ts';
 import { parseFormSignature } from '../../http/signature.ts';
 import { declaresAwsChunked, getDeclaredSha256, parseSha256 } from '../../http/signed-body.ts';
 import { RequestBody } from '../../http/request-body.ts';
@@ -36,6 +36,10 @@ import { MAX_PUT_BYTES } from './put-object.ts';
 const HEADER_FIELD = /^(?:x-amz-|x-minio-|content-|if-|cache-control$|expires$)/;
 
 type Fields = PostForm['fields'];
+interface SuccessAction {
+  readonly redirect: URL | null;
+  readonly status: string | undefined;
+}
 /** Reads the rest of the request, and throws unless it has the digests in the request's headers. */
 type VerifyRequest = (fileDigests: BodyDigests) => Promise<void>;
 
@@ -102,6 +106,7 @@ async function storeFile(
   const upload = new S3Request(context, { bucket: bucket.name, key }, query, service, headers);
   upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
   const authz = await upload.authorize('s3:PutObject', bucket, key);
+  const redirect = parseRedirect(fields);
   admitBody(context);
   const objectHeaders = await parseObjectHeaders(upload, authz, bucket);
   const sizes = policy === null ? { min: 0, max: Infinity } : getLengthRange(policy);
@@ -114,7 +119,7 @@ async function storeFile(
   });
   const { etag, checksum } = version.content;
   const responseHeaders = [...buildNewVersionHeaders(upload, bucket, version), ...buildChecksumHeaders(checksum)];
-  respond(request, fields, key, `"${etag}"`, responseHeaders);
+  respond(request, { redirect, status: fields.get('success_action_status') }, key, `"${etag}"`, responseHeaders);
 }
 
 function estimateFieldBytes(fields: Fields): number {
@@ -176,10 +181,24 @@ async function authenticate({ identity, service, req, context }: S3Request, fiel
   };
 }
 
-function respond(request: S3Request, fields: Fields, key: string, etag: string, headers: readonly string[]): void {
+/** As on AWS, an invalid URL is ignored. @throws S3Error InvalidArgument if the URL is too long. */
+function parseRedirect(fields: Fields): URL | null {
+  const text = fields.get('success_action_redirect') ?? fields.get('redirect') ?? '';
+  const url = /^https?:/i.test(text) ? URL.parse(text) : null;
+  if (url !== null && url.href.length > MAX_REDIRECT_BYTES)
+    throw new S3Error('InvalidArgument', `The redirect URL is too long (limit ${MAX_REDIRECT_BYTES} bytes).`);
+  return url;
+}
+
+function respond(
+  request: S3Request,
+  { redirect, status }: SuccessAction,
+  key: string,
+  etag: string,
+  headers: readonly string[],
+): void {
   const { bucket } = request;
-  const redirect = fields.get('success_action_redirect') ?? fields.get('redirect') ?? '';
-  if (URL.canParse(redirect) && /^https?:/i.test(redirect)) {
+  if (redirect !== null) {
     const url = new URL(redirect);
     const query = new URLSearchParams({ bucket, key, etag }).toString();
     url.search = url.search === '' ? query : `${url.search.slice(1)}&${query}`;
@@ -187,7 +206,6 @@ function respond(request: S3Request, fields: Fields, key: string, etag: string, 
   }
   const location = buildObjectUrl(request, key);
   const responseHeaders = ['location', location, 'etag', etag, ...headers];
-  const status = fields.get('success_action_status');
   if (status !== '201') return request.respond(status === '200' ? 200 : 204, responseHeaders);
   const elements = Object.entries({ Location: location, Bucket: bucket, Key: key, ETag: etag });
   request.respond(201, ['content-type', XML_TYPE, ...responseHeaders], serializeXml(['PostResponse', elements]));

@@ -19,7 +19,7 @@ import { hasRequestBody } from '../../http/body-collector.ts';
 import type { RequestContext } from '../../http/request-context.ts';
 import { toWriteProblem } from './object-problems.ts';
 import { getCreatedVersionId, storeObject } from './object-writing.ts';
-import { S3_CHECKSUM_HEADERS } from './body-digest.ts';
+import { announcesDigestTrailer, parseDigestHeaders, S3_CHECKSUM_HEADERS } from './body-digest.ts';
 import { FormReader, type FormPart } from '../../http/form-reader.ts';
 import { validateObjectName, parseQueryText } from '../../http/object-name.ts';
 import { toProblemJson, type Problem } from '../../http/problem.ts';
@@ -199,29 +199,18 @@ async function storeFile(
     createPartProblem(context, fullName, fields);
   const name = validateObjectName(fullName);
   if (name.kind === 'rejected') return toPartProblem(name);
-  const { contentType, encoding } = file.headers;
-  if (!PLAIN_ENCODINGS.includes(encoding))
-    return toPartProblem({
-      code: 'DHT_ERR_REQUEST_INVALID',
-      detail: 'Content-Transfer-Encoding is not supported. Send the part unencoded.',
-    });
-  if (!CONTENT_TYPE.test(contentType))
-    return toPartProblem({
-      code: 'DHT_ERR_REQUEST_INVALID',
-      detail: "The part's Content-Type has a control character.",
-    });
-  if (Buffer.byteLength(contentType) > MAX_CONTENT_TYPE_BYTES)
-    return toPartProblem({
-      code: 'DHT_ERR_REQUEST_INVALID',
-      detail: `The part's Content-Type exceeds ${MAX_CONTENT_TYPE_BYTES} bytes.`,
-    });
+  const { contentType } = file.headers;
+  const headerError = checkPartHeaders(file.headers);
+  if (headerError !== null) return toPartProblem({ code: 'DHT_ERR_REQUEST_INVALID', detail: headerError });
+  const digests = parseDigestHeaders(Object.fromEntries(file.headers.all));
+  if (typeof digests === 'string') return toPartProblem({ code: 'DHT_ERR_REQUEST_INVALID', detail: digests });
   try {
     const authz = await authorizeWrite(name.name);
     if (authz === null)
       return toPartProblem({ code: 'DHT_ERR_FORBIDDEN', detail: 'Access denied: requires write permission.' });
     progress.isAuthorized = true;
     admitBody(context);
-    const result = await storeObject(context, store, authz, file, { contentType, meta: [], digests: [] });
+    const result = await storeObject(context, store, authz, file, { contentType, meta: [], digests });
     progress.createdVersionId = getCreatedVersionId(result);
     return result.receipt;
   } catch (error) {
@@ -236,6 +225,16 @@ async function storeFile(
   }
 }
 
+/** Returns an error message, or null if the headers are valid. */
+function checkPartHeaders({ contentType, encoding }: FormPart['headers']): string | null {
+  if (!PLAIN_ENCODINGS.includes(encoding))
+    return 'Content-Transfer-Encoding is not supported. Send the part unencoded.';
+  if (!CONTENT_TYPE.test(contentType)) return "The part's Content-Type has a control character.";
+  if (Buffer.byteLength(contentType) > MAX_CONTENT_TYPE_BYTES)
+    return `The part's Content-Type exceeds ${MAX_CONTENT_TYPE_BYTES} bytes.`;
+  return null;
+}
+
 /** Duplicate names can be accidental, for example when the files come from different directories. */
 const DUPLICATE_NAME = {
   code: 'DHT_ERR_REQUEST_INVALID',
@@ -244,5 +243,6 @@ const DUPLICATE_NAME = {
 const TOO_LARGE = { code: 'DHT_ERR_TOO_LARGE', detail: 'The file exceeds the maximum object size.' } as const;
 
 function findUnsupportedHeader(headers: IncomingHttpHeaders): string | null {
+  if (announcesDigestTrailer(headers)) return 'A digest in a trailer';
   return SINGLE_OBJECT_HEADERS.find((header) => headers[header] !== undefined) ?? null;
 }

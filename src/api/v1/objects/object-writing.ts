@@ -51,7 +51,7 @@ export async function putObject(
   try {
     sendPutResponse(context, await storeObject(context, store, authz, data, headers).finally(() => source.detach()));
   } catch (error) {
-    if (source.failure === null || source.failure === 'timed-out') throw error;
+    if (source.failure !== 'aborted' && source.failure !== 'too-large') throw error;
     if (source.failure === 'aborted') context.metrics?.recordAbort('upload');
     else rejectTooLarge(context, 'The body is too large', maxBytes);
   }
