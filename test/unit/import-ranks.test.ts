@@ -128,7 +128,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   identity: ['domain', 'ports', 'pacing', 'access', 'documents'],
   sts: ['domain', 'ports', 'access', 'identity'],
   records: ['domain', 'encoding', 'access', 'encryption'],
-  oidc: ['domain', 'ports', 'access', 'documents', 'identity', 'sts'],
+  oidc: ['domain', 'ports', 'pacing', 'access', 'documents', 'identity', 'sts'],
   buckets: MODEL_BASE,
   transaction: [...MODEL_BASE, 'buckets'],
   uploads: [...MODEL_BASE, 'buckets', 'transaction'],
