@@ -73,7 +73,7 @@ export const MUTANTS: readonly Mutant[] = [
         "keyring, { kind: 'absent' }, { f",
         "keyring, { kind: 'none' }, { f",
       ],
-      ['a revoked first secret is used', 'isActiveKeyRevoked(stored, wrappingKeys())', 'false'],
+      ['a revoked first secret is used', '!this.isLoaded && isActiveKeyRevoked(stored, wrappingKeys())', 'false'],
     ],
   ),
 ];

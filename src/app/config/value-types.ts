@@ -25,7 +25,8 @@ export function integer(min: number, max: number, placeholder = 'COUNT'): ValueT
     .regex(/^\d{1,9}$/)
     .transform(Number)
     .pipe(z.number().min(min).max(max));
-  return { schema, placeholder, allowedValues: `an integer from ${min} to ${max}` };
+  const unit = placeholder === 'MIB' ? ', in MiB' : '';
+  return { schema, placeholder, allowedValues: `an integer from ${min} to ${max}${unit}` };
 }
 
 export const WEIGHT: ValueType<WeightSetting> = {

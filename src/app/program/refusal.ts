@@ -64,8 +64,8 @@ export function createJoinCheck(
 export function checkKmsKey(own: ExternalKeyId | null, actual: ExternalKeyId | null): RefusalError | null {
   if (own === null || actual === null || own.fingerprint === actual.fingerprint) return null;
   return new RefusalError(
-    `MINIO_KMS_SECRET_KEY is a different key than the cluster's KMS key "${actual.name}". Use the key that the ` +
-      'cluster was first given. If it is lost, see docs/guides/encryption.md',
+    `MINIO_KMS_SECRET_KEY is a different key than the cluster's KMS key "${actual.name}". Use the cluster's ` +
+      'current key. If it is lost, see docs/operations/credentials.md#lost-kms-key',
   );
 }
 

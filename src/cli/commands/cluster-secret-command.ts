@@ -16,7 +16,7 @@ import { formatTable, printNotice, printResult } from './output.ts';
 const POLL = { intervalMs: 500, attempts: 60 };
 
 const STATES: Readonly<Record<SecretState, string>> = {
-  absent: 'no usable copy',
+  absent: 'none: the settings provide it',
   encrypted: 'encrypted with the KMS key',
   protectable: 'plaintext, until "dht cluster-secret protect"',
   plaintext: 'plaintext',

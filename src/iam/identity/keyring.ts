@@ -342,6 +342,11 @@ export class Keyring {
       throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The keyring is missing, but stored secrets depend on it.');
     const stored = value as StoredKeyring;
     const masterKeys = this.unwrapExported(stored, []);
+    if (masterKeys === null && isActiveKeyRevoked(stored, wrappingKeys()))
+      throw new DhtError(
+        'DHT_ERR_SECRET_NEEDED',
+        'This cluster secret has been revoked. Use that of the latest rotation.',
+      );
     if (masterKeys === null)
       throw new DhtError(
         'DHT_ERR_SECRET_NEEDED',

@@ -44,8 +44,8 @@ const READ_CONCURRENCY = 8;
 const MAX_LISTED_MEMBERS = 5;
 const GUIDE = 'docs/guides/encryption.md#what-a-drive-yields';
 const UNPROTECTED =
-  'The cluster secret is on a drive in plaintext, although the settings allow otherwise, so that drive yields every ' +
-  `access key. Once all members are upgraded, run "dht cluster-secret protect". See ${GUIDE}.`;
+  'The cluster secret is on a drive in plaintext, so that drive yields every access key. ' +
+  `Once all members are upgraded, run "dht cluster-secret protect". See ${GUIDE}.`;
 const EXPOSED =
   'The revoked cluster secret still protects new data. The master key is replaced as soon as every member is up and ' +
   'upgraded, without DHT_PROTOCOL_MAX, and no rebalance is in progress.';

@@ -149,7 +149,8 @@ export class KmsKeys {
       this.#cache.invalidate(toDocumentName(id));
       key = await this.#find(id);
     }
-    if (key === null) throw createNotFoundError(id);
+    if (key === null)
+      throw (await this.#findExternal(id))?.isEnabled === false ? createDisabledError(id) : createNotFoundError(id);
     if (version === null) key = await this.#renew(key);
     const wanted = version ?? key.versions.length;
     const text = await this.#deps.keyring.decrypt(key.versions[wanted - 1] ?? '', toContext(key.name));
@@ -281,7 +282,7 @@ export class KmsKeys {
 
   async #find(id: string): Promise<StoredKmsKey | null> {
     const key = await this.#cache.get(toDocumentName(id));
-    if (key?.isEnabled === false) throw new ModelError('KmsKeyDisabled', `KMS key "${id}" is disabled.`);
+    if (key?.isEnabled === false) throw createDisabledError(id);
     return key;
   }
 
@@ -326,6 +327,10 @@ export class KmsKeys {
 
 function isWrapped(version: string): boolean {
   return version.includes(SSE_KEY_SEPARATOR);
+}
+
+function createDisabledError(id: string): ModelError {
+  return new ModelError('KmsKeyDisabled', `KMS key "${id}" is disabled.`);
 }
 
 function createNotFoundError(id: string): ModelError {

@@ -450,8 +450,9 @@ function checkFullMembers(cluster: Cluster): HealthCause | null {
       ? ''
       : ` The rebalance may wait for ${cluster.names.format(recipients)} to store more shards.`;
   const advice = recipients.length === 0 ? '' : ' If a new node does not join, see docs/operations/erasure-coding.md.';
+  const effect = layout.members.length === 1 ? 'uploads fail' : 'new objects get fewer replicas';
   return checkReports(cluster, 'node-full', isFull, (nodes) => ({
-    summary: `${formatSubject(cluster.names, nodes, 'is', 'are')} full, so new objects get fewer replicas.${impact}`,
+    summary: `${formatSubject(cluster.names, nodes, 'is', 'are')} full, so ${effect}.${impact}`,
     nextStep: remedies.map((remedy) => `${remedy}, add a node, or delete objects.`).join(' ') + advice,
   }));
 }

@@ -101,7 +101,7 @@ test('a revoked secret does not return as the second line', async () => {
   const store = new MemoryObjects();
   await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');
   for (const keys of [[OLD_KEY, NEW_KEY], [NEW_KEY], [NEW_KEY, OLD_KEY]]) await createKeyring(store, ...keys).rewrap();
-  await expect(createKeyring(store, OLD_KEY).rewrap()).rejects.toThrow('previous cluster secret');
+  await expect(createKeyring(store, OLD_KEY).rewrap()).rejects.toThrow('has been revoked');
 });
 
 test('a secret that is revoked while a node rewraps the keyring does not return', async () => {
@@ -119,8 +119,8 @@ test('a secret that is revoked while a node rewraps the keyring does not return'
     }
     return Promise.resolve();
   };
-  await expect(createKeyring(store, OLD_KEY, Buffer.alloc(32, 3)).rewrap()).rejects.toThrow('previous cluster secret');
-  await expect(createKeyring(store, OLD_KEY).rewrap()).rejects.toThrow('previous cluster secret');
+  await expect(createKeyring(store, OLD_KEY, Buffer.alloc(32, 3)).rewrap()).rejects.toThrow('has been revoked');
+  await expect(createKeyring(store, OLD_KEY).rewrap()).rejects.toThrow('has been revoked');
   expect(await createKeyring(store, NEW_KEY).decrypt(ciphertext, 'key a')).toBe('hello');
 });
 
@@ -147,7 +147,7 @@ test.each([
   for (const file of files) await open(file).encrypt('hello', 'key a');
   for (const file of [[1], [2], [2, 1]]) await open(file).rewrap();
   await expect(open([1, 2]).rewrap()).rejects.toThrow('has been revoked');
-  await expect(open([1]).rewrap()).rejects.toThrow('previous cluster secret');
+  await expect(open([1]).rewrap()).rejects.toThrow('has been revoked');
 });
 
 test('a keyring that was created with a repeated line can be rotated', async () => {
