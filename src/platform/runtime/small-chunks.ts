@@ -1,7 +1,7 @@
 /**
- * Bounds the CPU time that chunked request bodies take per turn of the event loop. Node.js makes one callback per
- * chunk, even for an unread body, so a megabyte of one-byte chunks takes over half a second. It also makes one per TLS
- * record, so a small record counts as a small chunk.
+ * Bounds the CPU time that chunked request bodies take per turn of the event loop. Node.js 26.10 makes one callback per
+ * chunk, even for an unread body, so a megabyte of one-byte chunks takes over half a second. Node.js 26.15 merges the
+ * chunks of one read. Both make a callback per TLS record, so a small record counts as a small chunk.
  *
  * A connection that delivers many small chunks in one turn is throttled, and throttled connections resume one per
  * turn. If many start at once, those beyond the turn's limit are closed, because one read can hold 10,000 chunks.
