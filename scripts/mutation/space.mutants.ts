@@ -90,7 +90,7 @@ export const MUTANTS: readonly Mutant[] = [
     'src/storage/volume/space-guard.ts',
     ['test/unit/storage/full-volume.slow.test.ts'],
     [
-      ['no room is kept for checkpoints', 'this.#reclaimer?.estimateHeadroomBytes() ?? 0', '0'],
+      ['no space is kept for checkpoints', 'this.#reclaimer?.estimateHeadroomBytes() ?? 0', '0'],
       ['the whole ballast is released at once', 'RELEASE_FRACTION = 1 / 16', 'RELEASE_FRACTION = 1'],
       ['an upload may use up the reserve', "if (source === 'frees-space') return MIN", 'return MIN'],
     ],

@@ -1,4 +1,4 @@
-/** What holds for every request body, whoever sends it: its digests are verified, and a timeout gets a response. */
+/** What holds for every request body, from any caller: its digests are verified, and a timeout gets a response. */
 import { hash } from 'node:crypto';
 import { afterEach, describe, expect, test } from '@jest/globals';
 import { encodeForm, encodeRequest, FORM_TYPE, sendRaw, type RawRequest } from '../support/raw-request.ts';
