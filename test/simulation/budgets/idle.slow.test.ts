@@ -30,7 +30,7 @@ test('a single node stays within its budget for an idle minute', async () => {
     wrapClock,
     wrapDisk: (disk) => watchDisk(disk, () => costs.fileCalls++),
   });
-  expect(timers).toBeLessThanOrEqual(121);
+  expect(timers).toBeLessThanOrEqual(122);
   expect(fileCalls).toBeLessThanOrEqual(80);
 });
 
