@@ -206,8 +206,12 @@ export class Drive {
   async readNode(name: string): Promise<{ readonly members: readonly string[]; readonly isInUse: boolean }> {
     const directory = `${this.directory}/${name}`;
     const members = await this.#access(() => this.#platform.readMembers(directory)).catch(() => []);
-    const isInUse = await this.#access(() => this.#platform.isDirectoryLocked(directory)).catch(() => false);
-    return { members, isInUse };
+    return { members, isInUse: await this.isNodeLocked(name) };
+  }
+
+  /** Never rejects. Resolves to false if that is unknown; the node still takes its own lock. */
+  isNodeLocked(name: string): Promise<boolean> {
+    return this.#access(() => this.#platform.isDirectoryLocked(`${this.directory}/${name}`)).catch(() => false);
   }
 
   setUp(contents: DriveContents): Promise<void> {

@@ -200,7 +200,7 @@ export class Supervisor implements EnrollingDrives {
     if (prepared === null) return;
     await this.#startupLock.acquire(this.#listLockable(prepared), isUnusedHost(prepared));
     // Another server may have changed the drives.
-    const current = await this.#inspectWhenResponsive();
+    const current = await this.#inspectWhenUnlocked();
     if (this.#scope.isStopped) return;
     await this.#reconcile(this.#restoreOffline(current), ports);
     if (this.#drives.every(({ state, hasPendingIo }) => state === 'offline' || (state === 'failed' && !hasPendingIo))) {
@@ -249,6 +249,32 @@ export class Supervisor implements EnrollingDrives {
 
   async #releaseStartupLock(): Promise<void> {
     await new Sleeper(this.#deps.clock).withTimeout(this.#startupLock.release(), DRIVE_TIMEOUT_MS);
+  }
+
+  /**
+   * Waits while another server runs on the drives. Nodes that waited separately would take each drive that it releases
+   * for a moment. A minority of locks may belong to processes stuck on hung drives, and must not stop the host.
+   */
+  async #inspectWhenUnlocked(): Promise<readonly Inspection[]> {
+    for (let polls = 0; ; polls++) {
+      const inspections = await this.#inspectWhenResponsive();
+      const lockable = this.#listLockable(inspections);
+      const checks = this.#drives.flatMap((drive, index) => {
+        const it = inspections[index];
+        const names = it?.kind === 'readable' && lockable.includes(it.directory) ? it.nodeDirectories : [];
+        return names.map((name) => drive.isNodeLocked(name));
+      });
+      const lockedCount = (await Promise.all(checks)).filter(Boolean).length;
+      if (this.#scope.isStopped || lockedCount < Math.max(1, checks.length / 2)) return inspections;
+      await this.#waitForOtherServer(polls === 0);
+    }
+  }
+
+  async #waitForOtherServer(isFirstPoll: boolean): Promise<void> {
+    if (isFirstPoll)
+      this.#deps.log.warn('Waiting for another server on these drives to stop', { detail: LOCK_WAIT_REASON });
+    this.#deps.onWait?.();
+    await this.#scope.wait(TICK_MS);
   }
 
   /** A hung drive must not delay the others, but without any other, a pause is no reason to give up. */
@@ -310,7 +336,7 @@ export class Supervisor implements EnrollingDrives {
 
   /** Waits until no other server runs on the drives. @throws RefusalError if they cannot take this host's name. */
   async #checkRename(rename: HostRename): Promise<EnrollmentOptions['pendingRename']> {
-    const { hostList = null, enroll, log } = this.#deps;
+    const { hostList = null, enroll } = this.#deps;
     const read = ({ directory, name }: HostRename['nodes'][number]) =>
       this.#drives.filter((drive) => drive.directory === directory).map((drive) => drive.readNode(name));
     for (let polls = 0; ; polls++) {
@@ -320,13 +346,7 @@ export class Supervisor implements EnrollingDrives {
         const namesake = findNamesake(rename, memberLists, hostList, enroll !== undefined);
         return { namesake, previousId: rename.previousId };
       }
-      if (polls === 0)
-        log.warn('Waiting for another server on these drives to stop', {
-          host: rename.previousHost,
-          detail: LOCK_WAIT_REASON,
-        });
-      this.#deps.onWait?.();
-      await this.#scope.wait(TICK_MS);
+      await this.#waitForOtherServer(polls === 0);
     }
   }
 

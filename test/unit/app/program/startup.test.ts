@@ -114,6 +114,43 @@ describe('the startup lock', () => {
   });
 });
 
+describe('a supervisor on drives with locked nodes', () => {
+  const FOUR_DRIVES = ['/d0', '/d1', '/d2', '/d3'];
+  const start = (host: Host, inUse: ReadonlySet<string>): ReturnType<Host['start']> => {
+    const platform: Partial<DrivePlatform> = {
+      readDrive: async (path) => ({
+        ...(await host.readDrive(path)),
+        hasNodeData: true,
+        nodeDirectories: [`${DEFAULT_SETTINGS.host}_${DEFAULT_SETTINGS.port + FOUR_DRIVES.indexOf(path)}`],
+      }),
+      isDirectoryLocked: (directory) => Promise.resolve([...inUse].some((path) => directory.startsWith(path))),
+    };
+    return host.start(platform, FOUR_DRIVES);
+  };
+
+  test('takes no drive from a running server, even while some of its nodes restart', async () => {
+    const [host, inUse] = [new Host(), new Set(FOUR_DRIVES)];
+    const { nodes, onWait, writeDrive } = start(host, inUse);
+    for (const path of ['/d0', '/d1']) {
+      inUse.delete(path);
+      await host.advance(30);
+      expect(nodes).toEqual([]);
+    }
+    expect(onWait).toHaveBeenCalled();
+    expect(writeDrive).not.toHaveBeenCalled();
+    inUse.clear();
+    await host.advance(1);
+    expect(nodes).toHaveLength(4);
+  });
+
+  test('is not held up by a process that is stuck on one drive', async () => {
+    const host = new Host();
+    const { nodes } = start(host, new Set(['/d0']));
+    await host.advance(1);
+    expect(nodes).toHaveLength(4);
+  });
+});
+
 describe('a pause of all drives', () => {
   const pause = (host: Host): Promise<void> => new Promise((resolve) => host.clock.after(40_000, resolve));
 
