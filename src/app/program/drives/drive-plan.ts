@@ -13,6 +13,7 @@ import type { NodeSettings } from '../../config/settings.ts';
 import { parseAddress, type NodeAddress } from '../../../common/domain/node-address.ts';
 import { getNodeDirectory } from '../../../node/lifecycle/node-storage.ts';
 import type { StaticKey } from '../../../iam/identity/secret-encryption.ts';
+import { EXTERNAL_SECRET_MARKER } from '../../../platform/runtime/local-secret.ts';
 import { parseStoredSecret } from '../stored-secret.ts';
 import { CONFIRMATION_FILE, KEEP_DRIVE_ADVICE } from '../../../common/domain/drive-confirmation.ts';
 import { MANIFEST_FILE, type DriveContents } from '../../../platform/runtime/drive-files.ts';
@@ -313,7 +314,10 @@ export function hasDataDrive(drives: readonly Inspection[]): boolean {
 
 /** Returns the secret for a drive that has none: the most common valid one, so that a damaged copy does not spread. */
 export function findStoredSecret(drives: readonly Inspection[], kmsKey: StaticKey | null = null): string | null {
-  const copies = drives.flatMap((drive) => (drive.kind === 'readable' ? (drive.secret ?? []) : []));
+  const readable = drives.filter((drive) => drive.kind === 'readable');
+  // Once drives have deleted their secret, one that was absent then may hold a revoked one.
+  const marked = readable.filter(({ otherEntries }) => otherEntries?.includes(EXTERNAL_SECRET_MARKER));
+  const copies = (marked.length > 0 ? marked : readable).flatMap(({ secret }) => secret ?? []);
   const countVotes = (text: string): number =>
     isValidSecret(text, kmsKey) ? copies.filter((it) => it === text).length : 0;
   return copies.toSorted((a, b) => countVotes(b) - countVotes(a))[0] ?? null;

@@ -169,6 +169,16 @@ test('a new drive does not get a damaged copy of the secret', () => {
   expect([select(''), select(null)]).toEqual(['', null]);
 });
 
+test('a drive that has missed the move to an external secret does not spread its revoked one', () => {
+  const [revoked, restored] = ['0123456789abcdef'.repeat(4), 'fedcba9876543210'.repeat(4)];
+  const select = (secret: string | null): string | null =>
+    findStoredSecret([
+      empty('/a', { secret: revoked }),
+      empty('/b', { secret, otherEntries: ['needs-external-secret'] }),
+    ]);
+  expect([select(null), select(restored)]).toEqual([null, restored]);
+});
+
 test('a node gets its share of the limits, the host as its machine, and its own advertised port', () => {
   const settings = { ...DEFAULT_SETTINGS, advertise: { host: 'public', port: 9400 }, httpConnectionsMax: 1000 };
   expect(derive(settings, 7401)).toMatchObject({
