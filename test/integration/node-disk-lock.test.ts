@@ -1,7 +1,7 @@
 import { afterAll, expect, test } from '@jest/globals';
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, mkdtempSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, mkdtempSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { isDirectoryLocked } from '../../src/platform/runtime/directory-lock.ts';
@@ -42,6 +42,21 @@ test('a lock excludes other processes until its holder is killed', async () => {
   const lock = await disk.lock(directory);
   await expect(disk.lock(directory)).rejects.toMatchObject({ code: 'DHT_ERR_DATA_DIR_IN_USE' });
   await lock.release();
+});
+
+test("another user's socket is an error, not a reason to wait", async () => {
+  const directory = mkdtempSync(path.join(tempRoot, 'node-'));
+  const child = await spawnLockHolder(directory);
+  child.kill('SIGKILL');
+  await once(child, 'exit');
+  chmodSync(directory, 0o777);
+  chmodSync(path.join(directory, 'lock'), 0);
+  const code = `
+    import { NodeDisk } from ${JSON.stringify(NODE_DISK)};
+    if (process.getuid() === 0) process.setuid(65534);
+    await new NodeDisk().lock('.').catch((error) => console.log(error.code, error.message));`;
+  const { stdout } = spawnSync(process.execPath, ['--input-type=module', '-e', code], { cwd: directory });
+  expect(String(stdout)).toMatch(/^DHT_ERR_SETTING_INVALID .*chown/);
 });
 
 test('locks a directory whose path exceeds the socket path limit', async () => {

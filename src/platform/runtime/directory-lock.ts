@@ -27,7 +27,7 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
   let file: fs.FileHandle | null = null;
   const release = (): Promise<void> => socket.close().finally(() => file?.close());
   try {
-    if (await socket.isListening()) throw createInUseError(directory);
+    await socket.rejectIfListening();
     const earlierNames = await fs.readdir(directory);
     file = await lockFile(directory);
     const kind = await classifyFileSystem(directory);

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import * as fs from 'node:fs/promises';
 import * as net from 'node:net';
 import * as path from 'node:path';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { createInUseError, LOCK_FILES } from '../../common/domain/lock-files.ts';
 import { getErrnoCode } from './error-code.ts';
 
@@ -33,13 +34,30 @@ export class LockSocket {
 
   /** The kernel accepts the connection, so this also detects a paused process. */
   async isListening(): Promise<boolean> {
-    if (this.#address === undefined) return false;
+    return (await this.#probe()) !== 'stale';
+  }
+
+  /** @throws DhtError DHT_ERR_DATA_DIR_IN_USE, or DHT_ERR_SETTING_INVALID if this user may not connect. */
+  async rejectIfListening(): Promise<void> {
+    const state = await this.#probe();
+    if (state === 'listening') throw createInUseError(this.#directory);
+    if (state === 'denied')
+      throw new DhtError(
+        'DHT_ERR_SETTING_INVALID',
+        `the lock of ${this.#directory} belongs to another user. Stop that user's server, if it still runs, and ` +
+          'give the data directory to this user with chown -R',
+      );
+  }
+
+  async #probe(): Promise<'listening' | 'stale' | 'denied'> {
+    if (this.#address === undefined) return 'stale';
     const stream = net.connect(this.#address);
     try {
       await once(stream, 'connect');
-      return true;
+      return 'listening';
     } catch (error) {
-      return !STALE_CODES.includes(getErrnoCode(error));
+      if (getErrnoCode(error) === 'EACCES') return 'denied';
+      return STALE_CODES.includes(getErrnoCode(error)) ? 'stale' : 'listening';
     } finally {
       stream.destroy();
     }
@@ -51,7 +69,7 @@ export class LockSocket {
    * @throws DhtError DHT_ERR_DATA_DIR_IN_USE if another process is listening.
    */
   async listen(): Promise<boolean> {
-    if (await this.isListening()) throw createInUseError(this.#directory);
+    await this.rejectIfListening();
     await this.#unlink();
     if (this.#address === undefined) return false;
     const server = net.createServer((stream) => stream.destroy());

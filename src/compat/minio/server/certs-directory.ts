@@ -22,8 +22,13 @@ export async function readCertsDirectory(
   directory: string,
   warnings: string[],
 ): Promise<{ readonly defaultPair: KeyPairFiles | null; readonly certificates: CertificateSettings }> {
+  const entries = await files
+    .list(directory)
+    .catch((error: unknown) =>
+      rejectSetting(`Cannot look for certificates (${String(error)}). Set HOME or --certs-dir`),
+    );
   // A mounted Kubernetes Secret has hidden directories with further copies of its files.
-  const names = (await files.list(directory)).filter((name) => !isSystemEntry(name) && name !== AUTHORITIES);
+  const names = entries.filter((name) => !isSystemEntry(name) && name !== AUTHORITIES);
   const defaultPair = findPair(directory, names);
   if (defaultPair === null && names.length > 0)
     rejectSetting(`${directory} is not empty, but TLS needs both public.crt and private.key in it`);
