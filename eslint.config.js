@@ -16,7 +16,7 @@ import tseslint from 'typescript-eslint';
 const USE_CLOCK = 'Inject a Clock (src/common/ports) and use after() or sleep().';
 const USE_NOW = 'Inject a Clock (src/common/ports): monotonicNow() for timeouts, wallNow() for version timestamps.';
 const USE_RANDOM = 'Inject a Random (src/common/ports), with one forked stream per component.';
-const USE_OPTIONS = 'Pass the value in as an option. src/app/config reads settings and src/app/main.ts injects them.';
+const USE_OPTIONS = 'Pass the value in as an option. src/config reads settings and src/app/main.ts injects them.';
 const USE_LOG = 'Inject a Log (src/common/ports).';
 const USE_PORT = 'Inject a port from src/common/ports (ByteNetwork, Disk, ...); src/platform/runtime implements them.';
 const USE_SYNC =

@@ -1,7 +1,7 @@
 /** `npm run generate -- settings` writes settings.md and errors.md in docs/reference from their catalogs. */
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { formatSettingsDocument } from '../../src/app/config/settings-help.ts';
+import { formatSettingsDocument } from '../../src/config/settings-help.ts';
 import { renderErrorsDocument } from './errors-document.ts';
 
 const DOCS = path.resolve(import.meta.dirname, '../../docs');

@@ -8,7 +8,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['errors of Vault quote secrets', "text.replaceAll(secret, '[redacted]')", 'text'],
     ['each denied request logs in to Vault', 'this.#getAgeMs(this.#lease) >= MIN_LOGIN_INTERVAL_MS', 'true'],
   ]),
-  ...createMutants('src/app/config/vault-settings.ts', TESTS, [
+  ...createMutants('src/config/vault-settings.ts', TESTS, [
     ['keys reach Vault unencrypted', 'settings.vaultAllowHttp', 'true'],
   ]),
 ];

@@ -5,8 +5,8 @@
  * invalid setting, 70 for an internal error.
  */
 import { EXIT } from '../cli/commands/exit-code.ts';
-import { parseSettings } from './config/parse-settings.ts';
-import { formatSettingsHelp } from './config/settings-help.ts';
+import { parseSettings } from '../config/parse-settings.ts';
+import { formatSettingsHelp } from '../config/settings-help.ts';
 import { assertNever } from '../common/domain/assert.ts';
 import { runCommand } from './program/commands.ts';
 import { CONVERSION_COMMAND, DRIVE_NODE_COMMAND } from './program/drives/drive-state.ts';

@@ -5,7 +5,7 @@ import { createConnection } from 'node:net';
 import { Duplex } from 'node:stream';
 import { connect } from 'node:tls';
 import { afterEach, expect, test } from '@jest/globals';
-import { DEFAULT_SETTINGS } from '../../src/app/config/settings.ts';
+import { DEFAULT_SETTINGS } from '../../src/config/settings.ts';
 import { watchGatewayTls } from '../../src/app/program/credentials.ts';
 import { HTTP_STALL_THRESHOLDS } from '../../src/app/program/limits.ts';
 import { RELOAD_INTERVAL_MS } from '../../src/platform/runtime/file-reloader.ts';

@@ -7,7 +7,7 @@ import * as fs from 'node:fs';
 import * as http from 'node:http';
 import * as net from 'node:net';
 import * as path from 'node:path';
-import { DEFAULT_SETTINGS } from '../../src/app/config/settings.ts';
+import { DEFAULT_SETTINGS } from '../../src/config/settings.ts';
 import { needsSupervisor } from '../../src/app/program/drives/supervise.ts';
 import { EXIT } from '../../src/cli/commands/exit-code.ts';
 import { directory, Program, waitUntil } from '../support/program.ts';

@@ -62,7 +62,7 @@ const MODULES = {
   kubernetes: 'src/platform/kubernetes',
   metrics: 'src/platform/metrics',
   runtime: 'src/platform/runtime',
-  config: 'src/app/config',
+  config: 'src/config',
   program: 'src/app/program',
   main: 'src/app/main.ts',
   simulator: 'test/simulation/harness',

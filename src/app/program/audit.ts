@@ -1,5 +1,5 @@
 /** Connects the audit log to its output. */
-import type { NodeSettings } from '../config/settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
 import { AuditLog } from '../../api/http/audit-log.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';

@@ -1,5 +1,5 @@
 import { EXIT } from '../../cli/commands/exit-code.ts';
-import { SETTINGS } from '../config/settings.ts';
+import { SETTINGS } from '../../config/settings.ts';
 import { createMetricsApp } from '../../api/admin/metrics-app.ts';
 import { encodeRawProblem } from '../../api/http/problem.ts';
 import { RequestIds } from '../../api/http/request-ids.ts';

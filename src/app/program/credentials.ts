@@ -1,7 +1,7 @@
 /** Loads a node's cluster secret, root key and TLS certificate. The certificate is reloaded when its files change. */
 import { dirname } from 'node:path';
-import type { NodeSettings } from '../config/settings.ts';
-import { ACCESS_KEY, SECRET_KEY } from '../config/value-types.ts';
+import type { NodeSettings } from '../../config/settings.ts';
+import { ACCESS_KEY, SECRET_KEY } from '../../config/value-types.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
 import type { KeyPairFiles } from '../../common/domain/certificate-settings.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';

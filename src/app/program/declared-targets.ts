@@ -6,7 +6,7 @@ import { parseJsonSetting } from '../../common/domain/json-setting.ts';
 import { describeTargetId, toTargetId } from '../../common/domain/notification-target.ts';
 import { webhookDefinitionSchema } from '../../common/domain/webhook.ts';
 import type { NotificationTarget } from '../../services/notifications/notification-targets.ts';
-import type { NodeSettings } from '../config/settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
 
 const MAX_FILE_BYTES = 1024 * 1024;
 

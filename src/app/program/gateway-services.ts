@@ -3,7 +3,7 @@ import type { IndexCapacityJson } from '../../common/domain/api-types.ts';
 import type { VersionGate } from '../../common/ports/version-gate.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { runInSlice } from '../../common/pacing/time-slice.ts';
-import type { NodeSettings } from '../config/settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
 import { openCollections, type Collections } from '../../documents/collections.ts';
 import { Documents } from '../../documents/documents.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';

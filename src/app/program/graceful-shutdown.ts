@@ -1,6 +1,6 @@
 /** Handles a stop signal: drains clients, then either leaves the cluster or stops for a restart. */
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
-import type { NodeSettings } from '../config/settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
 import { awaitsOwnHost } from '../../platform/kubernetes/disruption-rules.ts';
 import type { Installation } from '../../platform/kubernetes/installation.ts';
 import { decideShutdown, type ShutdownDecision } from '../../platform/kubernetes/shutdown-decision.ts';

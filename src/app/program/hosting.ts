@@ -4,8 +4,8 @@
  */
 import { dirname, resolve } from 'node:path';
 import { formatShellCommand } from '../../cli/commands/dev-processes.ts';
-import { getAdvertisedAddress } from '../config/parse-settings.ts';
-import { DEFAULT_SETTINGS, type NodeSettings } from '../config/settings.ts';
+import { getAdvertisedAddress } from '../../config/parse-settings.ts';
+import { DEFAULT_SETTINGS, type NodeSettings } from '../../config/settings.ts';
 import { formatAddress, isLoopback, parseAddress } from '../../common/domain/node-address.ts';
 import type { DeploymentPlatform, NextNode, Removal } from '../../api/admin/membership-changes.ts';
 import { parseOrdinal } from '../../platform/kubernetes/ordinal.ts';

@@ -3,7 +3,7 @@ import path from 'node:path';
 import { EXIT } from '../../cli/commands/exit-code.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
-import type { NodeSettings } from '../config/settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
 import { SUPPLIED_ENTRIES, type SuppliedEntries } from '../../platform/kubernetes/cluster-agreement.ts';
 import { DisruptionGuard, type DisruptionGuardDeps } from '../../platform/kubernetes/disruption-guard.ts';
 import { trackHostTolerance } from '../../platform/kubernetes/host-tolerance-record.ts';

@@ -1,5 +1,5 @@
 /** Connection limits and inactivity timeouts for each listening port. */
-import { DEFAULT_HTTP_CONNECTIONS, DEFAULT_HTTPS_CONNECTIONS, type NodeSettings } from '../config/settings.ts';
+import { DEFAULT_HTTP_CONNECTIONS, DEFAULT_HTTPS_CONNECTIONS, type NodeSettings } from '../../config/settings.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import type { Log } from '../../common/ports/log.ts';
 import {

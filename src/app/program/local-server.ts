@@ -8,8 +8,8 @@ import { ServerEnvironment, type Environment } from '../../compat/minio/server/s
 import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
 import type { ConnectionCheck } from '../../platform/runtime/node-http-client.ts';
 import { ServerRegistry, type ServerEndpoints } from '../../platform/runtime/server-registry.ts';
-import { getBindInterfaces } from '../config/parse-settings.ts';
-import type { NodeSettings } from '../config/settings.ts';
+import { getBindInterfaces } from '../../config/parse-settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
 
 export function announceServer(
   command: ServerEndpoints['command'],

@@ -4,8 +4,8 @@ import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { needsClusterKey, type AuthModeTracker, type NodeAccess } from '../../iam/identity/auth-mode.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
-import { getBindInterfaces } from '../config/parse-settings.ts';
-import type { NodeSettings } from '../config/settings.ts';
+import { getBindInterfaces } from '../../config/parse-settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
 import { RefusalError } from './refusal.ts';
 
 /** For a node that has no peers yet, until it knows the mode. Its reads are local. */

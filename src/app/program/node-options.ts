@@ -1,7 +1,7 @@
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import { resolve } from 'node:path';
-import type { NodeSettings } from '../config/settings.ts';
-import { getAdvertisedAddress } from '../config/parse-settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
+import { getAdvertisedAddress } from '../../config/parse-settings.ts';
 import { narrowToUngated } from '../../common/domain/erasure-code.ts';
 import { truncateDrivePath } from '../../common/domain/member-drive.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';

@@ -1,5 +1,5 @@
 /** Connects the OpenID Connect providers to the network and to --oidc-providers-file. */
-import type { NodeSettings } from '../config/settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
 import { parseProviders } from '../../iam/oidc/provider-config.ts';
 import { Providers, type ProvidersDeps } from '../../iam/oidc/providers.ts';
 import { type FileReloaderDeps, watchFiles } from '../../platform/runtime/file-reloader.ts';

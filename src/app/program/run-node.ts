@@ -1,6 +1,6 @@
 /** Sets up logging and process-level error handling, then runs the node. */
 import { EXIT } from '../../cli/commands/exit-code.ts';
-import type { NodeSettings } from '../config/settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
 import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
 import { translateNodeFlags } from '../../common/domain/setting-names.ts';

@@ -1,8 +1,8 @@
 /** Runs a node from startup to exit: loads credentials, opens the ports, starts the node and shuts it down. */
 import { EXIT } from '../../cli/commands/exit-code.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
-import type { NodeSettings } from '../config/settings.ts';
-import { getAdvertisedAddress, getBindInterfaces, getOwnHost } from '../config/parse-settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
+import { getAdvertisedAddress, getBindInterfaces, getOwnHost } from '../../config/parse-settings.ts';
 import { formatAddress, isLoopback } from '../../common/domain/node-address.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';

@@ -1,8 +1,8 @@
 /** Starts the HTTP servers before the node itself, so that clients and probes get a "not ready" response. */
 import { assertDefined } from '../../common/domain/assert.ts';
-import type { NodeSettings } from '../config/settings.ts';
-import { getWebsiteHosts } from '../config/website-settings.ts';
-import { getAdvertisedAddress, getBindInterfaces, LOOPBACK } from '../config/parse-settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
+import { getWebsiteHosts } from '../../config/website-settings.ts';
+import { getAdvertisedAddress, getBindInterfaces, LOOPBACK } from '../../config/parse-settings.ts';
 import { formatAddress, isLoopback } from '../../common/domain/node-address.ts';
 import { MAX_OBJECT_BYTES } from '../../common/domain/limits.ts';
 import { createAdminApp } from '../../api/admin/admin-app.ts';

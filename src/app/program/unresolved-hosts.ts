@@ -1,6 +1,6 @@
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
-import type { NodeSettings } from '../config/settings.ts';
-import { getAdvertisedAddress } from '../config/parse-settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
+import { getAdvertisedAddress } from '../../config/parse-settings.ts';
 import type { Log } from '../../common/ports/log.ts';
 
 /** Allows time for the DNS records of nodes that start together to appear. */

@@ -10,8 +10,8 @@ import { translateNodeFlags } from '../../common/domain/setting-names.ts';
 import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
 import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
 import type { VaultTransit } from '../../platform/runtime/vault-transit.ts';
-import { parseSettings, type Environment } from '../config/parse-settings.ts';
-import type { NodeSettings } from '../config/settings.ts';
+import { parseSettings, type Environment } from '../../config/parse-settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
 import { createSettingFiles } from './credentials.ts';
 
 export interface VaultDeps {

@@ -17,8 +17,8 @@ import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
 import type { Connection } from '../../platform/runtime/supervised-process.ts';
-import { LOOPBACK } from '../config/parse-settings.ts';
-import type { NodeSettings } from '../config/settings.ts';
+import { LOOPBACK } from '../../config/parse-settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
 import { createSettingFiles, watchGatewayTls } from './credentials.ts';
 import { HTTP_STALL_THRESHOLDS, MAX_ADMIN_CONNECTIONS } from './limits.ts';
 import type { App } from './servers.ts';

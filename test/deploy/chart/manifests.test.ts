@@ -5,8 +5,8 @@
 import { describe, expect, test } from '@jest/globals';
 import path from 'node:path';
 import { globSync, readdirSync } from 'node:fs';
-import { COMMAND_LINE_ENVIRONMENT, SETTINGS } from '../../../src/app/config/settings.ts';
-import { parseSettings } from '../../../src/app/config/parse-settings.ts';
+import { COMMAND_LINE_ENVIRONMENT, SETTINGS } from '../../../src/config/settings.ts';
+import { parseSettings } from '../../../src/config/parse-settings.ts';
 import { BASE_MANIFEST_PATH, ROOT, parseManifests, readText, readValues, type Manifest } from './chart-files.ts';
 import { validateManifest } from './manifest-types.ts';
 import { listOperations } from '../../support/operations.ts';

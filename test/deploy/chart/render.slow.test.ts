@@ -16,7 +16,7 @@ import {
 } from './chart-files.ts';
 import { validateManifest } from './manifest-types.ts';
 import { parseDeclaration } from '../../../src/services/declaration/declaration-format.ts';
-import { parseSettings } from '../../../src/app/config/parse-settings.ts';
+import { parseSettings } from '../../../src/config/parse-settings.ts';
 import { loadDeclaredTargets } from '../../../src/app/program/declared-targets.ts';
 import { parseProviders } from '../../../src/iam/oidc/provider-config.ts';
 import { RENDER_TARGETS } from '../../../scripts/generate/k8s-base.ts';

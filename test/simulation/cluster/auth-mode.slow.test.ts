@@ -1,6 +1,6 @@
 /** Once a credential has existed, no node without --anonymous serves an anonymous request, whatever the faults. */
 import { expect, test } from '@jest/globals';
-import { DEFAULT_SETTINGS } from '../../../src/app/config/settings.ts';
+import { DEFAULT_SETTINGS } from '../../../src/config/settings.ts';
 import { createGatewayServices, type GatewayServices } from '../../../src/app/program/gateway-services.ts';
 import { watchAuthMode } from '../../../src/app/program/node-access.ts';
 import { assertDefined } from '../../../src/common/domain/assert.ts';

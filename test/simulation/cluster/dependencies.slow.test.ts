@@ -1,6 +1,6 @@
 /** One node of an idle cluster loses a dependency. */
 import { expect, test } from '@jest/globals';
-import { DEFAULT_SETTINGS } from '../../../src/app/config/settings.ts';
+import { DEFAULT_SETTINGS } from '../../../src/config/settings.ts';
 import { createGatewayServices, type GatewayServicesDeps } from '../../../src/app/program/gateway-services.ts';
 import { startBackgroundWork } from '../../../src/app/program/serve.ts';
 import { TaskScope } from '../../../src/common/pacing/task-scope.ts';

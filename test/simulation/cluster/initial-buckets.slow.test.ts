@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { DEFAULT_SETTINGS } from '../../../src/app/config/settings.ts';
+import { DEFAULT_SETTINGS } from '../../../src/config/settings.ts';
 import { startBackgroundWork } from '../../../src/app/program/serve.ts';
 import { SimLog } from '../harness/sim-log.ts';
 import { runAtScale } from '../scale/scale-cluster.ts';

@@ -1,6 +1,6 @@
 /** What the records and secret files of a simulated cluster yield, through rotations, crashes and a lost secret. */
 import { afterEach, expect, jest, test } from '@jest/globals';
-import { DEFAULT_SETTINGS } from '../../../src/app/config/settings.ts';
+import { DEFAULT_SETTINGS } from '../../../src/config/settings.ts';
 import { createGatewayServices, type GatewayServices } from '../../../src/app/program/gateway-services.ts';
 import { provisionKeys, watchKeys } from '../../../src/app/program/provision-server.ts';
 import { assertDefined } from '../../../src/common/domain/assert.ts';

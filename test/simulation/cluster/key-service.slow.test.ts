@@ -1,6 +1,6 @@
 /** A key service holds the SSE key of a simulated cluster, through outages, moves and crashes. */
 import { expect, jest, test } from '@jest/globals';
-import { DEFAULT_SETTINGS } from '../../../src/app/config/settings.ts';
+import { DEFAULT_SETTINGS } from '../../../src/config/settings.ts';
 import { createGatewayServices, type GatewayServices } from '../../../src/app/program/gateway-services.ts';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';

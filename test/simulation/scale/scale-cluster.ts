@@ -1,5 +1,5 @@
 /** Full nodes with the production settings and gateway services, on a network that counts their messages. */
-import { DEFAULT_SETTINGS } from '../../../src/app/config/settings.ts';
+import { DEFAULT_SETTINGS } from '../../../src/config/settings.ts';
 import { createGatewayServices, type GatewayServices } from '../../../src/app/program/gateway-services.ts';
 import { startBackgroundWork } from '../../../src/app/program/serve.ts';
 import { assertDefined } from '../../../src/common/domain/assert.ts';

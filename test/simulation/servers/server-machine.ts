@@ -2,8 +2,8 @@
  * Runs `dht server` on a simulated machine: its plan, its supervisor and enrollment, and a full node per drive. The
  * network has no TLS, so the run compares the cluster secrets instead.
  */
-import { parseSettings, getBindInterfaces, LOOPBACK } from '../../../src/app/config/parse-settings.ts';
-import type { NodeSettings } from '../../../src/app/config/settings.ts';
+import { parseSettings, getBindInterfaces, LOOPBACK } from '../../../src/config/parse-settings.ts';
+import type { NodeSettings } from '../../../src/config/settings.ts';
 import type { DrivePlatform, NodeProcess } from '../../../src/app/program/drives/drive-platform.ts';
 import { HEARTBEAT_MS, type NodeReport } from '../../../src/app/program/drives/drive-state.ts';
 import { Supervisor, type Enroll } from '../../../src/app/program/drives/supervisor.ts';

@@ -2,7 +2,7 @@
  * Changes the arguments of `dht server` under crashes and partitions. There must never be a second cluster, no
  * acknowledged write may be lost, and all drives must end up in one healthy cluster under their new names.
  */
-import type { NodeSettings } from '../../../src/app/config/settings.ts';
+import type { NodeSettings } from '../../../src/config/settings.ts';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import { getVolumeWeight } from '../../../src/common/domain/topology.ts';

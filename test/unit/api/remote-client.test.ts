@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { expect, test } from '@jest/globals';
-import { IP_RANGES } from '../../../src/app/config/value-types.ts';
+import { IP_RANGES } from '../../../src/config/value-types.ts';
 import {
   getDirectClient,
   isForwardedFromRemote,

@@ -6,7 +6,7 @@ import { newBucket } from '../../../src/model/buckets/bucket.ts';
 import { Documents } from '../../../src/documents/documents.ts';
 import { BUCKET_PREFIX, KEY_PREFIX, USER_PREFIX } from '../../../src/documents/reserved-names.ts';
 import { Identities } from '../../../src/iam/identity/identities.ts';
-import { DEFAULT_HTTP_CONNECTIONS } from '../../../src/app/config/settings.ts';
+import { DEFAULT_HTTP_CONNECTIONS } from '../../../src/config/settings.ts';
 import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../src/platform/runtime/node-random.ts';
 import { MemoryObjects } from '../../support/memory-objects.ts';

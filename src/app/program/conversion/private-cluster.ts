@@ -10,8 +10,8 @@ import type { Credential } from '../../../iam/identity/identities.ts';
 import { NodeHttpClient } from '../../../platform/runtime/node-http-client.ts';
 import { NodeRandom } from '../../../platform/runtime/node-random.ts';
 import { SupervisedProcess, type ProcessExit } from '../../../platform/runtime/supervised-process.ts';
-import { LOOPBACK } from '../../config/parse-settings.ts';
-import { DEFAULT_SETTINGS, type NodeSettings } from '../../config/settings.ts';
+import { LOOPBACK } from '../../../config/parse-settings.ts';
+import { DEFAULT_SETTINGS, type NodeSettings } from '../../../config/settings.ts';
 import { CONVERSION_COMMAND } from '../drives/drive-state.ts';
 import { rejectConversion } from './conversion-error.ts';
 

@@ -18,8 +18,8 @@ import type { HttpServer, HttpServerOptions } from '../../../platform/runtime/ht
 import { NodeClock } from '../../../platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../platform/runtime/node-random.ts';
 import { getBuildInfo } from '../../../platform/runtime/program-version.ts';
-import { getAdvertisedAddress, getBindInterfaces } from '../../config/parse-settings.ts';
-import type { NodeSettings } from '../../config/settings.ts';
+import { getAdvertisedAddress, getBindInterfaces } from '../../../config/parse-settings.ts';
+import type { NodeSettings } from '../../../config/settings.ts';
 import { createSettingFiles, watchGatewayTls } from '../credentials.ts';
 import { announceServer } from '../local-server.ts';
 import { bindConsolePort, withPortHint, type App } from '../servers.ts';

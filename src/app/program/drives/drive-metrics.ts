@@ -4,7 +4,7 @@ import { isWildcardHost, formatAddress } from '../../../common/domain/node-addre
 import { GetMetrics } from '../../../common/operations/process.ts';
 import type { Meter } from '../../../common/ports/meter.ts';
 import { NodeHttpClient } from '../../../platform/runtime/node-http-client.ts';
-import { LOOPBACK } from '../../config/parse-settings.ts';
+import { LOOPBACK } from '../../../config/parse-settings.ts';
 import type { DriveStatus } from './drive-state.ts';
 
 const MAX_HOST_METRICS_BYTES = 64 * 2 ** 20;

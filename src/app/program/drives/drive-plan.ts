@@ -8,8 +8,8 @@
  * @see docs/operations/drives.md
  */
 import { z } from 'zod';
-import { getAdvertisedAddress } from '../../config/parse-settings.ts';
-import type { NodeSettings } from '../../config/settings.ts';
+import { getAdvertisedAddress } from '../../../config/parse-settings.ts';
+import type { NodeSettings } from '../../../config/settings.ts';
 import { parseAddress, type NodeAddress } from '../../../common/domain/node-address.ts';
 import { getNodeDirectory } from '../../../node/lifecycle/node-storage.ts';
 import type { StaticKey } from '../../../iam/identity/secret-encryption.ts';

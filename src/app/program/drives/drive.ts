@@ -1,6 +1,6 @@
 /** One drive of the supervisor: its files, its node process and its restart backoff. */
 import { dirname, resolve as resolvePath } from 'node:path';
-import type { NodeSettings } from '../../config/settings.ts';
+import type { NodeSettings } from '../../../config/settings.ts';
 import type { DriveRequest, SupervisedDrive } from '../../../common/domain/drive-control.ts';
 import { formatAddress } from '../../../common/domain/node-address.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';

@@ -31,14 +31,14 @@ import { withFileTimeout } from '../../../platform/runtime/read-timeout.ts';
 import { createSocketDirectory } from '../../../platform/runtime/sibling-sockets.ts';
 import { acceptConnections, type Connection } from '../../../platform/runtime/supervised-process.ts';
 import { notifySystemd } from '../../../platform/runtime/systemd.ts';
-import { listDataDirectories } from '../../config/data-directories.ts';
+import { listDataDirectories } from '../../../config/data-directories.ts';
 import {
   findMultiDriveConflict,
   getAdvertisedAddress,
   getBindInterfaces,
   LOOPBACK,
-} from '../../config/parse-settings.ts';
-import type { NodeSettings } from '../../config/settings.ts';
+} from '../../../config/parse-settings.ts';
+import type { NodeSettings } from '../../../config/settings.ts';
 import { getConfiguredConnectionLimits, HTTP_STALL_THRESHOLDS } from '../limits.ts';
 import { announceServer } from '../local-server.ts';
 import { bindConsolePort, withPortHint, type App } from '../servers.ts';

@@ -1,7 +1,7 @@
 /** A supervised node's connection to the drive supervisor. */
 import { isSameToken } from '../../../api/http/credentials.ts';
 import type { TaskScope } from '../../../common/pacing/task-scope.ts';
-import type { NodeSettings } from '../../config/settings.ts';
+import type { NodeSettings } from '../../../config/settings.ts';
 import { assertNever } from '../../../common/domain/assert.ts';
 import type { DriveControl } from '../../../common/domain/drive-control.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';

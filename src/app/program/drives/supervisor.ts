@@ -2,8 +2,8 @@
 import { resolve } from 'node:path';
 import { EXIT } from '../../../cli/commands/exit-code.ts';
 import { TaskScope } from '../../../common/pacing/task-scope.ts';
-import { findDirectoryOverlap, listDataDirectories } from '../../config/data-directories.ts';
-import type { NodeSettings } from '../../config/settings.ts';
+import { findDirectoryOverlap, listDataDirectories } from '../../../config/data-directories.ts';
+import type { NodeSettings } from '../../../config/settings.ts';
 import type { DriveRequest } from '../../../common/domain/drive-control.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { LOCK_WAIT_REASON } from '../../../common/domain/lock-files.ts';

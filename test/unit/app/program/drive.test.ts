@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { DEFAULT_SETTINGS } from '../../../../src/app/config/settings.ts';
+import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
 import { Drive } from '../../../../src/app/program/drives/drive.ts';
 import { DRIVE_PLATFORM } from '../../../../src/app/program/drives/drive-platform.ts';
 import type { NodeReport } from '../../../../src/app/program/drives/drive-state.ts';

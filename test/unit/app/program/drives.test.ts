@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import { parseSettings } from '../../../../src/app/config/parse-settings.ts';
-import { DEFAULT_SETTINGS, type NodeSettings } from '../../../../src/app/config/settings.ts';
+import { parseSettings } from '../../../../src/config/parse-settings.ts';
+import { DEFAULT_SETTINGS, type NodeSettings } from '../../../../src/config/settings.ts';
 import {
   deriveNodeSettings,
   findSharedDevices,

@@ -1,6 +1,6 @@
 import * as fs from 'node:fs';
 import { expect, test } from '@jest/globals';
-import { DEFAULT_SETTINGS } from '../../../../src/app/config/settings.ts';
+import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
 import { rejectForeignVolumes, rejectUnmountedVolume } from '../../../../src/app/program/foreign-volume.ts';
 import { directory } from '../../../support/program.ts';
 

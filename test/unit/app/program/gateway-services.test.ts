@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import type { NodeSettings } from '../../../../src/app/config/settings.ts';
+import type { NodeSettings } from '../../../../src/config/settings.ts';
 import {
   createGatewayServices,
   type GatewayServices,

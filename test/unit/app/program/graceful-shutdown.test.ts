@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { DEFAULT_SETTINGS } from '../../../../src/app/config/settings.ts';
+import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
 import { GracefulShutdown, type GracefulShutdownDeps } from '../../../../src/app/program/graceful-shutdown.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { createTestScope } from '../../../support/test-scope.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { DEFAULT_SETTINGS } from '../../../../src/app/config/settings.ts';
+import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
 import { planDrives, type Inspection, type Manifest } from '../../../../src/app/program/drives/drive-plan.ts';
 import { findNamesake, planRename, rejectLoneDrive } from '../../../../src/app/program/drives/host-rename.ts';
 import { assessRename, type Contact } from '../../../../src/app/program/enrollment/enrollment-rules.ts';

@@ -1,7 +1,7 @@
 /** Tests the commands that the console displays for adding and removing nodes. */
 import { expect, test } from '@jest/globals';
-import { parseSettings } from '../../../../src/app/config/parse-settings.ts';
-import { DEFAULT_SETTINGS } from '../../../../src/app/config/settings.ts';
+import { parseSettings } from '../../../../src/config/parse-settings.ts';
+import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
 import type { DeploymentPlatform } from '../../../../src/api/admin/membership-changes.ts';
 import { createDeploymentPlatform } from '../../../../src/app/program/hosting.ts';
 

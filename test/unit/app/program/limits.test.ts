@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { parseSettings } from '../../../../src/app/config/parse-settings.ts';
+import { parseSettings } from '../../../../src/config/parse-settings.ts';
 import { getConfiguredConnectionLimits } from '../../../../src/app/program/limits.ts';
 import { FairShares } from '../../../../src/common/pacing/fair-shares.ts';
 import {

@@ -1,6 +1,6 @@
 import { setImmediate as flush } from 'node:timers/promises';
 import { describe, expect, jest, test } from '@jest/globals';
-import { DEFAULT_SETTINGS } from '../../../../src/app/config/settings.ts';
+import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
 import { StateFiles } from '../../../../src/app/program/conversion/state-files.ts';
 import { DRIVE_PLATFORM, type DrivePlatform } from '../../../../src/app/program/drives/drive-platform.ts';
 import type { NodeReport } from '../../../../src/app/program/drives/drive-state.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { parseSettings } from '../../../../src/app/config/parse-settings.ts';
+import { parseSettings } from '../../../../src/config/parse-settings.ts';
 import { warnIfHostsUnresolved } from '../../../../src/app/program/unresolved-hosts.ts';
 import { RecordingLog } from '../../../support/recording-log.ts';
 import { createTestScope } from '../../../support/test-scope.ts';

@@ -3,7 +3,7 @@ import { createServer, type IncomingHttpHeaders, type ServerResponse } from 'nod
 import type { AddressInfo } from 'node:net';
 import { json } from 'node:stream/consumers';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
-import { parseSettings } from '../../../../src/app/config/parse-settings.ts';
+import { parseSettings } from '../../../../src/config/parse-settings.ts';
 import { loadKeyService, loadOfflineKeyService } from '../../../../src/app/program/vault.ts';
 import type { MonotonicMs, WallMs } from '../../../../src/common/domain/instant.ts';
 import type { TaskScope } from '../../../../src/common/pacing/task-scope.ts';

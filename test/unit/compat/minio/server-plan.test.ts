@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import { parseSettings } from '../../../../src/app/config/parse-settings.ts';
-import type { NodeSettings } from '../../../../src/app/config/settings.ts';
+import { parseSettings } from '../../../../src/config/parse-settings.ts';
+import type { NodeSettings } from '../../../../src/config/settings.ts';
 import { parseServerArguments } from '../../../../src/compat/minio/server/server-arguments.ts';
 import type { LocateHost } from '../../../../src/compat/minio/server/server-drives.ts';
 import type { ServerFiles } from '../../../../src/compat/minio/server/server-files.ts';

@@ -1,6 +1,6 @@
 /** Tests how the status, its advice and MinIO's gauges describe three hosts with two drives each. */
 import { describe, expect, test } from '@jest/globals';
-import { SETTINGS } from '../../../../src/app/config/settings.ts';
+import { SETTINGS } from '../../../../src/config/settings.ts';
 import type { DeploymentStyle } from '../../../../src/common/domain/deployment-style.ts';
 import { KEEP_DRIVE_ADVICE } from '../../../../src/common/domain/drive-confirmation.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';

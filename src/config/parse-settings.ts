@@ -3,10 +3,10 @@
  * are errors, because a misspelled setting would otherwise silently use its default.
  */
 import { parseArgs } from 'node:util';
-import { formatCode, getCodeVersion } from '../../common/domain/erasure-code.ts';
-import { isLoopback, type NodeAddress } from '../../common/domain/node-address.ts';
-import { describeRemovedSetting } from '../../common/domain/removed-settings.ts';
-import { findWebsiteConflict } from '../../common/domain/website-hosts.ts';
+import { formatCode, getCodeVersion } from '../common/domain/erasure-code.ts';
+import { isLoopback, type NodeAddress } from '../common/domain/node-address.ts';
+import { describeRemovedSetting } from '../common/domain/removed-settings.ts';
+import { findWebsiteConflict } from '../common/domain/website-hosts.ts';
 import { findDirectoryOverlap, listDataDirectories } from './data-directories.ts';
 import { findPortConflict } from './port-conflict.ts';
 import { COMMAND_LINE_ENVIRONMENT, SETTINGS, settingsSchema, type NodeSettings, type Setting } from './settings.ts';

@@ -32,7 +32,7 @@ export function formatSettingsDocument(): string {
   });
   return `# Node settings
 
-This page is generated from the settings schema in \`src/app/config\` by \`npm run generate\`.
+This page is generated from the settings schema in \`src/config\` by \`npm run generate\`.
 
 Flags take precedence over environment variables, and an empty variable is treated as unset. An invalid or unknown
 setting, including any unknown \`DHT_*\` variable, makes the node exit with code 2 and a one-line error. In Kubernetes,

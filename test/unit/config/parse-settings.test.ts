@@ -1,14 +1,14 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { describe, expect, test } from '@jest/globals';
-import { DEFAULT_SETTINGS, SETTINGS, settingsSchema, type NodeSettings } from '../../../../src/app/config/settings.ts';
+import { DEFAULT_SETTINGS, SETTINGS, settingsSchema, type NodeSettings } from '../../../src/config/settings.ts';
 import {
   getAdvertisedAddress,
   getBindInterfaces,
   parseSettings,
   type Environment,
-} from '../../../../src/app/config/parse-settings.ts';
-import { formatSettingsDocument, formatSettingsHelp } from '../../../../src/app/config/settings-help.ts';
+} from '../../../src/config/parse-settings.ts';
+import { formatSettingsDocument, formatSettingsHelp } from '../../../src/config/settings-help.ts';
 
 function parseValid(args: readonly string[], environment: Environment = {}): NodeSettings {
   const outcome = parseSettings(args, environment);
@@ -224,7 +224,7 @@ describe('settings schema', () => {
   });
 
   test('matches docs/reference/settings.md', () => {
-    expect(readFileSync(path.resolve(import.meta.dirname, '../../../../docs/reference/settings.md'), 'utf8')).toBe(
+    expect(readFileSync(path.resolve(import.meta.dirname, '../../../docs/reference/settings.md'), 'utf8')).toBe(
       formatSettingsDocument(),
     );
   });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { findPortConflict } from '../../../../src/app/config/port-conflict.ts';
+import { findPortConflict } from '../../../src/config/port-conflict.ts';
 
 describe('port conflicts', () => {
   const checkPorts = (...ports: readonly (number | null)[]): string | null =>

@@ -1,4 +1,4 @@
-import { isWildcardHost } from '../../common/domain/node-address.ts';
+import { isWildcardHost } from '../common/domain/node-address.ts';
 
 interface PortSetting {
   readonly flag: string;

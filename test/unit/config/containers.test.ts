@@ -3,13 +3,13 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from '@jest/globals';
 import { parse } from 'yaml';
-import { getBindInterfaces, parseSettings } from '../../../../src/app/config/parse-settings.ts';
+import { getBindInterfaces, parseSettings } from '../../../src/config/parse-settings.ts';
 
 interface Compose {
   readonly services: Readonly<Record<string, { readonly environment: Readonly<Record<string, string>> }>>;
 }
 
-const ROOT = path.resolve(import.meta.dirname, '../../../..');
+const ROOT = path.resolve(import.meta.dirname, '../../..');
 const USER_VARIABLES: Readonly<Record<string, string>> = {
   DHT_CLUSTER_SECRET: '0123456789abcdef'.repeat(4),
   DHT_ROOT_ACCESS_KEY: 'root',
