@@ -17,17 +17,26 @@ function route(request: string, headers: Record<string, string> = {}): string {
   }
 }
 
-test('docs/reference/s3.md lists every operation with its route and support status', () => {
+test('docs/reference/s3.md lists exactly the implemented operations', () => {
   const document = readFileSync(path.resolve(import.meta.dirname, '../../../docs/reference/s3.md'), 'utf8');
-  const rows = [
-    ...document.matchAll(/^\| (\w+)[^|]* \| `([^`]+)` \| (Supported|Partial: [^|]+|Not implemented) \|$/gm),
-  ];
-  expect(rows.length).toBeGreaterThan(100);
-  for (const [, name = '', request = '', status] of rows) {
-    const headers = name.includes('Copy') ? { 'x-amz-copy-source': 'a/b' } : {};
-    expect([name, route(request, headers)]).toEqual([name, status === 'Not implemented' ? 'NotImplemented' : name]);
-  }
-  expect(rows.map(([, name]) => name)).toEqual(expect.arrayContaining(OPERATIONS.map(({ name }) => name)));
+  const tables = document.slice(document.indexOf('## Operations'), document.indexOf('All other operations'));
+  const listed = tables.match(/(?<= )(?:[A-Z][a-z\d]+){2,}(?=,| \|)/g);
+  expect(new Set(listed)).toEqual(new Set(OPERATIONS.map(({ name }) => name)));
+});
+
+test.each([
+  ['POST /photos', 'metadataConfiguration metadataTable'],
+  ['GET /photos', 'session abac analytics default-storage-class intelligent-tiering inventory'],
+  ['GET /photos', 'metadataConfiguration metadataTable metrics'],
+  ['DELETE /photos', 'analytics intelligent-tiering inventory metadataConfiguration metadataTable metrics'],
+  ['DELETE /photos/a', 'annotation'],
+  ['GET /photos/a', 'annotation torrent part'],
+  ['PUT /photos', 'abac accelerate analytics default-storage-class intelligent-tiering inventory'],
+  ['PUT /photos', 'logging metrics requestPayment metadataAnnotationTable metadataInventoryTable metadataJournalTable'],
+  ['PUT /photos/a', 'annotation renameObject encryption'],
+  ['POST /photos/a', 'restore select'],
+])('%s does not implement the subresources %s', (request, subresources) => {
+  for (const name of subresources.split(' ')) expect([name, route(`${request}?${name}`)]).toEqual([name, 'NotImplemented']);
 });
 
 test.each([
