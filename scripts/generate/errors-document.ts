@@ -5,7 +5,7 @@ export function renderErrorsDocument(): string {
   const entries: [string, ErrorCatalogEntry][] = Object.entries(ERRORS);
   const rows = entries.map(
     ([code, { status, retryable, title, remedy }]) =>
-      `| \`${code}\` | ${status} | ${retryable ? 'yes' : 'no'} | ${title}. | ${remedy} |`,
+      `| \`${code}\` | ${status}${retryable ? ', retryable' : ''} | ${title}. ${remedy} |`,
   );
   return `# Errors
 
@@ -21,8 +21,8 @@ The \`/v1\` and admin APIs return errors as \`application/problem+json\` with \`
   larger than 16 KiB).
 - Codes with status 500 that concern peers or the data directory appear only in the log.
 
-| Code | Status | Retryable | Meaning | Action |
-|---|---|---|---|---|
+| Code | Status | Meaning and action |
+|---|---|---|
 ${rows.join('\n')}
 `;
 }

@@ -11,7 +11,7 @@ import { formatValue, type ResultRow, type Results, type Sample } from './result
 import { S3Client } from './s3-client.ts';
 import { Sandbox } from './sandbox.ts';
 import type { System } from './systems.ts';
-import { renderSystems, renderTables } from './tables.ts';
+import { renderCpuTables, renderSystems, renderTables } from './tables.ts';
 import { createWorkloads, type Session, type Workload } from './workloads.ts';
 
 /** Three replicas of the most that the workloads can write, plus overhead. */
@@ -67,7 +67,7 @@ export async function runCompareBench(options: CompareOptions): Promise<void> {
     })),
     rows,
   };
-  console.log(renderTables(results));
+  console.log(`${renderTables(results)}\n\n${renderCpuTables(results)}`);
   if (shouldWrite) for (const [file, text] of Object.entries(renderDocuments(results))) writeFileSync(file, text);
 }
 

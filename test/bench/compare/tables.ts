@@ -10,6 +10,18 @@ export function renderTables(results: Results): string {
   );
   const uncompared = names.filter((name) => !comparisons.flat().includes(name)).map((name) => [name]);
   const reads = rows.flatMap(({ label, readKeys }) => (readKeys === undefined ? [] : [`${readKeys} for ${label}`]));
+  return [
+    `${describeRun(results)}.`,
+    'Each cell is the median (minimum to maximum), then the ratio of the first column to that system.',
+    ...[...comparisons, ...uncompared].map((columns) => renderComparison(rows, columns)),
+    renderSystems(systems),
+    `Objects read: ${reads.join(', ')}.`,
+  ].join('\n\n');
+}
+
+/** Renders the CPU time of each system's processes, which excludes the kernel's own threads. */
+export function renderCpuTables({ systems, rows }: Results): string {
+  const names = systems.map(({ name }) => name);
   const renderSection = (title: string, format: (row: ResultRow, system: string) => string): string[] => {
     const filled = rows
       .map((row) => [row.label, ...names.map((name) => format(row, name))])
@@ -17,11 +29,6 @@ export function renderTables(results: Results): string {
     return filled.length === 0 ? [] : [title, renderTable(['', ...names], filled)];
   };
   return [
-    `${describeRun(results)}.`,
-    'Each cell is the median (minimum to maximum), then the ratio of the first column to that system.',
-    ...[...comparisons, ...uncompared].map((columns) => renderComparison(rows, columns)),
-    renderSystems(systems),
-    `Objects read: ${reads.join(', ')}.`,
     ...renderSection("The servers' CPU time per request, in ms:", formatCpuTime),
     ...renderSection("The client's share of the CPU time of client and servers:", formatShare),
   ].join('\n\n');

@@ -3,7 +3,7 @@ import { expect, test } from '@jest/globals';
 import { renderChart } from '../../bench/compare/chart.ts';
 import { renderDocuments, RESULTS_PATH } from '../../bench/compare/documents.ts';
 import { formatValue, summarize, type ResultRow, type Results } from '../../bench/compare/results.ts';
-import { renderTables } from '../../bench/compare/tables.ts';
+import { renderCpuTables, renderTables } from '../../bench/compare/tables.ts';
 import { median } from '../../bench/median.ts';
 
 const ROW: ResultRow = {
@@ -46,7 +46,7 @@ test('values keep about three digits', () => {
 });
 
 test('the tables show spread, ratio, failures, configuration and missing systems', () => {
-  const lines = renderTables(RESULTS).replace(/ +/g, ' ').split('\n');
+  const lines = `${renderTables(RESULTS)}\n${renderCpuTables(RESULTS)}`.replace(/ +/g, ' ').split('\n');
   expect(lines).toContain('| PUT, ops/s | 50.0 (20.0 to 100), 3 failed | 200 (190 to 230), 0.25× | not measured |');
   expect(lines).toContain('| Faster | 2.0 | no fsync |');
   expect(lines).toContain('| Missing | - | not measured: not on the PATH |');
