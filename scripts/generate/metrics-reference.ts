@@ -47,13 +47,6 @@ const SECTIONS: readonly (readonly [prefix: string, title: string])[] = [
   ['dht_fsck_', 'Object checks (`dht fsck`)'],
   ['dht_kubernetes_', 'Kubernetes'],
 ];
-const UNITS: readonly (readonly [suffix: RegExp, unit: string])[] = [
-  [/_timestamp_seconds$/, 'Unix time, s'],
-  [/_bytes_per_second$/, 'bytes/s'],
-  [/_seconds(_total)?$/, 's'],
-  [/_bytes(_total)?$/, 'bytes'],
-  [/_ratio$/, '0 to 1'],
-];
 
 export function renderMetricsReference(allFamilies: readonly Family[]): string {
   const families = allFamilies.filter(({ name }) => name.startsWith('dht_'));
@@ -63,14 +56,7 @@ export function renderMetricsReference(allFamilies: readonly Family[]): string {
       .filter(({ name }) => findSection(name) === title)
       .sort((a, b) => (a.name < b.name ? -1 : 1))
       .map(formatRow);
-    return [
-      `## ${title}`,
-      '',
-      '| Metric | Type | Unit | Labels | Description |',
-      '|---|---|---|---|---|',
-      ...rows,
-      '',
-    ].join('\n');
+    return [`## ${title}`, '', '| Metric | Description |', '|---|---|', ...rows, ''].join('\n');
   });
   return [
     '# Metrics',
@@ -81,6 +67,8 @@ export function renderMetricsReference(allFamilies: readonly Family[]): string {
     '[observability.md](../operations/observability.md); for alerts, see ' +
       '[alerts.md](../operations/alerts.md). Labels never contain object ' +
       'keys, and every counter and histogram series is initialized to 0 at startup.',
+    '',
+    'Names that end in `_total` are counters. The others are gauges, unless they are marked as histograms.',
     '',
     ...sections,
   ].join('\n');
@@ -94,11 +82,10 @@ function findSection(name: string): string {
 }
 
 function formatRow({ name, type, help, labelNames }: Family): string {
-  const unit = UNITS.find(([suffix]) => suffix.test(name))?.[1] ?? '';
-  return (
-    `| \`${name}\` | ${type} | ${unit} | ${[...labelNames].sort().join(', ')} | ` +
-    `${help.replaceAll('|', '\\|').replaceAll('\\n', ' ')} |`
-  );
+  const labels = [...labelNames].sort().join(',');
+  const series = labels === '' ? name : `${name}{${labels}}`;
+  const typeNote = type === (name.endsWith('_total') ? 'counter' : 'gauge') ? '' : ` (${type})`;
+  return `| \`${series}\`${typeNote} | ${help.replaceAll('|', '\\|').replaceAll('\\n', ' ')} |`;
 }
 
 if (process.argv[1] === import.meta.filename) {

@@ -20,14 +20,9 @@ ${entries.join('')}`;
 
 export function formatSettingsDocument(): string {
   const rows = SETTINGS.map((setting) => {
-    const { flag, environment, defaultText, allowedValues, help } = setting;
-    const cells = [
-      flag === null ? '' : `\`${formatFlag(setting)}\``,
-      `\`${environment}\``,
-      defaultText,
-      allowedValues,
-      help,
-    ];
+    const { flag, environment, defaultText, help } = setting;
+    const names = flag === null ? [environment] : [formatFlag(setting), environment];
+    const cells = [names.map((name) => `\`${name}\``).join(', '), defaultText === 'none' ? '' : defaultText, help];
     return `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`;
   });
   return `# Node settings
@@ -38,8 +33,10 @@ Flags take precedence over environment variables, and an empty variable is treat
 setting, including any unknown \`DHT_*\` variable, makes the node exit with code 2 and a one-line error. In Kubernetes,
 set \`enableServiceLinks: false\`; otherwise a Service named \`dht\` injects variables such as \`DHT_PORT=tcp://...\`.
 
-| Flag | Environment variable | Default | Allowed values | Description |
-|---|---|---|---|---|
+\`dht node --help\` also shows the allowed values. For a list, repeat the flag or separate the values with commas.
+
+| Flag and variable | Default | Description |
+|---|---|---|
 ${rows.join('\n')}
 
 The variables ${COMMAND_LINE_ENVIRONMENT.map((name) => `\`${name}\``).join(', ')} configure the [CLI](cli.md) and are
