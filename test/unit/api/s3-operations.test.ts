@@ -36,7 +36,8 @@ test.each([
   ['PUT /photos/a', 'annotation renameObject encryption'],
   ['POST /photos/a', 'restore select'],
 ])('%s does not implement the subresources %s', (request, subresources) => {
-  for (const name of subresources.split(' ')) expect([name, route(`${request}?${name}`)]).toEqual([name, 'NotImplemented']);
+  for (const name of subresources.split(' '))
+    expect([name, route(`${request}?${name}`)]).toEqual([name, 'NotImplemented']);
 });
 
 test.each([
