@@ -4,6 +4,7 @@
  */
 import { parseArgs } from 'node:util';
 import { formatCode, getCodeVersion } from '../common/domain/erasure-code.ts';
+import { DhtError } from '../common/domain/error-catalog.ts';
 import { isLoopback, type NodeAddress } from '../common/domain/node-address.ts';
 import { describeRemovedSetting } from '../common/domain/removed-settings.ts';
 import { findWebsiteConflict } from '../common/domain/website-hosts.ts';
@@ -20,10 +21,17 @@ export type SettingsOutcome =
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-class InvalidSettingError extends Error {}
+export type FlagToken = Extract<NonNullable<ReturnType<typeof parseArgs>['tokens']>[number], { kind: 'option' }>;
+
+/** Tells `parseArgs` which flags take a value. */
+export const FLAG_OPTIONS = Object.fromEntries(
+  SETTINGS.flatMap(({ flag, placeholder }) =>
+    flag === null || placeholder === '' ? [] : [[flag, { type: 'string' }] as const],
+  ),
+);
 
 function fail(message: string): never {
-  throw new InvalidSettingError(message);
+  throw new DhtError('DHT_ERR_SETTING_INVALID', message);
 }
 
 /**
@@ -36,7 +44,7 @@ export function parseSettings(args: readonly string[], environment: Environment,
     const flags = readFlags(args);
     if (flags === 'help') return { kind: 'help' };
     rejectUnknownVariables(environment);
-    const settings = parseValues(flags, environment);
+    const settings = parseValues({ ...environment, ...flags });
     checkCombinations(settings);
     checkCode(settings);
     checkDrives(settings);
@@ -45,26 +53,30 @@ export function parseSettings(args: readonly string[], environment: Environment,
     checkListeners(settings, isEnrolled);
     return { kind: 'settings', settings };
   } catch (error) {
-    if (error instanceof InvalidSettingError) return { kind: 'invalid', message: error.message };
+    if (error instanceof DhtError) return { kind: 'invalid', message: error.message };
     throw error;
   }
 }
 
-/** Returns the text of each flag. The values of a repeated list flag are joined with commas. */
-function readFlags(args: readonly string[]): ReadonlyMap<Setting, string> | 'help' {
-  const valueFlags = SETTINGS.flatMap(({ flag, placeholder }) => (flag === null || placeholder === '' ? [] : [flag]));
-  const options = Object.fromEntries(valueFlags.map((flag) => [flag, { type: 'string' } as const]));
+function readFlags(args: readonly string[]): Environment | 'help' {
+  const { tokens } = parseArgs({ args: [...args], strict: false, tokens: true, options: FLAG_OPTIONS });
+  const flags = tokens.filter((token) => token.kind === 'option');
+  if (flags.some(({ rawName }) => rawName === '--help' || rawName === '-h')) return 'help';
+  // First, because the value of an unknown flag looks like an argument, and may be a secret.
+  const values = parseFlags(flags, 'node');
+  const argument = tokens.find((token) => token.kind === 'positional');
+  return argument === undefined ? values : fail(`unexpected argument "${argument.value}"; see dht node --help`);
+}
+
+/**
+ * Returns the text of each flag under the name of its variable. The values of a repeated list are joined with commas.
+ *
+ * @throws DhtError DHT_ERR_SETTING_INVALID for a flag that is unknown, repeated or has an invalid value.
+ */
+export function parseFlags(tokens: readonly FlagToken[], command: 'node' | 'server'): Environment {
   const values = new Map<Setting, string>();
-  for (const token of parseArgs({ args: [...args], strict: false, tokens: true, options }).tokens) {
-    if (token.kind === 'positional') fail(`unexpected argument "${token.value}"; see dht node --help`);
-    if (token.kind === 'option-terminator') continue;
-    if (token.name === 'help' || token.rawName === '-h') return 'help';
-    const setting =
-      SETTINGS.find(({ flag }) => flag !== null && `--${flag}` === token.rawName) ??
-      fail(
-        describeRemovedSetting(token.rawName) ??
-          `unknown setting ${token.rawName}${suggestFlag(token.name)}; see dht node --help`,
-      );
+  for (const token of tokens) {
+    const setting = findSetting(token, command);
     const text = token.value ?? (setting.placeholder === '' ? 'true' : undefined);
     // In "--host --port 7400", parseArgs takes "--port" as the host.
     if (text === undefined || (text.startsWith('--') && !token.inlineValue))
@@ -74,7 +86,17 @@ function readFlags(args: readonly string[]): ReadonlyMap<Setting, string> | 'hel
       fail(`${token.rawName} is specified twice: "${previous}" and "${text}"`);
     values.set(setting, previous === undefined ? text : `${previous},${text}`);
   }
-  return values;
+  for (const [setting, text] of values)
+    if (!settingsSchema.safeParse({ [setting.key]: text }).success)
+      rejectValue(setting, `--${setting.flag ?? ''}`, text);
+  return Object.fromEntries([...values].map(([{ environment }, text]) => [environment, text]));
+}
+
+function findSetting({ name, rawName }: FlagToken, command: string): Setting {
+  return (
+    SETTINGS.find(({ flag }) => flag !== null && `--${flag}` === rawName) ??
+    fail(describeRemovedSetting(rawName) ?? `unknown setting ${rawName}${suggestFlag(name)}; see dht ${command} --help`)
+  );
 }
 
 function suggestFlag(name: string): string {
@@ -113,18 +135,21 @@ function formatValue(name: string, text = ''): string {
   return isSecret ? `(${Buffer.byteLength(text)} bytes)` : `"${text}"`;
 }
 
-function parseValues(flags: ReadonlyMap<Setting, string>, environment: Environment): NodeSettings {
+function parseValues(environment: Environment): NodeSettings {
   // Treat an empty variable as unset, as most tools do.
   const input = Object.fromEntries(
-    SETTINGS.map((setting) => [setting.key, flags.get(setting) ?? (environment[setting.environment] || undefined)]),
+    SETTINGS.map((setting) => [setting.key, environment[setting.environment] || undefined]),
   );
   const result = settingsSchema.safeParse(input);
   if (result.success)
     return { ...result.data, explicitKeys: Object.keys(input).filter((key) => input[key] !== undefined) };
   const setting = SETTINGS.find(({ key }) => key === result.error.issues[0]?.path[0]);
   if (setting === undefined) throw result.error;
-  const name = flags.has(setting) ? `--${setting.flag ?? ''}` : setting.environment;
-  return fail(`invalid ${name} ${formatValue(name, input[setting.key])}: expected ${setting.allowedValues}`);
+  return rejectValue(setting, setting.environment, input[setting.key]);
+}
+
+function rejectValue({ allowedValues }: Setting, name: string, text: string | undefined): never {
+  return fail(`invalid ${name} ${formatValue(name, text)}: expected ${allowedValues}`);
 }
 
 /** Checks the constraints that involve more than one setting. */

@@ -6,16 +6,20 @@ function formatFlag({ flag, placeholder }: Setting): string {
 }
 
 export function formatSettingsHelp(): string {
-  const entries = SETTINGS.map((setting) => {
-    const { flag, environment, help, allowedValues, defaultText } = setting;
-    const heading = flag === null ? environment : `${formatFlag(setting)}  (${environment})`;
-    return `  ${heading}\n      ${help}\n      Allowed: ${allowedValues}. Default: ${defaultText}.\n`;
-  });
   return `Usage: dht node [SETTING...]
 
 Starts a node. Settings are read from flags and environment variables; flags take precedence.
 
-${entries.join('')}`;
+${formatSettingsList(SETTINGS)}`;
+}
+
+export function formatSettingsList(settings: readonly Setting[]): string {
+  const entries = settings.map((setting) => {
+    const { flag, environment, help, allowedValues, defaultText } = setting;
+    const heading = flag === null ? environment : `${formatFlag(setting)}  (${environment})`;
+    return `  ${heading}\n      ${help}\n      Allowed: ${allowedValues}. Default: ${defaultText}.\n`;
+  });
+  return entries.join('');
 }
 
 export function formatSettingsDocument(): string {

@@ -201,9 +201,9 @@ test('names the variable of an internal port that is in use, while it can still 
     return server.stderr;
   };
   const [busy, free] = [String(port), String(port + 1)];
-  expect(await getError({ DHT_PORT: free, DHT_ADMIN_PORT: free })).toContain('DHT_PORT and DHT_ADMIN_PORT are both');
-  expect(await getError({ DHT_PORT: free, DHT_ADMIN_PORT: busy })).toContain('use DHT_ADMIN_PORT to choose another');
-  expect(await getError({ DHT_PORT: busy })).toContain('use DHT_PORT to choose another port');
+  expect(await getError({ DHT_PORT: free, DHT_ADMIN_PORT: free })).toContain('--port and --admin-port are both');
+  expect(await getError({ DHT_PORT: free, DHT_ADMIN_PORT: busy })).toContain('use --admin-port to choose another');
+  expect(await getError({ DHT_PORT: busy })).toContain('use --port to choose another port');
   expect(fs.readdirSync(path.join(directory, 'data/.dht'))).toEqual(['cluster-secret', 'lock.startup']);
   fs.mkdirSync(path.join(directory, `data/.dht/localhost_${busy}`));
   expect(await getError({})).toContain('the volume keeps its first peer port');

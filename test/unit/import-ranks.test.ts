@@ -165,7 +165,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   runtime: ['domain', 'encoding', 'ports', 'pacing'],
   config: ['domain', 'ports', 'access'],
   commands: ['domain', 'encoding', 'operations', 'ports', 'access', 's3Client', 'canary'],
-  minio: [...upToRank(17), 'api'],
+  minio: [...upToRank(17), 'api', 'config'],
   program: upToRank(19),
   main: upToRank(20),
   simulator: upToRank(17),

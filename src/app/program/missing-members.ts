@@ -40,7 +40,7 @@ export function warnIfMembersMissing(
     log.warn('Other cluster members are unreachable', {
       detail:
         `the data in ${dataDirectory} belongs to a cluster of ${members.length} nodes, of which ${summary}. ` +
-        `Start the others: ${names.join(', ')}${overflowSuffix}. To create a new cluster, change --data-dir`,
+        `Start the others: ${names.join(', ')}${overflowSuffix}. To create a new cluster, use another directory`,
     });
   });
 }

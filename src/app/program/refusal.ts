@@ -21,7 +21,7 @@ export function checkInitialNodes({ code, join, bootstrapExpect }: NodeSettings)
   const width = getCodeWidth(code);
   return new RefusalError(
     `--code ${formatCode(code)} needs ${width} nodes, but the cluster would start with ${count}. List at least ` +
-      `${width} nodes in --join and set --bootstrap-expect ${width}, or give --data-dir that many drives. To start ` +
+      `${width} nodes in --join and set --bootstrap-expect ${width}, or use that many drives. To start ` +
       `smaller, omit --code, add nodes, and run "dht topology code ${formatCode(code)}"`,
   );
 }

@@ -3,7 +3,6 @@ import { EXIT } from '../../cli/commands/exit-code.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
-import { translateNodeFlags } from '../../common/domain/setting-names.ts';
 import { checkCodec } from '../../common/encoding/reed-solomon.ts';
 import type { Log, LogFields } from '../../common/ports/log.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
@@ -37,18 +36,11 @@ export function warnIfRuntimeUnpatched(log: Log): void {
 /** Runs the node of one drive, in a process that the supervisor has started. */
 export async function runDriveNode(link: SupervisorLink): Promise<void> {
   const { settings } = link;
-  await runProcess(
-    settings,
-    { node: formatAddress(settings), drive: settings.dataDir },
-    (log) =>
-      serve(settings, log, link, link.minio ?? undefined).catch((error: unknown) => {
-        link.reportStartupFailure(
-          error instanceof Error ? error.message : String(error),
-          error instanceof RefusalError,
-        );
-        throw error;
-      }),
-    link.minio === null ? 'node' : 'server',
+  await runProcess(settings, { node: formatAddress(settings), drive: settings.dataDir }, (log) =>
+    serve(settings, log, link, link.minio ?? undefined).catch((error: unknown) => {
+      link.reportStartupFailure(error instanceof Error ? error.message : String(error), error instanceof RefusalError);
+      throw error;
+    }),
   );
 }
 
@@ -56,14 +48,12 @@ export async function runProcess(
   settings: NodeSettings,
   fields: LogFields,
   run: (log: Log) => Promise<void>,
-  command: 'node' | 'server' = 'node',
 ): Promise<void> {
   const isText = settings.logFormat === 'text' || (settings.logFormat === 'auto' && process.stderr.isTTY);
   const write = createLogSink((count) => {
     log.warn('Log lines were dropped because the output was full or too slow', { count });
   });
-  const logger = createLogger(write, { level: settings.logLevel, format: isText ? 'text' : 'json', fields });
-  const log: Log = command === 'server' ? toServerLog(logger) : logger;
+  const log: Log = createLogger(write, { level: settings.logLevel, format: isText ? 'text' : 'json', fields });
   const exitOnError = (error: unknown): void => {
     log.error('Internal error', { error: error instanceof Error ? error.stack : String(error) });
     exitProcess(EXIT.INTERNAL);
@@ -92,21 +82,4 @@ export async function runProcess(
     });
     exitProcess(error.code === 'DHT_ERR_SETTING_INVALID' ? EXIT.USAGE : EXIT.ERROR);
   }
-}
-
-/** Names the settings of `dht server` in the explanations of warnings and errors. Other fields may hold object keys. */
-function toServerLog(log: Log): Log {
-  const translate = (fields: LogFields = {}): LogFields =>
-    Object.fromEntries(
-      Object.entries(fields).map(([name, value]) => {
-        const isExplanation = typeof value === 'string' && ['detail', 'reason', 'advice'].includes(name);
-        return [name, isExplanation ? translateNodeFlags(value) : value];
-      }),
-    );
-  return {
-    ...log,
-    warn: (message, fields) => log.warn(translateNodeFlags(message), translate(fields)),
-    error: (message, fields) => log.error(translateNodeFlags(message), translate(fields)),
-    child: (fields) => toServerLog(log.child(fields)),
-  };
 }

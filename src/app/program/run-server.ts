@@ -2,12 +2,10 @@
 import { EXIT } from '../../cli/commands/exit-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
-import { translateNodeFlags } from '../../common/domain/setting-names.ts';
 import type { Log, LogFields } from '../../common/ports/log.ts';
 import {
+  formatServerHelp,
   parseServerArguments,
-  SERVER_HELP,
-  translatePortFlags,
   type ServerArguments,
 } from '../../compat/minio/server/server-arguments.ts';
 import { rejectSetting } from '../../compat/minio/server/server-error.ts';
@@ -32,7 +30,7 @@ import { createServerFiles, retryAfterStall } from './server-files.ts';
 export async function runServer(args: readonly string[]): Promise<void> {
   try {
     const parsed = parseServerArguments(args);
-    if (parsed === 'help') return new ProcessTerminal().print(SERVER_HELP);
+    if (parsed === 'help') return new ProcessTerminal().print(formatServerHelp());
     const createPlan = (): Promise<ServerPlan> => planWhenResponsive(parsed);
     const plan = await createPlan();
     const settings = toSettings(plan);
@@ -41,7 +39,7 @@ export async function runServer(args: readonly string[]): Promise<void> {
       for (const detail of plan.warnings) log.warn('MinIO compatibility', { detail });
       await runPlan(plan, createPlan, log);
     };
-    await runProcess(settings, getLogFields(settings, plan), run, 'server');
+    await runProcess(settings, getLogFields(settings, plan), run);
   } catch (error) {
     if (!(error instanceof Error && 'code' in error)) throw error;
     process.stderr.write(`dht server: ${error.message}\n`);
@@ -79,7 +77,7 @@ export function runPrivateCluster(): void {
   const send = connectToParent((message) => {
     const setup = message as ServerSetup;
     const run = (log: Log): Promise<void> => runNodes(setup, log, (_command, _settings, ports) => send?.(ports));
-    void runProcess(setup.settings, getLogFields(setup.settings, setup), run, 'server');
+    void runProcess(setup.settings, getLogFields(setup.settings, setup), run);
   });
 }
 
@@ -115,11 +113,11 @@ function planWhenResponsive(args: ServerArguments): Promise<ServerPlan> {
 function toSettings({ environment, options, rootKey, certificates, drives }: ServerPlan): NodeSettings {
   const outcome = parseSettings([], environment, Boolean(drives?.hostList));
   if (outcome.kind !== 'settings') {
-    const message = outcome.kind === 'invalid' ? translateNodeFlags(translatePortFlags(outcome.message)) : '';
+    const message = outcome.kind === 'invalid' ? outcome.message : '';
     return rejectSetting(`${message} (after translating MinIO's settings)`);
   }
   const conflict = findWebsiteConflict(getWebsiteHosts(outcome.settings, [options.consoleRedirect?.url]));
-  if (conflict !== null) rejectSetting(translateNodeFlags(conflict));
+  if (conflict !== null) rejectSetting(conflict);
   const { port, adminPort, consolePort, websitePort, probePort, dataDir } = outcome.settings;
   // The other hosts count on these ports, so the supervisor cannot choose others.
   const [first, last] = [port - 1, port + dataDir.split(',').length - 1];

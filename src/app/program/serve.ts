@@ -499,7 +499,7 @@ async function startNode(
   if (options.peerPort === 'configured') return await withPortHint('--port', start());
   // The node records its port in the volume before it binds it.
   if (options.peerPort === 'unrecorded')
-    await withPortHint('DHT_PORT', checkPortIsFree(getBindInterfaces(settings).listen, settings.port));
+    await withPortHint('--port', checkPortIsFree(getBindInterfaces(settings).listen, settings.port));
   return await withPortAdvice('the volume keeps its first peer port, so stop the process that uses it', start());
 }
 

@@ -153,12 +153,11 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
     ...(supervisor === null ? { host, port } : { host: LOOPBACK, port: 0 }),
     isExposed: !isLoopback(host),
   });
-  const toSetting = (flag: string): string => deps.options.portSettings[flag] ?? flag;
   const context = createContext(settings, deps, state);
   const apps = createApps(context, () => supervisor?.ports.httpPort ?? gateway.port);
 
   const gateway: HttpServer = await withPortHint(
-    toSetting('--http-port'),
+    '--http-port',
     startClientServer(context, apps.gateway, {
       ...bind(httpListen, settings.httpPort),
       connectionsMax: connections.gateway,
@@ -166,7 +165,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
     }),
   );
   const admin = await withPortHint(
-    toSetting('--admin-port'),
+    '--admin-port',
     startClientServer(context, apps.admin, {
       ...bind(adminListen, settings.adminPort),
       connectionsMax: connections.admin,
@@ -177,9 +176,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
   const startConsole = (host: string, port: number): Promise<HttpServer> =>
     startClientServer(context, apps.console, { ...bind(host, port), connectionsMax: connections.console, tls });
   const consoleServer =
-    consoleListen === null
-      ? null
-      : await bindConsolePort(settings, (port) => startConsole(consoleListen, port), toSetting('--console-port'));
+    consoleListen === null ? null : await bindConsolePort(settings, (port) => startConsole(consoleListen, port));
   context.consolePort = supervisor?.ports.consolePort ?? consoleServer?.port ?? 0;
   const startWebsite = (port: number): Promise<HttpServer> =>
     startClientServer(context, apps.website, {
@@ -188,13 +185,11 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
       tls,
     });
   const website =
-    settings.websitePort === null
-      ? null
-      : await withPortHint(toSetting('--website-port'), startWebsite(settings.websitePort));
+    settings.websitePort === null ? null : await withPortHint('--website-port', startWebsite(settings.websitePort));
   const startProbes = (port: number): Promise<HttpServer> =>
     startServer(context, apps.probes, { host: listen, port, connectionsMax: connections.probes, tls: null });
   const probes =
-    settings.probePort === null ? null : await withPortHint(toSetting('--probe-port'), startProbes(settings.probePort));
+    settings.probePort === null ? null : await withPortHint('--probe-port', startProbes(settings.probePort));
 
   const ports = { httpPort: gateway.port, adminPort: admin.port, consolePort: consoleServer?.port ?? 0 };
   return {
@@ -208,12 +203,11 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
   };
 }
 
-export function bindConsolePort<T>(
-  { consolePort }: NodeSettings,
-  bind: (port: number) => Promise<T>,
-  flag = '--console-port',
-): Promise<T> {
-  return withPortHint(flag, consolePort === 0 ? bind(PREFERRED_CONSOLE_PORT).catch(() => bind(0)) : bind(consolePort));
+export function bindConsolePort<T>({ consolePort }: NodeSettings, bind: (port: number) => Promise<T>): Promise<T> {
+  return withPortHint(
+    '--console-port',
+    consolePort === 0 ? bind(PREFERRED_CONSOLE_PORT).catch(() => bind(0)) : bind(consolePort),
+  );
 }
 
 /** Returns null if the console is off. */

@@ -6,7 +6,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { HttpClient } from '../../common/ports/http-client.ts';
 import type { KeyServiceSetting } from '../../common/ports/key-service.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { translateNodeFlags } from '../../common/domain/setting-names.ts';
+import { toVariableName } from '../../common/domain/setting-names.ts';
 import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
 import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
 import type { VaultTransit } from '../../platform/runtime/vault-transit.ts';
@@ -69,7 +69,8 @@ export async function loadOfflineKeyService(
 ): Promise<KeyServiceSetting | null> {
   const variables = Object.entries(environment).filter(([name]) => name.startsWith('DHT_VAULT_'));
   const outcome = parseSettings([], Object.fromEntries(variables));
-  if (outcome.kind === 'invalid') throw new DhtError('DHT_ERR_SETTING_INVALID', translateNodeFlags(outcome.message));
+  if (outcome.kind === 'invalid')
+    throw new DhtError('DHT_ERR_SETTING_INVALID', outcome.message.replace(/--vault-[a-z-]+/g, toVariableName));
   if (outcome.kind === 'help') return null;
   const { settings } = outcome;
   return await loadKeyService(settings, { clock, log, files: createSettingFiles(settings, clock), scope: null });

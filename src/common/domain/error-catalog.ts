@@ -257,7 +257,7 @@ export const ERRORS = {
     status: 500,
     retryable: false,
     title: 'The data directory belongs to another node',
-    remedy: 'Start the node with its previous --host and --port, or give a new node its own --data-dir.',
+    remedy: 'Start the node with its previous --host and --port, or give a new node its own directory.',
   },
   DHT_ERR_MINIO_VOLUME: {
     status: 500,

@@ -44,7 +44,7 @@ export async function rejectChangedHostName(
         `bootstrap a new, empty cluster. To serve that data, start with --host ${host}. To give that node a new ` +
         `address, add --advertise ${options.advertise ?? formatAddress(address)}; with the Helm chart, set ` +
         'fullnameOverride to the previous StatefulSet name instead. To create a new cluster, change ' +
-        '--data-dir. Nothing was changed',
+        'the data directory. Nothing was changed',
     );
   }
 }

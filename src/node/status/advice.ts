@@ -4,7 +4,7 @@
  */
 import type { DeploymentStyle } from '../../common/domain/deployment-style.ts';
 import { KEEP_DRIVE_ADVICE } from '../../common/domain/drive-confirmation.ts';
-import { rewriteProse, toVariableName, translateNodeFlags } from '../../common/domain/setting-names.ts';
+import { toVariableName } from '../../common/domain/setting-names.ts';
 import { formatNames, getHostName, type DriveNames } from './drive-names.ts';
 
 export interface AdviceContext {
@@ -14,7 +14,9 @@ export interface AdviceContext {
 }
 
 const MAX_LISTED_FAULTS = 3;
-const MEMBER_NAME = /(?:\[[\da-f:.]+\]|[\w.-]+):\d+\b/gi;
+const QUOTED_COMMAND = /("(?:dht|kubectl|helm) [^"]*")/;
+/** The value of a flag, as in "--join a:7400", must stay an address. */
+const MEMBER_NAME = /(?<!--[a-z-]+ \S*)(?:\[[\da-f:.]+\]|[\w.-]+):\d+\b/gi;
 
 /** @param stopped - The names of the members that do not run. */
 export function adviseOnStoppedDrives(context: AdviceContext, stopped: readonly string[]): string {
@@ -59,22 +61,21 @@ export function adviseOnReplacement(context: AdviceContext, stopped: readonly st
   return `Replace a permanently lost node${canLeave ? `, or run "dht leave ${target}"` : ''}.`;
 }
 
-/** Names a setting of `dht node` for the running command. `dht server` and the chart take variables only. */
+/** The chart takes variables only. */
 export function formatSetting({ deployment }: Pick<AdviceContext, 'deployment'>, flag: string): string {
-  const isVariable = deployment?.command === 'server' || deployment?.manager?.kind === 'kubernetes';
-  return isVariable ? toVariableName(flag) : flag;
+  return deployment?.manager?.kind === 'kubernetes' ? toVariableName(flag) : flag;
 }
 
 /**
  * Rewords a message from a member or a layer that knows neither the drives nor the deployment. Under a supervisor or
- * `dht server`, it then names drives instead of members, and only settings that the running command accepts.
+ * `dht server`, it then names drives instead of members. Quoted commands stay as they are, so that they can be run.
  */
 export function adaptMessage({ names, deployment }: AdviceContext, message: string): string {
-  const isServer = deployment?.command === 'server';
-  if (!isServer && deployment?.isSupervised !== true) return message;
-  return rewriteProse(isServer ? translateNodeFlags(message) : message, (prose) =>
-    prose.replace(MEMBER_NAME, (member) => names.locate(member).name),
-  );
+  if (deployment?.command !== 'server' && deployment?.isSupervised !== true) return message;
+  return message
+    .split(QUOTED_COMMAND)
+    .map((part, index) => (index % 2 === 0 ? part.replace(MEMBER_NAME, (member) => names.locate(member).name) : part))
+    .join('');
 }
 
 export function adviseOnJoin({ deployment }: Pick<AdviceContext, 'deployment'>): string {

@@ -12,7 +12,6 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import type { MemberDrive } from '../../common/domain/member-drive.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import { translateNodeFlags } from '../../common/domain/setting-names.ts';
 import { isAtLeast } from '../../common/domain/space-level.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { adviseOnJoin, adviseOnReplacement, adviseOnStoppedDrives, formatSetting } from './advice.ts';
@@ -291,11 +290,7 @@ function checkWritability(cluster: Cluster): HealthCause | null {
 
 function checkSplitBrain(cluster: Cluster): HealthCause | null {
   const { conflict } = cluster;
-  if (conflict) {
-    const { nextStep: advice, ...description } = describeConflict(conflict);
-    const nextStep = cluster.deployment?.command === 'server' ? translateNodeFlags(advice) : advice;
-    return { code: 'split-brain', nodes: [conflict.address], ...description, nextStep };
-  }
+  if (conflict) return { code: 'split-brain', nodes: [conflict.address], ...describeConflict(conflict) };
   return checkReports(
     cluster,
     'split-brain',

@@ -6,7 +6,6 @@ import { formatDuration } from '../../common/domain/duration-text.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { MemberDrive } from '../../common/domain/member-drive.ts';
-import { translateNodeFlags } from '../../common/domain/setting-names.ts';
 import { isSettled } from '../../cluster/layout/next-layout.ts';
 import type { Overload } from '../../cluster/ring/cluster-view.ts';
 import { getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
@@ -48,10 +47,8 @@ export function buildRingReport(input: RingReportInput): RingView {
   const { layout, keyBits, self, liveness, down, drives = new Map(), overload, moves, repair, reports } = input;
   const { tolerance, ...verdict } = assessHealth(input);
   const { localWarnings = [], deployment } = input;
-  if (layout === null || tolerance === null) {
-    const warnings = localWarnings.map((text) => (deployment?.command === 'server' ? translateNodeFlags(text) : text));
-    return { ...buildEmptyReport(keyBits, moves, repair, verdict), warnings };
-  }
+  if (layout === null || tolerance === null)
+    return { ...buildEmptyReport(keyBits, moves, repair, verdict), warnings: localWarnings };
   const names = new DriveNames({ ...input, layout });
   const adapt = (message: string): string => adaptMessage({ names, deployment }, message);
   const isRunning = (nodeId: NodeId): boolean => liveness(nodeId) === 'alive';

@@ -275,7 +275,7 @@ export class NodeDisk implements Disk {
       throw new DhtError(
         'DHT_ERR_SETTING_INVALID',
         'the directory does not support fsync, so a power failure could lose new files ' +
-          `(${String(getErrnoCode(error))}); move --data-dir from ${directory} to another volume`,
+          `(${String(getErrnoCode(error))}); move the data from ${directory} to another volume`,
         { cause: error },
       );
     }

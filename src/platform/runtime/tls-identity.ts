@@ -38,7 +38,7 @@ export function checkTls(tls: TlsIdentity): void {
   } catch (cause) {
     throw createTlsError(diagnose(tls) ?? (cause instanceof Error ? cause.message : String(cause)), cause);
   }
-  throw createTlsError('the key in --tls-key-file does not match the certificate');
+  throw createTlsError('the key does not match the certificate');
 }
 
 /**
@@ -64,11 +64,11 @@ function createTlsError(reason: string, cause?: unknown): DhtError {
 function diagnose({ cert, key }: TlsIdentity): string | null {
   const [hasCertificate, hasKey] = [hasPem(cert, 'CERTIFICATE'), hasPem(key, 'PRIVATE KEY')];
   if (!hasCertificate && !hasKey && hasPem(cert, 'PRIVATE KEY') && hasPem(key, 'CERTIFICATE'))
-    return '--tls-cert-file contains the key and --tls-key-file the certificate; swap them';
-  if (!hasCertificate) return `--tls-cert-file contains no PEM certificate${getConversionHint(cert, 'x509')}`;
-  if (!hasKey) return `--tls-key-file contains no PEM private key${getConversionHint(key, 'pkey')}`;
+    return 'the certificate file contains the key and the key file the certificate; swap them';
+  if (!hasCertificate) return `the certificate file contains no PEM certificate${getConversionHint(cert, 'x509')}`;
+  if (!hasKey) return `the key file contains no PEM private key${getConversionHint(key, 'pkey')}`;
   if (/ENCRYPTED/.test(key.toString('latin1')))
-    return 'the key in --tls-key-file is protected by a passphrase; remove it with openssl pkey -in FILE';
+    return 'the key is protected by a passphrase; remove it with openssl pkey -in FILE';
   return null;
 }
 

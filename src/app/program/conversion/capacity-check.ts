@@ -121,6 +121,6 @@ export function findIndexShortage(demand: Demand, budgetBytes: number): string |
   if (neededMib * MIB <= budgetBytes) return null;
   return (
     `the index of the objects needs ${neededMib} MiB of memory, but may use ${Math.floor(budgetBytes / MIB)} MiB. ` +
-    `Raise the memory limit to at least ${2 * neededMib} MiB, or set DHT_INDEX_MEMORY to at least ${neededMib}`
+    `Raise the memory limit to at least ${2 * neededMib} MiB, or set --index-memory to at least ${neededMib}`
   );
 }

@@ -28,7 +28,7 @@ export function checkSingleHost({ settings, drives }: ServerSetup): void {
   const isJoining = settings.explicitKeys?.includes('join') === true || settings.noJoin;
   if (isJoining || settings.restore !== null)
     rejectConversion(
-      "MinIO's volume is converted only into a new cluster. Remove DHT_JOIN, DHT_NO_JOIN and DHT_RESTORE, or copy " +
+      "MinIO's volume is converted only into a new cluster. Remove --join, --no-join and --restore, or copy " +
         `into an existing cluster with "${IMPORT_COMMAND}"`,
       UNCHANGED,
     );

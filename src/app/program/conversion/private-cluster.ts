@@ -52,7 +52,7 @@ export async function withPrivateCluster(
   child.send(toPrivateSetup(setup, key));
   const warnIfSlow = (): ReturnType<Clock['after']> =>
     clock.after(SLOW_START_MS, () =>
-      log.warn('The nodes for the conversion are not ready yet', { advice: 'DHT_LOG_LEVEL=debug shows their log' }),
+      log.warn('The nodes for the conversion are not ready yet', { advice: '--log-level debug shows their log' }),
     );
   let slowStart = warnIfSlow();
   const waitFor = async (url: string): Promise<void> => {

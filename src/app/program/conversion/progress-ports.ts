@@ -11,7 +11,6 @@ import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { CheckLiveness, CheckReadiness, CheckStartup } from '../../../common/operations/process.ts';
 import type { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { Log } from '../../../common/ports/log.ts';
-import { translatePortFlags } from '../../../compat/minio/server/server-arguments.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import { PromMeter } from '../../../platform/metrics/prom-meter.ts';
 import type { HttpServer, HttpServerOptions } from '../../../platform/runtime/http-server.ts';
@@ -57,8 +56,7 @@ export async function showProgress(
     if (listener.tls !== null) secureServers.push(server);
     return server.port;
   };
-  const bind = (flag: string, ...args: Parameters<typeof start>): Promise<number> =>
-    withPortHint(translatePortFlags(flag), start(...args));
+  const bind = (flag: string, ...args: Parameters<typeof start>): Promise<number> => withPortHint(flag, start(...args));
   const describe = (): string => `${progress.title}: ${progress.describe()}`;
   const checks: HealthChecks = [
     [CheckLiveness, () => ({ isOk: true, reason: 'the process is responsive' })],
@@ -83,8 +81,7 @@ export async function showProgress(
   const host = options.consoleListen ?? null;
   const startPage = (port: number): Promise<number> =>
     start(createProgressApp(progress), { host: host ?? '', port, tls });
-  const consolePort =
-    host === null ? 0 : await bindConsolePort(settings, startPage, translatePortFlags('--console-port'));
+  const consolePort = host === null ? 0 : await bindConsolePort(settings, startPage);
   announceServer('server', settings, { httpPort, adminPort });
   log.info(progress.title, { httpPort, adminPort, consolePort });
   scope.every(LOG_INTERVAL_MS, 'conversion-progress', () => {

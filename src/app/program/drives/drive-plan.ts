@@ -108,7 +108,7 @@ export function planDrives(settings: NodeSettings, drives: readonly Inspection[]
     if ('reason' in finding) return { kind: 'blocked', reason: finding.reason };
     if (finding.kind === 'node') return decideExistingNode(drive, finding, holders, known);
     if (isUnused && hiding !== undefined && settings.join.length === 0)
-      return block(`not creating a cluster, because ${hiding} may hold one. Fix it or remove it from --data-dir`);
+      return block(`not creating a cluster, because ${hiding} may hold one. Fix it or remove it from the drive list`);
     // A directory that ran a single node has no manifest, so only a new installation can be sure that --port is free.
     const taken = [...nodes, ...holders].map(({ port }) => port).concat(isNew ? [] : [settings.port]);
     const port = nodes.find((node) => node.directory === directory)?.port ?? findFreePort(settings, taken);

@@ -352,7 +352,7 @@ export class Drive {
     this.#restartDelayMs = getRestartDelayMs(this.#restartDelayMs, uptimeMs);
     this.#dueAtMs = clock.monotonicNow() + this.#restartDelayMs;
     const fields = { drive: this.directory, node: this.#name };
-    if (this.#report?.state === 'left') log.info('Drive can be removed from --data-dir', fields);
+    if (this.#report?.state === 'left') log.info('Drive can be removed from the drive list', fields);
     else if (!this.#isStopping)
       log.error('The node of a drive exited', { ...fields, detail: this.#failure, restartInMs: this.#restartDelayMs });
     onExit();

@@ -12,7 +12,6 @@ import { EXIT } from '../../../cli/commands/exit-code.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
-import { translatePortFlags } from '../../../compat/minio/server/server-arguments.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import { mergeExpositions } from '../../../platform/metrics/merge-expositions.ts';
 import { PromMeter } from '../../../platform/metrics/prom-meter.ts';
@@ -59,8 +58,6 @@ interface AdminDeps {
   readonly log: Log;
   readonly requestIds: RequestIds;
   readonly supervisor: Supervisor;
-  /** Translates a port flag of `dht node` for the running command. */
-  readonly toSetting: (flag: string) => string;
 }
 
 /** True for several directories, and for the last one of a former list, whose node may have a port above --port. */
@@ -100,26 +97,18 @@ export async function supervise(settings: NodeSettings, log: Log, server?: Super
   const random = new NodeRandom();
   const { supervisor, routeGateway } = createSupervisor(settings, { clock, random, log }, server);
   const { httpListen } = getBindInterfaces(settings);
-  const toSetting = (flag: string): string => (server === undefined ? flag : translatePortFlags(flag));
-  const gateway = await withPortHint(
-    toSetting('--http-port'),
-    acceptConnections(httpListen, settings.httpPort, routeGateway),
-  );
+  const gateway = await withPortHint('--http-port', acceptConnections(httpListen, settings.httpPort, routeGateway));
   const requestIds = new RequestIds(random);
-  const adminPort = await openAdminPorts(settings, { clock, log, requestIds, supervisor, toSetting });
+  const adminPort = await openAdminPorts(settings, { clock, log, requestIds, supervisor });
   const consoleListen = server === undefined ? httpListen : (server.minio.consoleListen ?? null);
   const acceptConsole = (host: string, port: number): ReturnType<typeof acceptConnections> =>
     acceptConnections(host, port, (connection) => supervisor.route('console', connection));
   const consoleListener =
-    consoleListen === null
-      ? null
-      : await bindConsolePort(settings, (port) => acceptConsole(consoleListen, port), toSetting('--console-port'));
+    consoleListen === null ? null : await bindConsolePort(settings, (port) => acceptConsole(consoleListen, port));
   const acceptWebsite = (port: number): ReturnType<typeof acceptConnections> =>
     acceptConnections(httpListen, port, (connection) => supervisor.route('website', connection));
   const website =
-    settings.websitePort === null
-      ? null
-      : await withPortHint(toSetting('--website-port'), acceptWebsite(settings.websitePort));
+    settings.websitePort === null ? null : await withPortHint('--website-port', acceptWebsite(settings.websitePort));
   const closeListeners = (): void => {
     gateway.close();
     website?.close();
@@ -175,7 +164,7 @@ function createSupervisor(
 
 /** Opens the admin port and the optional probe port. Returns the bound admin port. */
 async function openAdminPorts(settings: NodeSettings, deps: AdminDeps): Promise<number> {
-  const { requestIds, supervisor, toSetting } = deps;
+  const { requestIds, supervisor } = deps;
   const { listen, adminListen } = getBindInterfaces(settings);
   const limits = getConfiguredConnectionLimits(settings);
   const memoryBudget = new MemoryBudget(deps.clock);
@@ -198,15 +187,9 @@ async function openAdminPorts(settings: NodeSettings, deps: AdminDeps): Promise<
     driveCount: supervisor.listStatuses().length,
     forward: (req, res) => forwardToPrimary(supervisor, req, res),
   });
-  const admin = await withPortHint(
-    toSetting('--admin-port'),
-    start(app, adminListen, settings.adminPort, limits.admin),
-  );
+  const admin = await withPortHint('--admin-port', start(app, adminListen, settings.adminPort, limits.admin));
   if (settings.probePort !== null)
-    await withPortHint(
-      toSetting('--probe-port'),
-      start(createProbesApp(checks), listen, settings.probePort, limits.probes),
-    );
+    await withPortHint('--probe-port', start(createProbesApp(checks), listen, settings.probePort, limits.probes));
   return admin.port;
 }
 

@@ -117,8 +117,7 @@ export class SupervisorLink implements Supervision {
   }
 
   reportTermination(termination: NodeTermination): void {
-    const list = this.minio === null ? '--data-dir' : 'the arguments';
-    if (termination.kind === 'left') this.#finish('left', `its node left the cluster. Remove it from ${list}`);
+    if (termination.kind === 'left') this.#finish('left', 'its node left the cluster. Remove it from the drive list');
     else if (termination.kind === 'stopped') this.#finish('closed', 'the node is stopping');
     else this.#finish('failed', termination.detail);
   }

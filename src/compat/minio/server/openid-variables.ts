@@ -78,8 +78,9 @@ export function translateOpenId(
     .sort()
     .flatMap((suffix) => readProvider(new ProviderVariables(environment, suffix), hasConsole, warnings) ?? []);
   const hasDuplicates = (values: readonly unknown[]): boolean => new Set(values).size < values.length;
-  if (providers.length > 0 && 'DHT_OIDC_PROVIDERS_FILE' in environment.variables)
-    rejectSetting(`set either ${PREFIX}* or DHT_OIDC_PROVIDERS_FILE, not both`);
+  const ownSetting = environment.findSetting('DHT_OIDC_PROVIDERS_FILE');
+  if (providers.length > 0 && ownSetting !== undefined)
+    rejectSetting(`set either ${PREFIX}* or ${ownSetting}, not both`);
   if (hasDuplicates(providers.map(({ name }) => name)))
     rejectSetting(`the names of the providers in ${PREFIX}* must differ in more than case and punctuation`);
   if (hasDuplicates(providers.flatMap(({ audiences }) => audiences)))

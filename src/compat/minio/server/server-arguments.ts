@@ -1,9 +1,11 @@
-/** Parses the command line of `minio server`. */
+/** Parses the command line of `minio server`, which may also have the flags of `dht node`. */
 import { parseArgs } from 'node:util';
-import { describeRemovedSetting } from '../../../common/domain/removed-settings.ts';
+import { FLAG_OPTIONS, parseFlags, type Environment, type FlagToken } from '../../../config/parse-settings.ts';
+import { formatSettingsList } from '../../../config/settings-help.ts';
+import { SETTINGS } from '../../../config/settings.ts';
 import { GUIDE, rejectSetting } from './server-error.ts';
 
-export const SERVER_HELP = `Usage: dht server [OPTION...] DRIVE...
+const USAGE = `Usage: dht server [OPTION...] DRIVE...
 
 Runs one node per drive, with the command line, ports and variables of "minio server":
 
@@ -18,9 +20,12 @@ Options:
   --quiet                        log only warnings and errors
   --json                         log JSON lines, even on a terminal
 
-MINIO_ROOT_USER and MINIO_ROOT_PASSWORD are required. Each empty directory on a drive becomes a bucket. The DHT_*
-variables of "dht node" apply too. Other dht commands reach the server with DHT_URL=http://localhost:9000 and
-DHT_TOKEN=USER:PASSWORD. See ${GUIDE}.
+MINIO_ROOT_USER and MINIO_ROOT_PASSWORD are required. Each empty directory on a drive becomes a bucket.
+See ${GUIDE}.
+
+The settings of "dht node" apply too. A flag takes precedence over its DHT_* variable, and that over a MINIO_* variable.
+DHT_HTTP_LISTEN is the exception: it yields to MINIO_ADDRESS. The flags --http-listen, --http-port and --console-port
+may replace the two addresses above. Drive URLs determine --host, --port, --advertise, --join and --bootstrap-expect.
 `;
 
 const VALUE_FLAGS = ['address', 'console-address', 'certs-dir', 'config-dir'];
@@ -31,28 +36,34 @@ const TUNING_FLAGS = [
   ...['shutdown-timeout', 'idle-timeout', 'read-header-timeout', 'conn-user-timeout', 'max-idle-conns-per-host'],
   ...['dns-cache-ttl', 'memlimit', 'send-buf-size', 'recv-buf-size', 'log-dir', 'log-size', 'log-prefix'],
 ];
+/** MinIO's --anonymous only redacts its log, so it must not select the node setting of that name. */
 const IGNORED_SWITCHES = ['anonymous', 'compat', 'no-compat', 'log-compress'];
 const UNSUPPORTED_FLAGS = new Map([
   ['ftp', 'dht has no FTP server'],
   ['sftp', 'dht has no SFTP server'],
   ['config', 'use flags and environment variables'],
   ['interface', 'bind an address with --address HOST:PORT'],
+  ['data-dir', 'list the drives as arguments, as in "dht server /data"'],
 ]);
 
-/** What sets each port of `dht node` under `dht server`. */
-export const PORT_SETTINGS: Readonly<Record<string, string>> = {
-  '--port': 'DHT_PORT',
-  '--http-port': '--address',
-  '--admin-port': 'DHT_ADMIN_PORT',
-  '--console-port': '--console-address',
-  '--website-port': 'DHT_WEBSITE_PORT',
-  '--probe-port': 'DHT_PROBE_PORT',
-};
+/** The flags of `dht node` that set the same thing as one of MinIO's. */
+const EQUIVALENT_FLAGS = new Map([
+  ['http-port', 'address'],
+  ['console-port', 'console-address'],
+  ['log-level', 'quiet'],
+  ['log-format', 'json'],
+]);
+/** The settings that do not apply, or that the usage describes. */
+const UNLISTED_SETTINGS = ['dataDir', 'anonymous', 'httpListen', 'httpPort', 'consolePort'];
+/** The settings whose default follows from the drives and the address. */
+const DERIVED_SETTINGS = ['host', 'port', 'adminPort', 'replicas', 'code'];
 
 export interface ServerArguments {
   readonly directories: readonly string[];
-  /** By long name, without dashes. A switch has the value "true" or "false". */
+  /** MinIO's flags by long name, without dashes. A switch has the value "true" or "false". */
   readonly flags: ReadonlyMap<string, string>;
+  /** The flags of `dht node`, under the names of their variables. */
+  readonly nodeFlags: Environment;
   readonly warnings: readonly string[];
 }
 
@@ -62,25 +73,37 @@ export interface ListenAddress {
   readonly port: number;
 }
 
-/** @throws DhtError DHT_ERR_SETTING_INVALID */
-export function parseServerArguments(args: readonly string[]): ServerArguments | 'help' {
-  const directories: string[] = [];
-  const flags = new Map<string, string>();
-  const warnings: string[] = [];
-  for (const token of tokenize(args)) {
-    if (token.kind === 'positional') directories.push(token.value);
-    if (token.kind !== 'option') continue;
-    const { name, rawName, value } = token;
-    if (name === 'help' || name === 'h') return 'help';
-    if (TUNING_FLAGS.includes(name) || IGNORED_SWITCHES.includes(name)) warnings.push(`${rawName} has no effect`);
-    else flags.set(name, validateFlag(name, rawName, value));
-  }
-  return { directories, flags, warnings };
+export function formatServerHelp(): string {
+  const settings = SETTINGS.filter(({ key }) => !UNLISTED_SETTINGS.includes(key)).map((setting) =>
+    DERIVED_SETTINGS.includes(setting.key) ? { ...setting, defaultText: 'derived from the arguments' } : setting,
+  );
+  return `${USAGE}\n${formatSettingsList(settings)}`;
 }
 
-/** Replaces the port flags of `dht node` in a message, because `dht server` rejects them. */
-export function translatePortFlags(message: string): string {
-  return message.replace(/--[\w-]+/g, (flag) => PORT_SETTINGS[flag] ?? flag);
+/** @throws DhtError DHT_ERR_SETTING_INVALID */
+export function parseServerArguments(args: readonly string[]): ServerArguments | 'help' {
+  const tokens = tokenize(args);
+  const flags = new Map<string, string>();
+  const nodeTokens: FlagToken[] = [];
+  const warnings: string[] = [];
+  for (const token of tokens.filter((each) => each.kind === 'option')) {
+    const { name, rawName, value, index } = token;
+    if (name === 'help' || name === 'h') return 'help';
+    const advice = UNSUPPORTED_FLAGS.get(name);
+    if (advice !== undefined) rejectSetting(`${rawName} is not supported: ${advice}`);
+    const next = args[index + 1];
+    if (value === undefined && (next === 'true' || next === 'false'))
+      rejectSetting(`"${next}" would be taken for a drive; write ${rawName}=${next}`);
+    if (TUNING_FLAGS.includes(name) || IGNORED_SWITCHES.includes(name)) warnings.push(`${rawName} has no effect`);
+    else if (VALUE_FLAGS.includes(name) || SWITCHES.includes(name)) flags.set(name, validateFlag(token));
+    else nodeTokens.push(token);
+  }
+  for (const { name } of nodeTokens) {
+    const equivalent = EQUIVALENT_FLAGS.get(name) ?? '';
+    if (flags.has(equivalent)) rejectSetting(`set either --${equivalent} or --${name}, not both`);
+  }
+  const directories = tokens.filter((token) => token.kind === 'positional').map(({ value }) => value);
+  return { directories, flags, nodeFlags: parseFlags(nodeTokens, 'server'), warnings };
 }
 
 function tokenize(args: readonly string[]): NonNullable<ReturnType<typeof parseArgs>['tokens']> {
@@ -92,19 +115,12 @@ function tokenize(args: readonly string[]): NonNullable<ReturnType<typeof parseA
   );
   // Go also accepts a long flag with one dash.
   const normalized = args.map((argument) => argument.replace(/^-(?=[a-z]{2})/, '--'));
-  return parseArgs({ args: normalized, options, strict: false, tokens: true }).tokens;
+  return parseArgs({ args: normalized, options: { ...FLAG_OPTIONS, ...options }, strict: false, tokens: true }).tokens;
 }
 
-function validateFlag(name: string, rawName: string, value: string | undefined): string {
-  const advice = UNSUPPORTED_FLAGS.get(name);
-  if (advice !== undefined) rejectSetting(`${rawName} is not supported: ${advice}`);
+function validateFlag({ name, rawName, value }: FlagToken): string {
   if (SWITCHES.includes(name))
     return /^(?:true|false)$/.test(value ?? 'true') ? (value ?? 'true') : rejectSetting(`${rawName} takes no value`);
-  if (!VALUE_FLAGS.includes(name))
-    rejectSetting(
-      describeRemovedSetting(rawName) ??
-        `unknown flag ${rawName}; see dht server --help. Pass the settings of "dht node" as DHT_* variables`,
-    );
   return value === undefined || /^(?:-|$)/.test(value) ? rejectSetting(`${rawName} requires a value`) : value;
 }
 

@@ -3,7 +3,7 @@ import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-c
 import { formatAddress, type NodeAddress } from '../../../common/domain/node-address.ts';
 import { identifyKey, type ExternalKeySetting } from '../../../model/encryption/external-key.ts';
 import type { ListenAddress } from './server-arguments.ts';
-import type { Environment } from './server-environment.ts';
+import type { Environment, ServerEnvironment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
 import { getMachine, type Deployment, type ServerHost } from './server-hosts.ts';
 import type { Redundancy } from './storage-class.ts';
@@ -56,15 +56,21 @@ export async function selectHost(
   return scheme === null ? first : await locate(candidates, gateway);
 }
 
-/** @throws DhtError DHT_ERR_SETTING_INVALID if a variable conflicts. */
-export function translateHost({ scheme, hosts }: Deployment, self: ServerHost, variables: Environment): Environment {
+/** @throws DhtError DHT_ERR_SETTING_INVALID if a setting conflicts. */
+export function translateHost(
+  { scheme, hosts }: Deployment,
+  self: ServerHost,
+  environment: ServerEnvironment,
+): Environment {
+  const { variables } = environment;
   if (scheme === null)
     return {
       DHT_HOST: variables['DHT_HOST'] ?? self.host,
       DHT_PORT: variables['DHT_PORT'] ?? String(self.peerPort),
     };
-  const conflict = DERIVED_VARIABLES.find((name) => name in variables);
-  if (conflict !== undefined) rejectSetting(`${conflict} cannot be combined with drive URLs`);
+  const conflict = environment.findSetting(...DERIVED_VARIABLES);
+  if (conflict !== undefined)
+    rejectSetting(`${conflict} cannot be combined with drive URLs, which determine how the hosts connect`);
   return {
     DHT_HOST: self.host,
     DHT_PORT: String(self.peerPort),

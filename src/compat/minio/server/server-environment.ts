@@ -1,4 +1,5 @@
 /** Reads MinIO's environment variables, and accounts for every one that `dht server` does not use. */
+import { SETTINGS } from '../../../config/settings.ts';
 import { GUIDE, rejectSetting } from './server-error.ts';
 import { hasEntry, readText, type ServerFiles } from './server-files.ts';
 
@@ -59,22 +60,34 @@ const ALTERNATIVES: Readonly<Record<string, string>> = {
 };
 
 export class ServerEnvironment {
-  /** Without empty variables and service links. */
+  /** Includes the flags of `dht node`. Without empty variables and service links. */
   readonly variables: Environment;
+  /** The flags of `dht node`, under the names of their variables. */
+  readonly nodeFlags: Environment;
   readonly #usedNames = new Set(['MINIO_CONFIG_ENV_FILE']);
 
-  constructor(environment: Environment) {
+  constructor(environment: Environment, nodeFlags: Environment = {}) {
+    this.nodeFlags = nodeFlags;
     this.variables = Object.fromEntries(
-      Object.entries(environment).filter(([name, value = '']) => value !== '' && !isServiceLink(name, value)),
+      Object.entries({ ...environment, ...nodeFlags }).filter(
+        ([name, value = '']) => value !== '' && !isServiceLink(name, value),
+      ),
     );
   }
 
-  /** As in MinIO, the variables in MINIO_CONFIG_ENV_FILE take precedence. */
-  static async load(environment: Environment, files: ServerFiles): Promise<ServerEnvironment> {
+  /** As in MinIO, the variables in MINIO_CONFIG_ENV_FILE take precedence over the other variables. */
+  static async load(environment: Environment, files: ServerFiles, nodeFlags?: Environment): Promise<ServerEnvironment> {
     const file = environment['MINIO_CONFIG_ENV_FILE'] ?? '';
     const isAbsent = file === '' || (file === DEFAULT_ENV_FILE && !(await hasEntry(files, '.', file)));
     const overrides = isAbsent ? {} : parseEnvFile(await readText(files, file, 'MINIO_CONFIG_ENV_FILE'));
-    return new ServerEnvironment({ ...environment, ...overrides });
+    return new ServerEnvironment({ ...environment, ...overrides }, nodeFlags);
+  }
+
+  /** Returns the first of these DHT_* variables that is set, or its flag if the operator has used that. */
+  findSetting(...names: readonly string[]): string | undefined {
+    const name = names.find((each) => each in this.variables);
+    const setting = SETTINGS.find(({ environment }) => environment === name && environment in this.nodeFlags);
+    return setting?.flag ? `--${setting.flag}` : name;
   }
 
   /** Returns the value of the first variable that is set, and marks all of them as used. */

@@ -32,8 +32,6 @@ export interface ServerOptions {
   readonly parity: RequiredParity | null;
   /** A volume records its first peer port and keeps it. It is `unrecorded` until a node has run on the volume. */
   readonly peerPort: 'configured' | 'unrecorded' | 'recorded';
-  /** By flag, the setting that errors name in its place. */
-  readonly portSettings: Readonly<Record<string, string>>;
   /** The directories in which an empty directory becomes a bucket. */
   readonly volumes: readonly string[];
   readonly oidcProviders: readonly ProviderConfig[];
@@ -78,7 +76,6 @@ export const DEFAULT_SERVER_OPTIONS: ServerOptions = {
   hasPublicMetrics: false,
   parity: null,
   peerPort: 'configured',
-  portSettings: {},
   volumes: [],
   oidcProviders: [],
   kmsKey: null,

@@ -7,7 +7,7 @@ import { readCertsDirectory } from './certs-directory.ts';
 import { readAutoEncryption, readKmsKey } from './kms-variables.ts';
 import { translateOpenId } from './openid-variables.ts';
 import { hasOwnRootKey, readRootKey } from './root-credentials.ts';
-import { parseListenAddress, PORT_SETTINGS, type ListenAddress, type ServerArguments } from './server-arguments.ts';
+import { parseListenAddress, type ListenAddress, type ServerArguments } from './server-arguments.ts';
 import { planHosts, selectHost, translateHost, type DrivesPlan, type LocateHost } from './server-drives.ts';
 import { ServerEnvironment, type Environment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
@@ -48,11 +48,10 @@ const MINIO_OPTIONS = {
   extendsSessionExclusions: true,
   marksDecommissioned: true,
   defaultWeight: 'default-size',
-  portSettings: PORT_SETTINGS,
 } as const satisfies Partial<ServerOptions>;
 
 export interface ServerPlan {
-  /** The DHT_* variables for the settings parser. */
+  /** The DHT_* variables for the settings parser. They include the flags. */
   readonly environment: Environment;
   /** Null if DHT_* variables provide the root key. MinIO accepts more characters than those do. */
   readonly rootKey: Credential | null;
@@ -79,15 +78,15 @@ export async function planServer(
   files: ServerFiles,
   locate: LocateHost = () => rejectSetting('cannot tell which of the hosts this is'),
 ): Promise<ServerPlan> {
-  const environment = await ServerEnvironment.load(variables, files);
+  const environment = await ServerEnvironment.load(variables, files, args.nodeFlags);
   const inputs: Inputs = { flags: args.flags, environment, files, warnings: [...args.warnings] };
-  const gateway = readAddress(inputs, 'address') ?? { host: null, port: DEFAULT_PORT };
+  const gateway = readAddress(inputs, 'address', 'DHT_HTTP_PORT') ?? { host: null, port: DEFAULT_PORT };
   const deployment = parseDeployment(findDriveArguments(args, inputs), gateway.port);
   const kmsKey = await readKmsKey(environment, files);
   const { volumes, identity, parity, drives } = await planStorage({ ...inputs, kmsKey }, deployment, gateway, locate);
   const rootKey = await requireRootKey(inputs);
   const webConsole = readConsoleAddress(inputs, gateway);
-  const httpListen = gateway.host ?? environment.variables['DHT_HTTP_LISTEN'] ?? ALL_INTERFACES;
+  const httpListen = readHttpInterface(inputs, gateway);
   const { defaultPair, certificates } = await readCertificates(inputs);
   const translated = {
     ...identity,
@@ -96,6 +95,7 @@ export async function planServer(
     ...(await translateNotifyTargets(inputs)),
     DHT_TLS_CERT_FILE: defaultPair?.certFile,
     DHT_TLS_KEY_FILE: defaultPair?.keyFile,
+    // The default image sets such variables for `dht node`, so they must not move the data or widen a listener.
     DHT_DATA_DIR: volumes.map(({ dataDirectory }) => dataDirectory).join(','),
     DHT_HTTP_LISTEN: httpListen,
     DHT_HTTP_PORT: String(gateway.port),
@@ -147,7 +147,7 @@ async function planStorage(
   if (deployment.scheme === null && others.length === 0) {
     const volume = await inspectVolume(files, directory);
     warnings.push(...volume.warnings);
-    const identity = translateIdentity(volume, gateway, environment.variables);
+    const identity = translateIdentity(volume, gateway, environment);
     return { volumes: [volume], identity, parity, drives: null };
   }
   const volumes = await inspectVolumes(files, self.directories);
@@ -157,7 +157,7 @@ async function planStorage(
   // MinIO's traffic between hosts uses the interface of --address too.
   const listen = deployment.scheme === null ? null : gateway.host;
   const identity = {
-    ...translateHost(deployment, self, environment.variables),
+    ...translateHost(deployment, self, environment),
     DHT_LISTEN: environment.variables['DHT_LISTEN'] ?? listen ?? undefined,
   };
   return { volumes, identity, parity, drives: planHosts(deployment, self, redundancy, kmsKey) };
@@ -167,7 +167,8 @@ function mergeVariables({ environment, warnings }: Inputs, translated: Environme
   const merged = { ...environment.variables };
   for (const [name, value] of Object.entries(translated)) {
     if (value === undefined) continue;
-    if ((merged[name] ?? value) !== value) warnings.push(`${name} is overridden by MinIO's settings`);
+    if ((merged[name] ?? value) !== value)
+      warnings.push(`${environment.findSetting(name) ?? name} is overridden by MinIO's settings`);
     merged[name] = value;
   }
   return merged;
@@ -193,21 +194,31 @@ async function requireRootKey({ environment, files, warnings }: Inputs): Promise
   const hasOwnKey = hasOwnRootKey(environment);
   if (rootKey === null && !hasOwnKey)
     rejectSetting('set MINIO_ROOT_USER and MINIO_ROOT_PASSWORD. Unlike MinIO, dht has no default credentials');
-  if (rootKey !== null && hasOwnKey) rejectSetting('set the root key with either MINIO_* or DHT_* variables, not both');
+  if (rootKey !== null && hasOwnKey)
+    rejectSetting('set the root key with either MINIO_* variables or a node setting, not both');
   if (rootKey?.secret === 'minioadmin') warnings.push("the root password is MinIO's well-known default; change it");
   return rootKey;
 }
 
-function readAddress({ flags, environment }: Inputs, flag: string): ListenAddress | null {
+/** @param portSetting - The variable of the node setting whose flag replaces the port. */
+function readAddress({ flags, environment }: Inputs, flag: string, portSetting: string): ListenAddress | null {
   const variable = `MINIO_${flag.toUpperCase().replace('-', '_')}`;
   const fallback = environment.take(variable);
   const text = flags.get(flag) ?? fallback;
-  return text === undefined ? null : parseListenAddress(text, flags.has(flag) ? `--${flag}` : variable);
+  const address = text === undefined ? null : parseListenAddress(text, flags.has(flag) ? `--${flag}` : variable);
+  const port = environment.nodeFlags[portSetting];
+  return port === undefined ? address : { host: address?.host ?? null, port: Number(port) };
+}
+
+function readHttpInterface({ flags, environment: { nodeFlags, variables } }: Inputs, { host }: ListenAddress): string {
+  if ('DHT_HTTP_LISTEN' in nodeFlags && flags.has('address') && host !== null)
+    rejectSetting('set either a host in --address or --http-listen, not both');
+  return nodeFlags['DHT_HTTP_LISTEN'] ?? host ?? variables['DHT_HTTP_LISTEN'] ?? ALL_INTERFACES;
 }
 
 /** Returns null if the console is off. Port 0 selects a free port. */
 function readConsoleAddress(inputs: Inputs, gateway: ListenAddress): ListenAddress | null {
-  const address = readAddress(inputs, 'console-address');
+  const address = readAddress(inputs, 'console-address', 'DHT_CONSOLE_PORT');
   if (!inputs.environment.takeSwitch('MINIO_BROWSER', true)) return null;
   return address ?? { host: null, port: gateway.port === DEFAULT_PORT ? DEFAULT_CONSOLE_PORT : 0 };
 }
@@ -216,15 +227,22 @@ function readConsoleAddress(inputs: Inputs, gateway: ListenAddress): ListenAddre
  * A container's host name and address change on every start, so the node is named localhost and keeps the name that
  * its volume records. Servers with different S3 ports get different internal ports, so that they can share a machine.
  */
-function translateIdentity({ node }: ServerVolume, { port }: ListenAddress, variables: Environment): Environment {
+function translateIdentity(
+  { node }: ServerVolume,
+  { port }: ListenAddress,
+  environment: ServerEnvironment,
+): Environment {
+  const { variables } = environment;
   const peerPort = port === DEFAULT_PORT ? DEFAULT_PEER_PORT : derivePeerPort(port);
   const name = {
     DHT_HOST: variables['DHT_HOST'] ?? node?.host ?? 'localhost',
     DHT_PORT: variables['DHT_PORT'] ?? String(node?.port ?? peerPort),
   };
-  if (Number(name.DHT_PORT) === 0) rejectSetting('DHT_PORT must not be 0, because it is part of the name of the node');
+  if (Number(name.DHT_PORT) === 0) rejectSetting('--port must not be 0, because it is part of the name of the node');
   if (node !== null && (name.DHT_HOST.replaceAll(':', '-') !== node.host || Number(name.DHT_PORT) !== node.port))
-    rejectSetting(`the volume belongs to the node ${node.host}:${node.port}; remove DHT_HOST and DHT_PORT`);
+    rejectSetting(
+      `the volume belongs to the node ${node.host}:${node.port}; remove ${environment.findSetting('DHT_HOST', 'DHT_PORT') ?? '--host'}`,
+    );
   return name;
 }
 
@@ -234,11 +252,19 @@ function derivePeerPort(gatewayPort: number): number {
   return port === gatewayPort ? port - count : port;
 }
 
-function translateVariables({ flags, environment }: Inputs): Environment {
+function translateVariables({ flags, environment, warnings }: Inputs): Environment {
+  const translate = (name: string, ...sources: readonly string[]): Environment => {
+    const value = environment.take(...sources);
+    const ownSetting = environment.findSetting(name);
+    if (ownSetting === undefined) return { [name]: value };
+    if (value !== undefined && value !== environment.variables[name])
+      warnings.push(`${ownSetting} overrides ${sources.filter((each) => each in environment.variables).join(', ')}`);
+    return {};
+  };
   return {
-    DHT_S3_DOMAIN: environment.take('MINIO_DOMAIN'),
-    DHT_S3_REGION: environment.take('MINIO_SITE_REGION', 'MINIO_REGION', 'MINIO_REGION_NAME'),
-    DHT_PUBLIC_URL: environment.take('MINIO_SERVER_URL'),
+    ...translate('DHT_S3_DOMAIN', 'MINIO_DOMAIN'),
+    ...translate('DHT_S3_REGION', 'MINIO_SITE_REGION', 'MINIO_REGION', 'MINIO_REGION_NAME'),
+    ...translate('DHT_PUBLIC_URL', 'MINIO_SERVER_URL'),
     DHT_LOG_LEVEL: flags.get('quiet') === 'true' ? 'warn' : undefined,
     DHT_LOG_FORMAT: flags.get('json') === 'true' ? 'json' : undefined,
   };
@@ -254,6 +280,8 @@ async function readCertificates({
   const configDirectory = flags.get('config-dir') ?? posix.join(environment.variables['HOME'] ?? '/', '.minio');
   const directory = flags.get('certs-dir') ?? posix.join(configDirectory, 'certs');
   const found = await readCertsDirectory(files, directory, warnings);
+  const overrides = flags.has('certs-dir') ? environment.nodeFlags : environment.variables;
+  if ('DHT_TLS_CERT_FILE' in overrides || 'DHT_TLS_KEY_FILE' in overrides) return { ...found, defaultPair: null };
   if (found.defaultPair === null && flags.has('certs-dir'))
     warnings.push(`${directory} has no certificate, so it does not enable TLS`);
   return found;

@@ -58,7 +58,7 @@ export function readRedundancy(environment: ServerEnvironment, deployment: Deplo
   const storageClass = { parity, setSize: readSetSize(environment) };
   const reduced = readParity(environment, REDUCED_VARIABLE);
   if (reduced !== null) warnings.push(`${REDUCED_VARIABLE} has no effect; every storage class has the standard parity`);
-  const ownSetting = ['DHT_CODE', 'DHT_REPLICAS'].find((name) => name in environment.variables);
+  const ownSetting = environment.findSetting('DHT_CODE', 'DHT_REPLICAS');
   if (ownSetting !== undefined && parity !== null) rejectSetting(`set either ${VARIABLE} or ${ownSetting}, not both`);
   const code = ownSetting === undefined ? chooseCode(deployment, storageClass) : null;
   // Release 0.4.0 refuses a parity above 4, but hosts that differ in it must still be told apart.

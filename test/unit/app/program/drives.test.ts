@@ -195,7 +195,7 @@ test('directories on one device are reported', () => {
 });
 
 test.each([
-  [['--data-dir', '/a/'], 'lists /a twice'],
+  [['--data-dir', '/a/'], '/a is listed twice'],
   [['--data-dir', '/a/b'], '/a/b is inside /a'],
   [['--data-dir', '/b,'], 'invalid --data-dir'],
   [['--data-dir', '/ab', '--port', '0'], '--port 0 is not supported'],

@@ -33,7 +33,7 @@ describe('missing member warning', () => {
         fields: {
           detail:
             'the data in ./data belongs to a cluster of 3 nodes, of which only this one is running. Start the ' +
-            'others: n:1, n:2. To create a new cluster, change --data-dir',
+            'others: n:1, n:2. To create a new cluster, use another directory',
         },
       },
     ]);

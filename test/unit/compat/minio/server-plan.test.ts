@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { parseSettings } from '../../../../src/config/parse-settings.ts';
 import type { NodeSettings } from '../../../../src/config/settings.ts';
-import { parseServerArguments } from '../../../../src/compat/minio/server/server-arguments.ts';
+import { formatServerHelp, parseServerArguments } from '../../../../src/compat/minio/server/server-arguments.ts';
 import type { LocateHost } from '../../../../src/compat/minio/server/server-drives.ts';
 import type { ServerFiles } from '../../../../src/compat/minio/server/server-files.ts';
 import type { ServerHost } from '../../../../src/compat/minio/server/server-hosts.ts';
@@ -96,8 +96,18 @@ describe('the command line', () => {
     ['/data --address :70000', 'invalid --address'],
     ['/data --address --quiet', '--address requires a value'],
     ['/data --sftp=address=:8022', '--sftp is not supported'],
-    ['/data --adress :1', 'unknown flag --adress'],
-    ['/data --declaration-file a.yaml', 'as DHT_* variables'],
+    ['/data --adress :1', 'unknown setting --adress; see dht server --help'],
+    ['/data --restor a', 'did you mean --restore?'],
+    ['/data --restore', '--restore requires a value'],
+    ['--index-memory /data', 'invalid --index-memory "/data"'],
+    ['/data --zone=', 'invalid --zone'],
+    ['--audit-reads false /data', 'write --audit-reads=false'],
+    ['--data-dir /data', 'list the drives as arguments'],
+    ['/data --http-port 1 --address :2', 'either --address or --http-port'],
+    ['/data --http-listen :: --address 127.0.0.1:2', 'not both'],
+    ['/data --quiet --log-level debug', 'either --quiet or --log-level'],
+    ['http://minio{1...4}/data --join a:1', '--join cannot be combined with drive URLs'],
+    ['http://minio{1...4}/data --insecure-transport', 'cannot be combined with drive URLs'],
     ['/data --users-file users.json', 'removed: declare users in --declaration-file'],
   ])('rejects "%s"', async (commandLine, message) => {
     await expect(plan(commandLine)).rejects.toThrow(message);
@@ -106,6 +116,56 @@ describe('the command line', () => {
   test('warns about a tuning flag, and does not take its value for a directory', async () => {
     expect((await plan('--idle-timeout 30s /data')).warnings).toEqual(['--idle-timeout has no effect']);
   });
+});
+
+describe('the flags of dht node', () => {
+  test.each(['/data', '/data{1...4}', 'http://minio{1...4}/data'])('apply before and after %s', async (drives) => {
+    const { settings } = await plan(`--buckets one --audit-reads ${drives} --restore=a --audit-log - --buckets two`);
+    expect(settings).toMatchObject({ buckets: ['one', 'two'], auditReads: true, restore: 'a', auditLog: '-' });
+    expect(settings.dataDir).toBe((await plan(drives)).settings.dataDir);
+  });
+
+  test('are in the help if they apply', () => {
+    expect(formatServerHelp()).toContain('--restore ID  (DHT_RESTORE)');
+    expect(formatServerHelp()).not.toContain('DHT_DATA_DIR');
+  });
+
+  test("override DHT_* variables, which override MinIO's", async () => {
+    const variables = { MINIO_REGION: 'minio', MINIO_CONFIG_ENV_FILE: '/env' };
+    const tree = { '/env': 'DHT_S3_REGION=variable' };
+    expect((await plan('/data', variables, tree)).settings.s3Region).toBe('variable');
+    expect(await plan('/data --s3-region flag', variables, tree)).toMatchObject({
+      settings: { s3Region: 'flag' },
+      warnings: ['--s3-region overrides MINIO_REGION'],
+    });
+  });
+
+  test("move the listeners, which the default image's variables do not", async () => {
+    const variables = { MINIO_ADDRESS: '127.0.0.1:9000', DHT_HTTP_LISTEN: '::', DHT_CONSOLE_PORT: '9080' };
+    expect((await plan('/data', variables)).settings).toMatchObject({ httpListen: '127.0.0.1', consolePort: 9001 });
+    const { settings } = await plan('/data --http-port 9100 --console-port 9101 --http-listen ::1', variables);
+    expect(settings).toMatchObject({ httpListen: '::1', httpPort: 9100, consolePort: 9101, port: 29_100 });
+  });
+
+  test('replace the derived code and the default certificate', async () => {
+    const tree = { '/certs/public.crt': '', '/certs/private.key': '' };
+    const flags = '--code 3+1 -S /certs --tls-cert-file /a --tls-key-file /b';
+    const { settings, drives } = await plan(`/data{1...4} ${flags}`, {}, tree);
+    expect(settings).toMatchObject({ code: { dataShards: 3 }, tlsCertFile: '/a', tlsKeyFile: '/b' });
+    expect(drives?.defaults).toEqual({});
+  });
+
+  test.each(['--cluster-secret', '--root-secret-key', '--webhooks'])('do not include the secret %s', async (flag) => {
+    await expect(plan(`/data ${flag} hunter2`)).rejects.toThrow(/^unknown setting (?!.*hunter2)/);
+  });
+
+  test("do not include MinIO's --anonymous", async () => {
+    expect((await plan('--anonymous /data')).settings.anonymous).toBe(false);
+  });
+});
+
+test('an unreadable certificate directory is an error that names the remedy', async () => {
+  await expect(plan('/data --certs-dir /unreadable')).rejects.toThrow(/EACCES.*Set HOME or --certs-dir/);
 });
 
 describe('several drives', () => {

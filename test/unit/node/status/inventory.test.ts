@@ -1,10 +1,8 @@
 /** Tests how the status, its advice and MinIO's gauges describe three hosts with two drives each. */
 import { describe, expect, test } from '@jest/globals';
-import { SETTINGS } from '../../../../src/config/settings.ts';
 import type { DeploymentStyle } from '../../../../src/common/domain/deployment-style.ts';
 import { KEEP_DRIVE_ADVICE } from '../../../../src/common/domain/drive-confirmation.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { toVariableName, VARIABLE_FLAGS } from '../../../../src/common/domain/setting-names.ts';
 import { findGaugeGroups, formatGauges } from '../../../../src/compat/minio/minio-gauges.ts';
 import type { RingView } from '../../../../src/node/status/node-service.ts';
 import { indexReports } from '../../../../src/node/status/report-collector.ts';
@@ -93,9 +91,9 @@ describe('a warning', () => {
     ['Clock skew: the clock of b:2 is 9 seconds ahead.', 'Clock skew: the clock of b:/d2 is 9 seconds ahead.'],
     [
       'a:1 was started with --code 4+2. Raise --index-memory.',
-      'a:/d1 was started with DHT_CODE=4+2. Raise DHT_INDEX_MEMORY.',
+      'a:/d1 was started with --code 4+2. Raise --index-memory.',
     ],
-    ['Start it with --join b:1.', 'Start it with the list of hosts.'],
+    ['Start it with --join b:1.', null],
     ['Run "dht topology code none --replicas 3" or "dht leave b:2", with --force.', null],
     ['The webhook at other:80 fails.', null],
   ])('%j reads %j under dht server', (warning, expected) => {
@@ -106,11 +104,6 @@ describe('a warning', () => {
     const deployment = { command: 'node', isSupervised: false, manager: null } as const;
     const localWarnings = ['a:1 was started with --tokens 4.'];
     expect(getStatus({ deployment, localWarnings }).warnings[0]).toBe(localWarnings[0]);
-  });
-
-  test('names only variables that exist', () => {
-    const variables = SETTINGS.map(({ environment }) => environment);
-    expect(VARIABLE_FLAGS.map(toVariableName).filter((name) => !variables.includes(name))).toEqual([]);
   });
 });
 

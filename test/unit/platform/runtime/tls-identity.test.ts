@@ -15,10 +15,10 @@ test.each<[string, string | Buffer, string | Buffer, RegExp]>([
     key.export({ ...pkcs8, cipher: 'aes-256-cbc', passphrase: 'x' }),
     /protected by a passphrase.*openssl pkey/,
   ],
-  ['a DER certificate', new X509Certificate(CERTIFICATE).raw, CERTIFICATE_KEY, /--tls-cert-file.*x509 -inform der/],
-  ['a DER key', CERTIFICATE, key.export({ type: 'pkcs8', format: 'der' }), /--tls-key-file.*pkey -inform der/],
-  ['an empty certificate', '', CERTIFICATE_KEY, /--tls-cert-file contains no PEM certificate/],
-  ['an empty key', CERTIFICATE, '', /--tls-key-file contains no PEM private key/],
+  ['a DER certificate', new X509Certificate(CERTIFICATE).raw, CERTIFICATE_KEY, /certificate file.*x509 -inform der/],
+  ['a DER key', CERTIFICATE, key.export({ type: 'pkcs8', format: 'der' }), /key file.*pkey -inform der/],
+  ['an empty certificate', '', CERTIFICATE_KEY, /the certificate file contains no PEM certificate/],
+  ['an empty key', CERTIFICATE, '', /the key file contains no PEM private key/],
   ['the key of another certificate', CERTIFICATE, otherKey.export(pkcs8), /does not match the certificate|mismatch/],
 ])('rejects %s with a specific message', (_name, cert, privateKey, expectedMessage) => {
   expect(() => {
