@@ -19,12 +19,23 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/platform/runtime/directory-lock.ts',
     ['test/integration/node-disk-lock.test.ts'],
-    [['a revoked file lock is still trusted', 'opened.size === size', 'true']],
+    [
+      ['a revoked file lock is still trusted', 'opened.size === size', 'true'],
+      [
+        'the lease of another machine is ignored',
+        'names.every((name) => isHolderInScope',
+        'names.some((name) => isHolderInScope',
+      ],
+    ],
   ),
   ...createMutants(
     'src/app/program/drives/supervisor.ts',
     ['test/unit/app/program/startup.test.ts'],
-    [['two supervisors split the drives', '!this.#drives.some(({ isOpening }) => isOpening)', 'true']],
+    [
+      ['two supervisors split the drives', '!this.#drives.some(({ isOpening }) => isOpening)', 'true'],
+      ['a successor takes the drive of a restarting node', 'nodes.length / 2', 'nodes.length'],
+      ['one stuck node keeps a successor from starting', 'nodes.length / 2', '1'],
+    ],
   ),
   ...createMutants('src/node/lifecycle/node-assembly.ts', TESTS, [
     ['a replaced node serves stale reads', 'guard.getBarrier()', 'null'],

@@ -19,6 +19,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['an unmounted file system is used', 'if (drive.isUnmounted)', 'if (false)'],
     ['the root file system is used', 'drive.isOnRootDevice && expectsDataDrive', 'false'],
     ['a malformed manifest is ignored', 'parseManifest(drive.manifestText) === null', 'false'],
+    ['a revoked secret spreads from an absent drive', 'marked.length > 0 ? marked : readable', 'readable'],
     ['a copy of a node runs', 'if (rival !== undefined)', 'if (false)'],
     ['the port of a removed drive is reused', '[...nodes, ...holders].map', 'holders.map'],
     ['each drive is a machine', "settings.machine || advertised.host.replaceAll(':', '-')", 'settings.machine'],

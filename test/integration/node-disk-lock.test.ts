@@ -83,6 +83,23 @@ test.each(['lock', 'lock.file'])('stays locked if only %s is deleted', async (na
   expect(await isDirectoryLocked(directory)).toBe(false);
 });
 
+test('watches a lease for renewals only if another mount has taken it', async () => {
+  const directory = mkdtempSync(path.join(tempRoot, 'node-'));
+  writeFileSync(`${directory}/lock.dirty`, '');
+  const lock = await new NodeDisk().lock(directory);
+  await lock.release();
+  const seesRenewal = (holder: string): Promise<boolean> => {
+    let sequence = 0;
+    const renew = (): void => writeFileSync(`${directory}/lock.lease.${holder}.${sequence++}`, '');
+    renew();
+    const timer = setInterval(renew, 100);
+    return isDirectoryLocked(directory).finally(() => clearInterval(timer));
+  };
+  // Only Linux identifies the mount.
+  expect(await seesRenewal(`${lock.shared?.scope}-1`)).toBe(process.platform !== 'linux');
+  expect(await seesRenewal('other-1')).toBe(true);
+}, 20_000);
+
 test('a process whose lock file was deleted writes and deletes nothing', async () => {
   const directory = mkdtempSync(path.join(tempRoot, 'node-'));
   const losses: unknown[] = [];

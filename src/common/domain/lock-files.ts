@@ -33,6 +33,11 @@ export function parseLeaseName(name: string): string | null {
   return /^lock\.lease\.([^.]+)/.exec(name)?.[1] ?? null;
 }
 
+/** Whether the holder had the same file lock on the same machine. It has exited if the caller has that lock now. */
+export function isHolderInScope(holder: string, scope: string | null): boolean {
+  return scope !== null && holder.startsWith(`${scope}-`);
+}
+
 export function createInUseError(directory: string): DhtError {
   return new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is in use by another process`);
 }

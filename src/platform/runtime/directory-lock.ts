@@ -10,7 +10,13 @@ import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { createInUseError, LEASE_RENEWAL_MS, LOCK_FILES, parseLeaseName } from '../../common/domain/lock-files.ts';
+import {
+  createInUseError,
+  isHolderInScope,
+  LEASE_RENEWAL_MS,
+  LOCK_FILES,
+  parseLeaseName,
+} from '../../common/domain/lock-files.ts';
 import type { DiskLock, SharedVolume } from '../../common/ports/disk.ts';
 import { getErrnoCode } from './error-code.ts';
 import { classifyFileSystem } from './file-system-kind.ts';
@@ -69,7 +75,8 @@ async function createSharedVolume(
   };
 }
 
-function revalidate(target: string): Promise<void> {
+/** Makes a network file system drop what it has cached about a path. Follows no symbolic link, and never rejects. */
+export function revalidate(target: string): Promise<void> {
   return fs.lutimes(target, new Date(), new Date()).catch(() => undefined);
 }
 
@@ -86,13 +93,20 @@ async function growLockFile(name: string, locked: fs.FileHandle | null): Promise
 
 /**
  * Whether a running process holds the directory's lock. Writes nothing, so it works on a read-only mount, but may miss
- * a process on another machine that is paused or of release 0.5.0. Takes 3 s if there is a lease.
+ * a process on another machine that is paused or of release 0.5.0. Takes 3 s if another mount has a lease.
  */
 export async function isDirectoryLocked(directory: string): Promise<boolean> {
   if (await isLockedOnThisMachine(directory)) return true;
   const file = await fs.open(path.join(directory, LOCK_FILES.file), 'r').catch(() => null);
-  if (file !== null && (await tryLock(file, 'shared').finally(() => file.close())) === 'in-use') return true;
-  return await isLeaseRenewed(directory);
+  let scope: string | null = null;
+  try {
+    const outcome = file && (await tryLock(file, 'shared'));
+    if (outcome === 'in-use') return true;
+    if (file !== null && outcome === 'locked') scope = await identifyScope(file);
+  } finally {
+    await file?.close();
+  }
+  return await isLeaseRenewed(directory, scope);
 }
 
 /** Writes nothing. Always false on a file system without Unix sockets. */
@@ -170,11 +184,12 @@ async function identifyScope(file: fs.FileHandle): Promise<string | null> {
   return bootId === null ? null : hash('sha256', `${bootId}:${dev}:${ino}`).slice(0, 16);
 }
 
-async function isLeaseRenewed(directory: string): Promise<boolean> {
+/** @param scope - That of the file lock, if the caller has found it free. */
+async function isLeaseRenewed(directory: string, scope: string | null): Promise<boolean> {
   const list = async (): Promise<string[]> =>
     (await fs.readdir(directory)).filter((name) => parseLeaseName(name) !== null).sort();
   const names = await list();
-  if (names.length === 0) return false;
+  if (names.every((name) => isHolderInScope(parseLeaseName(name) ?? '', scope))) return false;
   await sleep(LEASE_WATCH_MS);
   if ((await list()).join() !== names.join()) return true;
   // A listing may come from a cache.

@@ -118,11 +118,6 @@ export async function setUpDrive(dataDirectory: string, { directoryId, volume }:
   if (volume !== undefined) await fs.rm(path.join(volume.directory, CONFIRMATION_FILE), { force: true });
 }
 
-/** Makes a network file system drop its cached listing. Never rejects. */
-export function revalidateDirectory(directory: string): Promise<void> {
-  return fs.utimes(directory, new Date(), new Date()).catch(() => undefined);
-}
-
 /** Durably records that the node of a data directory has left its cluster. */
 export async function markDecommissioned(dataDirectory: string): Promise<void> {
   await fs.writeFile(path.join(dataDirectory, DECOMMISSIONED_FILE), '');

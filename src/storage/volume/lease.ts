@@ -10,7 +10,13 @@
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs, type WallMs } from '../../common/domain/instant.ts';
-import { createInUseError, formatLeaseName, LEASE_RENEWAL_MS, parseLeaseName } from '../../common/domain/lock-files.ts';
+import {
+  createInUseError,
+  formatLeaseName,
+  isHolderInScope,
+  LEASE_RENEWAL_MS,
+  parseLeaseName,
+} from '../../common/domain/lock-files.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
@@ -68,7 +74,7 @@ export class Lease {
         const seen = firstSeen.get(holder) ?? { names: names.join(), poll };
         firstSeen.set(holder, seen);
         if (seen.names !== names.join()) throw createInUseError(directory);
-        const hasExited = scope !== null && holder.startsWith(`${scope}-`);
+        const hasExited = isHolderInScope(holder, scope);
         if (!hasExited && poll - seen.poll < EXPIRY_POLLS) continue;
         await revoke(disk, directory, names);
         rivals.delete(holder);

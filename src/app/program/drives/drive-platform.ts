@@ -3,11 +3,10 @@ import {
   readDrive,
   readVolumeDrive,
   renameNodeDirectory,
-  revalidateDirectory,
   setUpDrive,
   writeDrive,
 } from '../../../platform/runtime/drive-files.ts';
-import { isDirectoryLocked } from '../../../platform/runtime/directory-lock.ts';
+import { isDirectoryLocked, revalidate } from '../../../platform/runtime/directory-lock.ts';
 import { NodeDisk } from '../../../platform/runtime/node-disk.ts';
 import { SupervisedProcess } from '../../../platform/runtime/supervised-process.ts';
 import { readIdentity } from '../../../storage/volume/identity-file.ts';
@@ -25,7 +24,8 @@ export const DRIVE_PLATFORM = {
   writeDrive,
   setUpDrive,
   renameNodeDirectory,
-  revalidateDirectory,
+  // A data directory may be a symbolic link, which the trailing dot resolves.
+  revalidateDirectory: (directory: string): Promise<void> => revalidate(`${directory}/.`),
   isDirectoryLocked,
   lockStartupDirectory,
   readMembers,

@@ -203,10 +203,8 @@ export class Drive {
   }
 
   /** Never rejects. The node itself reports a directory that cannot be read. */
-  async readNode(name: string): Promise<{ readonly members: readonly string[]; readonly isInUse: boolean }> {
-    const directory = `${this.directory}/${name}`;
-    const members = await this.#access(() => this.#platform.readMembers(directory)).catch(() => []);
-    return { members, isInUse: await this.isNodeLocked(name) };
+  readMembers(name: string): Promise<readonly string[]> {
+    return this.#access(() => this.#platform.readMembers(`${this.directory}/${name}`)).catch(() => []);
   }
 
   /** Never rejects. Resolves to false if that is unknown; the node still takes its own lock. */

@@ -4,6 +4,7 @@ import { EXIT } from '../../../cli/commands/exit-code.ts';
 import { TaskScope } from '../../../common/pacing/task-scope.ts';
 import { findDirectoryOverlap, listDataDirectories } from '../../../config/data-directories.ts';
 import type { NodeSettings } from '../../../config/settings.ts';
+import { assertDefined } from '../../../common/domain/assert.ts';
 import type { DriveRequest } from '../../../common/domain/drive-control.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { LOCK_WAIT_REASON } from '../../../common/domain/lock-files.ts';
@@ -73,6 +74,8 @@ const FAILURES = {
   online: (path: string) => `Cannot bring ${path} online`,
   replace: (path: string) => `Cannot accept ${path} as a new drive`,
 };
+
+type NodeLocation = Pick<HostRename['nodes'][number], 'directory' | 'name'>;
 
 export interface SupervisorDeps {
   readonly clock: Clock;
@@ -256,25 +259,35 @@ export class Supervisor implements EnrollingDrives {
    * for a moment. A minority of locks may belong to processes stuck on hung drives, and must not stop the host.
    */
   async #inspectWhenUnlocked(): Promise<readonly Inspection[]> {
-    for (let polls = 0; ; polls++) {
+    for (;;) {
       const inspections = await this.#inspectWhenResponsive();
       const lockable = this.#listLockable(inspections);
-      const checks = this.#drives.flatMap((drive, index) => {
-        const it = inspections[index];
-        const names = it?.kind === 'readable' && lockable.includes(it.directory) ? it.nodeDirectories : [];
-        return names.map((name) => drive.isNodeLocked(name));
-      });
-      const lockedCount = (await Promise.all(checks)).filter(Boolean).length;
-      if (this.#scope.isStopped || lockedCount < Math.max(1, checks.length / 2)) return inspections;
-      await this.#waitForOtherServer(polls === 0);
+      const nodes = inspections
+        .filter((it) => it.kind === 'readable')
+        .filter(({ directory }) => lockable.includes(directory))
+        .flatMap(({ directory, nodeDirectories }) => nodeDirectories.map((name) => ({ directory, name })));
+      if (!(await this.#waitWhileLocked(nodes, Math.max(1, nodes.length / 2)))) return inspections;
     }
   }
 
-  async #waitForOtherServer(isFirstPoll: boolean): Promise<void> {
-    if (isFirstPoll)
-      this.#deps.log.warn('Waiting for another server on these drives to stop', { detail: LOCK_WAIT_REASON });
-    this.#deps.onWait?.();
-    await this.#scope.wait(TICK_MS);
+  /** Waits while at least `lockedMin` of the nodes are locked. Returns whether it has waited, unless it is stopped. */
+  async #waitWhileLocked(nodes: readonly NodeLocation[], lockedMin: number): Promise<boolean> {
+    for (let polls = 0; !this.#scope.isStopped; polls++) {
+      const locks = await Promise.all(nodes.map((node) => this.#getDrive(node).isNodeLocked(node.name)));
+      if (locks.filter(Boolean).length < lockedMin) return polls > 0;
+      if (polls === 0)
+        this.#deps.log.warn('Waiting for another server on these drives to stop', { detail: LOCK_WAIT_REASON });
+      this.#deps.onWait?.();
+      await this.#scope.wait(TICK_MS);
+    }
+    return false;
+  }
+
+  #getDrive({ directory }: NodeLocation): Drive {
+    return assertDefined(
+      this.#drives.find((drive) => drive.directory === directory),
+      'the drive of a node',
+    );
   }
 
   /** A hung drive must not delay the others, but without any other, a pause is no reason to give up. */
@@ -337,17 +350,11 @@ export class Supervisor implements EnrollingDrives {
   /** Waits until no other server runs on the drives. @throws RefusalError if they cannot take this host's name. */
   async #checkRename(rename: HostRename): Promise<EnrollmentOptions['pendingRename']> {
     const { hostList = null, enroll } = this.#deps;
-    const read = ({ directory, name }: HostRename['nodes'][number]) =>
-      this.#drives.filter((drive) => drive.directory === directory).map((drive) => drive.readNode(name));
-    for (let polls = 0; ; polls++) {
-      const nodes = await Promise.all(rename.nodes.flatMap(read));
-      if (this.#scope.isStopped || !nodes.some(({ isInUse }) => isInUse)) {
-        const memberLists = nodes.map(({ members }) => members);
-        const namesake = findNamesake(rename, memberLists, hostList, enroll !== undefined);
-        return { namesake, previousId: rename.previousId };
-      }
-      await this.#waitForOtherServer(polls === 0);
-    }
+    // Unlike a start, a rename needs every node directory.
+    await this.#waitWhileLocked(rename.nodes, 1);
+    const memberLists = await Promise.all(rename.nodes.map((node) => this.#getDrive(node).readMembers(node.name)));
+    const namesake = findNamesake(rename, memberLists, hostList, enroll !== undefined);
+    return { namesake, previousId: rename.previousId };
   }
 
   /** @throws DhtError if the cluster has too little parity or needs another KMS key. The drives stay untouched. */
