@@ -96,7 +96,7 @@ async function runNodes(
     minio: options,
     hostList: drives.hostList,
     announce,
-    ...(hostList && (await prepareEnrollment(settings, hostList, options.defaultCors ?? [], log))),
+    ...(hostList && { enroll: await prepareEnrollment(settings, hostList, log) }),
   });
 }
 

@@ -10,7 +10,7 @@ import { sendS3Error } from '../../api/s3/s3-routes.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { HealthRoutes } from '../../compat/minio/health-routes.ts';
+import { HealthRoutes, type HealthRoutesDeps } from '../../compat/minio/health-routes.ts';
 import { ADMIN_PATH } from '../../compat/minio/minio-routes.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-server.ts';
@@ -23,14 +23,16 @@ import { createSettingFiles, watchGatewayTls } from './credentials.ts';
 import { HTTP_STALL_THRESHOLDS, MAX_ADMIN_CONNECTIONS } from './limits.ts';
 import type { App } from './servers.ts';
 
+type WaitingOptions = Pick<ServerOptions, 'defaultCors'> & Pick<HealthRoutesDeps, 'isLiveAtOnce' | 'isWaiting'>;
+
 /** Serves MinIO's health checks, and responds to everything else with 503 and the message. */
 export function createWaitingGateway(
   clock: Clock,
-  { defaultCors = [], isLiveAtOnce }: Pick<ServerOptions, 'defaultCors' | 'isLiveAtOnce'>,
+  { defaultCors = [], isLiveAtOnce, isWaiting = () => false }: WaitingOptions,
   message: string,
 ): App {
   const fetchClusterHealth = (): Promise<null> => Promise.resolve(null);
-  const health = new HealthRoutes({ clock, isLiveAtOnce, isReady: () => false, fetchClusterHealth });
+  const health = new HealthRoutes({ clock, isLiveAtOnce, isWaiting, isReady: () => false, fetchClusterHealth });
   return (req, res) => {
     if (health.tryHandle(req, res)) return;
     const { path } = parseRequestTarget(req.url ?? '');
@@ -65,7 +67,7 @@ export interface WaitingGateway {
 /** For the connections that a supervisor accepts. @throws DhtError DHT_ERR_SETTING_INVALID for a bad certificate. */
 export async function startWaitingGateway(
   settings: NodeSettings,
-  options: Pick<ServerOptions, 'defaultCors' | 'isLiveAtOnce'>,
+  options: WaitingOptions,
   message: string,
   log: Log,
 ): Promise<WaitingGateway> {

@@ -51,7 +51,7 @@ import { Supervisor, type SupervisorDeps } from './supervisor.ts';
 /** Below Prometheus's default scrape timeout, so that one hung node does not hide the metrics of the others. */
 const SCRAPE_TIMEOUT_MS = 5_000;
 const MAX_SCRAPE_BYTES = 16 * 1024 * 1024;
-const WAIT_MESSAGE = 'The server is waiting for its drives. Its log says why.';
+const WAIT_MESSAGE = 'The server is waiting for its drives or for other hosts. Its log says why.';
 
 interface AdminDeps {
   readonly clock: Clock;
@@ -85,8 +85,6 @@ async function rejectAmbiguousList(dataDir: string, clock: Clock): Promise<void>
 export interface SupervisedServer extends Pick<SupervisorDeps, 'enroll' | 'hostList'> {
   readonly minio: ServerOptions;
   readonly announce?: typeof announceServer;
-  /** Serves a gateway connection while the host waits for the cluster secret. */
-  readonly serveWaiting?: (connection: Connection) => void;
 }
 
 export async function supervise(settings: NodeSettings, log: Log, server?: SupervisedServer): Promise<void> {
@@ -95,7 +93,7 @@ export async function supervise(settings: NodeSettings, log: Log, server?: Super
   const clock = new NodeClock();
   await rejectAmbiguousList(settings.dataDir, clock);
   const random = new NodeRandom();
-  const { supervisor, routeGateway } = createSupervisor(settings, { clock, random, log }, server);
+  const { supervisor, routeGateway } = await createSupervisor(settings, { clock, random, log }, server);
   const { httpListen } = getBindInterfaces(settings);
   const gateway = await withPortHint('--http-port', acceptConnections(httpListen, settings.httpPort, routeGateway));
   const requestIds = new RequestIds(random);
@@ -136,29 +134,36 @@ export async function supervise(settings: NodeSettings, log: Log, server?: Super
 }
 
 /** `routeGateway` keeps `dht server` live while its nodes cannot start. */
-function createSupervisor(
+async function createSupervisor(
   settings: NodeSettings,
   deps: Pick<SupervisorDeps, 'clock' | 'random' | 'log'>,
   server?: SupervisedServer,
-): { readonly supervisor: Supervisor; readonly routeGateway: (connection: Connection) => void } {
+): Promise<{ readonly supervisor: Supervisor; readonly routeGateway: (connection: Connection) => void }> {
   let waiting: WaitingGateway | null = null;
-  let serving: Promise<void> | undefined;
-  const serveWaiting = async (): Promise<void> => {
+  let opening: Promise<void> | undefined;
+  let hasWaitedForDrives = false;
+  const openWaitingGateway = async (): Promise<void> => {
     if (server === undefined) return;
-    waiting = await startWaitingGateway(settings, { ...server.minio, isLiveAtOnce: true }, WAIT_MESSAGE, deps.log);
-    await supervisor.waitUntilServing();
-    waiting.close();
-    waiting = null;
+    const options = { ...server.minio, isWaiting: () => hasWaitedForDrives };
+    waiting = await startWaitingGateway(settings, options, WAIT_MESSAGE, deps.log);
+    void supervisor.waitUntilServing().then(() => {
+      waiting?.close();
+      waiting = null;
+    });
   };
-  // The nodes report a bad certificate.
-  const onWait = (): void => void (serving ??= serveWaiting().catch(() => undefined));
+  const onWait = (): void => {
+    hasWaitedForDrives = true;
+    // The nodes report a bad certificate.
+    opening ??= openWaitingGateway().catch(() => undefined);
+  };
   const socketDirectory = createSocketDirectory();
   const supervisor = new Supervisor(settings, { ...server, ...deps, socketDirectory, onWait, exit: exitProcess });
   const routeGateway = (connection: Connection): void => {
     if (waiting !== null && supervisor.getPrimary() === undefined) waiting.serve(connection);
-    else if (supervisor.isEnrolling && server?.serveWaiting) server.serveWaiting(connection);
     else supervisor.route('gateway', connection);
   };
+  if (supervisor.isEnrolling) opening = openWaitingGateway();
+  await opening;
   return { supervisor, routeGateway };
 }
 

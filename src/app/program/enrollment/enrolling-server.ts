@@ -6,7 +6,6 @@ import type { Log } from '../../../common/ports/log.ts';
 import type { HostList, LocateHost } from '../../../compat/minio/server/server-drives.ts';
 import { rejectSetting } from '../../../compat/minio/server/server-error.ts';
 import { findOwnHosts } from '../../../compat/minio/server/server-hosts.ts';
-import type { CorsRule } from '../../../model/buckets/bucket.ts';
 import { getHostName, isLocalAddress } from '../../../platform/runtime/machine-identity.ts';
 import { resolveHost } from '../../../platform/runtime/name-resolver.ts';
 import { deriveArgon2Key } from '../../../platform/runtime/node-argon2.ts';
@@ -18,9 +17,7 @@ import { getBindInterfaces, getOwnHost } from '../../../config/parse-settings.ts
 import type { NodeSettings } from '../../../config/settings.ts';
 import { openAudit } from '../audit.ts';
 import { createSettingFiles, loadRootKey } from '../credentials.ts';
-import type { SupervisedServer } from '../drives/supervise.ts';
 import type { Enroll } from '../drives/supervisor.ts';
-import { startWaitingGateway } from '../waiting-server.ts';
 import { Enrollment } from './enrollment.ts';
 
 const MAX_HANDSHAKES = 64;
@@ -50,13 +47,8 @@ export const locateHost: LocateHost = async (candidates, gateway) => {
   }
 };
 
-/** @throws DhtError DHT_ERR_SETTING_INVALID for an unreadable root key or certificate, or without Argon2. */
-export async function prepareEnrollment(
-  settings: NodeSettings,
-  hostList: HostList,
-  defaultCors: readonly CorsRule[],
-  log: Log,
-): Promise<Required<Pick<SupervisedServer, 'enroll' | 'serveWaiting'>>> {
+/** @throws DhtError DHT_ERR_SETTING_INVALID for an unreadable root key, or without Argon2. */
+export async function prepareEnrollment(settings: NodeSettings, hostList: HostList, log: Log): Promise<Enroll> {
   const clock = new NodeClock();
   const random = new NodeRandom();
   const files = createSettingFiles(settings, clock);
@@ -79,11 +71,5 @@ export async function prepareEnrollment(
     protocolMax: settings.protocolMax,
     listenHost: getBindInterfaces(settings).listen,
   };
-  const waiting = await startWaitingGateway(settings, { defaultCors }, 'The server is waiting for other hosts.', log);
-  const enroll: Enroll = async (scope, drives, found) => {
-    const admission = await new Enrollment({ ...deps, scope, drives }, { ...options, ...found }).start();
-    waiting.close();
-    return admission;
-  };
-  return { enroll, serveWaiting: waiting.serve };
+  return (scope, drives, found) => new Enrollment({ ...deps, scope, drives }, { ...options, ...found }).start();
 }
