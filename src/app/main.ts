@@ -4,7 +4,7 @@
  * Exit codes of a node: 0 after a stop signal or after leaving the cluster, 1 for a startup or disk failure, 2 for an
  * invalid setting, 70 for an internal error.
  */
-import { EXIT } from '../cli/commands/exit-code.ts';
+import { EXIT } from '../common/domain/exit-codes.ts';
 import { parseSettings } from '../config/parse-settings.ts';
 import { formatSettingsHelp } from '../config/settings-help.ts';
 import { assertNever } from '../common/domain/assert.ts';

@@ -1,4 +1,4 @@
-import { EXIT } from '../../cli/commands/exit-code.ts';
+import { EXIT } from '../../common/domain/exit-codes.ts';
 import { SETTINGS } from '../../config/settings.ts';
 import { createMetricsApp } from '../../api/admin/metrics-app.ts';
 import { encodeRawProblem } from '../../api/http/problem.ts';

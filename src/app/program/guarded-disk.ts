@@ -1,4 +1,4 @@
-import { EXIT } from '../../cli/commands/exit-code.ts';
+import { EXIT } from '../../common/domain/exit-codes.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { LogFields } from '../../common/ports/log.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';

@@ -1,6 +1,6 @@
 /** Connects a node to its Kubernetes installation (its StatefulSet and shared Secret). */
 import path from 'node:path';
-import { EXIT } from '../../cli/commands/exit-code.ts';
+import { EXIT } from '../../common/domain/exit-codes.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../../config/settings.ts';

@@ -1,5 +1,5 @@
 /** Sets up logging and process-level error handling, then runs the node. */
-import { EXIT } from '../../cli/commands/exit-code.ts';
+import { EXIT } from '../../common/domain/exit-codes.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';

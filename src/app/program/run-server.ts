@@ -1,5 +1,5 @@
 /** `dht server`: runs one node per drive with the arguments and variables of MinIO; see src/compat/minio/server. */
-import { EXIT } from '../../cli/commands/exit-code.ts';
+import { EXIT } from '../../common/domain/exit-codes.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
 import type { Log, LogFields } from '../../common/ports/log.ts';

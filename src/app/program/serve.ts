@@ -1,5 +1,5 @@
 /** Runs a node from startup to exit: loads credentials, opens the ports, starts the node and shuts it down. */
-import { EXIT } from '../../cli/commands/exit-code.ts';
+import { EXIT } from '../../common/domain/exit-codes.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { getAdvertisedAddress, getBindInterfaces, getOwnHost } from '../../config/parse-settings.ts';

@@ -38,7 +38,6 @@ import { deriveArgon2Key } from '../../platform/runtime/node-argon2.ts';
 import type { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { createAdminUser, ROOT_USER } from '../../iam/access/principal.ts';
 import { needsClusterKey } from '../../iam/identity/auth-mode.ts';
-import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import { LOCK_WAIT_REASON } from '../../common/domain/lock-files.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -55,26 +54,15 @@ import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 import { createMinioFilesReader } from './conversion/state-files.ts';
 import type { DisruptionGuard } from '../../platform/kubernetes/disruption-guard.ts';
 import { createSupervisorMetrics } from './drives/drive-metrics.ts';
+import type { NodeProcessState } from './drives/supervisor-link.ts';
 import { createDeploymentPlatform } from './hosting.ts';
 import type { GatewayServices } from './gateway-services.ts';
 import { ADMIN_DRAIN_MS, HTTP_STALL_THRESHOLDS } from './limits.ts';
 
 /** Mutable process state that the HTTP apps read. */
-export interface ServerState {
-  /** Null until the node has started. */
-  node: DhtNode | null;
+export interface ServerState extends NodeProcessState {
   /** Null until the node has started, and outside Kubernetes. */
   guard: DisruptionGuard | null;
-  /** The prerequisite that the process is waiting for before it starts the node, if any. */
-  waitReason: string | null;
-  /** Why the node's startup is blocked, if it is. */
-  blockedReason: string | null;
-  /** Why the node is draining, if it is. */
-  drainReason: string | null;
-  /** Why the node rejects clients although it has started, if it does. */
-  maintenanceReason: string | null;
-  /** Whether the root key and the configured buckets are stored. */
-  isProvisioned: boolean;
   /** Whether a pod's readiness has stopped waiting for that. */
   isProvisioningOverdue: boolean;
   operatorToken: string | null;

@@ -8,7 +8,7 @@ import { encodeRawProblem } from '../../../api/http/problem.ts';
 import { RequestIds } from '../../../api/http/request-ids.ts';
 import { withRequestContext, getContext } from '../../../api/http/request-context.ts';
 import { MemoryBudget } from '../../../api/http/memory-budget.ts';
-import { EXIT } from '../../../cli/commands/exit-code.ts';
+import { EXIT } from '../../../common/domain/exit-codes.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';

@@ -9,16 +9,17 @@ import { ignoreLost } from '../../../common/domain/lost-record.ts';
 import type { SiblingDrives } from '../../../common/ports/sibling-drives.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import type { AuthRequirement } from '../../../iam/identity/auth-requirement.ts';
+import type { SecretProtection } from '../../../iam/identity/secret-protection.ts';
 import type { ExternalKey } from '../../../model/encryption/external-key.ts';
+import type { DhtNode } from '../../../node/lifecycle/dht-node.ts';
 import type { NodeTermination } from '../../../node/lifecycle/node-options.ts';
 import { exitProcess } from '../../../platform/runtime/exit-process.ts';
+import type { HttpServer } from '../../../platform/runtime/http-server.ts';
 import { POOL_THREADS } from '../../../platform/runtime/read-limit.ts';
 import { openSiblingFile } from '../../../platform/runtime/sibling-file.ts';
 import { connectToParent, type Connection } from '../../../platform/runtime/supervised-process.ts';
 import type { DriveFault } from '../../../rpc/protocol/health-messages.ts';
-import type { GatewayServices } from '../gateway-services.ts';
 import { getParity } from '../refusal.ts';
-import type { App, Servers, ServerState, Supervision } from '../servers.ts';
 import {
   HEARTBEAT_MS,
   PROXY_TOKEN_HEADER,
@@ -29,16 +30,41 @@ import {
   type RootKeyCheck,
 } from './drive-state.ts';
 
+/** The mutable state from which a node's process reports its health. */
+export interface NodeProcessState {
+  /** Null until the node has started. */
+  node: DhtNode | null;
+  /** The prerequisite that the process is waiting for before it starts the node, if any. */
+  waitReason: string | null;
+  /** Why the node's startup is blocked, if it is. */
+  blockedReason: string | null;
+  /** Why the node is draining, if it is. */
+  drainReason: string | null;
+  /** Why the node rejects clients although it has started, if it does. */
+  maintenanceReason: string | null;
+  /** Whether the root key and the configured buckets are stored. */
+  isProvisioned: boolean;
+}
+
 export interface SupervisedNode {
   readonly scope: TaskScope;
-  readonly state: ServerState;
-  readonly servers: Servers;
-  readonly services: GatewayServices;
+  readonly state: NodeProcessState;
+  readonly servers: {
+    readonly gateway: HttpServer;
+    readonly website: HttpServer | null;
+    readonly console: HttpServer | null;
+    readonly ports: Pick<PublicPorts, 'adminPort'>;
+  };
+  readonly services: {
+    readonly authRequirement: AuthRequirement;
+    readonly externalKey: ExternalKey;
+    readonly secretProtection: SecretProtection;
+  };
   /** Starts the node's graceful shutdown. */
   readonly stop: () => void;
 }
 
-export class SupervisorLink implements Supervision {
+export class SupervisorLink {
   readonly settings: NodeSettings;
   readonly minio: ServerOptions | null;
   readonly directoryId: string;
@@ -106,7 +132,11 @@ export class SupervisorLink implements Supervision {
     return outcome.drive;
   };
 
-  getForwardedPeer({ headers }: Parameters<App>[0]): string | null {
+  getForwardedPeer({
+    headers,
+  }: {
+    readonly headers: Readonly<Record<string, string | string[] | undefined>>;
+  }): string | null {
     const [token = '', address] = String(headers[PROXY_TOKEN_HEADER] ?? '').split(' ');
     return address !== undefined && isSameToken(token, this.#proxyToken) ? address : null;
   }
@@ -196,7 +226,7 @@ export class SupervisorLink implements Supervision {
 /** Provisioning has made the node's key the current one, so it remains that until it is revoked. */
 export async function checkRootKey(
   node: {
-    readonly state: Pick<ServerState, 'isProvisioned'>;
+    readonly state: Pick<NodeProcessState, 'isProvisioned'>;
     readonly services: {
       readonly authRequirement: Pick<AuthRequirement, 'refresh' | 'isRootKeyRevoked'>;
       readonly externalKey: Pick<ExternalKey, 'findRecord'>;
@@ -216,7 +246,7 @@ export async function checkRootKey(
 }
 
 /** @param needsProvisioning - MinIO's health checks need it, and must not alternate between the nodes of a port. */
-function assessHealth(state: ServerState, needsProvisioning: boolean): Pick<NodeReport, 'state' | 'reason'> {
+function assessHealth(state: NodeProcessState, needsProvisioning: boolean): Pick<NodeReport, 'state' | 'reason'> {
   if (state.blockedReason !== null) return { state: 'stalled', reason: state.blockedReason };
   if (state.drainReason !== null) return { state: 'closed', reason: state.drainReason };
   if (state.node === null) return { state: 'waiting', reason: state.waitReason ?? 'the node is starting' };

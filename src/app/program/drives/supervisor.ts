@@ -1,6 +1,6 @@
 /** Runs one node process per drive, restarts those that fail, and hands each connection to one that can serve it. */
 import { resolve } from 'node:path';
-import { EXIT } from '../../../cli/commands/exit-code.ts';
+import { EXIT } from '../../../common/domain/exit-codes.ts';
 import { TaskScope } from '../../../common/pacing/task-scope.ts';
 import { findDirectoryOverlap, listDataDirectories } from '../../../config/data-directories.ts';
 import type { NodeSettings } from '../../../config/settings.ts';
