@@ -19,14 +19,14 @@ import { BucketReplication } from '../../services/bucket-replication/bucket-repl
 import { MAX_RANGE_BYTES } from '../../services/bucket-replication/target-client.ts';
 import { ConfigBackup } from '../../maintenance/config-backup/config-backup.ts';
 import { Declarations } from '../../services/declaration/declarations.ts';
-import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
+import { createEncryptionServices, type EncryptionServices } from '../../model/encryption/encryption-services.ts';
 import { ExternalKey, type ExternalKeySetting } from '../../model/encryption/external-key.ts';
 import type { KmsKeys } from '../../model/encryption/kms-keys.ts';
 import { findKeyServiceOutage } from '../../model/encryption/sse-key-admin.ts';
 import { FsckResultStore } from '../../maintenance/fsck/result-store.ts';
 import { AuthModeTracker } from '../../iam/identity/auth-mode.ts';
 import { AuthRequirement, type Members } from '../../iam/identity/auth-requirement.ts';
-import { Identities } from '../../iam/identity/identities.ts';
+import { Identities, type Credential } from '../../iam/identity/identities.ts';
 import type { Keyring } from '../../iam/identity/keyring.ts';
 import { RootKeyExchange } from '../../iam/identity/root-key-exchange.ts';
 import { SecretProtection, type SecretFile } from '../../iam/identity/secret-protection.ts';
@@ -120,8 +120,51 @@ export interface GatewayServices extends S3Service {
 
 const SSO_CLEANUP_INTERVAL_MS = 3600_000;
 
+/** What every group of services is built on. */
+interface ServiceContext {
+  readonly settings: NodeSettings;
+  readonly deps: GatewayServicesDeps;
+  readonly clusterTime: ClusterTime;
+  /** Its wall time is the cluster's. */
+  readonly clock: Clock;
+  /** Unlike `startedNode`, also returns null during maintenance. */
+  readonly node: () => DhtNode | null;
+  readonly startedNode: () => DhtNode | null;
+  readonly isSingleNode: () => boolean;
+  readonly registers: Registers;
+  readonly documents: Documents;
+  readonly localReplica: LocalReplica;
+  readonly rootKey: Credential | null;
+}
+
 export function createGatewayServices(settings: NodeSettings, deps: GatewayServicesDeps): GatewayServices {
-  const { node: startedNode, isInMaintenance, clusterSecret, scope, random, log, meter, audit } = deps;
+  const context = createServiceContext(settings, deps);
+  const auth = createAuthServices(context);
+  const { ciphers, ...keys } = createKeyServices(context, auth);
+  const objects = createObjectServices(context, ciphers);
+  const identity = createIdentityServices(context, { ...auth, ...keys }, (): FederatedKeys => federatedKeys);
+  const { federatedKeys, ...signOn } = createSignOnServices(context, { ...keys, ...identity });
+  const base = { ...auth, ...keys, ...objects, ...identity, ...signOn };
+  const delivery = createDeliveryServices(context, base);
+  const { identities } = identity;
+  return {
+    ...base,
+    ...delivery,
+    ...createConfigurationServices(context, { ...base, ...delivery }),
+    ...createMonitoringServices(context, base),
+    getIndexCapacity: async () => (await context.node()?.getIndexCapacity()) ?? { index: null },
+    region: settings.s3Region,
+    findUser: async (name) => {
+      // A disabled user can still be named in ACLs and policies.
+      const record = await identities.findUserRecord(name);
+      return record && (await identities.resolveUser(record));
+    },
+    getDisplayName: (id) => identities.getDisplayName(id),
+  };
+}
+
+function createServiceContext(settings: NodeSettings, deps: GatewayServicesDeps): ServiceContext {
+  const { node: startedNode, isInMaintenance } = deps;
   const clusterTime: ClusterTime = {
     getConfirmed: () => startedNode()?.clusterTime.getConfirmed() ?? NO_CONFIRMED_TIME,
     getTimestamp: () => startedNode()?.clusterTime.getTimestamp() ?? deps.clock.wallNow(),
@@ -136,6 +179,25 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     rootAccessKey === null || rootSecretKey === null ? null : { id: rootAccessKey, secret: rootSecretKey };
   const documents = new Documents(registers);
   const localReplica = createLazyReplica(node, startedNode);
+  const isSingleNode = (): boolean => node()?.isSingleNode ?? false;
+  return {
+    settings,
+    deps,
+    clusterTime,
+    clock,
+    node,
+    startedNode,
+    isSingleNode,
+    registers,
+    documents,
+    localReplica,
+    rootKey,
+  };
+}
+
+function createAuthServices(context: ServiceContext): Pick<GatewayServices, 'authRequirement' | 'authMode'> {
+  const { settings, deps, clock, startedNode, rootKey, documents, localReplica } = context;
+  const { random, log } = deps;
   const authRequirement = new AuthRequirement({
     documents,
     localReplica,
@@ -152,6 +214,15 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     requirement: authRequirement,
     node: startedNode,
   });
+  return { authRequirement, authMode };
+}
+
+function createKeyServices(
+  context: ServiceContext,
+  { authRequirement }: Pick<GatewayServices, 'authRequirement'>,
+): EncryptionServices & Pick<GatewayServices, 'externalKey' | 'wrappingKeys' | 'formerKeys'> {
+  const { deps, clock, node, rootKey, documents } = context;
+  const { clusterSecret, random, meter } = deps;
   const formerKeys = (): readonly Buffer[] =>
     rootKey === null ? [] : [deriveWrappingKey(Buffer.from(rootKey.secret))];
   const deriveKeys = (): readonly Buffer[] | undefined => clusterSecret()?.accepted.map(deriveWrappingKey);
@@ -172,8 +243,15 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     wrappingKeys,
     formerKeys,
   });
-  const { keyring, kmsKeys, ciphers } = encryption;
-  const isSingleNode = (): boolean => node()?.isSingleNode ?? false;
+  return { ...encryption, externalKey, wrappingKeys, formerKeys };
+}
+
+function createObjectServices(
+  context: ServiceContext,
+  ciphers: EncryptionServices['ciphers'],
+): Pick<GatewayServices, 'store' | 'decoderWorkers'> {
+  const { settings, deps, clusterTime, clock, node, startedNode, registers, localReplica, isSingleNode } = context;
+  const { scope, random, log, meter, audit } = deps;
   const digestWorkers = new DigestWorkerPool(log, {
     // A rebuild saturates only its own node's main thread.
     getThreadsMax: (isRebuild) =>
@@ -204,8 +282,18 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     },
   );
   new BucketMetrics({ registers, localReplica, clock, meter }, settings.metricsBuckets);
+  return { store, decoderWorkers: digestWorkers };
+}
+
+function createIdentityServices(
+  context: ServiceContext,
+  { authRequirement, keyring, externalKey }: Pick<GatewayServices, 'authRequirement' | 'keyring' | 'externalKey'>,
+  federatedOwners: () => FederatedKeys,
+): Pick<GatewayServices, 'identities' | 'rootKeyExchange' | 'secretProtection' | 'findAccessKey'> {
+  const { settings, deps, clock, node, startedNode, rootKey, documents } = context;
+  const { clusterSecret, random, log } = deps;
   const identities: Identities = new Identities({
-    federatedOwners: () => federatedKeys,
+    federatedOwners,
     documents,
     keyring,
     clock,
@@ -234,6 +322,15 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     getSecrets: () => clusterSecret()?.accepted ?? [],
   });
   const findAccessKey: Identities['findKey'] = (id, freshness) => identities.findKey(id, freshness);
+  return { identities, rootKeyExchange, secretProtection, findAccessKey };
+}
+
+function createSignOnServices(
+  context: ServiceContext,
+  { keyring, identities, findAccessKey }: Pick<GatewayServices, 'keyring' | 'identities' | 'findAccessKey'>,
+): Pick<GatewayServices, 'ssoSessions' | 'federation' | 'sessions'> & { readonly federatedKeys: FederatedKeys } {
+  const { settings, clusterTime, clock, node, documents } = context;
+  const { scope, random, log, meter } = context.deps;
   const providers = createOidcProviders({ clock, log, meter });
   const ssoSessions = new SsoSessions({
     documents,
@@ -264,6 +361,15 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     await identities.deleteExpiredKeys(clusterTime.getConfirmed());
     await ssoSessions.deleteExpired();
   });
+  return { ssoSessions, federation, sessions, federatedKeys };
+}
+
+function createDeliveryServices(
+  context: ServiceContext,
+  { store, keyring, identities }: Pick<GatewayServices, 'store' | 'keyring' | 'identities'>,
+): Pick<GatewayServices, 'replication' | 'notifications'> {
+  const { settings, deps, clock, node, registers, isSingleNode } = context;
+  const { random, log, meter } = deps;
   const replication = new BucketReplication({
     store,
     registers,
@@ -290,6 +396,16 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     createHttpClient: (ca) => new NodeHttpClient({ bytesMax: 0, connect: ca === null ? {} : { ca } }),
     fetchChanges: async (feed, cursors) => (await node()?.fetchChanges(feed, cursors)) ?? new Map(),
   });
+  return { replication, notifications };
+}
+
+function createConfigurationServices(
+  context: ServiceContext,
+  services: Pick<GatewayServices, 'store' | 'keyring' | 'kmsKeys' | 'identities' | 'authRequirement' | 'replication'>,
+): Pick<GatewayServices, 'collections' | 'configBackup' | 'declarations'> {
+  const { clock, documents } = context;
+  const { scope, random, log, meter, audit } = context.deps;
+  const { store, keyring, kmsKeys, identities, authRequirement, replication } = services;
   const { policies, groups } = identities;
   const collections = openCollections({ documents, clock, keyring }, { policies, groups });
   const configBackup = new ConfigBackup({
@@ -311,51 +427,36 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     buckets: store.buckets,
     onChange: (change) => audit?.recordDeclaredChange(change),
   });
+  return { collections, configBackup, declarations };
+}
+
+function createMonitoringServices(
+  context: ServiceContext,
+  {
+    store,
+    externalKey,
+    kmsKeys,
+    federation,
+  }: Pick<GatewayServices, 'store' | 'externalKey' | 'kmsKeys' | 'federation'>,
+): Pick<GatewayServices, 'dependencies' | 'fsckResults' | 'tracer' | 'requestHistory'> {
+  const { deps, clock, startedNode, registers } = context;
+  const { log, meter } = deps;
   const checks = {
     'tls-certificate': () => deps.checkCertificates?.() ?? null,
     'kms-key': () => externalKey.findOutage(),
     vault: () => findKeyServiceOutage(kmsKeys.sseKey),
     'notification-target': () => store.jobs.findBacklogOverflow(),
-    'openid-provider': () => providers.findOutage(),
+    'openid-provider': () => federation.providers.findOutage(),
   };
   return {
-    store,
-    declarations,
     dependencies: new DependencyMonitor({ log, meter, checks }),
-    replication,
-    notifications,
-    collections,
-    configBackup,
-    getIndexCapacity: async () => (await node()?.getIndexCapacity()) ?? { index: null },
-    identities,
-    authRequirement,
-    authMode,
-    keyring,
-    rootKeyExchange,
-    secretProtection,
-    kmsKeys,
-    externalKey,
-    federation,
-    ssoSessions,
-    wrappingKeys,
-    formerKeys,
     fsckResults: new FsckResultStore({ registers, clock, meter }),
-    decoderWorkers: digestWorkers,
     tracer: new Tracer({
       clock,
       fetchChanges: async (feed, cursors) => (await startedNode()?.fetchChanges(feed, cursors)) ?? new Map(),
       listMembers: () => startedNode()?.listMembers() ?? [],
     }),
     requestHistory: new RequestHistory(clock),
-    region: settings.s3Region,
-    findUser: async (name) => {
-      // A disabled user can still be named in ACLs and policies.
-      const record = await identities.findUserRecord(name);
-      return record && (await identities.resolveUser(record));
-    },
-    getDisplayName: (id) => identities.getDisplayName(id),
-    findAccessKey,
-    sessions,
   };
 }
 

@@ -15,7 +15,7 @@ import type { Installation } from '../../platform/kubernetes/installation.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { needsClusterKey } from '../../iam/identity/auth-mode.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
-import type { NodeTermination } from '../../node/lifecycle/node-options.ts';
+import type { NodeDeps, NodeTermination } from '../../node/lifecycle/node-options.ts';
 import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
 import { rejectChangedHostName } from '../../node/lifecycle/previous-identity.ts';
 import type { BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
@@ -27,14 +27,15 @@ import { isLockedOnThisMachine } from '../../platform/runtime/directory-lock.ts'
 import { DriveDisk, markDecommissioned, SingleDriveDisk } from '../../platform/runtime/drive-files.ts';
 import { detectProcessManager } from '../../platform/runtime/process-manager.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
+import type { HttpServer } from '../../platform/runtime/http-server.ts';
 import { LoopDelayMonitor } from '../../platform/runtime/loop-delay-monitor.ts';
 import { countLookups, resolveHost } from '../../platform/runtime/name-resolver.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
-import type { NodeDisk } from '../../platform/runtime/node-disk.ts';
 import { NodeNetwork } from '../../platform/runtime/node-network.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
 import { onStopSignal } from '../../platform/runtime/process-signals.ts';
 import { getBuildInfo, readProgramVersion } from '../../platform/runtime/program-version.ts';
+import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
 import { notifySystemd } from '../../platform/runtime/systemd.ts';
 import { findInvalidCertificate, type TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 import { trustAuthorities } from '../../platform/runtime/trust-store.ts';
@@ -95,11 +96,47 @@ const INITIAL_STATE = {
   isProvisioned: false,
   isProvisioningOverdue: false,
   operatorToken: null,
+  secret: null,
+  tls: null,
 };
 
 /** Another `dht server` has given the node of a new volume a different name. The ports are closed again. */
 export class StalePlanError extends Error {
   override readonly name = 'StalePlanError';
+}
+
+/** The settings, with their credentials loaded, and what lasts as long as the process. */
+interface ProcessContext {
+  readonly settings: NodeSettings;
+  readonly options: ServerOptions;
+  readonly supervisor: SupervisorLink | null;
+  readonly installation: Installation | null;
+  readonly version: string;
+  readonly clock: NodeClock;
+  readonly random: NodeRandom;
+  readonly log: Log;
+  readonly meter: PromMeter;
+  readonly connections: ConnectionLimits;
+  readonly files: SettingFiles;
+  /** Outlasts the node, because the supervisor needs heartbeats during the shutdown too. */
+  readonly processScope: TaskScope;
+  /** Ends with the node. */
+  readonly scope: TaskScope;
+  readonly state: ServerState & { secret: ClusterSecret | null; tls: TlsIdentity | null };
+}
+
+/** A process whose ports are open. */
+interface ServingContext extends ProcessContext {
+  readonly audit: Audit | null;
+  readonly services: GatewayServices;
+  readonly servers: Servers;
+  /** The ports that clients use, which may be the supervisor's. */
+  readonly ports: Servers['ports'];
+}
+
+interface StopHandler {
+  onSignal: (signal: string) => void;
+  readonly remove: () => void;
 }
 
 export async function serve(
@@ -111,9 +148,42 @@ export async function serve(
 ): Promise<void> {
   if (supervisor === null) await rejectUnmountedVolume(parsedSettings);
   if (supervisor === null && options.command === 'server') await rejectDriveOfCluster(parsedSettings);
+  const context = await openGateway(await loadContext(parsedSettings, { log, supervisor, options }));
+  const { settings, state, servers, installation, scope } = context;
+  if (supervisor === null) announce(options.command, settings, context.ports);
+  const stopHandler = handleStopDuringStartup(context);
+  const startupLock = await lockNewVolume(context).catch(async (error: unknown) => {
+    stopHandler.remove();
+    context.processScope.stop();
+    await Promise.all([servers.gateway.close(0), servers.website?.close(0), servers.close()]);
+    throw error;
+  });
+
+  await waitForClusterSecret(context);
+  const bootstrapExpect = (await installation?.readBootstrapCount(settings.code)) ?? settings.bootstrapExpect;
+  warnIfInsecure(settings, log, state.tls !== null);
+  const network = createPeerNetwork(context);
+  const { promise: whenRefused, resolve: refuse } = Promise.withResolvers<RefusalError>();
+  const starting = startNode({ ...context, settings: { ...settings, bootstrapExpect } }, network, refuse);
+  const node = await starting.finally(() => startupLock?.release());
+
+  attachNode(context, node);
+  const whenRestored = finishRestore(context, node);
+  monitorStartup(context, node, refuse);
+  if (installation !== null) monitorInstallation(installation, node, scope, log);
+  provisionNode(context, node, { whenRestored, refuse, dropSecondSecret: () => network.dropSecondSecret() });
+  const shutdown = handleStopGracefully(context, node, stopHandler);
+  const refusal = await Promise.race([exitWhenStopped(context, node, shutdown), whenRefused]);
+  if (refusal !== undefined) throw refusal;
+}
+
+async function loadContext(
+  parsedSettings: NodeSettings,
+  base: Pick<ProcessContext, 'log' | 'supervisor' | 'options'>,
+): Promise<ProcessContext> {
+  const { log } = base;
   const version = readProgramVersion();
   const clock = new NodeClock();
-  // The supervisor needs heartbeats during the shutdown too. Everything else ends with the node.
   const processScope = new TaskScope(clock, log);
   const scope = processScope.createChild();
   const random = new NodeRandom();
@@ -126,15 +196,41 @@ export async function serve(
   const installation = await loadInstallation(configured, { scope, random, log, meter });
   const settings = await loadInstallationRootKey(configured, installation, files);
   if (settings.certificates !== undefined) trustAuthorities(settings.certificates.authorities);
-  let renewTls: (identity: TlsIdentity) => void = () => undefined;
-  let tls: TlsIdentity | null = null;
-  tls = await watchGatewayTls(settings, { scope, files, log }, (identity) => {
-    tls = identity;
-    renewTls(identity);
+  const state = { ...INITIAL_STATE };
+  return {
+    ...base,
+    settings,
+    installation,
+    version,
+    clock,
+    random,
+    meter,
+    connections,
+    files,
+    processScope,
+    scope,
+    state,
+  };
+}
+
+/** The ports open before the node starts, so that probes and clients learn what it is waiting for. */
+async function openGateway(context: ProcessContext): Promise<ServingContext> {
+  const { settings, supervisor, options, state, clock, random, log, meter, connections, version } = context;
+  let secureServers: readonly (HttpServer | null)[] = [];
+  state.tls = await watchGatewayTls(settings, context, (identity) => {
+    state.tls = identity;
+    for (const server of secureServers) server?.renewTls(identity);
   });
-  const state: ServerState = { ...INITIAL_STATE };
-  let secret: ClusterSecret | null = null;
   const audit = openAudit(settings, clock, log, supervisor === null ? undefined : formatAddress(settings));
+  const services = await loadServices(context, audit);
+  const deps = { clock, random, log, meter, connections, version, services, supervisor, options };
+  const servers = await openServers(settings, { ...deps, tls: state.tls, audit: audit?.log ?? null }, state);
+  secureServers = [servers.gateway, servers.website, servers.console];
+  return { ...context, audit, services, servers, ports: supervisor?.ports ?? servers.ports };
+}
+
+async function loadServices(context: ProcessContext, audit: Audit | null): Promise<GatewayServices> {
+  const { settings, options, state, files, scope, clock, random, log, meter } = context;
   const services = createGatewayServices(settings, {
     audit: audit?.log ?? null,
     declaredTargets: await loadDeclaredTargets(settings, files),
@@ -143,12 +239,12 @@ export async function serve(
     kmsKey: options.kmsKey,
     encryptsAll: options.encryptsAll,
     keyService: await loadKeyService(settings, { clock, log, files, scope }),
-    checkCertificates: () => tls && findInvalidCertificate(tls, clock.wallNow()),
+    checkCertificates: () => state.tls && findInvalidCertificate(state.tls, clock.wallNow()),
     staleUploads: options.staleUploads,
     bucketDefaults: options.bucketDefaults,
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,
-    clusterSecret: () => secret,
+    clusterSecret: () => state.secret,
     secretFile: createSecretFile(settings, options),
     scope,
     clock,
@@ -158,111 +254,86 @@ export async function serve(
   });
   configureOidc(options, services, log);
   await watchOidcProviders(settings, { scope, files, log }, services.federation.providers);
-  const servers = await openServers(
-    settings,
-    { clock, random, log, meter, connections, version, tls, services, audit: audit?.log ?? null, supervisor, options },
-    state,
-  );
-  const { gateway, website } = servers;
-  const ports = supervisor?.ports ?? servers.ports;
-  if (supervisor === null) announce(options.command, settings, ports);
-  renewTls = (identity) => {
-    gateway.renewTls(identity);
-    website?.renewTls(identity);
-    servers.console?.renewTls(identity);
-  };
+  return services;
+}
 
-  // Until the node has started there is nothing to drain.
-  let onSignal = (signal: string): void => {
+/** Until the node has started there is nothing to drain. `handleStopGracefully` then replaces `onSignal`. */
+function handleStopDuringStartup(context: ServingContext): StopHandler {
+  const { installation, supervisor, processScope, state, servers, services, log } = context;
+  const onSignal = (signal: string): void => {
     if (installation === null) return exitProcess(EXIT.OK);
     void installation
       .waitIfSurplus(() => (state.node ?? state.blockedReason) === null)
-      .then(() => (state.node === null ? exitProcess(EXIT.OK) : onSignal(signal)));
+      .then(() => (state.node === null ? exitProcess(EXIT.OK) : handler.onSignal(signal)));
   };
   // The kubelet repeats the signal when it or the container runtime restarts, which must not end a handoff.
-  const removeSignalHandler = onStopSignal((signal) => {
+  const remove = onStopSignal((signal) => {
     if (supervisor === null) notifySystemd('STOPPING', log);
-    onSignal(signal);
+    handler.onSignal(signal);
   }, installation !== null);
-  supervisor?.attach({ scope: processScope, state, servers, services, stop: () => onSignal('supervisor') });
+  const handler: StopHandler = { onSignal, remove };
+  supervisor?.attach({ scope: processScope, state, servers, services, stop: () => handler.onSignal('supervisor') });
+  return handler;
+}
 
-  const startupLock = await lockNewVolume(settings, options, state, { scope, log }).catch(async (error: unknown) => {
-    removeSignalHandler();
-    processScope.stop();
-    await Promise.all([gateway.close(0), website?.close(0), servers.close()]);
-    throw error;
-  });
+async function waitForClusterSecret(context: ProcessContext): Promise<void> {
+  const { settings, installation, options, state, files, clock, random, log } = context;
   const onBlocked = (reason: string | null): void => void (state.blockedReason = reason);
   state.waitReason = 'waiting for the cluster secret';
-  secret = await loadClusterSecret(settings, { files, clock, random, log, onBlocked }, installation, options);
+  state.secret = await loadClusterSecret(settings, { files, clock, random, log, onBlocked }, installation, options);
   state.waitReason = null;
-  if (secret !== null) state.operatorToken = deriveAdminToken(secret);
-  const bootstrapExpect = (await installation?.readBootstrapCount(settings.code)) ?? settings.bootstrapExpect;
-  warnIfInsecure(settings, log, tls !== null);
+  if (state.secret !== null) state.operatorToken = deriveAdminToken(state.secret);
+}
 
-  const network = new NodeNetwork({
-    secret: settings.insecureTransport ? null : secret,
+function createPeerNetwork({ settings, supervisor, state, meter, connections }: ProcessContext): NodeNetwork {
+  return new NodeNetwork({
+    secret: settings.insecureTransport ? null : state.secret,
     ownHost: getOwnHost(settings),
     // Behind port forwarding, a sibling's own port may be the advertised one of another host.
     socketDirectory: getAdvertisedAddress(settings).port === settings.port ? supervisor?.socketDirectory : null,
     onLookup: countLookups(meter),
     handshakesMax: connections.handshakes,
   });
-  const disk =
-    supervisor === null
-      ? new SingleDriveDisk(getNodeDirectory(settings.dataDir, settings))
-      : new DriveDisk(settings.dataDir, supervisor.directoryId);
-  const { promise: whenRefused, resolve: refuse } = Promise.withResolvers<RefusalError>();
-  const node = await startNode(
-    { ...settings, bootstrapExpect },
-    {
-      clock,
-      random,
-      log,
-      meter,
-      connections,
-      installation,
-      secret,
-      services,
-      network,
-      disk,
-      options,
-      refuse,
-      supervisor,
-    },
-    state,
-  ).finally(() => startupLock?.release());
+}
+
+/** Makes the started node available to the gateway. */
+function attachNode(context: ServingContext, node: DhtNode): void {
+  const { settings, supervisor, installation, state, services, servers, ports, scope, random, log } = context;
   node.setPorts(ports);
   node.setFsckSource(() => services.fsckResults.getCached());
   state.node = node;
   // A client's retries reuse its connection, which outlasts the pod's removal from the Service.
   const onCutOff = (isCutOff: boolean): void =>
-    [gateway, website, servers.console].forEach((it) => it?.drain(isCutOff));
+    [servers.gateway, servers.website, servers.console].forEach((it) => it?.drain(isCutOff));
   if (supervisor === null)
     state.guard = startDisruptionGuard(settings, installation, { node, onCutOff, scope, random, log });
+}
+
+function finishRestore({ state, scope, log }: ProcessContext, node: DhtNode): Promise<void> {
   const onMaintenance = (reason: string | null): void => {
     state.maintenanceReason = reason;
     node.setMaintenanceReason(reason);
   };
-  const whenRestored = completeRestore(node, { onMaintenance, scope, log });
-  const { host, port, nodeId } = node.view();
-  log.info('Node listening', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
-  monitorStartup(settings, node, state, { scope, log });
-  scope.run('parity-check', async () => {
-    if (options.parity === null || !(await waitUntilReady(node, scope))) return;
-    const error = checkParity(options.parity, getParity(node.ring()), log);
-    if (error !== null) refuse(error);
-  });
-  if (installation !== null) monitorInstallation(installation, node, scope, log);
+  return completeRestore(node, { onMaintenance, scope, log });
+}
 
-  const dropSecondSecret = (): void => network.dropSecondSecret();
-  const provisioning = { services, hasSecret: secret !== null, whenRestored, dropSecondSecret, installation };
+function provisionNode(
+  { settings, options, supervisor, installation, state, services, scope, log }: ServingContext,
+  node: DhtNode,
+  hooks: Pick<Provisioning, 'whenRestored' | 'dropSecondSecret' | 'refuse'>,
+): void {
   const onProvisioned = (): void => {
     state.isProvisioned = true;
     supervisor?.reportProvisioned();
     if (supervisor === null && state.drainReason === null) notifySystemd('READY', log);
   };
-  startBackgroundWork(settings, node, { ...provisioning, onProvisioned, refuse, options }, { scope, log });
+  const provisioning = { ...hooks, services, hasSecret: state.secret !== null, installation, onProvisioned, options };
+  startBackgroundWork(settings, node, provisioning, { scope, log });
+}
+
+function handleStopGracefully(context: ServingContext, node: DhtNode, handler: StopHandler): GracefulShutdown {
+  const { settings, installation, state, services, scope, log } = context;
+  const { gateway, website } = context.servers;
   const shutdown = new GracefulShutdown(settings, { scope, log, node, gateway, website, installation });
   const beginShutdown = (signal: string): void => {
     state.drainReason = 'draining: the node received a stop signal';
@@ -270,28 +341,22 @@ export async function serve(
     services.tracer.stop();
     shutdown.begin(signal);
   };
-  onSignal = (signal) => {
+  handler.onSignal = (signal) => {
     shutdown.watchForForcedStop();
     if (state.guard === null) beginShutdown(signal);
     else state.guard.delayShutdown(() => beginShutdown(signal));
   };
-  const whenStopped = exitWhenStopped(node, { options, supervisor, processScope, shutdown, servers, audit, log });
-  const refusal = await Promise.race([whenStopped, whenRefused]);
-  if (refusal !== undefined) throw refusal;
+  return shutdown;
 }
 
 /** Returns null if the node's name is settled, because its own lock then suffices. @throws StalePlanError */
-async function lockNewVolume(
-  settings: NodeSettings,
-  { peerPort, conversionKey }: ServerOptions,
-  state: ServerState,
-  deps: { readonly scope: TaskScope; readonly log: Log },
-): Promise<StartupLock | null> {
+async function lockNewVolume({ settings, options, state, scope, log }: ProcessContext): Promise<StartupLock | null> {
+  const { peerPort, conversionKey } = options;
   // A conversion has locked the whole data directory.
   if (peerPort !== 'unrecorded' || conversionKey !== undefined) return null;
   const { dataDir } = settings;
   const onWait = (): void => void (state.waitReason = LOCK_WAIT_REASON);
-  const lock = new StartupLock({ ...deps, platform: DRIVE_PLATFORM, onWait });
+  const lock = new StartupLock({ scope, log, platform: DRIVE_PLATFORM, onWait });
   await lock.acquire([dataDir], true);
   const node = await findNode(createServerFiles(), dataDir);
   if (node === null) return lock;
@@ -375,21 +440,9 @@ export function startBackgroundWork(
   void node.whenTerminated.then(() => scope.stop());
 }
 
-interface ExitDeps {
-  readonly options: ServerOptions;
-  readonly supervisor: SupervisorLink | null;
-  readonly processScope: TaskScope;
-  readonly shutdown: GracefulShutdown;
-  readonly servers: Servers;
-  readonly audit: Audit | null;
-  readonly log: Log;
-}
-
 /** Waits for the node to stop, closes the servers and exits the process. */
-async function exitWhenStopped(
-  node: DhtNode,
-  { options, supervisor, processScope, shutdown, servers, audit, log }: ExitDeps,
-): Promise<void> {
+async function exitWhenStopped(context: ServingContext, node: DhtNode, shutdown: GracefulShutdown): Promise<void> {
+  const { options, supervisor, processScope, servers, audit, log } = context;
   const termination = await node.whenTerminated;
   // Containers restart by themselves, so a removed pool would rejoin and hold data again when its hosts are stopped.
   if (termination.kind === 'left' && supervisor !== null && options.marksDecommissioned)
@@ -408,44 +461,13 @@ async function exitWhenStopped(
   exitProcess(exitCode);
 }
 
-interface StartDeps {
-  readonly clock: NodeClock;
-  readonly random: NodeRandom;
-  readonly log: Log;
-  readonly meter: PromMeter;
-  readonly connections: ConnectionLimits;
-  readonly installation: Installation | null;
-  readonly secret: ClusterSecret | null;
-  readonly services: GatewayServices;
-  readonly network: NodeNetwork;
-  readonly disk: NodeDisk;
-  readonly options: ServerOptions;
-  readonly refuse: Provisioning['refuse'];
-  readonly supervisor: SupervisorLink | null;
-}
-
-async function startNode(
-  settings: NodeSettings,
-  {
-    clock,
-    random,
-    log,
-    meter,
-    connections,
-    installation,
-    secret,
-    services,
-    network,
-    disk,
-    options,
-    refuse,
-    supervisor,
-  }: StartDeps,
-  state: ServerState,
-): Promise<DhtNode> {
-  const transportSecret = settings.insecureTransport ? null : secret;
+function createNodeDeps(context: ServingContext, network: NodeNetwork, refuse: Provisioning['refuse']): NodeDeps {
+  const { settings, options, supervisor, installation, services, clock, random, log, meter } = context;
+  const disk =
+    supervisor === null
+      ? new SingleDriveDisk(getNodeDirectory(settings.dataDir, settings))
+      : new DriveDisk(settings.dataDir, supervisor.directoryId);
   const loopDelay = new LoopDelayMonitor(HEALTH_SAMPLE_MS);
-  const { peers: acceptedConnectionsMax } = connections;
   const error = needsClusterKey(services.authMode.access)
     ? new MissingRootKeyError('bootstrap a cluster')
     : checkInitialNodes(settings);
@@ -456,7 +478,7 @@ async function startNode(
       return Promise.resolve({ kind: 'denied', detail: error.message });
     },
   };
-  const deps = {
+  return {
     clock,
     random,
     network,
@@ -482,9 +504,18 @@ async function startNode(
     authorizeJoin: createJoinCheck(options.parity, refuse),
     ...refusal,
   };
-  const transport = transportSecret === null ? 'plaintext' : 'tls-psk';
+}
+
+async function startNode(
+  context: ServingContext,
+  network: NodeNetwork,
+  refuse: Provisioning['refuse'],
+): Promise<DhtNode> {
+  const { settings, options, supervisor, installation, state, connections } = context;
+  const deps = createNodeDeps(context, network, refuse);
+  const transport = settings.insecureTransport || state.secret === null ? 'plaintext' : 'tls-psk';
   const nodeOptions = {
-    ...toNodeOptions(settings, options, getBindInterfaces(settings).listen, transport, acceptedConnectionsMax),
+    ...toNodeOptions(settings, options, getBindInterfaces(settings).listen, transport, connections.peers),
     deployment: { command: options.command, isSupervised: supervisor !== null, manager: detectProcessManager() },
     zone: await resolveZone(settings, installation),
     // The chart lists the same seeds at any scale, but the bootstrap count follows the StatefulSet.
@@ -503,13 +534,12 @@ async function startNode(
   return await withPortAdvice('the volume keeps its first peer port, so stop the process that uses it', start());
 }
 
-/** Logs when the node becomes ready, and warns about common reasons why it does not. */
-function monitorStartup(
-  settings: NodeSettings,
-  node: DhtNode,
-  state: ServerState,
-  { scope, log }: { readonly scope: TaskScope; readonly log: Log },
-): void {
+/** Logs when the node becomes ready, warns about common reasons why it does not, and then checks the parity. */
+function monitorStartup(context: ServingContext, node: DhtNode, refuse: Provisioning['refuse']): void {
+  const { settings, options, state, ports, version, scope, log } = context;
+  const { host, port, nodeId } = node.view();
+  const gateway = state.tls === null ? 'http' : 'https';
+  log.info('Node listening', { host, port, ...ports, gateway, nodeId, version });
   scope.run('readiness-log', async () => {
     if (!(await waitUntilReady(node, scope))) return;
     log.info('Ready', { reason: node.readiness().reason });
@@ -518,6 +548,11 @@ function monitorStartup(
   });
   warnIfMembersMissing(node, { scope, log }, settings.dataDir);
   warnIfHostsUnresolved(settings, { scope, log, resolve: resolveHost });
+  scope.run('parity-check', async () => {
+    if (options.parity === null || !(await waitUntilReady(node, scope))) return;
+    const error = checkParity(options.parity, getParity(node.ring()), log);
+    if (error !== null) refuse(error);
+  });
 }
 
 function warnIfInsecure(settings: NodeSettings, log: Log, hasTls: boolean): void {

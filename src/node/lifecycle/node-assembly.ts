@@ -14,7 +14,7 @@ import { TaskScope } from '../../common/pacing/task-scope.ts';
 import { replaceWallTime } from '../../common/ports/cluster-time.ts';
 import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerMeters } from '../../rpc/peer/peer-meters.ts';
-import type { CapacityReply, CapacitySample } from '../../rpc/protocol/message.ts';
+import type { CapacitySample } from '../../rpc/protocol/message.ts';
 import { BodySweeper } from '../../kv/bodies/body-sweeper.ts';
 import { Recoder, type RecoderDeps } from '../../kv/repair/recoder.ts';
 import { SystemRecords, type SystemRecordsDeps } from '../../kv/repair/system/system-records.ts';
@@ -70,91 +70,189 @@ export interface NodeComponents
   readonly close: () => Promise<void>;
 }
 
+type Maintenance = Pick<NodeComponents, 'systemRecords' | 'lostKeys'> & { readonly sweeper: BodySweeper };
+type Monitoring = Pick<NodeComponents, 'configuration' | 'scrub' | 'reporter' | 'collector'>;
+
+/** What the steps of the assembly share, once the store is open. */
+interface Assembly extends NodeStorage {
+  readonly deps: NodeDeps;
+  readonly options: NodeOptions;
+  readonly address: NodeAddress;
+  readonly names: { readonly name: string; readonly advertise: string };
+  readonly directory: string;
+  readonly meters: PeerMeters;
+  /** The components that those of earlier steps call back. All are set before the node listens. */
+  readonly late: { core?: NodeCore; maintenance?: Maintenance; monitoring?: Monitoring };
+  readonly onCorrupt: (key: ObjectKey) => void;
+  readonly isRestoring: () => boolean;
+}
+
 export async function assembleNode(
   deps: NodeDeps,
   requested: NodeOptions,
   counters: NodeCounters,
   events: NodeEvents,
 ): Promise<NodeComponents> {
+  const assembly = await openNodeStorage(deps, requested, counters, events);
+  const { options, address, names, directory, meters, store, diskMonitor, guard, late, isRestoring } = assembly;
+  const closeAndRethrow = async (error: unknown): Promise<never> => {
+    await closeStorage(assembly);
+    throw error;
+  };
+  const restoreContext = { deps, options, names, port: address.port, store, meters };
+  await restoreFromSnapshots({ ...restoreContext, onProgress: events.onStartupWait }).catch(closeAndRethrow);
+
+  const files = new NodeReplica({ store, getView: () => null, disk: guard.disk, directory });
+  const peers = connectPeers(assembly, files);
+  const { caller, addressBook, discovery, conflicts, server } = peers;
+  const { history, drives, scope } = createDriveRecords(assembly, caller);
+  late.core = createCore(assembly, peers, { history, drives }, events);
+  late.maintenance = createMaintenance(assembly, late.core, caller, files);
+  const { sweeper, systemRecords, lostKeys } = late.maintenance;
+  late.monitoring = createMonitoring(assembly, { ...late.core, systemRecords }, peers, counters);
+  const { core, monitoring } = late;
+  const { replication, repair } = core;
+  const { scrub } = monitoring;
+
+  await conflicts.load();
+  await server.listen(options.listenHost, address.port).catch(closeAndRethrow);
+  repair.start();
+  void sweeper.run();
+  return {
+    ...core,
+    ...monitoring,
+    address,
+    store,
+    diskMonitor,
+    guard,
+    systemRecords,
+    lostKeys,
+    recoder: createRecoder({ ...deps, store, caller, isRestoring }, core, options),
+    caller,
+    addressBook,
+    discovery,
+    conflicts,
+    server,
+    coordinator: replication.coordinator,
+    eventLog: new EventLog(store.bootCount),
+    history,
+    drives,
+    halt: () => {
+      core.halt();
+      scope.stop();
+    },
+    close: async () => {
+      // On a full volume, the components stopped below may be blocked on a log write.
+      await store.abortSpaceWaits();
+      await Promise.all([peers.close(), replication.close()]);
+      await Promise.all([scrub.stop(), history.close(), drives?.close(), systemRecords.close(), lostKeys.close()]);
+      await closeStorage(assembly);
+    },
+  };
+}
+
+async function openNodeStorage(
+  deps: NodeDeps,
+  requested: NodeOptions,
+  counters: NodeCounters,
+  events: NodeEvents,
+): Promise<Assembly> {
   const address = await resolveAddress(deps, requested);
   const names = { name: formatAddress(address), advertise: requested.advertise ?? formatAddress(address) };
   const meters = new PeerMeters(deps.meter);
-  const coreRef: { core?: NodeCore; systemRecords?: SystemRecords } = {};
-
+  const late: Assembly['late'] = {};
   const onCorrupt = (key: ObjectKey): void => {
-    coreRef.core?.repair.add(key, 'corrupt');
-    coreRef.systemRecords?.onCorruption(key);
+    late.core?.repair.add(key, 'corrupt');
+    late.maintenance?.systemRecords.onCorruption(key);
   };
   // The promise ceiling must follow the same clock as the ballots.
-  const clock = replaceWallTime(deps.clock, () => coreRef.core?.clockMonitor.getEstimate() ?? deps.clock.wallNow());
+  const clock = replaceWallTime(deps.clock, () => late.core?.clockMonitor.getEstimate() ?? deps.clock.wallNow());
   const storage = await openStorage({ ...deps, clock }, requested, address, {
     counters,
     events,
     meters,
     onCorrupt,
-    onBodyDamaged: (bodyId) => coreRef.core?.transfers.lostBodies.forget(bodyId),
+    onBodyDamaged: (bodyId) => late.core?.transfers.lostBodies.forget(bodyId),
   });
-  const { store, diskMonitor, guard, operations } = storage;
+  const { store } = storage;
   const options = withKeyBits(requested, store.layout()?.keyBits ?? requested.ring.keyBits);
-  const closeAndRethrow = async (error: unknown): Promise<never> => {
-    await closeStorage(storage);
-    throw error;
-  };
-  const restoreContext = { deps, options, names, port: address.port, store, meters };
-  await restoreFromSnapshots({ ...restoreContext, onProgress: events.onStartupWait }).catch(closeAndRethrow);
+  const directory = getNodeDirectory(options.dataDirectory, address);
+  const isRestoring = (): boolean => findUnfinishedRestore(store) !== null;
+  return { ...storage, deps, options, address, names, directory, meters, late, onCorrupt, isRestoring };
+}
+
+function connectPeers({ deps, options, names, meters, store, late }: Assembly, files: NodeReplica): NodePeers {
   const handler: RequestHandler = {
     handle: (from, request, remainingMs, epoch) =>
-      assertDefined(coreRef.core ?? null, 'node core').router.handle(from, request, remainingMs, epoch),
+      assertDefined(late.core, 'node core').router.handle(from, request, remainingMs, epoch),
   };
-  const getMember = (): RingMember | null => coreRef.core?.member ?? null;
-  const directory = getNodeDirectory(options.dataDirectory, address);
-  const files = new NodeReplica({ store, getView: () => null, disk: guard.disk, directory });
-  const onFenced = (): void => configuration.logNewProblems();
-  const peers = createNodePeers(deps, options, names, { meters, store, handler, member: getMember, files, onFenced });
-  const { caller, addressBook, discovery, listPeers, conflicts, server } = peers;
-  const { onCleanupDone } = events;
+  const getMember = (): RingMember | null => late.core?.member ?? null;
+  const onFenced = (): void => late.monitoring?.configuration.logNewProblems();
+  return createNodePeers(deps, options, names, { meters, store, handler, member: getMember, files, onFenced });
+}
+
+function createDriveRecords(
+  { deps, options, directory, store, guard, late }: Assembly,
+  caller: PeerCaller,
+): Pick<NodeComponents, 'history' | 'drives'> & { readonly scope: TaskScope } {
   const measureUsage = (): Omit<CapacitySample, 'atMs'> => {
     const { totalBytes, freeBytes } = store.spaceView();
     return { usedBytes: totalBytes - freeBytes, bodyBytes: store.totals().bodyBytes };
   };
   const disk = guard.wrap(deps.disk);
   const history = new CapacityHistory({ clock: deps.clock, disk, directory, measure: measureUsage });
-  const getCapacity = (): Promise<CapacityReply> =>
-    buildCapacityReply(store, assertDefined(coreRef.core ?? null, 'node core').repair, history);
-  const getSystemRecords = (): SystemRecords => systemRecords;
   const scope = new TaskScope(deps.clock, deps.log);
-  const drives = createMemberDrives({ disk, scope, caller, directory }, options, store, getMember);
+  const drives = createMemberDrives(
+    { disk, scope, caller, directory },
+    options,
+    store,
+    () => late.core?.member ?? null,
+  );
+  return { history, drives, scope };
+}
+
+function createCore(
+  { deps, options, names, store, operations, guard, late, isRestoring }: Assembly,
+  { caller, listPeers, server }: NodePeers,
+  { history, drives }: Pick<NodeComponents, 'history' | 'drives'>,
+  events: NodeEvents,
+): NodeCore {
+  const getMaintenance = (): Maintenance => assertDefined(late.maintenance, 'the maintenance components');
+  const getMonitoring = (): Monitoring => assertDefined(late.monitoring, 'the monitoring components');
   const health: HealthService = {
     syncDrives: drives?.handle.bind(drives),
-    report: (startsSync) => reporter.report(startsSync),
-    collect: (isScrape: boolean) => collector.collect(isScrape),
+    report: (startsSync) => getMonitoring().reporter.report(startsSync),
+    collect: (isScrape: boolean) => getMonitoring().collector.collect(isScrape),
     listLost: (after, limit) => selectPage(core.lostItems.list(), after, limit),
   };
-  const isRestoring = (): boolean => findUnfinishedRestore(store) !== null;
-  const core = buildCore(
+  const core: NodeCore = buildCore(
     {
       ...deps,
       store,
       operations,
       caller,
       events,
-      onCleanupDone,
-      getSystemRecords,
-      capacity: getCapacity,
+      onCleanupDone: events.onCleanupDone,
+      getSystemRecords: () => getMaintenance().systemRecords,
+      capacity: () => buildCapacityReply(store, core.repair, history),
       health,
       listPeers,
       dialBack: (...args) => server.dialBack(...args),
-      getSweeper: () => sweeper,
+      getSweeper: () => getMaintenance().sweeper,
       getStoreBarrier: () => guard.getBarrier(),
       isRestoring,
     },
     { ...options, ...describeWeight(options, store), getDrives: drives?.list.bind(drives) },
     names,
   );
-  coreRef.core = core;
+  return core;
+}
+
+function createMaintenance(assembly: Assembly, core: NodeCore, caller: PeerCaller, files: NodeReplica): Maintenance {
+  const { deps, options, directory, store, guard, isRestoring } = assembly;
   const { replication, repair } = core;
   const { holds } = replication.coordinator;
-  const sweeper: BodySweeper = new BodySweeper(
+  const sweeper = new BodySweeper(
     {
       store,
       holds,
@@ -168,13 +266,22 @@ export async function assembleNode(
   );
   const file = new SystemCopyFile({ disk: guard.disk, log: deps.log }, directory);
   const systemRecords = createSystemRecords({ ...deps, caller, store, file }, core, options);
-  coreRef.systemRecords = systemRecords;
   const { lostItems, transfers } = core;
   const lostKeys = new LostKeys({ ...deps, files, lostItems, repair, sleeper: transfers.sleeper });
   store.setAcceptListener((key, name) => {
     systemRecords.onAccepted(key, name);
     repair.onAccepted(key);
   });
+  return { sweeper, systemRecords, lostKeys };
+}
+
+function createMonitoring(
+  { deps, options, names, directory, store, guard, onCorrupt }: Assembly,
+  core: NodeCore & Pick<Maintenance, 'systemRecords'>,
+  peers: NodePeers,
+  counters: NodeCounters,
+): Monitoring {
+  const { caller, conflicts } = peers;
   const configuration = createConfigurationCheck(deps, options, names.name, { ...peers, member: core.member });
   const scrub = new Scrub(
     { disk: guard.disk, clock: deps.clock, store, onVerified: counters.onScrubbed, onCorrupt },
@@ -184,7 +291,6 @@ export async function assembleNode(
     ...core,
     store,
     scrub,
-    systemRecords,
     configuration,
     dials: deps.rules.reportFailedDials ? caller : null,
     conflicts,
@@ -192,45 +298,7 @@ export async function assembleNode(
     listDriveFaults: deps.listDriveFaults,
   });
   const collector = new ReportCollector({ clock: deps.clock, caller, views: core.member.driver });
-
-  await conflicts.load();
-  await server.listen(options.listenHost, address.port).catch(closeAndRethrow);
-  repair.start();
-  void sweeper.run();
-  return {
-    ...core,
-    address,
-    store,
-    diskMonitor,
-    guard,
-    scrub,
-    systemRecords,
-    lostKeys,
-    recoder: createRecoder({ ...deps, store, caller, isRestoring }, core, options),
-    caller,
-    addressBook,
-    discovery,
-    conflicts,
-    server,
-    coordinator: replication.coordinator,
-    eventLog: new EventLog(store.bootCount),
-    configuration,
-    reporter,
-    collector,
-    history,
-    drives,
-    halt: () => {
-      core.halt();
-      scope.stop();
-    },
-    close: async () => {
-      // On a full volume, the components stopped below may be blocked on a log write.
-      await store.abortSpaceWaits();
-      await Promise.all([peers.close(), replication.close()]);
-      await Promise.all([scrub.stop(), history.close(), drives?.close(), systemRecords.close(), lostKeys.close()]);
-      await closeStorage(storage);
-    },
-  };
+  return { configuration, scrub, reporter, collector };
 }
 
 function describeWeight(
