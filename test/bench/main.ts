@@ -99,7 +99,7 @@ With no names, runs all but ${ONLY_BY_NAME.join(' and ')}, which fail if dht mis
   --systems LIST    compare: a subset of ${SYSTEM_IDS.join(',')}
   --seconds 2       compare: duration of each measurement
   --write           compare: update the results and the chart in docs/reference/performance.*
-                    disks, network: update docs/reference/hardware.* and the sizing guide`;
+                    disks, network: update docs/reference/hardware.*`;
 
 const { values, positionals: selected } = parseToolArguments(USAGE, {
   allowPositionals: true,

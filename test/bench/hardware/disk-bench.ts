@@ -14,17 +14,17 @@ import { KIB, MIB, put, type HardwareBench, type Session } from './hardware-benc
 import { ModelDrive, type Counters } from './model-drive.ts';
 
 const METRICS = {
-  putSmall: { label: 'Seeks per PUT of 16 KiB, 32 at a time', guideLabel: 'Seeks per 16 KiB PUT' },
-  putMedium: { label: 'Seeks per PUT of 1 MiB, 16 at a time', guideLabel: 'Seeks per 1 MiB PUT' },
+  putSmall: { label: 'Seeks per PUT of 16 KiB, 32 at a time' },
+  putMedium: { label: 'Seeks per PUT of 1 MiB, 16 at a time' },
   putAlone: { label: 'Seeks per PUT of 1 MiB, one at a time' },
   putShare: { label: 'PUT: seeks of the busiest drive ÷ mean', max: 2 },
-  getSmall: { label: 'Seeks per GET of 16 KiB', guideLabel: 'Seeks per 16 KiB GET' },
-  getMedium: { label: 'Seeks per GET of 1 MiB', guideLabel: 'Seeks per 1 MiB GET' },
+  getSmall: { label: 'Seeks per GET of 16 KiB' },
+  getMedium: { label: 'Seeks per GET of 1 MiB' },
   getShare: { label: 'GET: seeks of the busiest drive ÷ mean', max: 2 },
-  list: { label: 'Seeks per listed key', guideLabel: 'Seeks per listed key' },
+  list: { label: 'Seeks per listed key' },
   listShare: { label: 'Listing: seeks of the busiest drive ÷ mean', max: 2 },
   scan: { label: 'Read seeks per record of the usage scan', max: 0.02 },
-  rebuild: { label: "New drive's seeks per rebuilt shard of 171 KiB", max: 1.5, guideLabel: 'Seeks per rebuilt shard' },
+  rebuild: { label: "New drive's seeks per rebuilt shard of 171 KiB", max: 1.5 },
   // 16 TB of 1 MiB files in half of 15 days leave 42 ms per file, of which the transfer takes 5.
   scrub: { label: 'Read seeks per scrubbed file', max: 4.6 },
   saturated: { label: 'Bytes read ÷ bytes served, saturated', max: 1.1 },

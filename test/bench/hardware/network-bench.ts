@@ -10,15 +10,15 @@ import { DelayProxy } from './delay-proxy.ts';
 import { KIB, MIB, put, type HardwareBench, type Session } from './hardware-bench.ts';
 
 const METRICS = {
-  put: { label: 'Round trips: PUT of 1 MiB', guideLabel: 'Round trips per 1 MiB PUT' },
-  get: { label: 'Round trips: GET of 1 MiB', max: 2, guideLabel: 'Round trips per 1 MiB GET' },
+  put: { label: 'Round trips: PUT of 1 MiB' },
+  get: { label: 'Round trips: GET of 1 MiB', max: 2 },
   range: { label: 'Round trips: GET of a 4 KiB range', max: 2 },
   newVersion: { label: 'Round trips: versioned PUT of 4 KiB, new key', max: 4 },
   overwrite: { label: 'Round trips: versioned PUT of 4 KiB, overwrite', max: 5 },
   create: { label: 'Round trips: CreateMultipartUpload', max: 4 },
   complete: { label: 'Round trips: CompleteMultipartUpload, 1 part', max: 12 },
   completeMany: { label: 'Round trips: CompleteMultipartUpload, 1,000 parts', max: 12 },
-  window: { label: 'MiB per round trip, one GET of 64 MiB', min: 6, guideLabel: 'MiB downloaded per round trip' },
+  window: { label: 'MiB per round trip, one GET of 64 MiB', min: 6 },
   distant: { label: 'Percent of GETs that wait for one distant node', max: 4.9 },
 };
 type Id = keyof typeof METRICS;

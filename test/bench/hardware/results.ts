@@ -12,8 +12,6 @@ export interface Metric {
   readonly label: string;
   readonly max?: number;
   readonly min?: number;
-  /** The sizing guide shows only the rows that have this label. */
-  readonly guideLabel?: string;
 }
 
 /** A value is absent if it was not measured. */
@@ -47,22 +45,15 @@ export function readResults(): Results {
   return JSON.parse(readFileSync(RESULTS_PATH, 'utf8')) as Results;
 }
 
-/** Returns the new content of each file, by path. The pages keep their text outside the markers. */
+/** Returns the new content of each file, by path. The page keeps its text outside the markers. */
 export function renderDocuments(results: Results): Record<string, string> {
-  const runs = Object.values(results);
-  const guideRows = runs
-    .flatMap(({ rows }) => rows)
-    .flatMap((row) => (row.guideLabel === undefined ? [] : [[row.guideLabel, ...formatValues(row)]]));
-  const fill = (page: string, text: string): Record<string, string> => {
-    const file = path.join(DOCS, page);
-    const content = readFileSync(file, 'utf8');
-    if (!GENERATED.test(content)) throw new Error(`${file} lacks the markers of its generated part.`);
-    return { [file]: content.replace(GENERATED, () => `\n${text}\n\n`) };
-  };
+  const page = path.join(DOCS, 'reference/hardware.md');
+  const content = readFileSync(page, 'utf8');
+  if (!GENERATED.test(content)) throw new Error(`${page} lacks the markers of its generated part.`);
+  const tables = Object.values(results).map(renderRun).join('\n\n');
   return {
     [RESULTS_PATH]: `${JSON.stringify(results, null, 2)}\n`,
-    ...fill('reference/hardware.md', runs.map(renderRun).join('\n\n')),
-    ...fill('operations/sizing.md', renderTable(['', 'dht', 'MinIO'], guideRows)),
+    [page]: content.replace(GENERATED, () => `\n${tables}\n\n`),
   };
 }
 
