@@ -130,7 +130,6 @@ function runNextBlock(text: string): Promise<string> {
   expect(blocks[0]).toContain(text);
   const script = (blocks.shift() ?? '')
     .replaceAll('http://minio:9000', sourceUrl)
-    .replaceAll('http://dht:9000', targetUrl)
     .replaceAll('http://localhost:9000', targetUrl)
     .replaceAll(/\b(?:\w+_ACCESS_)?KEY\b/g, KEY)
     .replaceAll(/\b(?:\w+_SECRET_KEY|SECRET)\b/g, SECRET);
