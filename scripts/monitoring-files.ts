@@ -5,7 +5,6 @@ import { parse, stringify } from 'yaml';
 
 const CHART_FILES = path.resolve(import.meta.dirname, '../charts/dht/files');
 const KUBERNETES_SERIES = /\b(?:kube|kubelet|container|dht_kubernetes)_/;
-const CANARY_GROUP = 'dht-canary';
 
 const EXAMPLE_CONFIGURATION = `# An example for Prometheus; see docs/operations/observability.md.
 # Start every host with DHT_ADMIN_LISTEN=::, and list each as a target. Import dashboards/ into Grafana.
@@ -15,16 +14,11 @@ global:
   evaluation_interval: 30s
 rule_files:
   - rules.yaml
-  # - canary-rules.yaml
 scrape_configs:
-  # The rules select these job names.
+  # The rules select this job name.
   - job_name: dht
     static_configs:
       - targets: ['dht1:9464', 'dht2:9464', 'dht3:9464']
-  # If "dht canary" runs, enable this job and canary-rules.yaml.
-  # - job_name: dht-canary
-  #   static_configs:
-  #     - targets: ['canary:9465']
 `;
 
 interface Group {
@@ -37,16 +31,14 @@ interface Panel {
   readonly title: string;
 }
 
-/** Writes prometheus.yml, rules.yaml, canary-rules.yaml and dashboards/ into the directory. */
+/** Writes prometheus.yml, rules.yaml and dashboards/ into the directory. */
 export function writeMonitoringFiles(directory: string): void {
   const write = (name: string, text: string): void => fs.writeFileSync(path.join(directory, name), text);
   const read = (name: string): string => fs.readFileSync(path.join(CHART_FILES, name), 'utf8');
   fs.mkdirSync(path.join(directory, 'dashboards'), { recursive: true });
   write('prometheus.yml', EXAMPLE_CONFIGURATION);
   const { groups } = parse(read('rules.yaml')) as { readonly groups: readonly Group[] };
-  // One of the canary's alerts fires if no canary runs.
-  write('rules.yaml', formatRules(groups.filter(({ name }) => name !== CANARY_GROUP)));
-  write('canary-rules.yaml', formatRules(groups.filter(({ name }) => name === CANARY_GROUP)));
+  write('rules.yaml', formatRules(groups));
   for (const name of fs.readdirSync(path.join(CHART_FILES, 'dashboards')))
     write(`dashboards/${name}`, formatDashboard(read(`dashboards/${name}`)));
 }

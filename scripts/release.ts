@@ -78,7 +78,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       [...JEST, 'swarm/full-node.slow', 'swarm/layouts.slow', 'every-crash-point', 'objects/listing-costs'],
       [...JEST, 'observability/rules.slow', 'node-loss.slow', 'memory-attacks.slow', 'full-cluster.slow'],
       [...JEST, 'cluster/authentication.slow', 'histories/real-processes.release', 'slot-map.slow'],
-      [...JEST, 'must-fail/domain-rules.slow', 'swarm/s3.slow', 'storage/checkpoint.slow', 'canary/canary.slow'],
+      [...JEST, 'must-fail/domain-rules.slow', 'swarm/s3.slow', 'storage/checkpoint.slow'],
       [...JEST, 'storage/salvage.slow'],
       [...JEST, 'swarm/damage.slow', 'swarm/regression-seeds.slow', 'swarm/restore.slow', 'chaos/oracle.slow'],
       [...JEST, 'layout/many-drives.slow'],

@@ -1,6 +1,5 @@
 /** The `dht / Overview` dashboard: cluster health and client-facing metrics. */
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
-import { buildCanaryRow } from './canary-row.ts';
 import { buildDashboard, type Row } from './dashboard.ts';
 import { expectZero, EXPECT_ONE, heatmap, timeSeries, stat } from './panels.ts';
 import { buckets, increase, nodesUp, selector, onlyNodes, quantile, query, rate } from './queries.ts';
@@ -10,7 +9,7 @@ export function buildOverviewDashboard(): Dashboard {
     uid: 'dht-overview',
     title: 'dht / Overview',
     description: 'Cluster health and client-facing metrics. No action is needed while the first row is green.',
-    rows: [buildHealthRow(), buildCanaryRow(), buildRequestsRow(), buildLoadAndRejectionsRow()],
+    rows: [buildHealthRow(), buildRequestsRow(), buildLoadAndRejectionsRow()],
   });
 }
 

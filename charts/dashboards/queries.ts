@@ -24,13 +24,6 @@ export function selector(series: string, matchers = ''): string {
 export const onlyNodes = (expr: string): string => `(${expr} and on (job, instance) ${selector('dht_ring_epoch')})`;
 
 /**
- * Selects a series of the durability canary, a separate process with its own Prometheus job. The instance variable does
- * not apply to the canary.
- */
-export const canarySelector = (series: string, matchers = ''): string =>
-  `${series}{namespace=~"$namespace",job=~"($job)(-canary)?"${matchers === '' ? '' : `,${matchers}`}}`;
-
-/**
  * Builds a query that counts the running nodes. It selects by job, because a down node has no series other than `up`.
  * A host with several drives is one target, so its drives are counted instead.
  */

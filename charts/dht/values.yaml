@@ -547,44 +547,6 @@ metrics:
     # -- ConfigMap namespace. Defaults to the release namespace.
     namespace: ""
 
-canary:
-  # -- Deploys the durability canary, a client that continuously writes and verifies objects and reports lost, stale,
-  # corrupt or resurrected data. metrics.podMonitor scrapes it as job <fullname>-canary.
-  enabled: false
-  # -- Gateway URLs, used round-robin. Defaults to the client Service.
-  urls: []
-  # -- Versioned bucket for canary objects. It and `<bucket>-state` are created if missing.
-  bucket: dht-canary
-  # -- Number of canary objects.
-  objects: 64
-  # -- Operations per second. 40% are writes or version audits and the rest are reads.
-  rate: 5
-  # -- Maximum object size in bytes. One object is occasionally 5 MiB larger to exercise multipart upload.
-  sizeMaxBytes: 262144
-  # -- Request timeout in seconds. The outcome of a timed-out write is treated as unknown.
-  timeoutSeconds: 10
-  # -- Key prefix of canary objects.
-  prefix: canary/
-  # -- Existing Secret whose `key` key holds ACCESS_KEY:SECRET_KEY for the canary. Defaults to the root key.
-  accessKeySecret: ""
-  # -- Existing Secret whose `ca.crt` key holds the CA of the gateway certificate, if that CA is not publicly trusted.
-  caSecret: ""
-  # -- Canary metrics port.
-  port: 9465
-  # -- Canary container resources.
-  resources:
-    requests:
-      cpu: 50m
-      memory: 64Mi
-    limits:
-      memory: 256Mi
-  # -- Canary node selector.
-  nodeSelector: {}
-  # -- Canary tolerations.
-  tolerations: []
-  # -- Additional egress rules for the canary NetworkPolicy, for external canary.urls.
-  extraEgress: []
-
 logging:
   # -- Minimum log level.
   level: info

@@ -25,7 +25,6 @@ spec:
       - key: dht/eviction
         operator: NotIn
         values: [blocked, allowed]
-
 ---
 # Source: dht/templates/poddisruptionbudget.yaml
 apiVersion: policy/v1

@@ -1,20 +1,13 @@
 /** Requests that are cheap to send must not monopolize the event loop. */
 import { once } from 'node:events';
-import { createServer } from 'node:http';
-import { connect, type AddressInfo } from 'node:net';
+import { connect } from 'node:net';
 import { afterAll, afterEach, beforeAll, expect, jest, test } from '@jest/globals';
 import sax from 'sax';
-import { createMetricsApp } from '../../src/api/admin/metrics-app.ts';
-import { RequestIds } from '../../src/api/http/request-ids.ts';
-import { RequestContext, withRequestContext } from '../../src/api/http/request-context.ts';
-import { MemoryBudget } from '../../src/api/http/memory-budget.ts';
+import { RequestContext } from '../../src/api/http/request-context.ts';
 import type { Policy } from '../../src/iam/access/policy.ts';
 import { PromMeter } from '../../src/platform/metrics/prom-meter.ts';
-import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
-import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import { buildCostlyPolicy } from '../support/costly-policies.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
-import { silentLog } from '../support/silent-log.ts';
 import { HttpFixture } from './http-fixture.ts';
 import { FakeNode } from './fake-node.ts';
 
@@ -44,17 +37,6 @@ async function expectCoalescedScrapes(scrape: () => Promise<Response>): Promise<
 test('concurrent scrapes of the admin port are coalesced, and a later scrape gets fresh metrics', async () => {
   const fixture = await HttpFixture.start();
   await expectCoalescedScrapes(() => fixture.fetchAdmin('/metrics')).finally(() => fixture.stop());
-});
-
-test('concurrent scrapes of the canary are coalesced, and a later scrape gets fresh metrics', async () => {
-  const metrics = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
-  const deps = { clock: new NodeClock(), log: silentLog, metrics, requestIds: new RequestIds(new NodeRandom()) };
-  const server = createServer(
-    withRequestContext({ ...deps, memoryBudget: new MemoryBudget(deps.clock) }, createMetricsApp(deps)),
-  ).listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  await expectCoalescedScrapes(() => fetch(`http://127.0.0.1:${port}/metrics`)).finally(() => server.close());
 });
 
 test('concurrent cluster health checks are coalesced', async () => {

@@ -41,8 +41,3 @@ test('dht dev warns on the terminal, because its nodes log to files', async () =
   const ports = ['port', 'http-port', 'admin-port', 'console-port'].map((flag, index) => `--${flag}=${port + index}`);
   expect(await countWarnings(start(['dev', '--nodes=1', ...ports], '25.9.0'), 'Ctrl-C')).toBe(1);
 });
-
-test('dht canary warns', async () => {
-  const program = start(['canary', '--port=0', '--url', `http://127.0.0.1:${await reservePortRange(1)}`], '26.10.0');
-  expect(await countWarnings(program, 'serving metrics')).toBe(1);
-});

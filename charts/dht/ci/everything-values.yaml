@@ -44,7 +44,6 @@ metrics:
   podMonitor: { enabled: true, labels: { release: prometheus } }
   prometheusRule: { enabled: true, labels: { release: prometheus }, alertLabels: { team: storage }, disabled: [DhtStorageSlow], overrides: { DhtTargetDown: { for: 10m, severity: critical } } }
   dashboards: { enabled: true, folder: Storage, annotations: { example.org/team: storage }, namespace: monitoring }
-canary: { enabled: true, rate: 2, accessKeySecret: canary-key, caSecret: gateway-ca, nodeSelector: { pool: small } }
 podSecurityContext: { runAsUser: null, runAsGroup: null, fsGroup: null }
 config: { DHT_HTTP_CONNECTIONS_MAX: "20000" }
 extraEnv: [{ name: TZ, value: "{{ .Release.Name }}" }]

@@ -1,5 +1,5 @@
-# Prometheus alerting and recording rules. The chart replaces job="dht" and job="dht-canary" with the jobs of the release.
-# Without the chart, load this file unchanged and give your scrape jobs these names.
+# Prometheus alerting and recording rules. The chart replaces job="dht" with the job of the release.
+# Without the chart, load this file unchanged and give your scrape job this name.
 # Cross-node aggregations group by namespace and job, so clusters are never mixed.
 groups:
   - name: dht-availability
@@ -565,65 +565,3 @@ groups:
           summary: "A node cannot access the Kubernetes API."
           description: "All Kubernetes API requests from {{ $labels.instance }} have failed for 15 minutes."
           runbook: docs/operations/runbooks/DhtKubernetesApiFailing.md
-  - name: dht-canary
-    rules:
-      - alert: DhtCanaryLostObjects
-        expr: |
-          max by (namespace, job) (dht_canary_lost_objects_total{job="dht-canary"}) > 0
-        for: 0m
-        labels:
-          severity: critical
-        annotations:
-          summary: "An acknowledged object was lost."
-          description: "The canary {{ $labels.job }} found {{ $value }} acknowledged objects missing. The alert fires until the canary is reset."
-          runbook: docs/operations/runbooks/DhtCanaryLostObjects.md
-      - alert: DhtCanaryStaleReads
-        expr: |
-          max by (namespace, job) (dht_canary_stale_reads_total{job="dht-canary"}) > 0
-        for: 0m
-        labels:
-          severity: critical
-        annotations:
-          summary: "A read returned stale data."
-          description: "The canary saw {{ $value }} reads older than an acknowledged write. The alert fires until the canary is reset."
-          runbook: docs/operations/runbooks/DhtCanaryStaleReads.md
-      - alert: DhtCanaryCorruptObjects
-        expr: |
-          max by (namespace, job) (dht_canary_corrupt_objects_total{job="dht-canary"}) > 0
-        for: 0m
-        labels:
-          severity: critical
-        annotations:
-          summary: "A read returned corrupt data."
-          description: "The canary read {{ $value }} objects with incorrect content. The alert fires until the canary is reset."
-          runbook: docs/operations/runbooks/DhtCanaryCorruptObjects.md
-      - alert: DhtCanaryResurrectedObjects
-        expr: |
-          max by (namespace, job) (dht_canary_resurrected_objects_total{job="dht-canary"}) > 0
-        for: 0m
-        labels:
-          severity: critical
-        annotations:
-          summary: "A deleted object reappeared."
-          description: "The canary found {{ $value }} objects that reappeared after an acknowledged delete. The alert fires until the canary is reset."
-          runbook: docs/operations/runbooks/DhtCanaryResurrectedObjects.md
-      - alert: DhtCanaryMissing
-        expr: |
-          absent(up{job="dht-canary"} == 1)
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: "The canary is not running."
-          description: "Prometheus has been unable to scrape the canary for 10 minutes, so durability is not being verified."
-          runbook: docs/operations/runbooks/DhtCanaryMissing.md
-      - alert: DhtCanaryStalled
-        expr: |
-          max by (namespace, job) (time() - dht_canary_oldest_verified_timestamp_seconds{job="dht-canary"}) > 1800
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: "Canary verification has stalled."
-          description: "At least one canary object has not been verified for 30 minutes. The gateway is rejecting canary requests or is slow."
-          runbook: docs/operations/runbooks/DhtCanaryStalled.md

@@ -66,10 +66,6 @@ kustomize.toolkit.fluxcd.io/prune: disabled
 {{- printf "%s-headless" (include "dht.fullname" .) -}}
 {{- end -}}
 
-{{- define "dht.canaryName" -}}
-{{- printf "%s-canary" (include "dht.fullname" .) -}}
-{{- end -}}
-
 {{- define "dht.serviceAccountName" -}}
 {{- if .Values.serviceAccount.create -}}
 {{- default (include "dht.fullname" .) .Values.serviceAccount.name -}}

@@ -2,8 +2,7 @@
 {{- if $options.enabled }}
 {{- /* Not rendered with tpl, which would consume the Prometheus templates. Only the selectors are substituted. */}}
 {{- $nodeMatcher := printf "\"%s\",namespace=\"%s\"" (include "dht.fullname" .) .Release.Namespace }}
-{{- $canaryMatcher := printf "\"%s\",namespace=\"%s\"" (include "dht.canaryName" .) .Release.Namespace }}
-{{- $text := .Files.Get "files/rules.yaml" | replace "job=\"dht-canary\"" (printf "job=%s" $canaryMatcher) | replace "job=\"dht\"" (printf "job=%s" $nodeMatcher) | replace "statefulset=\"dht\"" (printf "statefulset=%s" $nodeMatcher) }}
+{{- $text := .Files.Get "files/rules.yaml" | replace "job=\"dht\"" (printf "job=%s" $nodeMatcher) | replace "statefulset=\"dht\"" (printf "statefulset=%s" $nodeMatcher) }}
 {{- $known := dict }}
 {{- $groups := list }}
 {{- range $group := (fromYaml $text).groups }}
@@ -21,12 +20,13 @@
 {{- $rules = append $rules $rule }}
 {{- end }}
 {{- end }}
-{{- if and $rules (or $.Values.canary.enabled (ne $group.name "dht-canary")) }}
+{{- if $rules }}
 {{- $groups = append $groups (dict "name" $group.name "rules" $rules) }}
 {{- end }}
 {{- end }}
 {{- range concat $options.disabled (keys $options.overrides | sortAlpha) }}
-{{- if not (hasKey $known .) }}{{ fail (printf "metrics.prometheusRule: unknown alert %s" .) }}{{ end }}
+{{- /* The values of release 0.5.0 may name the alerts of its canary. */}}
+{{- if not (or (hasKey $known .) (hasPrefix "DhtCanary" .)) }}{{ fail (printf "metrics.prometheusRule: unknown alert %s" .) }}{{ end }}
 {{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

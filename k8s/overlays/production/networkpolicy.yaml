@@ -50,5 +50,3 @@ spec:
     - ports:
         - port: 443
         - port: 6443
-
-

@@ -19,7 +19,7 @@ import { implementDriveService } from './drive-handlers.ts';
 import { createHealthChecks, implementHealthChecks, type HealthDeps } from './health.ts';
 import { implementLostItems } from './lost-items.ts';
 import { implementMembershipChanges, type DeploymentPlatform } from './membership-changes.ts';
-import { implementMetrics, type MetricsSource } from './metrics-app.ts';
+import { implementMetrics, type MetricsSource } from './metrics-handler.ts';
 import { implementActivity, implementChecks, implementStatus, type StatusServices } from './status-handlers.ts';
 
 export interface AdminDeps

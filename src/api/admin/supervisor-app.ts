@@ -11,7 +11,7 @@ import { addOperations } from '../http/dispatcher.ts';
 import { createListener, createRouter } from '../http/router.ts';
 import { createAnonymousSource } from '../http/gate.ts';
 import { implementHealthChecks, type HealthChecks } from './health.ts';
-import { implementMetrics, type MetricsSource } from './metrics-app.ts';
+import { implementMetrics, type MetricsSource } from './metrics-handler.ts';
 
 export interface SupervisorAppDeps {
   readonly clock: Clock;

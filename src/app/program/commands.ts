@@ -1,10 +1,5 @@
 import { EXIT } from '../../common/domain/exit-codes.ts';
 import { SETTINGS } from '../../config/settings.ts';
-import { createMetricsApp } from '../../api/admin/metrics-app.ts';
-import { encodeRawProblem } from '../../api/http/problem.ts';
-import { RequestIds } from '../../api/http/request-ids.ts';
-import { withRequestContext } from '../../api/http/request-context.ts';
-import { MemoryBudget } from '../../api/http/memory-budget.ts';
 import { readAuthorities } from '../../compat/minio/server/certs-directory.ts';
 import { readKmsKey } from '../../compat/minio/server/kms-variables.ts';
 import { ServerEnvironment } from '../../compat/minio/server/server-environment.ts';
@@ -14,11 +9,8 @@ import {
   listSecretLines,
   type StaticKey,
 } from '../../iam/identity/secret-encryption.ts';
-import { PromMeter } from '../../platform/metrics/prom-meter.ts';
-import type { MetricsServer } from '../../common/ports/metrics-server.ts';
 import { deriveAdminToken, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import { hideArgument } from '../../platform/runtime/hidden-argument.ts';
-import { HttpServer } from '../../platform/runtime/http-server.ts';
 import { createLogger } from '../../platform/runtime/logger.ts';
 import { NodeChildProcesses } from '../../platform/runtime/node-child-processes.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
@@ -30,10 +22,9 @@ import { getRuntimeWarning } from '../../platform/runtime/patched-runtime.ts';
 import { detectProcessManager } from '../../platform/runtime/process-manager.ts';
 import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
 import { getProgramCommand } from '../../platform/runtime/program-command.ts';
-import { getBuildInfo, readProgramVersion } from '../../platform/runtime/program-version.ts';
+import { readProgramVersion } from '../../platform/runtime/program-version.ts';
 import { ServerRegistry } from '../../platform/runtime/server-registry.ts';
 import { trustAuthorities } from '../../platform/runtime/trust-store.ts';
-import { MAX_ADMIN_CONNECTIONS, ADMIN_DRAIN_MS, HTTP_STALL_THRESHOLDS } from './limits.ts';
 import { describeLocalServer } from './local-server.ts';
 import { createServerFiles } from './server-files.ts';
 
@@ -77,7 +68,6 @@ export async function runCommand(): Promise<void> {
       ports: new NodeLocalPorts(),
       clock,
       random,
-      metricsServer: () => createMetricsServer(clock, random),
       adminToken: (text) => deriveAdminToken(parseClusterSecret(text)),
       decryptSecret: async (text) =>
         listSecretLines(text).some(isLineEncrypted) ? decryptSecret(text, await loadKmsKey()) : text,
@@ -96,28 +86,4 @@ export async function runCommand(): Promise<void> {
 async function loadKmsKey(): Promise<StaticKey | null> {
   const files = createServerFiles();
   return await readKmsKey(await ServerEnvironment.load(process.env, files), files);
-}
-
-function createMetricsServer(clock: NodeClock, random: NodeRandom): MetricsServer {
-  const meter = new PromMeter(getBuildInfo());
-  const requestIds = new RequestIds(random);
-  const log = createLogger((line) => process.stderr.write(line), { level: 'warn', format: 'json', fields: {} });
-  return {
-    meter,
-    listen: async ({ host, port }) => {
-      const app = createMetricsApp({ clock, metrics: meter });
-      const server = await HttpServer.start(
-        withRequestContext({ clock, log, requestIds, memoryBudget: new MemoryBudget(clock) }, app),
-        {
-          host,
-          port,
-          connectionsMax: MAX_ADMIN_CONNECTIONS,
-          progress: HTTP_STALL_THRESHOLDS,
-          tls: null,
-          formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, requestIds.next()),
-        },
-      );
-      return { port: server.port, close: () => server.close(ADMIN_DRAIN_MS) };
-    },
-  };
 }

@@ -3,7 +3,6 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { HttpClient } from '../../common/ports/http-client.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { LocalPorts } from '../../common/ports/local-ports.ts';
-import type { MetricsServer } from '../../common/ports/metrics-server.ts';
 import type { MinioFilesReport, MinioFilesRequest } from '../../common/ports/minio-files.ts';
 import type { OfflineExport } from '../../common/ports/offline-export.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -24,7 +23,6 @@ export interface CommandDeps {
   readonly ports: LocalPorts;
   readonly clock: Clock;
   readonly random: Random;
-  readonly metricsServer: () => MetricsServer;
   /** Derives the operator token from the cluster secret. */
   readonly adminToken: (clusterSecret: string) => string;
   /** Decrypts the text of a cluster secret file, if necessary. @throws DhtError without its KMS key. */
@@ -36,7 +34,7 @@ export interface CommandOptions {
   /** The executable and arguments that invoke `dht`. `dht dev` uses them to spawn nodes and to print examples. */
   readonly program: readonly string[];
   readonly version: string;
-  /** Set if Node.js is unpatched. The commands that listen on a port print it. */
+  /** Set if Node.js is unpatched. `dht dev` prints it. */
   readonly runtimeWarning?: string | null;
   /** The flags of `dht node` without the leading dashes, for shell completion. */
   readonly nodeFlags: readonly string[];

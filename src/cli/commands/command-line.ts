@@ -4,7 +4,6 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { describeRemovedSetting } from '../../common/domain/removed-settings.ts';
 import { registerKeyCommands, registerUserCommands } from './access-commands.ts';
 import { registerBucketCommands } from './bucket-command.ts';
-import { registerCanaryCommand } from './canary-command.ts';
 import { registerClusterCommands } from './cluster-commands.ts';
 import { registerTopologyCommands } from './topology-command.ts';
 import type { CommandContext, CommandDeps, CommandOptions, GlobalFlags } from './command-context.ts';
@@ -156,7 +155,6 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   registerFsckCommand(program, context);
   registerLostCommands(program, context);
   registerMinioFilesCommand(program, context);
-  registerCanaryCommand(program, context);
   registerCompletionCommand(program.commandsGroup('Other:'), context);
   program
     .command('version')

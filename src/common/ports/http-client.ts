@@ -1,4 +1,4 @@
-/** The HTTP client interface of the CLI, the canary and bucket replication. Streams apply backpressure. */
+/** The HTTP client interface of the CLI and bucket replication. Streams apply backpressure. */
 import type { BodyReader, BodySource } from '../domain/object-operation.ts';
 
 export interface HttpRequest {

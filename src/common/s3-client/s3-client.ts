@@ -1,6 +1,5 @@
 /**
- * The path-style S3 client of bucket replication, `dht import` and the canary. Unlike an SDK, it never retries, and
- * its errors tell whether a write may have been applied.
+ * The path-style S3 client of bucket replication and `dht import`. Unlike an SDK, it never retries.
  *
  * @see S3 API Reference
  */
@@ -66,7 +65,10 @@ export class S3Client {
 
   /** Returns the root element of the response, which must be named `rootName`. */
   async sendForXml(rootName: string, method: HttpRequest['method'], message: Message): Promise<XmlElement> {
-    return this.#parseResult(rootName, await this.#transmit(method, message));
+    const response = await this.#transmit(method, message);
+    const root = response.status < 300 ? parseXml(response.body) : null;
+    if (root?.name !== rootName) throw this.#toError(response);
+    return root;
   }
 
   /** Buffers the data, which may look like an error document. */
@@ -81,12 +83,11 @@ export class S3Client {
     return this.#putData({ path, headers, body });
   }
 
-  /** Deletes the object, or one version permanently. Returns the response headers. */
-  async deleteObject(path: string, versionId?: string, headers: Fields = {}): Promise<HttpResponse['headers']> {
-    const response = await this.send('DELETE', { path, query: versionId === undefined ? {} : { versionId }, headers });
+  /** Deletes the object, or one version permanently. */
+  async deleteObject(path: string, versionId?: string): Promise<void> {
+    const response = await this.send('DELETE', { path, query: versionId === undefined ? {} : { versionId } });
     // Some servers return an empty 200 instead of 204, but a body is a proxy's page.
     if (response.status !== 204 && response.body.length > 0) throw this.#toError(response);
-    return response.headers;
   }
 
   /** Starts a multipart upload and returns its ID. */
@@ -100,21 +101,14 @@ export class S3Client {
     return this.#putData({ path, query: { uploadId, partNumber: String(partNumber) }, body });
   }
 
-  /** Returns the response headers, with the object's ETag added. @param etags - Those of parts 1, 2 and so on. */
-  async completeUpload(
-    path: string,
-    uploadId: string,
-    etags: readonly string[],
-    headers: Fields = {},
-  ): Promise<HttpResponse['headers']> {
-    const response = await this.#transmit('POST', {
+  /** @param etags - Those of parts 1, 2 and so on. */
+  async completeUpload(path: string, uploadId: string, etags: readonly string[]): Promise<void> {
+    await this.sendForXml('CompleteMultipartUploadResult', 'POST', {
       path,
       query: { uploadId },
-      headers: { ...headers, 'content-type': 'application/xml' },
+      headers: { 'content-type': 'application/xml' },
       body: formatCompletion(etags.map((etag) => ({ ETag: etag }))),
     });
-    const root = this.#parseResult('CompleteMultipartUploadResult', response);
-    return new Map(response.headers).set('etag', getChildText(root, 'ETag'));
   }
 
   async abortUpload(path: string, uploadId: string): Promise<void> {
@@ -147,7 +141,7 @@ export class S3Client {
     return (error) => {
       if (!(error instanceof NoResponseError)) throw error;
       const message = `${this.#options.errorPrefix ?? ''}${error.message}`;
-      throw new S3Error(message, { code: NO_RESPONSE, mayHaveApplied: error.mayHaveArrived });
+      throw new S3Error(message, { code: NO_RESPONSE });
     };
   }
 
@@ -170,12 +164,6 @@ export class S3Client {
     // A proxy's page must not pass for a stored object.
     if (!response.headers.has('etag')) throw this.#toError(response);
     return response.headers;
-  }
-
-  #parseResult(rootName: string, response: HttpResponse): XmlElement {
-    const root = response.status < 300 ? parseXml(response.body) : null;
-    if (root?.name !== rootName) throw this.#toError(response);
-    return root;
   }
 
   #toError(response: HttpResponse): S3Error {

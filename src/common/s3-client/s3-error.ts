@@ -7,7 +7,7 @@ export const NO_RESPONSE = 'NoResponse';
 
 const MAX_MESSAGE_LENGTH = 300;
 
-type S3ErrorDetails = Partial<Pick<S3Error, 'status' | 'code' | 'headers' | 'mayHaveApplied'>>;
+type S3ErrorDetails = Partial<Pick<S3Error, 'status' | 'code' | 'headers'>>;
 
 /** An S3 server rejected a request, did not respond, or returned something unusable. The message has no secret. */
 export class S3Error extends Error {
@@ -17,15 +17,12 @@ export class S3Error extends Error {
   /** The S3 error code, NO_RESPONSE, or "". */
   readonly code: string;
   readonly headers: HttpResponse['headers'];
-  /** False only if a write was definitely not applied. Otherwise it may even be applied later. */
-  readonly mayHaveApplied: boolean;
 
-  constructor(message: string, { status, code, headers, mayHaveApplied }: S3ErrorDetails = {}) {
+  constructor(message: string, { status, code, headers }: S3ErrorDetails = {}) {
     super(message);
     this.status = status ?? null;
     this.code = code ?? '';
     this.headers = headers ?? new Map();
-    this.mayHaveApplied = mayHaveApplied ?? true;
   }
 
   /** Whether the request addressed a delete marker. */
@@ -39,11 +36,8 @@ export function parseErrorResponse({ status, headers, body }: HttpResponse, mess
   const root = parseXml(body);
   const code = root?.name === 'Error' ? getChildText(root, 'Code') : '';
   const detail = root === null || code === '' ? 'without an S3 result' : `${code}: ${getChildText(root, 'Message')}`;
-  // S3 errors do not indicate whether a write was applied, so the outcome of every 5xx is unknown. The same holds for
-  // OperationAborted, which CompleteMultipartUpload returns if an earlier attempt may have been applied.
-  const mayHaveApplied = status < 300 || status >= 500 || code === 'OperationAborted';
   const message = `${messagePrefix}status ${status} ${detail}`.slice(0, MAX_MESSAGE_LENGTH);
-  return new S3Error(message, { status, code, headers, mayHaveApplied });
+  return new S3Error(message, { status, code, headers });
 }
 
 export function isResponse(error: unknown, ...statuses: readonly number[]): error is S3Error {

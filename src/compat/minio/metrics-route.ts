@@ -3,12 +3,12 @@
  * a Prometheus token.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
-import { createMetricsApp, implementMetrics, type MetricsSource } from '../../api/admin/metrics-app.ts';
+import { implementMetrics, type MetricsSource } from '../../api/admin/metrics-handler.ts';
 import type { RouteHandler } from '../../api/gateway-app.ts';
 import { createRejection, type Authenticator } from '../../api/http/authenticator.ts';
 import { addOperations } from '../../api/http/dispatcher.ts';
 import { createListener, createRouter } from '../../api/http/router.ts';
-import type { CallerSource } from '../../api/http/gate.ts';
+import { createAnonymousSource, type CallerSource } from '../../api/http/gate.ts';
 import { parseRequestTarget } from '../../api/http/request-target.ts';
 import { S3Error } from '../../api/http/s3-error.ts';
 import { isPossiblySigned } from '../../api/http/signature.ts';
@@ -60,8 +60,15 @@ export class MetricsRoute implements RouteHandler {
       return (source ? formatGauges(groups, source) : '') + (await metrics.text());
     };
     const deps = { ...this.#deps, metrics: { contentType: metrics.contentType, text } };
-    return isPublic ? createMetricsApp(deps) : createPrivateApp(deps);
+    return isPublic ? createPublicApp(deps) : createPrivateApp(deps);
   }
+}
+
+function createPublicApp({ clock, metrics }: MetricsRouteDeps): RequestListener {
+  const router = createRouter();
+  const access = createAnonymousSource({ configured: [], allowed: ['*'] });
+  addOperations(router, [implementMetrics(clock, metrics)], { access });
+  return createListener(router);
 }
 
 function createPrivateApp({ clock, metrics, access }: MetricsRouteDeps): RequestListener {

@@ -97,7 +97,6 @@ describeIfHelm('helm template', () => {
         brokersSecret: name,
         oidc: { existingSecret: name },
         vault: { address: 'https://vault', tokenSecret: name, caSecret: name },
-        canary: { enabled: true, accessKeySecret: name, caSecret: name },
         extraEnvFrom: [{ secretRef: { name } }],
         extraVolumes: [{ name: 'extra', secret: { secretName: name } }],
       };

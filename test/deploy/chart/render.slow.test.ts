@@ -254,56 +254,22 @@ describeIfHelm('rendering', () => {
     expect(renderOrThrow([])).not.toContain('grafana_dashboard');
   });
 
-  test('the canary uses the client Service, a restricted security context and its own scrape job', () => {
-    const resources = parseManifests(
-      renderOrThrow(['--set', 'canary.enabled=true,metrics.podMonitor.enabled=true,networkPolicy.enabled=true'], 'one'),
-    ).filter(({ metadata }) => metadata.name === 'one-dht-canary');
-    expect(resources.map(({ kind }) => kind).sort()).toEqual(['Deployment', 'NetworkPolicy', 'PodMonitor']);
-    const text = JSON.stringify(resources.find(({ kind }) => kind === 'Deployment'));
-    for (const part of [
-      '"value":"http://one-dht:80"',
-      '"readOnlyRootFilesystem":true',
-      '"runAsNonRoot":true',
-      '"type":"Recreate"',
-      '"automountServiceAccountToken":false',
-      '"path":"/livez"',
-    ])
-      expect(text).toContain(part);
-    expect(JSON.stringify(resources.find(({ kind }) => kind === 'PodMonitor'))).toContain(
-      '"targetLabel":"job","replacement":"one-dht-canary"',
-    );
-    expect(renderOrThrow([])).not.toContain('canary');
-  });
-
   test.each([
-    ['generated root key', [], 'dht-cluster rootKey', 'dht-cluster rootKey'],
-    ['supplied root key', ['gateway.auth.rootKeySecret=existing'], 'existing rootKey', 'existing rootKey'],
-    ['dedicated canary Secret', ['canary.accessKeySecret=custom'], 'custom key', 'dht-cluster rootKey'],
-    ['none', ['gateway.auth.anonymous=true'], null, null],
-  ])(
-    'the canary and test pods receive keys only as mounted files: %s',
-    (_title, overrides, canarySecret, testSecret) => {
-      const resources = parseManifests(
-        renderOrThrow(['canary.enabled=true', ...overrides].flatMap((set) => ['--set', set])),
-      );
-      const clients = resources.filter(
-        ({ kind, metadata }) => kind === 'Pod' || (kind === 'Deployment' && metadata.name === 'dht-canary'),
-      );
-      const mounted = clients.map(({ metadata, ...manifest }) => {
-        const text = JSON.stringify(manifest);
-        expect(text).not.toContain('secretKeyRef');
-        return [
-          metadata.name,
-          /"secretName":"([\w-]+)","items":\[\{"key":"(\w+)"/.exec(text)?.slice(1).join(' ') ?? null,
-        ];
-      });
-      expect(Object.fromEntries(mounted)).toEqual({
-        'dht-canary': canarySecret,
-        'dht-test-object': testSecret,
-        'dht-test-ring': null,
-      });
-    },
-  );
+    ['generated root key', [], 'dht-cluster rootKey'],
+    ['supplied root key', ['--set', 'gateway.auth.rootKeySecret=existing'], 'existing rootKey'],
+    ['none', ['--set', 'gateway.auth.anonymous=true'], null],
+  ])('the test pods receive keys only as mounted files: %s', (_title, args, secret) => {
+    const pods = parseManifests(renderOrThrow(args)).filter(({ kind }) => kind === 'Pod');
+    const mounted = pods.map(({ metadata, ...manifest }) => {
+      const text = JSON.stringify(manifest);
+      expect(text).not.toContain('secretKeyRef');
+      return [
+        metadata.name,
+        /"secretName":"([\w-]+)","items":\[\{"key":"(\w+)"/.exec(text)?.slice(1).join(' ') ?? null,
+      ];
+    });
+    expect(Object.fromEntries(mounted)).toEqual({ 'dht-test-object': secret, 'dht-test-ring': null });
+  });
 
   test('the HTTPS test pod mounts the certificate but not the private key', () => {
     const pod = parseManifests(renderOrThrow(['--set', 'gateway.tls.existingSecret=custom'])).find(
@@ -327,8 +293,6 @@ describeIfHelm('rendering', () => {
     ],
     ['the removed tokens Secret', 'existingSecret', ['gateway.auth.existingSecret=tokens']],
     ['the removed users file', 'usersSecret', ['gateway.auth.usersSecret=users']],
-    ['the removed canary token', 'tokenSecret', ['canary.tokenSecret.name=token']],
-    ['the removed canary API', 'auto', ['canary.api=v1']],
     ['OrderedReady', 'podManagementPolicy must be Parallel', ['podManagementPolicy=OrderedReady']],
     [
       'a grace period shorter than the shutdown',
@@ -361,11 +325,11 @@ describeIfHelm('rendering', () => {
   });
 
   test.each([
-    ['their old defaults, which --reuse-values passes on', '', 'auto'],
-    ['null, as release 0.4.0 advised', 'null', 'null'],
-  ])('accepts the removed values with %s', (_title, name, api) => {
-    const names = ['gateway.auth.existingSecret', 'gateway.auth.usersSecret', 'canary.tokenSecret.name'];
-    const values = [...names.map((key) => `${key}=${name}`), `canary.api=${api}`, 'canary.tokenSecret.key=token'];
+    ['their old defaults, which --reuse-values passes on', ''],
+    ['null, as release 0.4.0 advised', 'null'],
+  ])('accepts the removed values with %s', (_title, name) => {
+    const names = ['gateway.auth.existingSecret', 'gateway.auth.usersSecret'];
+    const values = names.map((key) => `${key}=${name}`);
     expect(renderOrThrow(['--set', values.join()])).toBe(renderOrThrow([]));
   });
 

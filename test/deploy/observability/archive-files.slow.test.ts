@@ -22,10 +22,9 @@ afterAll(() => fs.rmSync(directory, { recursive: true }));
 
 test('promtool accepts the example configuration and all rules', () => {
   expect(runPromtool('check config prometheus.yml')).toMatch(/SUCCESS: \d\d+ rules found/);
-  expect(runPromtool('check rules canary-rules.yaml')).toContain('SUCCESS');
 });
 
-test('without Kubernetes and a canary, only the alert of a host that is down fires', () => {
+test('without Kubernetes, only the alert of a host that is down fires', () => {
   const series = [1, 1, 0].map((up, i) => ({ series: `up{job="dht",instance="dht${i}"}`, values: `${up}x12` }));
   const alerts = {
     expr: 'count by (alertname, instance) (ALERTS)',

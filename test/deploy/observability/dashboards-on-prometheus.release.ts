@@ -3,12 +3,10 @@
  * one node joins, is killed and restarts. Every query must succeed and return data, except in EMPTY_PANELS.
  * Skipped if `prometheus` is not on the PATH.
  */
-import { spawn, type ChildProcess } from 'node:child_process';
-import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { BackgroundLoad, sendRequest } from '../../support/retrying-load.ts';
-import { RealCluster, reservePorts, waitUntil, type RealNode } from '../../support/real-cluster.ts';
+import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
 import { listQueryPanels, readDashboards } from './dashboard-files.ts';
 import { HAS_PROMETHEUS, OTHER_JOB, PrometheusServer } from './prometheus-server.ts';
 
@@ -62,7 +60,6 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
 (HAS_PROMETHEUS ? describe : describe.skip)('dashboard queries against a real Prometheus', () => {
   let cluster: RealCluster;
   let prometheus: PrometheusServer;
-  let canary: ChildProcess;
   let startMs: number;
 
   beforeAll(async () => {
@@ -71,29 +68,10 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
     const secondNode = await cluster.startNew([bootstrapNode]);
     const thirdNode = await cluster.add();
     const address = (node: RealNode): string => `127.0.0.1:${node.adminPort}`;
-    const [canaryPort = 0] = await reservePorts(1);
-    canary = spawn(
-      process.execPath,
-      [
-        path.resolve(import.meta.dirname, '../../../src/app/main.ts'),
-        'canary',
-        '--url',
-        bootstrapNode.url,
-        '--url',
-        secondNode.url,
-        '--port',
-        String(canaryPort),
-        '--objects',
-        '8',
-        '--rate',
-        '20',
-      ],
-      { stdio: 'ignore' },
+    prometheus = await PrometheusServer.start(
+      JOB,
+      cluster.nodes.map((node) => ({ address: address(node), labels: { pod: `dht-${node.index}` } })),
     );
-    prometheus = await PrometheusServer.start(JOB, [
-      ...cluster.nodes.map((node) => ({ address: address(node), labels: { pod: `dht-${node.index}` } })),
-      { address: `localhost:${canaryPort}`, labels: { job: `${JOB}-canary` } },
-    ]);
     startMs = Date.now();
     const load = new BackgroundLoad(bootstrapNode.url, 'load');
     await sleepSeconds(3);
@@ -125,7 +103,6 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
   }, 300_000);
 
   afterAll(async () => {
-    canary.kill('SIGKILL');
     await prometheus.stop();
     await cluster.stop();
   });

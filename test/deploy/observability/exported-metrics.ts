@@ -1,11 +1,10 @@
 /**
- * Collects the metrics exported by the canary and by a node with Kubernetes API access and all optional metrics
- * enabled. Alert rules, dashboards and the metrics reference are checked against them.
+ * Collects the metrics exported by a node with Kubernetes API access and all optional metrics enabled. Alert rules,
+ * dashboards and the metrics reference are checked against them.
  */
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { registerDriveMetrics } from '../../../src/app/program/drives/drive-metrics.ts';
-import { CanaryMetrics } from '../../../src/cli/canary/canary-metrics.ts';
 import { PromMeter } from '../../../src/platform/metrics/prom-meter.ts';
 import { MockApi } from '../../support/mock-kubernetes-api.ts';
 import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
@@ -90,19 +89,6 @@ export class MetricsCluster {
 
 const getRootKeyFile = (realCluster: RealCluster): string => path.join(realCluster.directory, 'root-key');
 
-/** Returns the initial metrics of an idle canary. */
-export function scrapeCanary(): Promise<string> {
-  const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
-  new CanaryMetrics(meter, () => ({
-    objects: 0,
-    anomalies: 0,
-    usesS3: 0,
-    unknownWrites: 0,
-    oldestVerifiedAtSeconds: 0,
-  }));
-  return meter.text();
-}
-
 function scrapeSupervisor(): Promise<string> {
   const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
   registerDriveMetrics(meter, () => [
@@ -111,11 +97,11 @@ function scrapeSupervisor(): Promise<string> {
   return meter.text();
 }
 
-/** Merges the node, canary and drive supervisor metric families, without duplicates. */
+/** Merges the node and drive supervisor metric families, without duplicates. */
 export async function mergeFamilies(nodeText: string): Promise<readonly Family[]> {
   const families = parseExposition(nodeText);
   const names = new Set(families.map(({ name }) => name));
-  const others = [await scrapeCanary(), await scrapeSupervisor()].flatMap((text) => parseExposition(text));
+  const others = parseExposition(await scrapeSupervisor());
   return [...families, ...others.filter(({ name }) => !names.has(name))];
 }
 

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { parseExposition, formatSeries, type Family } from './exposition.ts';
-import { scrapeCanary, mergeFamilies, MetricsCluster, TOKEN } from './exported-metrics.ts';
+import { mergeFamilies, MetricsCluster, TOKEN } from './exported-metrics.ts';
 import { METRICS_REFERENCE_PATH, renderMetricsReference } from '../../../scripts/generate/metrics-reference.ts';
 
 /** A distinctive object key that the tests search for in the metrics output. */
@@ -103,11 +103,6 @@ test('every counter and histogram series is initialized to 0 before the first re
     .flatMap(({ series }) => series.map(formatSeries));
   expect(finalSeries.length).toBeGreaterThan(500);
   expect(finalSeries.filter((series) => !initialSeries.has(series))).toEqual([]);
-  expect(
-    filterDhtFamilies(parseExposition(await scrapeCanary())).filter(
-      (family) => isCumulative(family) && family.series.length === 0,
-    ),
-  ).toEqual([]);
   const requestCounts =
     parseExposition(initialScrape).find(({ name }) => name === 'dht_gateway_requests_total')?.series ?? [];
   expect(requestCounts.length).toBeGreaterThan(20);
@@ -134,10 +129,11 @@ test('docs/reference/metrics.md matches the exported metrics', async () => {
 
 const testIfPromtool = spawnSync('promtool', ['--version']).status === 0 ? test : test.skip;
 
-testIfPromtool('promtool check metrics reports no problems', async () => {
-  for (const text of [finalScrape, await scrapeCanary()]) {
-    const { status, stdout, stderr } = spawnSync('promtool', ['check', 'metrics'], { input: text, encoding: 'utf8' });
-    expect(`${stdout}${stderr}`).toBe('');
-    expect(status).toBe(0);
-  }
+testIfPromtool('promtool check metrics reports no problems', () => {
+  const { status, stdout, stderr } = spawnSync('promtool', ['check', 'metrics'], {
+    input: finalScrape,
+    encoding: 'utf8',
+  });
+  expect(`${stdout}${stderr}`).toBe('');
+  expect(status).toBe(0);
 });

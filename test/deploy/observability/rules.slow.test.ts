@@ -75,7 +75,7 @@ describe('alert rules', () => {
         ),
       ).toEqual([]);
       const selectors = [...expr.matchAll(/(?<=[a-z0-9])\{[^}]*\}/g)].map(([selector]) => selector);
-      expect(selectors.filter((selector) => !/^\{(job="dht(-canary)?"|statefulset="dht")/.test(selector))).toEqual([]);
+      expect(selectors.filter((selector) => !/^\{(job="dht"|statefulset="dht")/.test(selector))).toEqual([]);
     }
   });
 
@@ -133,14 +133,14 @@ describeWithHelm('PrometheusRule', () => {
   };
 
   test('scopes rules to the release and preserves Prometheus templates', () => {
-    const releaseRules = renderRules(['--set', 'canary.enabled=true']);
+    const releaseRules = renderRules([]);
     expect(
       releaseRules
         .map((rule) => rule.alert)
         .filter((name) => name !== undefined)
         .sort(),
     ).toEqual(alertNames);
-    expect(releaseRules.filter(({ expr }) => /job="(?!one-dht(-canary)?",namespace="space")/.test(expr))).toEqual([]);
+    expect(releaseRules.filter(({ expr }) => /job="(?!one-dht",namespace="space")/.test(expr))).toEqual([]);
     expect(releaseRules.find(({ alert }) => alert === 'DhtTargetDown')?.annotations?.['description']).toContain(
       '{{ $labels.instance }}',
     );
@@ -149,11 +149,7 @@ describeWithHelm('PrometheusRule', () => {
 
   test('adds no runbook URL by default', () => {
     const getUrl = ({ annotations }: Rule): string | undefined => annotations?.['runbook_url'];
-    expect(renderRules(['--set', 'canary.enabled=true']).map(getUrl)).toEqual(rules.map(getUrl));
-  });
-
-  test('omits canary alerts when the canary is disabled', () => {
-    expect(renderRules([]).some(({ alert }) => alert?.startsWith('DhtCanary') === true)).toBe(false);
+    expect(renderRules([]).map(getUrl)).toEqual(rules.map(getUrl));
   });
 
   test('applies disabled alerts, overrides and extra labels', () => {

@@ -1,4 +1,4 @@
-import type { MetricsSource } from '../../../api/admin/metrics-app.ts';
+import type { MetricsSource } from '../../../api/admin/metrics-handler.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { isWildcardHost, formatAddress } from '../../../common/domain/node-address.ts';
 import { GetMetrics } from '../../../common/operations/process.ts';

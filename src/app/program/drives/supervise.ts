@@ -1,5 +1,5 @@
 /** Runs the drive supervisor from startup to exit, and opens the ports that its nodes share. */
-import type { MetricsSource } from '../../../api/admin/metrics-app.ts';
+import type { MetricsSource } from '../../../api/admin/metrics-handler.ts';
 import type { HealthChecks } from '../../../api/admin/health.ts';
 import { CheckLiveness, CheckReadiness, CheckStartup, GetMetrics } from '../../../common/operations/process.ts';
 import { createProbesApp } from '../../../api/admin/probes-app.ts';

@@ -699,57 +699,6 @@ describe('formatting', () => {
   });
 });
 
-describe('dht canary', () => {
-  const noSuchBucket = {
-    status: 404,
-    headers: new Map(),
-    body: Buffer.from('<Error><Code>NoSuchBucket</Code></Error>'),
-  };
-
-  test('serves metrics, uses every gateway and prints its findings on exit', async () => {
-    adapters.handler = ({ method }) => {
-      if (adapters.requests.length > 60) adapters.stop();
-      return method === 'GET'
-        ? noSuchBucket
-        : { status: 200, headers: new Map([['etag', '"1"']]), body: Buffer.alloc(0) };
-    };
-    const args = ['canary', '--url', 'http://a:1', '--url', 'http://b:2/', '--port', '7', '--objects', '4', '--json'];
-    expect(await run(args)).toBe(EXIT.OK);
-    expect(adapters.requests.filter(({ headers }) => 'authorization' in headers)).toEqual([]);
-    expect(new Set(adapters.requests.map(({ url }) => new URL(url).host))).toEqual(new Set(['a:1', 'b:2']));
-    expect(adapters.stderr).toContain('serving metrics on port 7');
-    expect(adapters.metricsListeners).toEqual([]);
-    expect(JSON.parse(adapters.stdout)).toMatchObject({ stale: 0, corrupt: 0 });
-  });
-
-  test.each([{ DHT_TOKEN: 'id:a:secret\n' }, { DHT_ROOT_ACCESS_KEY: 'id', DHT_ROOT_SECRET_KEY: 'secret' }])(
-    'cleans up the state first, and signs with the key in %j',
-    async (environment) => {
-      adapters.handler = () => noSuchBucket;
-      expect(await run(['canary', '--clean'], { DHT_URL: 'http://a:1, http://b:2', ...environment })).toBe(EXIT.OK);
-      expect(adapters.requests.map(({ url }) => new URL(url).pathname)).toEqual(['/dht-canary-state', '/dht-canary']);
-      expect(adapters.requests.every(({ headers }) => headers['authorization']?.includes('Credential=id/'))).toBe(true);
-      expect(adapters.stdout).toBe('0 objects removed\n');
-    },
-  );
-
-  test.each([
-    [['canary', 'x'], 'too many arguments'],
-    [['canary', '--url', 'a'], 'invalid --url "a"'],
-    [['canary', '--token', 'no-secret'], 'ACCESS_KEY:SECRET_KEY'],
-    [['canary', '--bucket', 'A'], 'invalid bucket name'],
-    [['canary', '--bucket', 'a'.repeat(58)], 'invalid bucket name'],
-    [['canary', '--rate', '0'], 'Expected an integer from 1 to 1000'],
-    [['canary', '--max-size', '0'], 'Expected an integer from 1 to 16777216'],
-    [['canary', '--prefix', 'canary'], 'invalid --prefix "canary"'],
-    [['canary', '--prefix', '../x/'], 'invalid --prefix "../x/"'],
-  ])('rejects %j with a usage error', async (args, message) => {
-    expect(await run(args)).toBe(EXIT.USAGE);
-    expect(adapters.stderr).toContain(message);
-    expect(adapters.requests).toEqual([]);
-  });
-});
-
 describe('dht completion', () => {
   /** Returns the completions that bash offers for a partial command line. */
   const getCompletions = (script: string, words: readonly string[]): readonly string[] => {

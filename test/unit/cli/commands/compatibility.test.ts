@@ -39,13 +39,6 @@ describe('argument forms', () => {
     expect(adapters.stdout).toMatch(output);
   });
 
-  test('names the replacement of a removed option', async () => {
-    expect(await run('canary --size-max=1KB')).toBe(EXIT.USAGE);
-    expect(adapters.stderr).toMatch(/--size-max has been removed: use --max-size/);
-    expect(await run('canary --api v1')).toBe(EXIT.USAGE);
-    expect(adapters.stderr).toMatch(/--api has been removed: .*S3/);
-  });
-
   test('omits the value of an unknown option from the error', async () => {
     expect(await run("ls --json --tokn=it's-hunter2")).toBe(EXIT.USAGE);
     expect(adapters.stderr).toContain("'--tokn'");

@@ -79,7 +79,6 @@ test('treats an empty variable as unset', async () => {
 test.each([
   [['ls', '--token-file', 'none'], {}, '--token-file'],
   [['ls'], { DHT_TOKEN_FILE: 'none' }, 'DHT_TOKEN_FILE'],
-  [['canary', '--token-file', 'none'], {}, '--token-file'],
   [['join', 'a:1', '--cluster-secret-file', 'none'], {}, '--cluster-secret-file'],
   [['leave'], { DHT_CLUSTER_SECRET_FILE: 'none' }, 'DHT_CLUSTER_SECRET_FILE'],
   [['recover', '--cluster-secret-file', 'none'], {}, '--cluster-secret-file'],
@@ -108,7 +107,6 @@ test.each([
   for (const args of [
     ['ls', '--url', url],
     ['put', 'a', '--url', url],
-    ['canary', '--clean', '--url', url],
     ['status', '--admin-url', url],
   ])
     expect(await run(args)).toBe(EXIT.USAGE);

@@ -12,7 +12,6 @@ import type {
   SkippedFile,
 } from '../../../../src/common/ports/local-files.ts';
 import type { BusyPort } from '../../../../src/common/ports/local-ports.ts';
-import { SIM_METER } from '../../../simulation/harness/sim-meter.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 
 export interface FakeChild {
@@ -39,8 +38,6 @@ export class FakeAdapters {
   readonly children: FakeChild[] = [];
   input: AsyncIterable<Uint8Array> = (async function* () {})();
   busyPorts: readonly BusyPort[] = [];
-  /** Addresses on which a metrics server is listening. */
-  readonly metricsListeners: { readonly host: string; readonly port: number }[] = [];
   isInteractive = false;
   stop: () => void = () => undefined;
   /** Queued responses. The last one repeats. An Error entry makes the request fail. */
@@ -214,16 +211,6 @@ export class FakeAdapters {
         },
       },
       random: new NodeRandom(),
-      metricsServer: () => ({
-        meter: SIM_METER,
-        listen: (address) => {
-          this.metricsListeners.push(address);
-          return Promise.resolve({
-            port: address.port,
-            close: () => Promise.resolve(void this.metricsListeners.pop()),
-          });
-        },
-      }),
       decryptSecret: (text) => Promise.resolve(text),
       adminToken: (secret) => `token-of-${secret}`,
     };
