@@ -88,7 +88,7 @@ export class Documents {
 
   /** Returns the document, or null if it does not exist. */
   async read(name: string): Promise<Document | null> {
-    const found = await this.#registers.get({ name, consistency: 'linearizable', wantBody: true });
+    const found = await this.#registers.get({ name, wantBody: true });
     if (found.kind === 'absent') return null;
     if (found.kind === 'unavailable' && found.code === 'DHT_ERR_DATA_LOST')
       throw new DhtError(found.code, 'a system record that the request needs is lost; "dht lost" names it');

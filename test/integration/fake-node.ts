@@ -125,7 +125,7 @@ export class FakeNode implements NodeService {
     const outcome = await this.registers.get(request);
     if (outcome.kind !== 'found') return outcome;
     const open = (range: ByteRange): BodyReader => this.#observeReader(outcome.open(range), range.offset);
-    return { ...outcome, open, isStalePossible: request.consistency === 'one' };
+    return { ...outcome, open };
   }
 
   #observeReader(reader: BodyReader, startOffset: number): BodyReader {
@@ -148,7 +148,7 @@ export class FakeNode implements NodeService {
     const current = head.current as ObjectVersion;
     const change = encodeHead({ ...head, current: { ...current, content: { ...current.content, size } } }, 'none');
     const resized = { ...record, value: (change as RegisterWrite).value, body: { ...record.body, size } };
-    this.nextGet = { kind: 'found', record: resized, body: null, open, isStalePossible: false };
+    this.nextGet = { kind: 'found', record: resized, body: null, open };
   }
 
   view(): NodeView {

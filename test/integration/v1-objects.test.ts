@@ -80,7 +80,6 @@ describe('object operations', () => {
       'last-modified': 'Tue, 14 Nov 2023 22:13:20 GMT',
       'repr-digest': `sha-256=:${createHash('sha256').update('hello').digest('base64')}:`,
     });
-    expect(response.headers.get('x-dht-consistency')).toBeNull();
     expect(response.headers.get('x-powered-by')).toBeNull();
   });
 
@@ -110,12 +109,13 @@ describe('object operations', () => {
     expect((await fixture.fetchObject('x')).status).toBe(404);
   });
 
-  test('a read with consistency=one sets x-dht-consistency', async () => {
+  test('a read rejects consistency=one', async () => {
     await put('x', '1');
-    expect((await fixture.fetchObject('x?consistency=one')).headers.get('x-dht-consistency')).toBe('one');
-    expect(await readProblem(await fixture.fetchObject('x?consistency=some'))).toMatchObject({
+    expect(await readProblem(await fixture.fetchObject('x?consistency=one'))).toMatchObject({
       code: 'DHT_ERR_REQUEST_INVALID',
+      detail: 'Every read is linearizable. Remove the "consistency" parameter.',
     });
+    expect(await (await fixture.fetchObject('x?consistency=linearizable')).text()).toBe('1');
   });
 
   test('PUT accepts a chunked body, and a body at the inline limit', async () => {
@@ -312,7 +312,7 @@ describe('parameters', () => {
 
   test('a read ignores cache-busting parameters', async () => {
     await put('x', 'hello');
-    for (const query of ['?_=1700000000', '?v=3', '?12345', '?1.2.3', '?v2', '?', '?consistency=one&t=1', '?f=a.txt'])
+    for (const query of ['?_=1700000000', '?v=3', '?12345', '?1.2.3', '?v2', '?', '?f=a.txt'])
       expect(await fixture.sendTarget(`/v1/objects/x${query}`)).toMatch(/^HTTP\/1\.1 200 /);
     expect((await readProblem(await fixture.fetchObject('x'.repeat(2)))).detail).not.toContain('%3F');
     expect((await readProblem(await fixture.fetchObject('why?not'))).detail).toContain('%3F');

@@ -199,7 +199,7 @@ describe('large download', () => {
   });
 
   test.each(['short', 'long'])('aborts the response if the stored body is too %s', async (mismatch) => {
-    const outcome = await fixture.node.objects.get({ name: 'large', consistency: 'linearizable', wantBody: true });
+    const outcome = await fixture.node.objects.get({ name: 'large', wantBody: true });
     if (outcome.kind !== 'found') throw new Error('Object not found');
     const missingBytes = mismatch === 'short' ? 1 : 0;
     fixture.node.stubDownload('large', LARGE_BODY.length - 1 + missingBytes, () =>

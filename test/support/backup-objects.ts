@@ -33,7 +33,7 @@ export async function restoreVersions(backup: Backup, log?: Log): Promise<readon
 
 /** Returns the label of the body, or `absent`. */
 export async function readNullVersion(backup: Backup): Promise<string> {
-  const options = { consistency: 'linearizable', wantBody: false, versionId: 'null', customerKey: null } as const;
+  const options = { wantBody: false, versionId: 'null', customerKey: null } as const;
   const { buckets, reader } = backup.createModel();
   const authz = Object.assign(authorizeOwner(BUCKET, 'x'), { bucketId: (await buckets.get(BUCKET)).id });
   const found = await reader.get(authz, options);

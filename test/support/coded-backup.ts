@@ -49,7 +49,7 @@ export class Backup {
 
   /** Returns the label of the body, `absent`, or an error code. */
   async read(name: string): Promise<string> {
-    const found = await this.getService().objects.get({ name, consistency: 'linearizable', wantBody: false });
+    const found = await this.getService().objects.get({ name, wantBody: false });
     if (found.kind !== 'found') return found.kind;
     const { size } = found.record.body;
     try {

@@ -173,7 +173,7 @@ async function checkPrecondition(
 ): Promise<ConditionalWriteFailure | null> {
   const { name, condition, opId, firstSentMs = null } = request;
   if (condition.kind === 'none') return null;
-  const outcome = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+  const outcome = await registers.get({ name, wantBody: false });
   const record = outcome.kind === 'found' ? outcome.record : null;
   if (outcome.kind === 'unavailable' || isConditionMet(condition, record)) return null;
   // If the client is retrying, its earlier attempt may have changed the record. Only the Paxos round can detect that.

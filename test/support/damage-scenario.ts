@@ -15,12 +15,7 @@ export function createDamageScenario(rules: Rules = ALL_RULES, tuning: Partial<N
 }
 
 /** Returns the body as text, "absent", or the error code. */
-export async function readOrFail(
-  scenario: Scenario,
-  node: SimNode,
-  name: string,
-  consistency: 'linearizable' | 'one' = 'linearizable',
-): Promise<string> {
-  const outcome = await scenario.getInstance(node).service.objects.get({ name, consistency, wantBody: true });
+export async function readOrFail(scenario: Scenario, node: SimNode, name: string): Promise<string> {
+  const outcome = await scenario.getInstance(node).service.objects.get({ name, wantBody: true });
   return outcome.kind === 'found' ? String(outcome.body) : outcome.kind === 'absent' ? 'absent' : outcome.code;
 }

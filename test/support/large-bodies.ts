@@ -65,9 +65,7 @@ export async function getExisting(
   cluster: ReplicaCluster,
   node: ReplicaNode,
 ): Promise<Extract<GetOutcome, { kind: 'found' }>> {
-  const outcome = await cluster.clock.runUntilSettled(
-    node.coordinator.get({ name: 'n', consistency: 'linearizable', wantBody: true }),
-  );
+  const outcome = await cluster.clock.runUntilSettled(node.coordinator.get({ name: 'n', wantBody: true }));
   if (outcome.kind !== 'found') throw new Error(outcome.kind);
   return outcome;
 }

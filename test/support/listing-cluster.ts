@@ -38,7 +38,6 @@ export const toFoundOutcome = (version: Ballot, isHidden = false): GetOutcome =>
   open: () => {
     throw new Error('Unexpected body read.');
   },
-  isStalePossible: false,
 });
 
 /** A reference implementation of `scanNames` on a sorted array. */

@@ -242,7 +242,6 @@ export class MemoryObjects implements Registers {
       record,
       body: wantBody && record.body.where === 'inline' ? body : null,
       open: (range) => createReader(body, range),
-      isStalePossible: false,
     };
   }
 

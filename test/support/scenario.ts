@@ -237,11 +237,7 @@ export class Scenario {
   /** Returns the body as text, or null if the object is absent. Throws if it is unavailable. */
   async get(coordinator: SimNode, name: string): Promise<string | null> {
     const operationIndex = this.#history.invoke(coordinator.name, name, { kind: 'get' });
-    const result = await this.getInstance(coordinator).service.objects.get({
-      name,
-      consistency: 'linearizable',
-      wantBody: true,
-    });
+    const result = await this.getInstance(coordinator).service.objects.get({ name, wantBody: true });
     this.sim.note(
       'client',
       `get ${name} through ${coordinator.name}: ${result.kind === 'found' ? String(result.body) : result.kind}`,

@@ -58,14 +58,14 @@ export async function readRegister(
   registers: Registers,
   name: string,
 ): Promise<Extract<GetOutcome, { kind: 'found' }>> {
-  const outcome = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+  const outcome = await registers.get({ name, wantBody: false });
   if (outcome.kind !== 'found') throw new Error(`"${name}" is ${outcome.kind}`);
   return outcome;
 }
 
 /** Returns the register's large body and its k. */
 export async function readText(registers: Registers, name: string): Promise<{ text: string; dataShards: number }> {
-  const outcome = await registers.get({ name, consistency: 'linearizable', wantBody: true });
+  const outcome = await registers.get({ name, wantBody: true });
   if (outcome.kind !== 'found') throw new Error(`"${name}" is ${outcome.kind}`);
   const { size, dataShards = 1 } = outcome.record.body;
   return { text: String(await readAllBytes(outcome.open({ offset: 0, length: size }))), dataShards };

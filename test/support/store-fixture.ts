@@ -116,7 +116,7 @@ export class StoreFixture {
 
   /** Returns the body, or null if there is no such object. Rejects if a part is missing. */
   async read(versionId: string | null = null, key = 'a'): Promise<string | null> {
-    const options = { consistency: 'linearizable', wantBody: true, versionId, customerKey: null } as const;
+    const options = { wantBody: true, versionId, customerKey: null } as const;
     const found = await this.peer.reader.get(await this.authorize(key, this.peer), options);
     if (found.kind === 'absent') return null;
     return String(await readAllBytes(found.open({ offset: 0, length: found.version.content.size })));

@@ -67,7 +67,6 @@ export async function openCopySource(request: S3Request): Promise<CopySource> {
   const authz = await request.authorize(action, bucket, key, versionId);
   const customerKey = parseCustomerKey(request, 'copy-source');
   const found = await request.store.reader.get(authz, {
-    consistency: 'linearizable',
     wantBody: true,
     versionId,
     customerKey,

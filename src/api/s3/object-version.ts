@@ -59,7 +59,6 @@ export async function openVersion(request: S3Request, authz: Authorization, want
   const versionId = parseVersionId(request);
   const customerKey = parseCustomerKey(request);
   const found = await request.store.reader.get(authz, {
-    consistency: 'linearizable',
     wantBody,
     versionId,
     customerKey,

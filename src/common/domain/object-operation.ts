@@ -125,8 +125,6 @@ export type ListOutcome =
 
 export interface GetRequest {
   readonly name: string;
-  /** `one` reads the nearest replica and flags the result as possibly stale. */
-  readonly consistency: 'linearizable' | 'one';
   /** False for HEAD, which needs only the record. */
   readonly wantBody: boolean;
   /** A hint that the caller will read the whole body at once, so the lookup may already fetch it. */
@@ -172,7 +170,6 @@ export type GetOutcome =
       readonly body: Buffer | null;
       /** Returns a reader for a byte range of a large body. Never throws, and does no I/O until the first `next`. */
       readonly open: (range: ByteRange) => BodyReader;
-      readonly isStalePossible: boolean;
       /** Every copy of the requested large body that was found has a corrupt chunk, so reading it may fail. */
       readonly isDamaged?: boolean;
     }

@@ -39,12 +39,6 @@ const READ = {
   port: 'gateway',
   permission: 's3:GetObject',
   credentials: ANYONE,
-  query: z.object({
-    consistency: z
-      .enum(['linearizable', 'one'])
-      .optional()
-      .describe('"one" reads the nearest replica, which may be stale. The response then has x-dht-consistency: one.'),
-  }),
   headers: {
     ...IF_MATCH,
     'If-None-Match': 'Return 304 if the object has one of these ETags or quoted version tokens.',

@@ -85,7 +85,7 @@ class MergedStores {
     try {
       const { where, size } = record.body;
       const body = wantBody && where === 'inline' ? await readAll(open({ offset: 0, length: size })) : null;
-      return { kind: 'found', record, body, open, isStalePossible: false };
+      return { kind: 'found', record, body, open };
     } catch (error) {
       if (!(error instanceof DhtError)) throw error;
       return { kind: 'unavailable', code: error.code, detail: error.message };

@@ -232,7 +232,7 @@ export class Recoder {
   /** @throws DhtError if the body stays as it is, or may. */
   async #recode(key: ObjectKey, name: string, dataShards: number, sources: Map<string, LinkSource>): Promise<void> {
     const { registers, throttle } = this.#deps;
-    const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+    const found = await registers.get({ name, wantBody: false });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     if (found.kind === 'absent') return;
     const { body } = found.record;
@@ -262,7 +262,7 @@ export class Recoder {
   /** Returns the source's record if its body is the wanted one. Reads it once: a link must not replace good data. */
   async #readLinkSource(source: LinkSource, wanted: RecordBody): Promise<LiveRecord | null> {
     // Probes the body every time, because replicas also accept a link to one that has been lost since it was read.
-    const found = await this.#deps.registers.get({ name: source.name, consistency: 'linearizable', wantBody: true });
+    const found = await this.#deps.registers.get({ name: source.name, wantBody: true });
     if (found.kind !== 'found' || found.isDamaged === true) return null;
     const { body } = found.record;
     if (body.digest !== wanted.digest || (body.dataShards ?? 1) !== wanted.dataShards) return null;

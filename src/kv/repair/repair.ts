@@ -387,7 +387,7 @@ function createCorruptionRepair(
       findName: (key) => store.findName(key),
       isIntact: async (key) => (await store.verify(key, () => Promise.resolve())).isIntact,
       isRecordLost: async (name) => {
-        const outcome = await coordinator.get({ name, consistency: 'linearizable', wantBody: false });
+        const outcome = await coordinator.get({ name, wantBody: false });
         return outcome.kind === 'unavailable' && (outcome.lostRecord !== undefined || 'unknown');
       },
       restoreRecord: (key) => restoreFromPreviousReplica({ caller, store, views }, key),

@@ -44,7 +44,6 @@ import { BodyStager, getBodyLocation, type BodyStagerOptions } from './body-stag
 import type { ReadRecordByName } from './listed-records.ts';
 import { Lister } from './list-run.ts';
 import { PeerLatencies } from '../bodies/peer-latencies.ts';
-import { readNearest } from './nearest-read.ts';
 import {
   createDeadline,
   type OperationContext,
@@ -205,12 +204,6 @@ export class Coordinator implements Registers {
         this.#inFlight--;
         resolve(outcome);
       };
-      if (request.consistency === 'one') {
-        void readNearest(this.#context, name, wantBody, deadline).then((outcome) =>
-          outcome === null ? this.#read(name, { wantBody }, deadline, done) : done(outcome),
-        );
-        return;
-      }
       this.#read(name, { wantBody, readsWhole, predictRange, copiesBody }, deadline, done);
     });
   }
@@ -262,14 +255,14 @@ export class Coordinator implements Registers {
   }
 
   async #findRecoded(name: string, { bodyId, size, digest }: RecordBody): Promise<RecordBody | null> {
-    const outcome = await this.get({ name, consistency: 'linearizable', wantBody: false });
+    const outcome = await this.get({ name, wantBody: false });
     const body = outcome.kind === 'found' ? outcome.record.body : null;
     const isSameData = body?.size === size && body.digest === digest && digest !== UNKNOWN_DIGEST;
     return isSameData && body.where === 'file' && body.bodyId !== bodyId ? body : null;
   }
 
   async #isBodyLost(name: string, bodyId: BodyId): Promise<boolean> {
-    const outcome = await this.get({ name, consistency: 'linearizable', wantBody: true });
+    const outcome = await this.get({ name, wantBody: true });
     // A body with a lost chunk is still found, because its other chunks are readable.
     if (outcome.kind === 'found') return outcome.record.body.bodyId === bodyId;
     return outcome.kind === 'unavailable' && outcome.code === 'DHT_ERR_DATA_LOST';

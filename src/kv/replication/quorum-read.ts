@@ -510,12 +510,12 @@ export class QuorumRead {
 
   #completeStreamed(record: LiveRecord, open: BodyOpener, isDamaged = false): void {
     this.#context.retries.recordSuccess();
-    this.#onComplete({ kind: 'found', record, body: null, open, isStalePossible: false, isDamaged });
+    this.#onComplete({ kind: 'found', record, body: null, open, isDamaged });
   }
 
   #completeInline(record: LiveRecord, body: Buffer): void {
     this.#context.retries.recordSuccess();
-    this.#onComplete({ kind: 'found', record, body, open: createMemoryBodyOpener(body), isStalePossible: false });
+    this.#onComplete({ kind: 'found', record, body, open: createMemoryBodyOpener(body) });
   }
 
   #onStaleEpoch(round: Round, id: NodeId, reply: StaleEpochReply, resend: () => void): void {

@@ -139,7 +139,7 @@ export class ObjectExport implements ExportSource {
 
   async #open(authz: Authorization, { id, content }: ObjectVersion): Promise<BodyReader> {
     if (content.encryption?.kind === 'sse-c') throw new Error('it is encrypted with a customer-provided key (SSE-C)');
-    const options = { consistency: 'linearizable', wantBody: false, versionId: id, customerKey: null } as const;
+    const options = { wantBody: false, versionId: id, customerKey: null } as const;
     const found = await this.#reader.get(authz, options);
     if (found.kind === 'absent') throw new Error('the version is missing');
     return found.open({ offset: 0, length: content.size });

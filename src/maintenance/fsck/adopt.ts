@@ -122,7 +122,7 @@ class Adoption {
     if (spare.kind !== 'body-lost') return;
     this.restoredBytes ??= plaintext.size;
     if (this.#request.isDryRun) return;
-    const source = await registers.get({ name: holder, consistency: 'linearizable', wantBody: true });
+    const source = await registers.get({ name: holder, wantBody: true });
     if (source.kind !== 'found' || source.record.body.digest !== spare.found.record.body.digest)
       throw createChangedError();
     const staged = await new KeyRegisters(registers, this.#request.name).copyBody(holder, source, row);

@@ -29,7 +29,7 @@ export type RegisterHealth =
 
 /** Reads only the record. @throws DhtError if it is unavailable. */
 export async function probeRecord(registers: Registers, name: string): Promise<RegisterHealth> {
-  const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+  const found = await registers.get({ name, wantBody: false });
   if (found.kind !== 'unavailable') return found.kind === 'found' ? { kind: 'intact', found } : { kind: 'absent' };
   if (found.lostRecord === undefined) throw new DhtError(found.code, found.detail);
   return { kind: 'record-lost', record: found.lostRecord };
@@ -71,7 +71,7 @@ export async function probeForAdoption(
 }
 
 async function readBody(registers: Registers, name: string, { body }: LiveRecord): Promise<null> {
-  const found = await registers.get({ name, consistency: 'linearizable', wantBody: true });
+  const found = await registers.get({ name, wantBody: true });
   if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
   if (found.kind !== 'found' || found.record.body.bodyId !== body.bodyId) throw createChangedError();
   if (found.body === null && body.size > 0) await drain(found.open({ offset: 0, length: body.size }));

@@ -126,7 +126,7 @@ export class VersionChecker {
 
   #createTarget(name: string, label: string, ifAbsent: Problem): Target {
     const read = async (): Promise<Register | null> => {
-      const found = await this.#deps.registers.get({ name, consistency: 'linearizable', wantBody: false });
+      const found = await this.#deps.registers.get({ name, wantBody: false });
       if (found.kind === 'unavailable') throw new DhtError(found.code, `Cannot read ${label}: ${found.detail}`);
       return found.kind === 'found' ? { name, found } : null;
     };

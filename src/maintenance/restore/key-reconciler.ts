@@ -408,7 +408,7 @@ export class KeyReconciler {
     source: Pick<FoundVersion, 'name' | 'origin'>,
     name: string,
   ): Promise<{ version: Version; body: StagedBody | null }> {
-    const found = await this.#deps.registers.get({ name: source.name, consistency: 'linearizable', wantBody: true });
+    const found = await this.#deps.registers.get({ name: source.name, wantBody: true });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     const decode = (record: LiveRecord): Version | null =>
       isRow(source.origin) ? decodeVersionRow(record).version : decodeHead(record).current;
@@ -484,9 +484,7 @@ export class KeyReconciler {
       await write();
       return true;
     } catch (error) {
-      const reads = names.map((name) =>
-        this.#deps.registers.get({ name, consistency: 'linearizable', wantBody: false }),
-      );
+      const reads = names.map((name) => this.#deps.registers.get({ name, wantBody: false }));
       const isLost = (await Promise.all(reads)).some((read) => 'code' in read && read.code === 'DHT_ERR_DATA_LOST');
       if (!isLost && !isCorruption(error)) throw error;
       this.#hasCorruption = true;

@@ -36,7 +36,7 @@ export async function reconcileSnapshots(deps: ReconciliationDeps): Promise<void
   const name = SNAPSHOT_RESTORE_PREFIX + String(restore.epoch);
   for (let lastError = ''; !scope.isStopped; await scope.wait(POLL_MS)) {
     try {
-      const done = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+      const done = await registers.get({ name, wantBody: false });
       if (done.kind === 'found') return;
       if (done.kind === 'unavailable') onProgress(`waiting for a quorum: ${done.detail}`);
       else if (!deps.isResponsible()) onProgress('another node is reconciling objects');

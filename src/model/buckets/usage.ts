@@ -91,7 +91,7 @@ export async function readValue<T extends object>(
   registers: Pick<Registers, 'get'>,
   name: string,
 ): Promise<Versioned<T> | null> {
-  const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+  const found = await registers.get({ name, wantBody: false });
   if (found.kind === 'unavailable' && !found.lostRecord) throw new DhtError(found.code, found.detail);
   return found.kind === 'found' ? { value: decodeRow<T>(found.record), version: found.record.version } : null;
 }

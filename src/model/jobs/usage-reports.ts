@@ -200,7 +200,7 @@ export class UsageReports {
   }
 
   async #readRows({ name, spans }: Report): Promise<readonly ReportRow[]> {
-    const found = await this.#deps.registers.get({ name, consistency: 'linearizable', wantBody: true });
+    const found = await this.#deps.registers.get({ name, wantBody: true });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     if (found.kind === 'absent' || String(decodeRow<ReportHeader>(found.record).spans) !== String(spans))
       throw new DhtError('DHT_ERR_OVERLOADED', 'A usage report was replaced while it was read.');

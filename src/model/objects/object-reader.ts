@@ -48,7 +48,6 @@ export interface FoundMetadata {
   readonly version: ObjectVersion;
   /** The `x-dht-version` token of the key's current version. */
   readonly revision: string;
-  readonly isStalePossible: boolean;
 }
 
 export interface FoundObject extends FoundMetadata {
@@ -78,7 +77,7 @@ interface StoredVersion {
 const ABSENT: Absent = { kind: 'absent', marker: null };
 /** A lookup is repeated only if it finds nothing while the key is being changed. */
 const MAX_ATTEMPTS = 16;
-const METADATA_ONLY = { consistency: 'linearizable', wantBody: false } as const;
+const METADATA_ONLY = { wantBody: false } as const;
 
 /** Every method throws DhtError if the key's replicas have no quorum. */
 export class ObjectReader {
@@ -117,9 +116,8 @@ export class ObjectReader {
       cipher === null ? stored.version : await revealDigests(this.#deps.ciphers, name, stored.version, cipher);
     const { digest, body, open: openData } = this.#openData(name, stored.version, register, cipher);
     const open: FoundObject['open'] = register.isDamaged === true ? (range) => openVerified(openData, range) : openData;
-    const { isStalePossible } = register;
     const requestedVersionId = options.versionId;
-    return { kind: 'found', name, version, revision, isStalePossible, requestedVersionId, cipher, digest, body, open };
+    return { kind: 'found', name, version, revision, requestedVersionId, cipher, digest, body, open };
   }
 
   #openData(
@@ -161,7 +159,7 @@ export class ObjectReader {
     const stored = checkAccess(authz, await this.#read(name, getBucketId(authz), versionId, METADATA_ONLY));
     if (stored?.version.kind !== 'object') return toAbsent(stored);
     const version = await revealDigests(this.#deps.ciphers, name, stored.version, null);
-    return { kind: 'found', name, version, revision: stored.revision, isStalePossible: false };
+    return { kind: 'found', name, version, revision: stored.revision };
   }
 
   /**
@@ -193,7 +191,7 @@ export class ObjectReader {
     name: string,
     bucketId: Seq,
     id: string | null,
-    { consistency, wantBody, readsWhole, resolveRange }: Omit<ReadOptions, 'versionId' | 'customerKey'>,
+    { wantBody, readsWhole, resolveRange }: Omit<ReadOptions, 'versionId' | 'customerKey'>,
     rejectsInvalidId = true,
   ): Promise<StoredVersion | null> {
     const key = new KeyRegisters(this.#deps.registers, name);
@@ -202,9 +200,7 @@ export class ObjectReader {
     // Damage to the current version's body must not affect the reads of other versions.
     let wantsHeadBody = wantBody && id === null;
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      const snapshot = await key
-        .readHead(wantsHeadBody, consistency, { readsWhole, predictRange })
-        .catch(getLostRecord);
+      const snapshot = await key.readHead(wantsHeadBody, { readsWhole, predictRange }).catch(getLostRecord);
       if ('kind' in snapshot) return await this.#readBehindLostHead(key, snapshot, bucketId, id, wantBody);
       const { head, found } = snapshot;
       // It may be the only surviving copy of the object (decodeHead), so it must not pass for a missing key.

@@ -69,27 +69,23 @@ export class KeyRegisters {
     this.#freesSpace = freesSpace;
   }
 
-  async readHead(
-    wantBody = false,
-    consistency: GetRequest['consistency'] = 'linearizable',
-    hints: Pick<GetRequest, 'readsWhole' | 'predictRange'> = {},
-  ): Promise<HeadSnapshot> {
-    return toSnapshot(await this.#registers.get({ name: this.name, consistency, wantBody, ...hints }));
+  async readHead(wantBody = false, hints: Pick<GetRequest, 'readsWhole' | 'predictRange'> = {}): Promise<HeadSnapshot> {
+    return toSnapshot(await this.#registers.get({ name: this.name, wantBody, ...hints }));
   }
 
   /** Like `readHead`, for a caller that will probably archive the current version. */
   async readHeadToArchive(): Promise<HeadSnapshot> {
-    const request = { name: this.name, consistency: 'linearizable', wantBody: false, copiesBody: true } as const;
+    const request = { name: this.name, wantBody: false, copiesBody: true } as const;
     return toSnapshot(await this.#registers.get(request));
   }
 
   async isHeadUnchanged(snapshot: HeadSnapshot): Promise<boolean> {
-    const found = await this.#read({ name: this.name, consistency: 'linearizable', wantBody: false });
+    const found = await this.#read({ name: this.name, wantBody: false });
     return isUnchanged(found?.record ?? null, snapshot);
   }
 
   readRow(row: RowId, wantBody = false): Promise<FoundRegister | null> {
-    return this.#read({ name: formatRowName(this.name, row), consistency: 'linearizable', wantBody });
+    return this.#read({ name: formatRowName(this.name, row), wantBody });
   }
 
   async readVersion(seq: Seq): Promise<Version | null> {

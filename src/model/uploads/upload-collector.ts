@@ -71,7 +71,7 @@ export class UploadCollector {
     const ref = findRowUpload(rowName);
     if (ref === null) return DONE;
     // A part must be known to exist before its upload is found open. Otherwise a sweep in between could miss it.
-    const found = await registers.get({ name: rowName, consistency: 'linearizable', wantBody: false });
+    const found = await registers.get({ name: rowName, wantBody: false });
     // A lost part or manifest is deleted with its upload. A lost upload row keeps all of its parts.
     if (found.kind === 'unavailable' && found.lostRecord) return DONE;
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);

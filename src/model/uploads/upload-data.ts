@@ -169,7 +169,7 @@ export class UploadData {
   }
 
   async #read(name: string, wantBody = true): Promise<FoundRegister | null> {
-    const found = await this.#deps.registers.get({ name, consistency: 'linearizable', wantBody });
+    const found = await this.#deps.registers.get({ name, wantBody });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     return found.kind === 'found' ? found : null;
   }

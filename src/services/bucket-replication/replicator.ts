@@ -70,12 +70,7 @@ const OBJECT_REJECTIONS = new Set([
   ...['EntityTooLarge', 'InvalidArgument', 'InvalidTag', 'InvalidURI', 'KeyTooLongError', 'MetadataTooLarge'],
   ...['NotImplemented', 'XMinioInvalidObjectName', 'XMinioInvalidResourceName'],
 ]);
-export const READ_CURRENT = {
-  versionId: null,
-  customerKey: null,
-  consistency: 'linearizable',
-  wantBody: true,
-} as const;
+export const READ_CURRENT = { versionId: null, customerKey: null, wantBody: true } as const;
 
 export class Replicator {
   readonly #deps: ReplicatorDeps;

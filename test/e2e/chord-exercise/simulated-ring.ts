@@ -62,7 +62,7 @@ export class SimulatedRing implements ExerciseRing {
 
   async get(gateway: string, file: string): Promise<Buffer | null> {
     const { objects } = this.#getInstance(gateway);
-    const outcome = await objects.get({ name: file, consistency: 'linearizable', wantBody: true });
+    const outcome = await objects.get({ name: file, wantBody: true });
     if (outcome.kind === 'unavailable') throw new Error(`get ${file} through ${gateway}: ${outcome.detail}`);
     return outcome.kind === 'found' ? outcome.body : null;
   }

@@ -5,17 +5,19 @@
  *
  * The bug is patched in before the server loads, so that production code needs no setting for it.
  */
-import type { GetRequest } from '../../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
-import { Coordinator } from '../../../src/kv/replication/coordinator.ts';
+import { ReadTally, type ReadDecision } from '../../../src/kv/register/read-decision.ts';
 import { Objects } from '../../../src/model/objects/objects.ts';
 
 const bug = process.env['HISTORIES_BUG'] ?? '';
 if (bug === 'localReads') {
-  const get = Coordinator.prototype.get;
-  Coordinator.prototype.get = function localGet(this: Coordinator, request: GetRequest) {
-    return get.call(this, { ...request, consistency: 'one' });
-  };
+  const decide = Object.getOwnPropertyDescriptor(ReadTally.prototype, 'decision')?.get as () => ReadDecision;
+  Object.defineProperty(ReadTally.prototype, 'decision', {
+    get(this: ReadTally): ReadDecision {
+      // The first reply decides. It comes from the local replica, if there is one.
+      return this.holders.length > 0 ? 'agreed' : decide.call(this);
+    },
+  });
 } else if (bug === 'lostDeletes') {
   Objects.prototype.deleteVersion = () => Promise.resolve({ marker: null, destroyed: null });
 } else if (Object.hasOwn(ALL_RULES, bug)) {

@@ -54,3 +54,12 @@ test(
   },
   TEST_TIMEOUT_MS,
 );
+
+test(
+  'detects nodes that read without a quorum',
+  async () => {
+    const { violations } = await run(20, 'localReads');
+    expect(violations.filter((text) => text.includes('is not linearizable'))).not.toEqual([]);
+  },
+  TEST_TIMEOUT_MS,
+);

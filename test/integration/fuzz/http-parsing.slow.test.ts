@@ -291,7 +291,7 @@ describe('randomly mutated requests', () => {
     `${PUT_PREFIX}Transfer-Encoding: chunked\r\n\r\n5;a=b\r\nhello\r\n0\r\nTrailer: x\r\n\r\n`,
     `${PUT_PREFIX}If-Match: "1-2-${'ab'.repeat(16)}"\r\nContent-MD5: XUFAKrxLKna5cZ2REBfFkg==\r\nContent-Length: ` +
       '5\r\n\r\nhello',
-    'GET /v1/objects/x?consistency=one HTTP/1.1\r\nHost: x\r\nRange: bytes=1-3, 5-\r\nIf-Range: ' +
+    'GET /v1/objects/x?v=1 HTTP/1.1\r\nHost: x\r\nRange: bytes=1-3, 5-\r\nIf-Range: ' +
       '"a"\r\nIf-None-Match: W/"a", "b"\r\n\r\n',
     'GET /v1/objects?prefix=a%2F&delimiter=%2F&limit=10&cursor=abc HTTP/1.1\r\nHost: x\r\n\r\n',
     'DELETE /v1/objects/x HTTP/1.1\r\nHost: x\r\nIf-Match: *\r\nIdempotency-Key: 1\r\n\r\n',

@@ -101,7 +101,7 @@ class TestCluster extends MachineCluster {
   async expectBodies(nodes: readonly DhtNode[], body: string): Promise<void> {
     for (const node of nodes)
       for (const name of KEYS) {
-        const outcome = await node.objects.get({ name, consistency: 'linearizable', wantBody: true });
+        const outcome = await node.objects.get({ name, wantBody: true });
         expect(outcome.kind === 'found' ? String(outcome.body) : outcome.kind).toBe(body);
       }
   }

@@ -29,7 +29,7 @@ test.each([
     const deps = { registers, ciphers, clock, buckets, quotas, transactions, uploadData, ...state };
     const toBody = (key: string): Buffer => Buffer.from(key.padEnd(size, 'x') + MARKER);
     const read = async (key: string): Promise<Buffer | null> => {
-      const found = await registers.get({ name: `${BUCKET}/${key}`, consistency: 'linearizable', wantBody: true });
+      const found = await registers.get({ name: `${BUCKET}/${key}`, wantBody: true });
       if (found.kind === 'unavailable') throw new Error(found.code);
       return found.kind === 'found'
         ? await readAllBytes(found.open({ offset: 0, length: size + MARKER.length }))

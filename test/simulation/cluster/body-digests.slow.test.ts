@@ -24,7 +24,7 @@ async function connect(scenario: CodedScenario, node: SimNode) {
   await model.buckets.create(BUCKET, { owner: 'anna' }, true);
   /** Also verifies the bytes. */
   const describe = async (key: string) => {
-    const found = await registers.get({ name: `${BUCKET}/${key}`, consistency: 'linearizable', wantBody: true });
+    const found = await registers.get({ name: `${BUCKET}/${key}`, wantBody: true });
     if (found.kind !== 'found') throw new Error(`${key} is ${found.kind}`);
     const { body } = found.record;
     const algorithm = getDigestAlgorithm(body.digest);

@@ -66,7 +66,7 @@ async function setUp(scenario: CodedScenario, coordinator: SimNode) {
     return findings;
   };
   const read = async (): Promise<boolean | null> => {
-    const found = await registers.get({ name: NAME, consistency: 'linearizable', wantBody: true });
+    const found = await registers.get({ name: NAME, wantBody: true });
     if (found.kind === 'unavailable') throw new Error(found.code);
     return found.kind === 'found'
       ? (await readAllBytes(found.open({ offset: 0, length: BODY.length }))).equals(BODY)

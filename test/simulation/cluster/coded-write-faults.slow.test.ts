@@ -83,12 +83,7 @@ async function expectVersions({ reader, authorizer, buckets }: ObjectModel, vers
   const request = { principal: createAdminUser('anna'), action: 's3:GetObject', conditionValues: () => [] } as const;
   const authz = assertDefined(await authorizer.authorize(request, await buckets.get(BUCKET), 'a'), 'authorization');
   for (const [versionId, text] of Object.entries(versions)) {
-    const found = await reader.get(authz, {
-      consistency: 'linearizable',
-      wantBody: true,
-      versionId,
-      customerKey: null,
-    });
+    const found = await reader.get(authz, { wantBody: true, versionId, customerKey: null });
     const bytes = found.kind === 'absent' ? null : await readAllBytes(found.open({ offset: 0, length: text.length }));
     expect(String(bytes) === text).toBe(true);
   }

@@ -127,7 +127,7 @@ test('the replies of the quorum read permit the direct reads', async () => {
     expect(Math.floor(drives.readBytes / text.length)).toBe(nodes.length);
     expect(drives.readCount).toBe(2 * nodes.length);
     const registers = scenario.getInstance(nodes[0] as SimNode).service.objects;
-    const found = await registers.get({ name: 'x', consistency: 'linearizable', wantBody: true });
+    const found = await registers.get({ name: 'x', wantBody: true });
     const reader = found.kind === 'found' ? found.open({ offset: 0, length: text.length }) : null;
     expect((await reader?.next())?.length).toBe(4 * SIM_BODIES.chunkBytes);
     reader?.cancel();

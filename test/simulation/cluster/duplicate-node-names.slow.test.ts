@@ -39,7 +39,7 @@ class TestCluster extends MachineCluster {
 
   async expectAllBodies(node: DhtNode, body: string): Promise<void> {
     for (const name of OBJECT_KEYS) {
-      const outcome = await node.objects.get({ name, consistency: 'linearizable', wantBody: true });
+      const outcome = await node.objects.get({ name, wantBody: true });
       expect(outcome.kind === 'found' ? String(outcome.body) : outcome.kind).toBe(`${body} of ${name}`);
     }
   }

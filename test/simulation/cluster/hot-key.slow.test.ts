@@ -21,7 +21,7 @@ function increment(record: ObjectRecord | null): RegisterChange {
 }
 
 async function readRecord(registers: Registers): Promise<ObjectRecord | null> {
-  const outcome = await registers.get({ name: NAME, consistency: 'linearizable', wantBody: false });
+  const outcome = await registers.get({ name: NAME, wantBody: false });
   if (outcome.kind === 'unavailable') throw new Error(outcome.detail);
   return outcome.kind === 'found' ? outcome.record : null;
 }

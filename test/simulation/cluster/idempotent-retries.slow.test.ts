@@ -66,9 +66,7 @@ class Clients {
   }
 
   async readText(): Promise<string | null> {
-    const outcome = await this.scenario
-      .getInstance(this.node(0))
-      .service.objects.get({ name: 'file', consistency: 'linearizable', wantBody: true });
+    const outcome = await this.scenario.getInstance(this.node(0)).service.objects.get({ name: 'file', wantBody: true });
     if (outcome.kind === 'found') return String(outcome.body);
     expect(outcome.kind).toBe('absent');
     return null;

@@ -59,7 +59,7 @@ async function readHistory(model: ObjectModel): Promise<string[]> {
   const authz = await authorizeRead(model);
   const labels: string[] = [];
   for (const { version } of versions.toReversed()) {
-    const options = { consistency: 'linearizable', wantBody: true, versionId: version.id, customerKey: null } as const;
+    const options = { wantBody: true, versionId: version.id, customerKey: null } as const;
     const found = await reader.get(authz, options);
     const label = `${version.id}-${version.modifiedMs}`;
     if (found.kind === 'absent') {

@@ -100,7 +100,7 @@ class Server {
     const bucketId = (await buckets.get(BUCKET)).id;
     const authorize = (key: string) => Object.assign(authorizeOwner(BUCKET, key), { bucketId });
     const read = async (key: string): Promise<string> => {
-      const options = { consistency: 'linearizable', wantBody: true, versionId: null, customerKey: null } as const;
+      const options = { wantBody: true, versionId: null, customerKey: null } as const;
       const found = await reader.get(authorize(key), options);
       return found.kind === 'absent' ? '' : String(await readAllBytes(found.open({ offset: 0, length: key.length })));
     };

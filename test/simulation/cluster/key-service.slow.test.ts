@@ -64,7 +64,7 @@ class Gateway {
   async open(key: string): Promise<FoundObject> {
     const { buckets, reader } = this.services.store;
     const authz = Object.assign(authorizeOwner(BUCKET, key), { bucketId: (await buckets.get(BUCKET)).id });
-    const options = { consistency: 'linearizable', wantBody: true, versionId: null, customerKey: null } as const;
+    const options = { wantBody: true, versionId: null, customerKey: null } as const;
     const found = await reader.get(authz, options);
     if (found.kind === 'absent') throw new Error(`${key} is absent`);
     return found;

@@ -139,7 +139,7 @@ test.each([
       });
       const records = new Map<string, LiveRecord>();
       for (const { name } of objects) {
-        const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+        const found = await registers.get({ name, wantBody: false });
         if (found.kind === 'found') records.set(name, found.record);
       }
       for (const node of nodes) {
@@ -202,7 +202,7 @@ test.each([
       await model.buckets.create(BUCKET, { owner: 'anna' }, true);
       await model.objects.put(authorizeOwner(BUCKET, 'x'), buildPut(Buffer.from(BODY)));
       await scenario.sleep(6_000);
-      const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+      const found = await registers.get({ name, wantBody: false });
       const record = assertDefined(found.kind === 'found' ? found.record : null, 'a record');
       const { bodyId, digest } = record.body;
       for (const [i, node] of scenario.listReplicas(name).entries())

@@ -53,10 +53,8 @@ test.each([1, 2, 3])('on %i nodes, only a record that is corrupt on every replic
       const check = async (): Promise<void> => {
         for (const node of nodes) {
           expect(await listNames(scenario, node)).toEqual(names);
-          for (const consistency of ['linearizable', 'one'] as const) {
-            const reads = [...names, 'kdeleted'].map((name) => readOrFail(scenario, node, name, consistency));
-            expect(await Promise.all(reads)).toEqual(expected);
-          }
+          const reads = [...names, 'kdeleted'].map((name) => readOrFail(scenario, node, name));
+          expect(await Promise.all(reads)).toEqual(expected);
         }
       };
       await check();

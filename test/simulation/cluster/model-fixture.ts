@@ -45,13 +45,7 @@ export class Fixture {
 
   async open(key: string, versionId: string | null = null, wantBody = true, isPartial = false): Promise<FoundObject> {
     const authz = Object.assign(authorizeOwner(BUCKET, key), { bucketId: (await this.model.buckets.get(BUCKET)).id });
-    const found = await this.model.reader.get(authz, {
-      consistency: 'linearizable',
-      wantBody,
-      isPartial,
-      versionId,
-      customerKey: null,
-    });
+    const found = await this.model.reader.get(authz, { wantBody, isPartial, versionId, customerKey: null });
     if (found.kind === 'absent') throw new Error(`${key} is absent`);
     return found;
   }

@@ -40,7 +40,7 @@ function createGateway(scenario: Scenario, node: SimNode): { model: ObjectModel;
 async function get({ reader, authorizer, buckets }: ObjectModel, key: string): Promise<string | null> {
   const request = { principal: createAdminUser('anna'), action: 's3:GetObject', conditionValues: () => [] } as const;
   const authz = assertDefined(await authorizer.authorize(request, await buckets.get(BUCKET), key), 'authorization');
-  const options = { consistency: 'linearizable', wantBody: true, versionId: null, customerKey: null } as const;
+  const options = { wantBody: true, versionId: null, customerKey: null } as const;
   const found = await reader.get(authz, options);
   if (found.kind === 'absent') return null;
   return String(await readAllBytes(found.open({ offset: 0, length: found.version.content.size })));

@@ -30,7 +30,7 @@ function connect(scenario: Scenario, node: SimNode): { model: ObjectModel; ident
 
 async function read({ reader, buckets }: ObjectModel, key: string): Promise<string | null> {
   const authz = Object.assign(authorizeOwner(BUCKET, key), { bucketId: (await buckets.get(BUCKET)).id });
-  const options = { consistency: 'linearizable', wantBody: true, versionId: null, customerKey: null } as const;
+  const options = { wantBody: true, versionId: null, customerKey: null } as const;
   const found = await reader.get(authz, options);
   if (found.kind === 'absent') return null;
   return String(await readAllBytes(found.open({ offset: 0, length: found.version.content.size })));

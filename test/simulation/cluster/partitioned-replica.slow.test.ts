@@ -12,9 +12,7 @@ const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
 const MAX_READ_MS = 100;
 
 async function read(scenario: Scenario, reader: SimNode, i: number, bytes: number): Promise<void> {
-  const result = await scenario
-    .getInstance(reader)
-    .service.objects.get({ name: `file ${i}`, consistency: 'linearizable', wantBody: true });
+  const result = await scenario.getInstance(reader).service.objects.get({ name: `file ${i}`, wantBody: true });
   if (result.kind !== 'found') throw new Error(`file ${i} through ${reader.name}: ${result.kind}`);
   expect([result.record.body.size, result.body?.length ?? null]).toEqual([
     bytes,

@@ -54,7 +54,7 @@ test.each([
       const authz = Object.assign(authorizeOwner(BUCKET, 'key'), { bucketId: (await model.buckets.get(BUCKET)).id });
       const read = jest.spyOn(SimFile.prototype, 'read');
 
-      const options = { consistency: 'linearizable', wantBody: true, versionId: null, customerKey: null } as const;
+      const options = { wantBody: true, versionId: null, customerKey: null } as const;
       const found = await model.reader.get(authz, options);
       const bytes = found.kind === 'found' ? await readAllBytes(found.open(RANGE)) : null;
 

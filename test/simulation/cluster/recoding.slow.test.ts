@@ -45,7 +45,7 @@ async function waitUntilConverted(scenario: Scenario, service: NodeService, k: n
 }
 
 async function open(model: ObjectModel, key: string, versionId: string | null): Promise<FoundObject> {
-  const options = { versionId, customerKey: null, consistency: 'linearizable', wantBody: true } as const;
+  const options = { versionId, customerKey: null, wantBody: true } as const;
   const request = { principal: createAdminUser('anna'), action: 's3:GetObject', conditionValues: () => [] } as const;
   const authz = await model.authorizer.authorize(request, await model.buckets.get(BUCKET), key);
   const found = await model.reader.get(assertDefined(authz, 'an authorization'), options);
@@ -195,7 +195,7 @@ test('a download continues after its body was recoded and the old one was delete
       ['none', 1],
       ['2+1', 2],
     ] as const) {
-      const found = await service.objects.get({ name: 'file', consistency: 'linearizable', wantBody: true });
+      const found = await service.objects.get({ name: 'file', wantBody: true });
       if (found.kind !== 'found') throw new Error(found.kind);
       const reader = found.open({ offset: 0, length: text.length });
       const start = String(await reader.next());
@@ -342,7 +342,7 @@ test('recoding waits for a full volume that lacks the body, and a link follows a
     await scenario.put(a, 'file', generateText('file'));
     await scenario.sleep(5_000);
     expect(listDataShards(nodes)).toEqual([1]);
-    const found = await service.objects.get({ name: 'file', consistency: 'linearizable', wantBody: false });
+    const found = await service.objects.get({ name: 'file', wantBody: false });
     if (found.kind !== 'found') throw new Error(found.kind);
     c.fillVolume(null);
     await waitUntilConverted(scenario, service, 2, 3);

@@ -81,7 +81,7 @@ test('reports storage operation counts, durations and disk usage on each replica
     expect(counts('write')).toEqual([1, 1, 1]);
     expect(cluster.readMetric(a, 'dht_storage_disk_used_bytes')).toBeGreaterThanOrEqual(usedBytes + 1000);
     expect(counts('read')).toEqual([0, 0, 0]);
-    await scenario.getInstance(a).service.objects.get({ name: 'one', consistency: 'linearizable', wantBody: true });
+    await scenario.getInstance(a).service.objects.get({ name: 'one', wantBody: true });
     expect(counts('read').reduce((sum, count) => sum + count)).toBe(1);
     await scenario.remove(a, 'one');
     await scenario.sleep(1_000);

@@ -23,7 +23,7 @@ const ACTIONS = [
   ...['small', 'small', 'coded', 'coded', 'coded', 'multipart', 'multipart'],
   ...['toggle', 'toggle', 'toggle', 'delete', 'delete-version', 'delete-version', 'tag'],
 ];
-const READ = { consistency: 'linearizable', wantBody: false, customerKey: null } as const;
+const READ = { wantBody: false, customerKey: null } as const;
 
 class Key {
   readonly bucket: string;

@@ -94,7 +94,7 @@ test.each(CASES)('$kind damage on $damaged of $size nodes, seed $seed', async ({
     const hasGap = findings.some((finding) => finding.status === 'skipped' && finding.isGap);
     for (const [name, value] of expected) {
       const { objects } = scenario.getInstance(coordinator).service;
-      const read = await objects.get({ name, consistency: 'linearizable', wantBody: true });
+      const read = await objects.get({ name, wantBody: true });
       const actual = read.kind === 'found' ? String(read.body) : read.kind === 'absent' ? null : read.kind;
       const isNamed = findings.some((finding) => 'name' in finding && finding.name === name);
       const isExcused = damaged === size && (isNamed || (actual === null ? hasGap : actual === 'unavailable'));
@@ -166,7 +166,7 @@ test('a salvaged node whose log ends before its peers joined is rebuilt from the
     await scenario.waitUntilQuiescent();
     expect(node.currentId()).not.toBe(oldId);
     const { objects } = scenario.getInstance(node).service;
-    const read = await objects.get({ name: 'key', consistency: 'linearizable', wantBody: true });
+    const read = await objects.get({ name: 'key', wantBody: true });
     expect(read.kind === 'found' && String(read.body)).toBe('new value');
   });
 });

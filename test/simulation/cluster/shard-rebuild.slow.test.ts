@@ -279,7 +279,7 @@ test('a reader continues on a new body with the same data, but not on another', 
     const original = generateText('data', 24 * CHUNK);
     for (const text of [original, original.replace('data', 'DATA')]) {
       await scenario.put(node, 'x', original);
-      const request = { name: 'x', consistency: 'linearizable', wantBody: true } as const;
+      const request = { name: 'x', wantBody: true } as const;
       const found = await scenario.getInstance(node).service.objects.get(request);
       if (found.kind !== 'found') throw new Error(found.kind);
       const reader = found.open({ offset: 7, length: original.length - 7 });

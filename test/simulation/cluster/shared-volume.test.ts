@@ -62,7 +62,7 @@ class Volume {
 }
 
 async function read(node: DhtNode, name: string): Promise<string> {
-  return (await node.objects.get({ name, consistency: 'linearizable', wantBody: true })).kind;
+  return (await node.objects.get({ name, wantBody: true })).kind;
 }
 
 async function simulate(scenario: (volume: Volume) => Promise<void>): Promise<void> {

@@ -59,7 +59,7 @@ class SlowCluster extends CodedScenario {
   async read(node: SimNode, offset = 0, length = this.#text.length): Promise<number> {
     const startMs = this.sim.clock.nowMs();
     const range = { offset, length };
-    const request = { name: 'x', consistency: 'linearizable', wantBody: true, predictRange: () => range } as const;
+    const request = { name: 'x', wantBody: true, predictRange: () => range } as const;
     const outcome = await this.getInstance(node).service.objects.get(request);
     if (outcome.kind !== 'found') throw new Error(outcome.kind);
     expect(String(await readAllBytes(outcome.open(range))) === this.#text.slice(offset, offset + length)).toBe(true);

@@ -55,7 +55,7 @@ test('a body of one chunk takes no second round if it is read whole, and can be 
     scenario.hold(({ kind }) => kind === 'chunk-fetch' && ++fetchCount < 0);
     for (const node of replicas) {
       fetchCount = 0;
-      const request = { name: 'x', consistency: 'linearizable', wantBody: true, readsWhole: true } as const;
+      const request = { name: 'x', wantBody: true, readsWhole: true } as const;
       const outcome = await scenario.getInstance(node).service.objects.get(request);
       if (outcome.kind !== 'found') throw new Error(outcome.kind);
       const reader = outcome.open({ offset: 0, length: text.length });

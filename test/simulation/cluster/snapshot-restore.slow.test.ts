@@ -36,7 +36,7 @@ async function put(node: SimNode | undefined, name: string, body = name): Promis
 }
 
 async function read(node: SimNode | undefined, name: string): Promise<string> {
-  const found = await getNode(node).objects.get({ name, consistency: 'linearizable', wantBody: false });
+  const found = await getNode(node).objects.get({ name, wantBody: false });
   if (found.kind !== 'found') return found.kind;
   return String(await readAllBytes(found.open({ offset: 0, length: found.record.body.size })));
 }

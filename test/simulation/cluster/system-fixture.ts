@@ -32,7 +32,7 @@ export async function read(scenario: Scenario, node: SimNode, name: string): Pro
 }
 
 export function get(scenario: Scenario, node: SimNode, name: string): Promise<GetOutcome> {
-  const request = { name: SYSTEM_PREFIX + name, consistency: 'linearizable', wantBody: true } as const;
+  const request = { name: SYSTEM_PREFIX + name, wantBody: true } as const;
   return scenario.getInstance(node).service.objects.get(request);
 }
 

@@ -463,7 +463,7 @@ class DamageRun {
     if (k > 1 && cellBytes % PATTERN_LENGTH === 0) for (let i = 0; i < k; i++) bytes[offset + i * cellBytes] = i;
     const registers = this.#pickRegisters();
     await this.#write(name, await registers.stage(name, Buffer.from(bytes)), registers);
-    const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+    const found = await registers.get({ name, wantBody: false });
     if (found.kind !== 'found') throw new Error(`"${name}" is ${found.kind}.`);
     const source = { sourceName: name, source: found.record, bytes: null, freesSpace: false };
     const copies = Array.from(
@@ -542,7 +542,7 @@ class DamageRun {
   async #checkSmallKeys(): Promise<void> {
     const isCertain = (name: string): boolean => this.#values.get(name) !== ABSENT || !this.#records.mayBeLost(name);
     for (const [name, expected] of this.#values) {
-      const read = await this.#pickRegisters().get({ name, consistency: 'linearizable', wantBody: true });
+      const read = await this.#pickRegisters().get({ name, wantBody: true });
       const actual = read.kind === 'found' ? String(read.body) : read.kind === 'absent' ? ABSENT : read.code;
       if (actual !== expected && !(actual === LOST && this.#records.mayBeLost(name)))
         this.#sim.fail(`reading "${name}" gave ${actual} instead of ${expected}`);
@@ -598,7 +598,7 @@ class DamageRun {
 
   /** Returns the error code, or null if the read succeeds. Fails the run on wrong bytes. */
   async #read({ bytes }: StoredObject, name: string, range: ByteRange, wantBody = true): Promise<string | null> {
-    const found = await this.#pickRegisters().get({ name, consistency: 'linearizable', wantBody });
+    const found = await this.#pickRegisters().get({ name, wantBody });
     if (found.kind !== 'found') return found.kind === 'absent' ? found.kind : found.code;
     const reader = found.open(range);
     let { offset } = range;

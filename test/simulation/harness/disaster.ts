@@ -206,7 +206,7 @@ export class DisasterRun {
   async #verifyRemains(name: string, { writeId, remains }: SurvivingValue): Promise<void> {
     const { sim, cluster, random } = this.#deps;
     if (remains === undefined) return;
-    const request = { name, consistency: 'linearizable', wantBody: false } as const;
+    const request = { name, wantBody: false } as const;
     const outcome = await pick(random, cluster.gateways()).objects.get(request);
     const foundId = outcome.kind === 'found' ? getWriteId(outcome.record) : outcome.kind;
     if (foundId === this.#lastWriteIds.get(name)) return;

@@ -53,7 +53,7 @@ export async function exportCopy(
       reasons.set(name, error.message);
       return null;
     };
-    const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+    const found = await registers.get({ name, wantBody: false });
     const reader =
       found.kind === 'found' && !isLostRecord(found.record)
         ? found.open({ offset: 0, length: found.record.body.size })

@@ -187,9 +187,7 @@ export class Workload {
       const outcome =
         gateway === null
           ? NO_GATEWAY
-          : await this.#call<GetOutcome>(gateway, (objects) =>
-              objects.get({ name, consistency: 'linearizable', wantBody: true }),
-            );
+          : await this.#call<GetOutcome>(gateway, (objects) => objects.get({ name, wantBody: true }));
       if (outcome.kind === 'found' || outcome.kind === 'absent') {
         const writeId = outcome.kind === 'absent' ? null : this.#checkFound(name, outcome.record, outcome.body);
         if (!hasReturned) this.#recordResult(clientName, entryId, name, 'get', { kind: 'value', writeId });

@@ -33,12 +33,7 @@ const put =
 const get =
   (wantBody: boolean): Send =>
   async ({ reader }, authz) => {
-    const found = await reader.get(authz, {
-      versionId: null,
-      customerKey: null,
-      consistency: 'linearizable',
-      wantBody,
-    });
+    const found = await reader.get(authz, { versionId: null, customerKey: null, wantBody });
     if (found.kind === 'absent') throw new Error(`${authz.name} is missing`);
     if (wantBody) await readBody(found);
   };

@@ -141,7 +141,6 @@ export class FakeCluster {
           record: stored.record,
           body: isLarge ? null : stored.body,
           open: (range) => this.#open(adapters, request.name, stored.body, range),
-          isStalePossible: false,
         };
       },
       putStream: (request) => this.#putStream(adapters, request),

@@ -218,7 +218,7 @@ export class ServerMachine {
         );
       if (command.kind !== 'check-root-key' || node === null) return;
       const checked = node;
-      void node.objects.get({ name: 'root key', consistency: 'linearizable', wantBody: false }).then(({ kind }) => {
+      void node.objects.get({ name: 'root key', wantBody: false }).then(({ kind }) => {
         const verdict = kind === 'found' ? 'current' : 'unknown';
         onReport({ ...toReport(checked), rootKeyCheck: { id: command.id, verdict } });
       });

@@ -126,7 +126,7 @@ export class ServerRun implements ServerWorld {
     await this.#waitUntil(() => describeUnhealthy(machines) ?? this.#describeWrongMembers(urls, machines));
     const node = assertDefined(pick(this.random, machines).nodes[0], 'a node');
     for (const name of this.#acknowledged) {
-      const outcome = await node.objects.get({ name, consistency: 'linearizable', wantBody: true });
+      const outcome = await node.objects.get({ name, wantBody: true });
       if (outcome.kind !== 'found' || String(outcome.body) !== name) this.sim.fail(`${name} is lost: ${outcome.kind}`);
     }
     return assertDefined(node.store.layout(), 'a layout');

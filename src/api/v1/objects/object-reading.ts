@@ -2,8 +2,6 @@
  * GET and HEAD of an object. Preconditions are evaluated first, then the range. Small bodies are sent in one write, and
  * large bodies are streamed. The first chunk is read before the headers are sent, so an unreadable object yields a 503.
  * A later failure closes the connection, so a truncated body never appears complete.
- *
- * `consistency=one` reads from a single replica and may return stale data.
  */
 import { assertNever } from '../../../common/domain/assert.ts';
 import type { ByteRange } from '../../../common/domain/object-operation.ts';
@@ -30,12 +28,12 @@ export async function readObject(
   query: string,
   method: 'GET' | 'HEAD',
 ): Promise<void> {
-  const consistency = getRawQueryValue(query, 'consistency') ?? 'linearizable';
-  if (consistency !== 'linearizable' && consistency !== 'one')
-    return context.reject('DHT_ERR_REQUEST_INVALID', `Invalid consistency "${consistency}". Use linearizable or one.`);
-  const options = { consistency, wantBody: method === 'GET', versionId: null, customerKey: null } as const;
+  if ((getRawQueryValue(query, 'consistency') ?? 'linearizable') !== 'linearizable')
+    return context.reject('DHT_ERR_REQUEST_INVALID', 'Every read is linearizable. Remove the "consistency" parameter.');
   const object = await store.reader.get(authz, {
-    ...options,
+    wantBody: method === 'GET',
+    versionId: null,
+    customerKey: null,
     isPartial: context.req.headers.range !== undefined,
     readsWhole: expectsWholeBody(context.req),
     resolveRange: createRangeResolver(context.req),
@@ -92,7 +90,7 @@ async function sendObject(
   );
 }
 
-function buildValidatorHeaders(context: RequestContext, { version, revision, isStalePossible }: FoundObject): string[] {
+function buildValidatorHeaders(context: RequestContext, { version, revision }: FoundObject): string[] {
   // By default, caches may store the response but must revalidate it.
   const { 'cache-control': cacheControl = 'no-cache', expires } = version.metadata.headers;
   return [
@@ -101,7 +99,6 @@ function buildValidatorHeaders(context: RequestContext, { version, revision, isS
     ...(expires === undefined ? [] : ['expires', expires]),
     'x-request-id',
     context.requestId,
-    ...(isStalePossible ? ['x-dht-consistency', 'one'] : []),
   ];
 }
 

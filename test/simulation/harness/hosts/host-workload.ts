@@ -125,7 +125,7 @@ export class HostWorkload {
     if (value === null || mayBeLost || acknowledged?.index !== values.length - 1) return;
     const name = toRowName(sourceName);
     await this.#write(name, value, async (registers) => {
-      const found = await registers.get({ name: sourceName, consistency: 'linearizable', wantBody: false });
+      const found = await registers.get({ name: sourceName, wantBody: false });
       if (found.kind !== 'found' || found.record.body.size !== value.length)
         return { kind: 'not-applied', code: 'DHT_ERR_CONFLICT', detail: `the source is ${found.kind}` };
       return await registers.copyBody({ sourceName, source: found.record, bytes: null, freesSpace: false, name });
@@ -199,7 +199,7 @@ async function update(registers: Registers, name: string, staged: StageOutcome |
 
 /** Resolves to null if the key is absent, and to a string if the read fails. */
 async function readValue(registers: Registers, name: string): Promise<Buffer | string | null> {
-  const found = await registers.get({ name, consistency: 'linearizable', wantBody: true });
+  const found = await registers.get({ name, wantBody: true });
   if (found.kind !== 'found') return found.kind === 'absent' ? null : `${found.code}: ${found.detail}`;
   if (found.body !== null) return found.body;
   const reader = found.open({ offset: 0, length: found.record.body.size });
@@ -209,7 +209,7 @@ async function readValue(registers: Registers, name: string): Promise<Buffer | s
   } catch (error) {
     if (!(error instanceof DhtError)) throw error;
     // A download may fail if its object is overwritten meanwhile.
-    const current = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+    const current = await registers.get({ name, wantBody: false });
     const isReplaced = current.kind === 'found' && current.record.body.digest !== found.record.body.digest;
     return isReplaced || current.kind === 'absent'
       ? await readValue(registers, name)

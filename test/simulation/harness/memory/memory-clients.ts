@@ -112,7 +112,7 @@ export class MemoryClients {
 
   async #get(client: string, name: string, coordinator: Coordinator): Promise<boolean> {
     const entryId = this.#history.invoke(client, name, { kind: 'get' });
-    const outcome = await coordinator.get({ name, consistency: 'linearizable', wantBody: true });
+    const outcome = await coordinator.get({ name, wantBody: true });
     if (outcome.kind === 'unavailable') this.#history.drop(entryId);
     else {
       const writeId = outcome.kind === 'found' ? (outcome.record.meta[0]?.[1] ?? String(outcome.body)) : null;
@@ -209,7 +209,7 @@ function generateBody(writeId: string, size: number): Buffer {
 
 /** Replaces a large body with a link to it, as a copy onto itself does. The value stays the same. */
 async function relink(name: string, coordinator: Coordinator): Promise<void> {
-  const found = await coordinator.get({ name, consistency: 'linearizable', wantBody: false });
+  const found = await coordinator.get({ name, wantBody: false });
   if (found.kind !== 'found' || found.record.body.where !== 'file') return;
   const source = found.record;
   const link = await coordinator.copyBody({ sourceName: name, name, source, bytes: null, freesSpace: false });

@@ -38,7 +38,7 @@ export interface ModelProcess {
 }
 
 const KEYS_PER_BUCKET = 6;
-const READ = { customerKey: null, consistency: 'linearizable', wantBody: true } as const;
+const READ = { customerKey: null, wantBody: true } as const;
 const METADATA = { contentType: '', user: [], headers: {} };
 
 export class RestoreWorkload {

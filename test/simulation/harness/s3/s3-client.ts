@@ -87,7 +87,7 @@ export class S3Client {
   async get(versionId: string | null): Promise<{ readonly found: FoundObject; readonly content: string } | null> {
     let object = null;
     await this.#record({ kind: 'get', versionId }, async () => {
-      const options = { versionId, customerKey: null, consistency: 'linearizable', wantBody: true } as const;
+      const options = { versionId, customerKey: null, wantBody: true } as const;
       const found = await this.#model.reader.get(this.authz, options);
       if (found.kind === 'absent') return formatVersion(found.marker === null ? undefined : summarize(found.marker));
       object = { found, content: identifyBody(await readBody(found)) };

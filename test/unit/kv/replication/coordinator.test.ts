@@ -32,12 +32,8 @@ function put(
   );
 }
 
-function get(
-  cluster: ReplicaCluster,
-  node: ReplicaNode,
-  consistency: 'linearizable' | 'one' = 'linearizable',
-): Promise<GetOutcome> {
-  return cluster.clock.runUntilSettled(node.coordinator.get({ name: 'n', consistency, wantBody: true }));
+function get(cluster: ReplicaCluster, node: ReplicaNode): Promise<GetOutcome> {
+  return cluster.clock.runUntilSettled(node.coordinator.get({ name: 'n', wantBody: true }));
 }
 
 const getBodyText = (outcome: GetOutcome): string | null =>
@@ -384,9 +380,7 @@ describe('reads', () => {
     for (const name of names.slice(0, 3))
       await cluster.clock.runUntilSettled(cluster.node(0).objects.put(buildPut(name, name)));
     await flushMicrotasks();
-    const gets = names.map((name) =>
-      cluster.node(0).coordinator.get({ name, consistency: 'linearizable', wantBody: true }),
-    );
+    const gets = names.map((name) => cluster.node(0).coordinator.get({ name, wantBody: true }));
     expect((await cluster.clock.runUntilSettled(Promise.all(gets))).map(getBodyText)).toEqual(['a', 'b', 'c', null]);
     expect(cluster.countSent('ballots')).toBeLessThanOrEqual(2);
   });
@@ -451,20 +445,6 @@ describe('reads', () => {
     expect(hungNodes.size).toBe(2);
     expect(cluster.clock.nowMs - startedAt).toBeLessThanOrEqual(3 * OPTIONS.readHedgeDelayMs);
     expect(cluster.countSent('chunk-fetch')).toBe(2);
-  });
-  test('with consistency=one need only one replica and are marked as possibly stale', async () => {
-    await put(cluster, cluster.node(0), 'x');
-    cluster.injectFault = isolate(cluster.node(1).id, cluster.node(2).id);
-    expect(await get(cluster, cluster.node(0), 'one')).toMatchObject({ kind: 'found', isStalePossible: true });
-    expect(getBodyText(await get(cluster, cluster.node(3), 'one'))).toBe('x');
-  });
-  test('with consistency=one never return a corrupt body', async () => {
-    await put(cluster, cluster.node(0), 'good');
-    await flushMicrotasks();
-    const summary = cluster.node(0).store.getSummary(objectKey('n', 48));
-    if (summary === null || summary.bodyId === null) throw new Error('no body');
-    cluster.node(0).store.corruptBody(summary.bodyId, Buffer.from('evil'));
-    expect(getBodyText(await get(cluster, cluster.node(0), 'one'))).toBe('good');
   });
 });
 

@@ -172,18 +172,6 @@ describe('reading a large object', () => {
     reader.cancel();
     expect(await reader.next()).toBe(null);
   });
-
-  test('streams from the nearest replica with consistency=one', async () => {
-    const cluster = await createClusterWithObject(BYTES);
-    await flushMicrotasks();
-    cluster.injectFault = (from, to) => (from !== to ? 'lose-request' : undefined);
-    const outcome = await cluster.clock.runUntilSettled(
-      cluster.node(2).coordinator.get({ name: 'n', consistency: 'one', wantBody: true }),
-    );
-    if (outcome.kind !== 'found') throw new Error(outcome.kind);
-    expect(outcome.isStalePossible).toBe(true);
-    expect((await readAll(cluster, outcome.open(FULL_RANGE))).equals(BYTES)).toBe(true);
-  });
 });
 
 describe('a caller that reads the whole body', () => {
@@ -191,7 +179,7 @@ describe('a caller that reads the whole body', () => {
   const RANGE = { offset: 0, length: SMALL.length };
 
   async function getWhole(cluster: ReplicaCluster): Promise<Extract<GetOutcome, { kind: 'found' }>> {
-    const request = { name: 'n', consistency: 'linearizable', wantBody: true, readsWhole: true } as const;
+    const request = { name: 'n', wantBody: true, readsWhole: true } as const;
     const outcome = await cluster.clock.runUntilSettled(cluster.node(0).coordinator.get(request));
     if (outcome.kind !== 'found') throw new Error(outcome.kind);
     return outcome;
@@ -304,7 +292,7 @@ describe('overwriting an object', () => {
 });
 
 describe('a read error on every replica', () => {
-  const get = { name: 'n', consistency: 'linearizable', wantBody: true } as const;
+  const get = { name: 'n', wantBody: true } as const;
 
   function failReads(cluster: ReplicaCluster, method: 'readBody' | 'load', errno: string, durationMs: number): void {
     const cause = Object.assign(new Error(errno), { code: errno });
@@ -348,9 +336,7 @@ describe('a corrupt body', () => {
     const bodyId = getBodyId(cluster.node(0));
     for (const { store } of cluster.nodes) store.corruptBody(bodyId, null);
     cluster.injectFault = (_from, to) => (isOneReplicaSilent && to === cluster.node(2).id ? 'lose-request' : undefined);
-    return await cluster.clock.runUntilSettled(
-      cluster.node(3).coordinator.get({ name: 'n', consistency: 'linearizable', wantBody: true }),
-    );
+    return await cluster.clock.runUntilSettled(cluster.node(3).coordinator.get({ name: 'n', wantBody: true }));
   }
 
   test.each([10, 330])('of %i bytes fails the read before its deadline if every replica has lost it', async (size) => {
@@ -361,12 +347,10 @@ describe('a corrupt body', () => {
     expect(await getAfterLoss(size, true)).toMatchObject({ detail: expect.stringContaining('deadline') });
   });
 
-  test.each(['linearizable', 'one'] as const)('found during a %s read fails it as lost data', async (consistency) => {
+  test('found during a read fails it as lost data', async () => {
     const cluster = await createClusterWithObject(BYTES);
     await flushMicrotasks();
-    const outcome = await cluster.clock.runUntilSettled(
-      cluster.node(3).coordinator.get({ name: 'n', consistency, wantBody: true }),
-    );
+    const outcome = await cluster.clock.runUntilSettled(cluster.node(3).coordinator.get({ name: 'n', wantBody: true }));
     if (outcome.kind !== 'found') throw new Error('expected the object');
     const bodyId = getBodyId(cluster.node(0));
     for (const { store } of cluster.nodes) store.corruptBody(bodyId, null);

@@ -235,11 +235,7 @@ describe('a failed upload leaves no object or staged data', () => {
     expect([cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([0, 0]);
     for (const { store } of cluster.nodes) expect([store.staging.size, store.writerCount]).toEqual([0, 0]);
     expect(
-      (
-        await cluster.clock.runUntilSettled(
-          cluster.node(1).coordinator.get({ name: 'n', consistency: 'linearizable', wantBody: true }),
-        )
-      ).kind,
+      (await cluster.clock.runUntilSettled(cluster.node(1).coordinator.get({ name: 'n', wantBody: true }))).kind,
     ).toBe('absent');
   };
 

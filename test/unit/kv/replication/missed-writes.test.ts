@@ -105,7 +105,7 @@ describe('read repair', () => {
     cluster.injectFault = () => undefined;
     // Node 2 first reads from itself and one peer. The two replies differ, so it also reads from the third replica.
     const outcome = await cluster.clock.runUntilSettled(
-      cluster.node(2).coordinator.get({ name: NAME, consistency: 'linearizable', wantBody: true }),
+      cluster.node(2).coordinator.get({ name: NAME, wantBody: true }),
     );
     expect(outcome.kind).toBe('found');
     expect(cluster.missed).toMatchObject([

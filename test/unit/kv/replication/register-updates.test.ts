@@ -73,7 +73,7 @@ async function readState(): Promise<RegisterState | undefined> {
 }
 
 async function read(name = HEAD): Promise<Extract<GetOutcome, { kind: 'found' }>> {
-  const outcome = await settle(registers.get({ name, consistency: 'linearizable', wantBody: true }));
+  const outcome = await settle(registers.get({ name, wantBody: true }));
   if (outcome.kind !== 'found') throw new Error(outcome.kind);
   return outcome;
 }
@@ -262,7 +262,7 @@ describe('links', () => {
 
 test.each([0, 3])('a read for a copy returns the inline body on node %d, which may be replaced later', async (node) => {
   await store(SMALL);
-  const request = { name: HEAD, consistency: 'linearizable', wantBody: false, copiesBody: true } as const;
+  const request = { name: HEAD, wantBody: false, copiesBody: true } as const;
   expect(await settle(cluster.node(node).coordinator.get(request))).toMatchObject({ body: SMALL });
 });
 

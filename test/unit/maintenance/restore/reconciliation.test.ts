@@ -85,7 +85,7 @@ async function putMultipart(body: string, number = 1): Promise<string> {
 }
 
 async function copyInPlace(): Promise<string> {
-  const options = { consistency: 'linearizable', wantBody: true, versionId: null, customerKey: null } as const;
+  const options = { wantBody: true, versionId: null, customerKey: null } as const;
   const authz = await fixture.authorize();
   const source = await fixture.peer.reader.get(authz, options);
   if (source.kind !== 'found') throw new Error('Expected an object.');

@@ -142,7 +142,7 @@ describe('an overwrite at the limit', () => {
     await createBucket({ objects: 1 });
     await put('a', 2 * MIB);
     const authz = await fixture.authorize('a', fixture.peer);
-    const options = { consistency: 'linearizable', wantBody: true, versionId: null, customerKey: null } as const;
+    const options = { wantBody: true, versionId: null, customerKey: null } as const;
     const found = await fixture.peer.reader.get(authz, options);
     if (found.kind === 'absent') throw new Error('The object is missing.');
     await fixture.peer.objects.copy(authz, found, { ...PLAIN_OBJECT, checksumAlgorithm: null });

@@ -42,7 +42,7 @@ function changeContent(fixture: StoreFixture, change: object, name = AUTHZ.name)
 }
 
 async function read(fixture: StoreFixture, customerKey: CustomerKey | null, key = 'a'): Promise<string | null> {
-  const options = { consistency: 'linearizable', wantBody: true, versionId: null, customerKey } as const;
+  const options = { wantBody: true, versionId: null, customerKey } as const;
   const found = await fixture.node.reader.get(await fixture.authorize(key), options);
   if (found.kind === 'absent') return null;
   const { size } = found.version.content;

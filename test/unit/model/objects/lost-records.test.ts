@@ -408,7 +408,7 @@ describe('multipart uploads', () => {
       for (const number of numbers.slice(1)) await putPart(fixture, upload, number, 'x');
       await completeParts(fixture, upload, numbers);
       const repair = lose(fixture, listRows(fixture, 'part').find((name) => name.includes(`0${count}/`)) ?? '');
-      const options = { consistency: 'linearizable', wantBody: true, versionId: null, customerKey: null } as const;
+      const options = { wantBody: true, versionId: null, customerKey: null } as const;
       const found = await fixture.peer.reader.get(await fixture.authorize(), options);
       const readFirst = async (length: number): Promise<string> =>
         found.kind === 'found' ? String(await found.open({ offset: 0, length }).next()) : '';

@@ -4,7 +4,7 @@ import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import { BUCKET, buildPut, StoreFixture } from '../../../support/store-fixture.ts';
 
 const KEY = 'dir/secret';
-const READ = { consistency: 'linearizable', wantBody: true, versionId: null, customerKey: null } as const;
+const READ = { wantBody: true, versionId: null, customerKey: null } as const;
 const PAGE = { prefix: '', delimiter: null, limit: 10, after: null, cursor: null };
 const NAMES = { ...PAGE, prefix: `${BUCKET}/` };
 

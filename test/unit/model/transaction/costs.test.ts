@@ -17,7 +17,7 @@ async function measure({ registers }: StoreFixture, work: () => Promise<unknown>
 
 async function copyOntoItself(fixture: StoreFixture, versionId: string | null = null): Promise<void> {
   const authz = await fixture.authorize();
-  const options = { consistency: 'linearizable', wantBody: true, versionId, customerKey: null } as const;
+  const options = { wantBody: true, versionId, customerKey: null } as const;
   const source = await fixture.peer.reader.get(authz, options);
   assert(source.kind === 'found', 'the source exists');
   await fixture.peer.objects.copy(authz, source, { ...PLAIN_OBJECT, checksumAlgorithm: null });

@@ -40,7 +40,7 @@ test('a self-copy fails if the tags of its source have changed', async () => {
   const fixture = await StoreFixture.create();
   await fixture.put('data');
   const authz = await fixture.authorize();
-  const options = { consistency: 'linearizable', wantBody: true, versionId: null, customerKey: null } as const;
+  const options = { wantBody: true, versionId: null, customerKey: null } as const;
   const source = await fixture.node.reader.get(authz, options);
   assert(source.kind === 'found', 'the source exists');
   await fixture.update(null, { tags: [['class', 'secret']] });

@@ -8,7 +8,7 @@ import { formatUploadName } from '../../../../src/model/uploads/upload-records.t
 import { StoreFixture } from '../../../support/store-fixture.ts';
 import { AUTHZ, completeParts, createUpload, listRows, putPart } from './upload-fixture.ts';
 
-const READ = { versionId: null, customerKey: null, consistency: 'linearizable', wantBody: true } as const;
+const READ = { versionId: null, customerKey: null, wantBody: true } as const;
 const WHOLE = { offset: 0, length: 3 };
 
 async function createObject() {

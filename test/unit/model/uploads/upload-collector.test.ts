@@ -179,7 +179,7 @@ describe('referenced parts are kept', () => {
     const data = 'x'.repeat(200_000);
     const original = await fixture.complete(await fixture.startUpload(data));
     const authz = await fixture.authorize('a', fixture.peer);
-    const options = { consistency: 'linearizable', wantBody: true, versionId: null, customerKey: null } as const;
+    const options = { wantBody: true, versionId: null, customerKey: null } as const;
     const source = await fixture.peer.reader.get(authz, options);
     if (source.kind !== 'found') throw new Error('The object is missing.');
     const copy = await fixture.peer.objects.copy(authz, source, { ...PLAIN_OBJECT, checksumAlgorithm: null });
