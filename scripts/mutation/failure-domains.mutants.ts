@@ -8,8 +8,17 @@ export const MUTANTS: readonly Mutant[] = [
     ['a displaced shard is deleted although a host needs it', '!isNeeded(i)', 'true'],
   ]),
   ...createMutants('src/kv/register/write-operation.ts', TESTS, [
-    ['a rejected ACCEPT counts as an unusable replica', 'this.#rejecters.includes(id)', 'false'],
+    ['a rejected ACCEPT counts as an unusable replica', 'rejected: this.#rejecters', 'rejected: []'],
   ]),
+  ...createMutants(
+    'src/kv/register/domain-wait.ts',
+    ['test/unit/kv/register/domain-wait.test.ts'],
+    [
+      ['every write skips the other hosts', 'if (input.skipsDomains)', 'if (true)'],
+      ['one stalled replica ends the wait', 'pending.some(', 'pending.length > 0 && pending.every('],
+      ['a backlog ends the wait at once', '!hasWaitExpired &&', '!isBacklogged &&'],
+    ],
+  ),
   ...createMutants('src/kv/replication/quorum-write.ts', TESTS, [
     ['the status misses a write that one host could lose', 'this.#reportIfUnprotected(round)', 'void round'],
   ]),

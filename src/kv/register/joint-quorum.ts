@@ -65,6 +65,10 @@ export class JointQuorum {
     return this.#voters;
   }
 
+  get failedNodes(): readonly NodeId[] {
+    return this.#failedNodes;
+  }
+
   get isReached(): boolean {
     const { old, new: newSet, isMoving } = this.#sets;
     return (

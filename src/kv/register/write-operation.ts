@@ -18,13 +18,14 @@
  * Source: [CASPaxos] "The protocol"; protocol#writes, R4 to R9.
  */
 import { compareBallots, maxBallot, toUpperBoundBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { survivesLoss, type FailureDomain } from '../../common/domain/domain-survival.ts';
+import type { FailureDomain } from '../../common/domain/domain-survival.ts';
 import { getOperationPrefix, type NodeId, type OpId } from '../../common/domain/ids.ts';
 import { isLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
 import { KEEP, type NotApplied, type RegisterState } from '../../common/domain/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/stored-object.ts';
-import { JointQuorum, getVotingSets, listAllReplicas, type ReplicaSets } from './joint-quorum.ts';
+import { decideDomainWait, listExposedDomains, type DomainWaitInput } from './domain-wait.ts';
+import { JointQuorum, getVotingSets, type ReplicaSets } from './joint-quorum.ts';
 import {
   buildNoOpTombstone,
   buildRecord,
@@ -94,13 +95,13 @@ export interface FirstAttemptTime {
 }
 
 /** The hosts and zones whose loss an update must survive (C1). */
-export interface Protection {
-  readonly domains: readonly FailureDomain[];
-  /** Replicas whose ACCEPT is not waited for. May change during the round. */
+interface Protection extends Pick<DomainWaitInput, 'domains' | 'skipsDomains'> {
+  /** May change during the round. */
   readonly stalled: ReadonlySet<NodeId>;
+  readonly isBacklogged: () => boolean;
 }
 
-const NO_PROTECTION: Protection = { domains: [], stalled: NO_NODES };
+const NO_PROTECTION: Protection = { domains: [], skipsDomains: false, stalled: NO_NODES, isBacklogged: () => false };
 
 interface ReplicaReport {
   readonly nodeId: NodeId;
@@ -124,6 +125,8 @@ export class WriteOperation {
   #protection = NO_PROTECTION;
   /** The replicas that rejected this round's ACCEPT. */
   #rejecters: NodeId[] = [];
+  /** As of the latest reply to ACCEPT. Null until this round has chosen a value. */
+  #waitInput: DomainWaitInput | null = null;
   #firstSent: FirstAttemptTime | null = null;
   #histories: readonly (readonly OpResult[])[] | null = null;
   #promises!: JointQuorum;
@@ -205,11 +208,12 @@ export class WriteOperation {
     this.#conflictingBallot = ZERO_BALLOT;
     this.#replicaReports = [];
     this.#rejecters = [];
+    this.#waitInput = null;
     this.#resultWhenChosen = null;
     const { intent } = this;
     const isCounted = intent.kind === 'update' && intent.skipsShardCount !== true && this.#rules.countInPromise;
     const dataShards = isCounted ? intent.body?.dataShards : undefined;
-    const { domains } = this.#protection;
+    const domains = this.#requiredDomains;
     this.#shardCount =
       dataShards === undefined
         ? null
@@ -269,29 +273,37 @@ export class WriteOperation {
     return step.kind === 'wait' ? this.#checkAccepts() : step;
   }
 
-  /** Finishes once the value is chosen, and lies outside each domain that has a usable replica outside it (C1). */
-  #checkAccepts(): WriteStep {
+  /** Finishes once the value is chosen, unless it has yet to reach another host or zone (C1). */
+  #checkAccepts(hasWaitExpired = false): WriteStep {
     if (!this.#accepts.isReached || this.#resultWhenChosen === null) return WAIT;
-    const exposed = this.#listExposedDomains(this.#accepts);
-    const isAwaited = (id: NodeId): boolean =>
-      this.#accepts.mayVote(id, this.#suspected) && !this.#protection.stalled.has(id);
-    if (exposed.some((domain) => survivesLoss(domain, isAwaited, 1))) return WAIT;
-    if (!exposed.some((domain) => survivesLoss(domain, (id) => this.#rejecters.includes(id), 1)))
-      return this.#finish(this.#resultWhenChosen);
-    // A replica that rejects a ballot is usable, and will accept a higher one.
+    const { domains, skipsDomains, stalled, isBacklogged } = this.#protection;
+    this.#waitInput = {
+      domains: this.hasProposed ? domains : [],
+      skipsDomains,
+      accepted: this.#accepts.voters,
+      failed: this.#accepts.failedNodes,
+      rejected: this.#rejecters,
+      suspected: this.#suspected,
+      stalled: [...stalled],
+      isBacklogged: isBacklogged(),
+      hasWaitExpired,
+    };
+    const { kind } = decideDomainWait(this.#waitInput);
+    if (kind === 'finish') return this.#finish(this.#resultWhenChosen);
+    if (kind !== 'retry') return WAIT;
     this.#phase = 'idle';
     return { kind: 'retry', conflictingBallot: this.#conflictingBallot };
   }
 
-  /** Whether the value is chosen, but has yet to reach a replica outside some domain. */
-  get isWaitingForDomains(): boolean {
-    return this.#phase === 'accepting' && this.#accepts.isReached;
+  /** Whether the caller must call `onWaitExpired` soon. A backlog can also form between the replies to ACCEPT. */
+  get waitsBriefly(): boolean {
+    if (this.#phase !== 'accepting' || this.#waitInput === null) return false;
+    const isBacklogged = this.#protection.isBacklogged();
+    return decideDomainWait({ ...this.#waitInput, isBacklogged }).kind === 'wait-briefly';
   }
 
-  /** Treats every replica as stalled for the rest of this round, which then needs only a quorum. */
-  stopWaitingForDomains(): WriteStep {
-    this.#protection = { ...this.#protection, stalled: new Set(listAllReplicas(this.#replicaSets)) };
-    return this.#phase === 'accepting' ? this.#checkAccepts() : WAIT;
+  onWaitExpired(): WriteStep {
+    return this.#phase === 'accepting' ? this.#checkAccepts(true) : WAIT;
   }
 
   /** Whether the value could be chosen within one domain, and has yet to reach a replica outside it like this one. */
@@ -303,8 +315,11 @@ export class WriteOperation {
 
   /** Returns the domains that contain all voters. Empty unless this operation may have changed the value. */
   #listExposedDomains({ voters }: JointQuorum): readonly FailureDomain[] {
-    if (!this.hasProposed) return [];
-    return this.#protection.domains.filter((domain) => !survivesLoss(domain, (id) => voters.includes(id), 1));
+    return this.hasProposed ? listExposedDomains(this.#requiredDomains, voters) : [];
+  }
+
+  get #requiredDomains(): readonly FailureDomain[] {
+    return this.#protection.skipsDomains ? [] : this.#protection.domains;
   }
 
   onPrepareFailure(nodeId: NodeId): WriteStep {

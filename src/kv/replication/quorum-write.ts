@@ -74,7 +74,7 @@ export interface WriteTask {
   readonly onConflict: (() => Promise<void>) | null;
   /** Called when the key's owner reports that other nodes are taking turns. */
   readonly onContended: () => void;
-  /** Whether the writes that are queued behind this one would fail if each waited for a slow replica. */
+  /** See `DomainWaitInput`. */
   readonly isBacklogged: () => boolean;
 }
 
@@ -227,7 +227,12 @@ export class QuorumWrite {
     // Like its upload, a recode does not depend on departing replicas.
     const needed = file?.isRecode === true ? { ...sets, old: sets.new } : sets;
     const domains = listWriteDomains(view, needed, position, rules);
-    this.#operation.protect({ domains: file?.skipsDomains === true ? [] : domains, stalled: stalledReplicas });
+    this.#operation.protect({
+      domains,
+      skipsDomains: file?.skipsDomains === true,
+      stalled: stalledReplicas,
+      isBacklogged: this.#task.isBacklogged,
+    });
     return domains;
   }
 
@@ -236,7 +241,7 @@ export class QuorumWrite {
     const { clock, timers } = this.#context;
     const waitMs = elapsedMs(round.startedAt, clock.monotonicNow());
     timers.after(Math.min(waitMs, MAX_BACKLOG_WAIT_MS), () => {
-      if (round === this.#round) this.#executeStep(round, this.#operation.stopWaitingForDomains());
+      if (round === this.#round) this.#executeStep(round, this.#operation.onWaitExpired());
     });
   }
 
@@ -369,7 +374,7 @@ export class QuorumWrite {
   #executeStep(round: Round, step: WriteStep): void {
     switch (step.kind) {
       case 'wait':
-        if (this.#operation.isWaitingForDomains && this.#task.isBacklogged()) this.#limitWait(round);
+        if (this.#operation.waitsBriefly) this.#limitWait(round);
         return;
       case 'accept': {
         if (this.#abortIfClientDisconnected(round.isFirstProposal)) return;
