@@ -1,18 +1,9 @@
 /** Finds the zones and machines whose loss alone would cost a quorum or coded data. Source: protocol#placement. */
 import { getDataShardsFor } from '../../common/domain/domain-survival.ts';
-import { formatCode, getCodeWidth, MAX_CODE_WIDTH, type ErasureCode } from '../../common/domain/erasure-code.ts';
+import type { ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import {
-  describeZone,
-  findCriticalDomains,
-  getMachineKey,
-  selectSpread,
-  type LocatedMember,
-} from './failure-domains.ts';
-
-/** A code with one parity shard is never advised. */
-const MIN_ADVISED_PARITY = 2;
+import { findCriticalDomains, getMachineKey, type LocatedMember } from './failure-domains.ts';
 
 export interface SinglePointsOfFailure {
   readonly zones: readonly string[];
@@ -25,6 +16,11 @@ export interface SinglePointsOfFailure {
  */
 export function findSinglePointsOfFailure(layout: Layout): SinglePointsOfFailure {
   const groups = [layout.voters, ...layout.ranges.flatMap((range) => [range.old, range.new])];
+  return findQuorumDomains(layout, groups);
+}
+
+/** Returns the domains whose loss would cost any group its quorum. */
+export function findQuorumDomains(layout: Layout, groups: readonly (readonly NodeId[])[]): SinglePointsOfFailure {
   return findDomains(layout, groups, findCriticalDomains);
 }
 
@@ -44,33 +40,8 @@ function findDomains(
   };
 }
 
-/** Every status request and metrics scrape asks for the warnings. */
-const cache = new WeakMap<Layout, readonly string[]>();
-
-/** Returns status warnings. A rebalance has none, because it may be about to correct the placement. */
-export function listFailureDomainWarnings(layout: Layout): readonly string[] {
-  if (layout.phase !== 'stable') return [];
-  const warnings = cache.get(layout) ?? [
-    ...formatWarnings(findSinglePointsOfFailure(layout), 'would cost a quorum'),
-    ...listShardDomainWarnings(layout),
-  ];
-  cache.set(layout, warnings);
-  return warnings;
-}
-
-/** Warns of each zone and machine that has more slots of a range than the code can lose, once a rebalance has ended. */
-export function listShardDomainWarnings(layout: Layout): string[] {
-  const { code } = layout;
-  if (code === undefined || code.dataShards === 1) return [];
-  const groups = layout.ranges.map((range) => range.new);
-  const found = findShardDomains(layout, groups, code);
-  if (isEmpty(found)) return [];
-  const limit = `${code.parityShards} ${code.parityShards === 1 ? 'shard' : 'shards'}`;
-  const consequence = `would lose data: ${formatCode(code)} does not survive the loss of more than ${limit}`;
-  return formatWarnings(found, consequence + adviseConversion(layout, code));
-}
-
-function findShardDomains(
+/** Returns the domains that have more members of any group than the code can lose. */
+export function findShardDomains(
   layout: Layout,
   groups: readonly (readonly NodeId[])[],
   code: ErasureCode,
@@ -81,46 +52,6 @@ function findShardDomains(
     const spareShards = group.length - getDataShardsFor(coded, group.length);
     return [...Map.groupBy(group, getDomain).values()].filter(({ length }) => length > spareShards).flat();
   });
-}
-
-function isEmpty({ zones, machines }: SinglePointsOfFailure): boolean {
-  return zones.length + machines.length === 0;
-}
-
-/** Returns a sentence to append, or '' if the next rebalance suffices. */
-function adviseConversion(layout: Layout, current: ErasureCode): string {
-  const spread = selectSpread(layout.members, MAX_CODE_WIDTH).map(({ nodeId }) => nodeId);
-  const getReplicas = (code: ErasureCode): NodeId[][] => [spread.slice(0, getCodeWidth(code))];
-  const survives = (code: ErasureCode): boolean => isEmpty(findShardDomains(layout, getReplicas(code), code));
-  if (survives(current)) return '';
-  const keepsParity = (code: ErasureCode): number => Number(code.parityShards >= current.parityShards);
-  const keepsQuorum = (code: ErasureCode): number =>
-    Number(isEmpty(findDomains(layout, getReplicas(code), findCriticalDomains)));
-  const getEfficiency = (code: ErasureCode): number => code.dataShards / getCodeWidth(code);
-  const [best] = listCodes(spread.length)
-    .filter(survives)
-    .sort(
-      (a, b) =>
-        keepsParity(b) - keepsParity(a) || keepsQuorum(b) - keepsQuorum(a) || getEfficiency(b) - getEfficiency(a),
-    );
-  if (best === undefined) return '. Add nodes elsewhere, or keep full copies';
-  const caveat = best.parityShards < current.parityShards ? ', which has less parity' : '';
-  return `. To survive it, convert the cluster with "dht topology code ${formatCode(best)}"${caveat}`;
-}
-
-/** Widest first. */
-function listCodes(maxWidth: number): ErasureCode[] {
-  const codes: ErasureCode[] = [];
-  for (let width = maxWidth; width > 0; width--)
-    for (let parityShards = MIN_ADVISED_PARITY; parityShards <= width / 2; parityShards++)
-      codes.push({ dataShards: width - parityShards, parityShards });
-  return codes;
-}
-
-function formatWarnings({ zones, machines }: SinglePointsOfFailure, consequence: string): string[] {
-  return [zones.map(describeZone), machines.map((machine) => `machine ${machine}`)]
-    .filter((domains) => domains.length > 0)
-    .map((domains) => `Losing ${domains.join(' or ')} ${consequence}. See docs/operations/failure-domains.md.`);
 }
 
 function sortUnique(names: readonly string[]): string[] {

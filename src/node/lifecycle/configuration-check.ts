@@ -4,7 +4,7 @@
  * None of them terminates the node. It cannot tell whether its own secret or its peer's is wrong, and without the
  * keyring it can still serve unencrypted objects.
  */
-import { listShardDomainWarnings } from '../../cluster/ring/single-points-of-failure.ts';
+import { listShardDomainWarnings } from '../status/domain-warnings.ts';
 import { formatCode, getCodeWidth, getLayoutCode, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';

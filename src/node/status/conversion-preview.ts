@@ -5,7 +5,7 @@
  */
 import { computeInitialRangesInSteps } from '../../cluster/layout/layout-ranges.ts';
 import { applyUpdateInSteps, EMPTY_UPDATE } from '../../cluster/layout/layout-update.ts';
-import { listShardDomainWarnings } from '../../cluster/ring/single-points-of-failure.ts';
+import { listShardDomainWarnings } from './domain-warnings.ts';
 import { sumShares } from '../../cluster/ring/shares.ts';
 import type { ConversionJson } from '../../common/domain/api-types.ts';
 import { formatCode, getCodeWidth, getLayoutCode, type ErasureCode } from '../../common/domain/erasure-code.ts';

@@ -18,7 +18,7 @@ import { listClockWarnings } from './clock-report.ts';
 import { isOutageWarning } from './dependency-health.ts';
 import { DriveNames } from './drive-names.ts';
 import { assessHealth, isStandalone, type HealthInput, type HealthVerdict } from './health-verdict.ts';
-import { listFailureDomainWarnings } from '../../cluster/ring/single-points-of-failure.ts';
+import { listFailureDomainWarnings } from './domain-warnings.ts';
 import { buildInventory } from './inventory.ts';
 import { countLostItems } from './lost-item-pages.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';

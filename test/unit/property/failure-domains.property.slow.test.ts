@@ -4,11 +4,9 @@ import { isSettled, planNextLayout } from '../../../src/cluster/layout/next-layo
 import { getMachineKey } from '../../../src/cluster/ring/failure-domains.ts';
 import { findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import { walkPreferenceList } from '../../../src/cluster/ring/preference-list.ts';
-import {
-  findSinglePointsOfFailure,
-  listFailureDomainWarnings,
-} from '../../../src/cluster/ring/single-points-of-failure.ts';
+import { findSinglePointsOfFailure } from '../../../src/cluster/ring/single-points-of-failure.ts';
 import { buildTokenRing } from '../../../src/cluster/ring/token-ring.ts';
+import { listFailureDomainWarnings } from '../../../src/node/status/domain-warnings.ts';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../src/common/domain/layout.ts';
