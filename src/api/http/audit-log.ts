@@ -41,15 +41,20 @@ export interface AuditResult {
   readonly detail?: string | undefined;
 }
 
-/** What a trace needs to know about a request. */
 export interface AuditSummary {
   readonly fields: AuditFields;
   /** Null if the request has no outcome yet. */
   readonly result: AuditResult | null;
-  /** Why the request or part of its batch was denied, or why the server failed. */
-  readonly reason: string | undefined;
-  /** Names and values, alternating. */
-  readonly responseHeaders: readonly string[];
+  readonly isDenied: boolean;
+  readonly isRevoked: boolean;
+  /** The objects of a batch that were denied, or that failed before they were authorized. */
+  readonly rejectedCount: number;
+}
+
+export interface AuditListener {
+  onDecision(isAllowed: boolean): void;
+  onRejectedItem(): void;
+  onFinish(): void;
 }
 
 type AuditEntry = AuditFields & {
@@ -118,7 +123,6 @@ const MAX_PARAMETERS = 20;
 const PARAMETER_NAME = /^[\w-]{1,39}$/;
 /** JSON allows these unescaped, but terminals interpret them and some tools split lines at them. */
 const UNSAFE_CHARACTERS = /[\x7f-\x9f\u2028-\u202e\u2066-\u2069]/g;
-const GENERIC_DENIAL = /^Access Denied\.?$/i;
 const SIGNATURE_KEY_ID = /(?:Credential=|AWSAccessKeyId=|^AWS )([\w.@-]{1,128})/;
 
 interface AuditedRequest {
@@ -186,7 +190,7 @@ export class AuditLog {
 
 export class RequestAudit {
   readonly #log: AuditLog | null;
-  readonly #onFinish: (() => void) | undefined;
+  readonly #listener: AuditListener | undefined;
   readonly #req: IncomingMessage;
   readonly #remoteAddress: string | null;
   readonly #isConsole: boolean;
@@ -202,19 +206,15 @@ export class RequestAudit {
   #omittedResult: AuditResult | null = null;
   #result: AuditResult | null = null;
   #isSensitiveRead = false;
-  /** Of the latest denial by the authorizer, which may have been a mere probe. */
-  #latestCause: string | undefined;
-  #denialCause: string | undefined;
-  #responseHeaders: readonly string[] = [];
 
   /**
    * Create it while the socket is still open.
    *
    * @param log - Null if the request is only traced.
    */
-  constructor(log: AuditLog | null, { req, remote, isConsole }: AuditedRequest, onFinish?: () => void) {
+  constructor(log: AuditLog | null, { req, remote, isConsole }: AuditedRequest, listener?: AuditListener) {
     this.#log = log;
-    this.#onFinish = onFinish;
+    this.#listener = listener;
     this.#req = req;
     this.#remoteAddress = remote.address;
     this.#isConsole = isConsole;
@@ -245,23 +245,16 @@ export class RequestAudit {
     this.#isSensitiveRead = true;
   }
 
-  /** The `onDenial` of an AccessQuery. The cause counts only if `recordDecision` follows. */
-  readonly recordCause = (cause: string): void => {
-    this.#latestCause = cause;
-  };
-
   /** Records an authorization decision. The entry lists the first action checked or, on denial, the denied action. */
   recordDecision(isAllowed: boolean, action?: Action): void {
     if (isAllowed) this.#isAuthorized = true;
     else this.#deniedAction = action;
-    if (!isAllowed) this.#denialCause = this.#latestCause;
-    this.#latestCause = undefined;
+    this.#listener?.onDecision(isAllowed);
     this.set({ action: this.#fields.action ?? action });
   }
 
   /** @param headers - Response header names and values, alternating. */
   recordResponseHeaders(headers: readonly string[]): void {
-    this.#responseHeaders = headers;
     this.set(describeVersion(this.#fields, headers));
   }
 
@@ -274,7 +267,7 @@ export class RequestAudit {
   finishItem(fields: AuditFields, isAuthorized: boolean, result: AuditResult): void {
     this.#hasLoggedItems = true;
     const isRejected = !isAuthorized || isDenial(result);
-    if (isRejected) this.#denialCause ??= this.#latestCause;
+    if (isRejected) this.#listener?.onRejectedItem();
     if (!isRejected || ++this.#rejectedCount <= MAX_REJECTED_ITEMS)
       this.#write({ ...this.#fields, ...fields }, isAuthorized, result);
     else if (this.#omittedResult === null || !isDenial(this.#omittedResult)) this.#omittedResult = result;
@@ -284,7 +277,7 @@ export class RequestAudit {
   finish(result: AuditResult): void {
     if (this.#result !== null) return;
     this.#result = result;
-    this.#onFinish?.();
+    this.#listener?.onFinish();
     if (this.#omittedResult !== null) {
       const omittedItems = this.#rejectedCount - MAX_REJECTED_ITEMS;
       this.#write({ ...this.#fields, omittedItems }, false, this.#omittedResult);
@@ -300,20 +293,10 @@ export class RequestAudit {
     return {
       fields: { ...fields, accessKeyId: this.#getAccessKeyId(fields, isDenied) },
       result,
-      reason: this.#explain(isDenied),
-      responseHeaders: this.#responseHeaders,
+      isDenied,
+      isRevoked: this.#isRevoked,
+      rejectedCount: this.#rejectedCount,
     };
-  }
-
-  /** The messages of other errors are omitted, because they can quote any part of the request. */
-  #explain(isDenied: boolean): string | undefined {
-    const { status = null, detail } = this.#result ?? {};
-    if (this.#isRevoked) return 'Access was revoked during the request.';
-    if (isDenied && this.#denialCause === undefined) return detail ?? 'The credentials are invalid.';
-    if (isDenied) return `${detail?.replace(GENERIC_DENIAL, '') ?? ''} ${this.#denialCause ?? ''}`.trimStart();
-    if (status !== null && status >= 500) return detail;
-    if (this.#rejectedCount === 0) return undefined;
-    return `Rejected objects in the batch: ${this.#rejectedCount}. ${this.#denialCause ?? ''}`.trimEnd();
   }
 
   #isSuccess({ status }: AuditResult): boolean {

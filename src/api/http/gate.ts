@@ -243,7 +243,7 @@ export function describeCaller(
   const { principal } = context.identity;
   const getExtraValues = (key: string): readonly string[] => (extraValues[key] === undefined ? [] : [extraValues[key]]);
   const conditionValues = createConditionValues(context, getExtraValues);
-  return { principal, conditionValues, clientKey: context.client.key, onDenial: context.audit?.recordCause };
+  return { principal, conditionValues, clientKey: context.client.key, onDenial: context.trace?.recordCause };
 }
 
 /** A route that is open only because the admin port is private needs the viewer role when the console relays it. */

@@ -27,6 +27,7 @@ import type { EvictableRequest, RequestSlots } from './request-slots.ts';
 import { AccessChecks } from './revocation.ts';
 import { getDirectClient, type RemoteClient } from './remote-client.ts';
 import type { RequestIds } from './request-ids.ts';
+import { RequestTrace } from './request-trace.ts';
 import type { Payload, SignatureAttributes } from './signature.ts';
 import { SlotPool, Ticket } from './ticket.ts';
 import { buildTraceEntry, type TraceRecorder } from './trace-entry.ts';
@@ -156,6 +157,8 @@ export class RequestContext implements EvictableRequest {
   readonly accessChecks: AccessChecks;
   /** Undefined before `beginAudit`, and if the request is neither audited nor traced. */
   audit: RequestAudit | undefined = undefined;
+  /** Undefined before `beginAudit`, and if the request is not traced. */
+  trace: RequestTrace | undefined = undefined;
   /** Set on admission. Null for requests that the gateway's metrics do not count. */
   metering: Metering | null = null;
   /** The user of the console session that authenticates the request, if any. */
@@ -310,23 +313,24 @@ export class RequestContext implements EvictableRequest {
     return this.audit;
   }
 
-  #beginTrace(log: AuditLog | null, trace: TraceRecorder): RequestAudit {
+  #beginTrace(log: AuditLog | null, recorder: TraceRecorder): RequestAudit {
     const { req, requestId } = this;
     const measureMs = (): number => Math.round(1000 * elapsedMs(this.#receivedAt, this.clock.monotonicNow())) / 1000;
     const remote = this.remote.address ?? '';
-    let firstByteMs: number | undefined;
-    const audit = new RequestAudit(log, this, () => (firstByteMs = measureMs()));
+    const trace = new RequestTrace(measureMs);
+    this.trace = trace;
+    const audit = new RequestAudit(log, this, trace);
     this.res.once('close', () => {
       const durationMs = measureMs();
-      const entry = buildTraceEntry(req, audit.summarize(), {
+      const entry = buildTraceEntry(req, audit.summarize(), trace, {
         ...{ requestId, remote, durationMs },
         time: new Date(this.wallNow() - durationMs).toISOString(),
         api: this.metering === null ? 'admin' : 's3',
-        firstByteMs: firstByteMs ?? durationMs,
+        firstByteMs: trace.firstByteMs ?? durationMs,
         receivedBytes: this.#bytes.received || (req.complete ? (getContentLength(req) ?? 0) : 0),
         sentBytes: this.#bytes.sent || (req.method === 'HEAD' ? 0 : this.#responseLength),
       });
-      trace.record(entry);
+      recorder.record(entry);
     });
     return audit;
   }
@@ -349,6 +353,7 @@ export class RequestContext implements EvictableRequest {
 
   /** Writes the response headers, given as alternating names and values. */
   writeHead(status: number, headers: string[]): void {
+    if (this.trace !== undefined) this.trace.responseHeaders = headers;
     this.audit?.recordResponseHeaders(headers);
     this.audit?.finish({ requestId: this.requestId, status });
     headers.push(...this.browserHeaders, ...this.corsHeaders);

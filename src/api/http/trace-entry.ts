@@ -6,6 +6,7 @@ import type { IncomingMessage } from 'node:http';
 import type { TracedRequest, TraceOrigin } from '../../common/domain/trace.ts';
 import type { AuditSummary } from './audit-log.ts';
 import { parseRequestTarget } from './request-target.ts';
+import type { RequestTrace } from './request-trace.ts';
 
 /** The watcher's node adds the rest. */
 export type TraceEntry = Omit<TracedRequest, 'kind' | keyof TraceOrigin>;
@@ -49,8 +50,15 @@ const POLICY_CONDITION = /\[(?:"[\w-]{1,20}", "(\$[\w-]{1,64})")?.*/s;
 /** The status that nginx and MinIO report if the client has disconnected. */
 const CLIENT_CLOSED = 499;
 
-export function buildTraceEntry(req: IncomingMessage, summary: AuditSummary, measured: Measurements): TraceEntry {
-  const { fields, result, reason, responseHeaders } = summary;
+export function buildTraceEntry(
+  req: IncomingMessage,
+  summary: AuditSummary,
+  trace: RequestTrace,
+  measured: Measurements,
+): TraceEntry {
+  const { fields, result } = summary;
+  const { responseHeaders } = trace;
+  const reason = trace.explain(summary);
   const { path, query } = parseRequestTarget(req.url ?? '');
   const decodedPath = decodePath(path);
   const isVirtualHost = fields.bucket && decodedPath === `/${fields.key ?? ''}`;

@@ -221,7 +221,7 @@ export class S3Request {
       conditionValues,
       versionId,
       clientKey: this.context.client.key,
-      onDenial: this.context.audit?.recordCause,
+      onDenial: this.context.trace?.recordCause,
       ...options,
     };
     const authz = await store.authorizer.authorize(

@@ -176,7 +176,7 @@ function authorizeServiceAction(
   { context, store, principal, conditionValues, bucket }: S3Request,
   action: Action,
 ): void {
-  const query = { principal, action, conditionValues, onDenial: context.audit?.recordCause };
+  const query = { principal, action, conditionValues, onDenial: context.trace?.recordCause };
   const authz = store.authorizer.authorizeService(query, bucket || null);
   context.audit?.recordDecision(authz !== null, action);
   if (authz === null) throw accessDenied();
