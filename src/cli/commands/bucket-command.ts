@@ -1,6 +1,7 @@
 /** `dht bucket`: manages buckets, their quotas, owners and sandbox exemptions. */
 import type { Command } from 'commander';
 import type { QuotaJson, UsageJson } from '../../common/domain/api-types.ts';
+import { formatBytes } from '../../common/domain/byte-text.ts';
 import {
   DeleteBucketQuota,
   GetBucketQuota,
@@ -13,7 +14,7 @@ import {
 import type { CommandContext } from './command-context.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser, parseByteSize } from './option-parsers.ts';
-import { formatBytes, formatObjectCount, printNotice, printResult } from './output.ts';
+import { formatObjectCount, printNotice, printResult } from './output.ts';
 
 interface BucketFlags {
   readonly exempt?: string;

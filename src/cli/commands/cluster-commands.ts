@@ -2,6 +2,7 @@
 import { Option, type Command } from 'commander';
 import { z } from 'zod';
 import { nodeSchema, previewSchema, ringSchema } from '../../common/domain/api-types.ts';
+import { formatBytes } from '../../common/domain/byte-text.ts';
 import { formatDuration } from '../../common/domain/duration-text.ts';
 import type { CodingJson, ExplanationJson, PreviewJson, RingJson } from '../../common/domain/api-types.ts';
 import { describeTolerance } from '../../common/domain/tolerance-text.ts';
@@ -16,20 +17,14 @@ import {
   RecoverCluster,
   RemoveMember,
 } from '../../common/operations/cluster.ts';
-import { sleep, type CommandContext } from './command-context.ts';
+import { sleep } from '../../common/ports/clock.ts';
+import type { CommandContext } from './command-context.ts';
 import { formatDriveTable } from './drive-table.ts';
 import { CommandFailure, createUsageError, EXIT, ReportedFailure } from './exit-code.ts';
 import { runFsck } from './fsck-command.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser } from './option-parsers.ts';
-import {
-  formatBytes,
-  formatObjectCount,
-  formatRemainingWork,
-  formatTable,
-  printNotice,
-  printResult,
-} from './output.ts';
+import { formatObjectCount, formatRemainingWork, formatTable, printNotice, printResult } from './output.ts';
 
 // Only the displayed fields are required, so that the CLI also works with nodes of other versions.
 const nodeStateSchema = nodeSchema.pick({ host: true, port: true, state: true, epoch: true });

@@ -6,7 +6,8 @@ import {
   ProtectClusterSecret,
   ResetClusterSecret,
 } from '../../common/operations/cluster-secret.ts';
-import { sleep, type CommandContext } from './command-context.ts';
+import { sleep } from '../../common/ports/clock.ts';
+import type { CommandContext } from './command-context.ts';
 import { createPrivateFile } from './config-command.ts';
 import { resolveClusterSecret } from './connection-settings.ts';
 import { createUsageError, EXIT, ReportedFailure } from './exit-code.ts';

@@ -69,9 +69,3 @@ export interface CommandContext {
   readonly options: CommandOptions;
   readonly flags: GlobalFlags;
 }
-
-export function sleep(clock: Clock, delayMs: number): Promise<void> {
-  return new Promise((resolve) => {
-    clock.after(delayMs, resolve);
-  });
-}

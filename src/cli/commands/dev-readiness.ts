@@ -3,7 +3,7 @@ import { ringSchema, signInLinkSchema } from '../../common/domain/api-types.ts';
 import { CreateSignInLink, GetCluster } from '../../common/operations/cluster.ts';
 import { CheckReadiness } from '../../common/operations/process.ts';
 import type { Endpoint } from '../../common/operations/operation.ts';
-import { sleep } from './command-context.ts';
+import { sleep } from '../../common/ports/clock.ts';
 import { resolveDevKey } from './connection-settings.ts';
 import { getSecretPath, type DevContext, type DevNode } from './dev-plan.ts';
 

@@ -9,10 +9,9 @@
  */
 import { createHash, type Hash } from 'node:crypto';
 import { startBlake3 } from '../../common/encoding/blake3.ts';
-import type { Clock } from '../../common/ports/clock.ts';
+import { sleep, type Clock } from '../../common/ports/clock.ts';
 import type { HttpDownload } from '../../common/ports/http-client.ts';
 import type { OpenFile } from '../../common/ports/local-files.ts';
-import { sleep } from './command-context.ts';
 import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';
 import { HttpStatusError } from './node-response.ts';
 import type { NodeClient } from './node-client.ts';

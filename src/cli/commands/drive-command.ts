@@ -2,7 +2,8 @@
 import type { Command } from 'commander';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { BringDriveOnline, ReplaceDrive, TakeDriveOffline } from '../../common/operations/drives.ts';
-import { sleep, type CommandContext } from './command-context.ts';
+import { sleep } from '../../common/ports/clock.ts';
+import type { CommandContext } from './command-context.ts';
 import { CommandFailure, EXIT } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { printResult } from './output.ts';

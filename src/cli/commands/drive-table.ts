@@ -1,7 +1,8 @@
 /** The hosts and drives in the output of `dht status`. */
 import type { DriveJson, HostJson } from '../../common/domain/api-types.ts';
+import { formatBytes } from '../../common/domain/byte-text.ts';
 import { formatDuration } from '../../common/domain/duration-text.ts';
-import { formatBytes, formatTable } from './output.ts';
+import { formatTable } from './output.ts';
 
 /** Any state is accepted, so that the CLI also works with later versions. */
 type Drive = Omit<DriveJson, 'state'> & { readonly state: string };

@@ -1,5 +1,6 @@
 /** `dht export`: writes the objects in the data directories of stopped nodes as plain files. */
 import type { Command } from 'commander';
+import { formatBytes } from '../../common/domain/byte-text.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ExportDirectory, ExportEntry, OfflineCluster } from '../../common/ports/offline-export.ts';
@@ -9,7 +10,7 @@ import { resolveClusterSecret } from './connection-settings.ts';
 import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
 import { DISCARDING_OUTPUT, saveObject } from './export-files.ts';
 import { parseNonEmpty } from './option-parsers.ts';
-import { formatBytes, formatObjectCount, formatShare, printNotice, printResult } from './output.ts';
+import { formatObjectCount, formatShare, printNotice, printResult } from './output.ts';
 import { describeSkippedRange, throwConflictIfRunning } from './salvage-command.ts';
 import { TransferProgress } from './transfer-progress.ts';
 

@@ -10,17 +10,18 @@ import {
   type FsckRunJson,
   type UnusedSpaceJson,
 } from '../../common/domain/api-types.ts';
+import { formatBytes } from '../../common/domain/byte-text.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { SkippedRange } from '../../common/domain/object-operation.ts';
 import { CheckObjects, GetCheckResults, GetCluster, RecordCheckResults } from '../../common/operations/cluster.ts';
-import { sleep, type CommandContext, type CommandDeps } from './command-context.ts';
+import { sleep } from '../../common/ports/clock.ts';
+import type { CommandContext, CommandDeps } from './command-context.ts';
 import { CommandFailure, EXIT, ReportedFailure } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { parseNonEmpty } from './option-parsers.ts';
 import {
   CLEAR_LINE,
   escapeControlCharacters,
-  formatBytes,
   formatRemainingWork,
   formatShare,
   printNotice,

@@ -1,5 +1,6 @@
 /** `dht get`: downloads one object, or with `-r` all objects under a prefix. */
 import { Option, type Command } from 'commander';
+import { formatBytes } from '../../common/domain/byte-text.ts';
 import type { FileTarget } from '../../common/ports/local-files.ts';
 import { runBatch } from './batch.ts';
 import type { CommandContext } from './command-context.ts';
@@ -8,7 +9,7 @@ import { FileSink, StreamSink, throwSaveError } from './download-sinks.ts';
 import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
 import { toPathSegments } from './key-path.ts';
 import { NodeClient } from './node-client.ts';
-import { formatBytes, ResultWriter } from './output.ts';
+import { ResultWriter } from './output.ts';
 import { TransferProgress } from './transfer-progress.ts';
 
 export function registerGetCommand(program: Command, context: CommandContext): void {

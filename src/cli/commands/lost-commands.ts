@@ -1,6 +1,7 @@
 /** `dht lost`: list, adopt and discard the items that have no intact copy. */
 import type { Command } from 'commander';
 import type { DiscardJson } from '../../common/domain/api-types.ts';
+import { formatBytes } from '../../common/domain/byte-text.ts';
 import { formatLostItem, formatLostRecords } from '../../common/domain/lost-item-text.ts';
 import {
   AdoptLostObject,
@@ -14,7 +15,7 @@ import type { CommandContext } from './command-context.ts';
 import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { parseNonEmpty } from './option-parsers.ts';
-import { formatBytes, printNotice, printResult, ResultWriter } from './output.ts';
+import { printNotice, printResult, ResultWriter } from './output.ts';
 
 interface VersionFlags {
   readonly versionId?: string;

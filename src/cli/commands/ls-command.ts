@@ -1,10 +1,11 @@
 /** `dht ls`: lists objects by prefix, printing each page as it arrives. */
 import type { Command } from 'commander';
+import { formatBytes } from '../../common/domain/byte-text.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { CommandContext } from './command-context.ts';
 import { NodeClient } from './node-client.ts';
 import { parseNonEmpty } from './option-parsers.ts';
-import { formatBytes, ResultWriter } from './output.ts';
+import { ResultWriter } from './output.ts';
 
 const SIZE_WIDTH = '1023.9 KiB'.length;
 const TIME_WIDTH = '2026-01-01T00:00:00Z'.length;

@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Command } from 'commander';
 import type { RingJson } from '../../common/domain/api-types.ts';
+import { formatBytes } from '../../common/domain/byte-text.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { SALVAGE_AUTHOR } from '../../common/domain/restore.ts';
 import { GetCluster } from '../../common/operations/cluster.ts';
@@ -13,7 +14,7 @@ import { readClusterId } from './import/cluster-id.ts';
 import { Endpoint } from './import/endpoint.ts';
 import { isReportable } from './import/run.ts';
 import { NodeClient } from './node-client.ts';
-import { formatBytes, printNotice, printResult } from './output.ts';
+import { printNotice, printResult } from './output.ts';
 
 const REASONS: Readonly<Record<KeptReason, string>> = {
   'not-converted': 'with versions that were not converted',

@@ -1,8 +1,8 @@
+import { formatBytes } from '../../common/domain/byte-text.ts';
 import type { Terminal } from '../../common/ports/terminal.ts';
 import type { CommandContext } from './command-context.ts';
 
 export const CLEAR_LINE = '\r\x1b[2K';
-const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 
 /** Prints `value` as JSON if `--json` is set. Otherwise prints `lines`, with control characters escaped. */
 export function printResult({ flags, deps }: CommandContext, value: unknown, lines: readonly string[]): void {
@@ -13,11 +13,6 @@ export function printResult({ flags, deps }: CommandContext, value: unknown, lin
 /** Prints a line to stderr, overwriting the progress bar if one is displayed. */
 export function printNotice(terminal: Terminal, message: string): void {
   terminal.printToStderr(`${terminal.isInteractive ? CLEAR_LINE : ''}dht: ${escapeControlCharacters(message)}\n`);
-}
-
-export function formatBytes(bytes: number): string {
-  const exponent = bytes < 1 ? 0 : Math.min(BYTE_UNITS.length - 1, Math.floor(Math.log2(bytes) / 10));
-  return `${(bytes / 1024 ** exponent).toFixed(exponent === 0 ? 0 : 1)} ${BYTE_UNITS[exponent] ?? ''}`;
 }
 
 /**

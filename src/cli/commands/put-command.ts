@@ -7,13 +7,14 @@ import { createHash } from 'node:crypto';
 import { basename, extname, normalize } from 'node:path';
 import type { Command } from 'commander';
 import { lookup } from 'mime-types';
+import { formatBytes } from '../../common/domain/byte-text.ts';
 import type { LocalFiles, OpenFile, SkippedFile } from '../../common/ports/local-files.ts';
 import { runBatch } from './batch.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage, type ItemFailure } from './exit-code.ts';
 import { NodeClient, type PutResultJson } from './node-client.ts';
 import { parseNonEmpty } from './option-parsers.ts';
-import { formatBytes, printNotice, ResultWriter } from './output.ts';
+import { printNotice, ResultWriter } from './output.ts';
 import { ReplayableStdin } from './replayable-stdin.ts';
 import { TransferProgress } from './transfer-progress.ts';
 

@@ -1,6 +1,7 @@
 /** `dht replication restore` and `resume`. The nodes move the data; this side only schedules the steps. */
 import pMap from 'p-map';
 import type { RestorePageJson } from '../../common/domain/api-types.ts';
+import { formatBytes } from '../../common/domain/byte-text.ts';
 import {
   ListRestorableObjects,
   RestoreReplicatedObject,
@@ -9,7 +10,7 @@ import {
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, EXIT, type ItemFailure } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
-import { formatBytes, formatObjectCount, printNotice, printResult } from './output.ts';
+import { formatObjectCount, printNotice, printResult } from './output.ts';
 import { readWithRetries } from './retries.ts';
 
 export interface RestoreFlags {

@@ -1,6 +1,5 @@
 import type { IdempotencyKeyGenerator } from '../../common/domain/operation-key.ts';
-import type { Clock } from '../../common/ports/clock.ts';
-import { sleep } from './command-context.ts';
+import { sleep, type Clock } from '../../common/ports/clock.ts';
 import { CommandFailure, EXIT } from './exit-code.ts';
 import { HttpStatusError } from './node-response.ts';
 

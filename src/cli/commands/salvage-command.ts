@@ -1,12 +1,13 @@
 /** `dht salvage`: repairs the data directory of a stopped node that cannot start. */
 import type { Command } from 'commander';
+import { formatBytes } from '../../common/domain/byte-text.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { findPartitionKey, isSystemName, SYSTEM_PREFIX } from '../../common/domain/partition.ts';
 import type { SalvageFinding, SalvageResult, SkippedRange } from '../../common/ports/offline-salvage.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, EXIT } from './exit-code.ts';
 import { parseNonEmpty } from './option-parsers.ts';
-import { formatBytes, printResult } from './output.ts';
+import { printResult } from './output.ts';
 
 interface SalvageFlags {
   readonly dataDir: string;

@@ -1,13 +1,15 @@
 /** `dht trace`: prints the requests of all nodes as they complete. */
 import { InvalidArgumentError, type Command } from 'commander';
+import { formatBytes } from '../../common/domain/byte-text.ts';
 import type { BodyReader } from '../../common/domain/object-operation.ts';
 import { traceMessageSchema, type TracedRequest, type TraceMessage } from '../../common/domain/trace.ts';
 import { TraceRequests } from '../../common/operations/trace.ts';
-import { sleep, type CommandContext } from './command-context.ts';
+import { sleep } from '../../common/ports/clock.ts';
+import type { CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { parseNonEmpty } from './option-parsers.ts';
-import { escapeControlCharacters, formatBytes, printNotice } from './output.ts';
+import { escapeControlCharacters, printNotice } from './output.ts';
 
 type TraceFlags = Readonly<
   Partial<Record<'statusCode' | 'method' | 'operation' | 'user' | 'node' | 'bucket' | 'path', string>> &

@@ -1,7 +1,8 @@
 import cliProgress from 'cli-progress';
+import { formatBytes } from '../../common/domain/byte-text.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { CommandDeps } from './command-context.ts';
-import { CLEAR_LINE, escapeControlCharacters, formatBytes } from './output.ts';
+import { CLEAR_LINE, escapeControlCharacters } from './output.ts';
 
 /** A single progress bar for all transfers of a command. It is displayed only if stderr is a terminal. */
 export class TransferProgress {

@@ -15,3 +15,10 @@ export interface Clock {
    */
   after(delayMs: number, fn: () => void): Timer;
 }
+
+/** Cannot be canceled. A wait that must end on shutdown uses a `Sleeper` or a `TaskScope`. */
+export function sleep(clock: Clock, delayMs: number): Promise<void> {
+  return new Promise((resolve) => {
+    clock.after(delayMs, resolve);
+  });
+}

@@ -9,7 +9,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getLostRecord, ignoreLost, RecordLostError } from '../../common/domain/lost-record.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
-import type { Clock } from '../../common/ports/clock.ts';
+import { sleep, type Clock } from '../../common/ports/clock.ts';
 import type { ReplicaChecker } from '../../common/ports/replica-checker.ts';
 import { getCiphertextSize } from '../../model/encryption/chunked-gcm.ts';
 import { isLegacySalt } from '../../model/encryption/legacy-ctr.ts';
@@ -305,10 +305,4 @@ export async function drain(reader: BodyReader, onChunk?: (chunk: Buffer) => voi
   } finally {
     reader.cancel();
   }
-}
-
-function sleep(clock: Clock, delayMs: number): Promise<void> {
-  return new Promise((resolve) => {
-    clock.after(delayMs, resolve);
-  });
 }

@@ -1,5 +1,5 @@
 /** Estimates whether a copy of MinIO's objects fits beside them. Does no I/O. Source: docs/operations/sizing.md. */
-import { formatBytes } from '../../../cli/commands/output.ts';
+import { formatBytes } from '../../../common/domain/byte-text.ts';
 import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
 import { MAX_INLINE_BODY_BYTES, MIN_CODED_BODY_BYTES } from '../../../common/domain/limits.ts';
 import {

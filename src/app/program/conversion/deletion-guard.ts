@@ -1,5 +1,5 @@
 /** Keeps deletions away from a MinIO that is running. */
-import { sleep } from '../../../cli/commands/command-context.ts';
+import { sleep } from '../../../common/ports/clock.ts';
 import { MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
 import { findMinioProcess, readLatestChange } from '../../../platform/runtime/minio-activity.ts';
 import { detectProcessManager } from '../../../platform/runtime/process-manager.ts';

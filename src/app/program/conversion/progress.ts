@@ -1,5 +1,5 @@
 /** How far a conversion has come. It holds only counts, because anonymous clients can see it. */
-import { formatBytes } from '../../../cli/commands/output.ts';
+import { formatBytes } from '../../../common/domain/byte-text.ts';
 import { formatDuration } from '../../../common/domain/duration-text.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 

@@ -1,10 +1,9 @@
 /** Reads and writes the state of a conversion on the drives of this host. */
 import { posix } from 'node:path';
 import { coalesce } from '../../../api/admin/coalesce.ts';
-import { sleep } from '../../../cli/commands/command-context.ts';
 import type { RingJson } from '../../../common/domain/api-types.ts';
 import { isInUseError } from '../../../common/domain/lock-files.ts';
-import type { Clock } from '../../../common/ports/clock.ts';
+import { sleep, type Clock } from '../../../common/ports/clock.ts';
 import type { DiskLock } from '../../../common/ports/disk.ts';
 import { CONVERSION_FILE, DATA_DIRECTORY, MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
 import { replaceFile } from '../../../platform/runtime/conversion-files.ts';

@@ -1,9 +1,10 @@
 /** Prints the progress and the result of `dht import`. */
 import type { IndexCapacityJson } from '../../../common/domain/api-types.ts';
+import { formatBytes } from '../../../common/domain/byte-text.ts';
 import { formatDuration } from '../../../common/domain/duration-text.ts';
 import type { CommandContext } from '../command-context.ts';
 import { EXIT, ReportedFailure } from '../exit-code.ts';
-import { formatBytes, printNotice, printResult } from '../output.ts';
+import { printNotice, printResult } from '../output.ts';
 import { formatSubject, ImportReport, type Problem, type ReportListener, type Subject } from './report.ts';
 
 const PROGRESS_INTERVAL_MS = 5_000;

@@ -1,6 +1,5 @@
-import type { Clock } from '../../../common/ports/clock.ts';
+import { sleep, type Clock } from '../../../common/ports/clock.ts';
 import { ignoreStatus, isResponse, NO_RESPONSE, S3Error } from '../../../common/s3-client/s3-error.ts';
-import { sleep } from '../command-context.ts';
 import { CommandFailure, EXIT } from '../exit-code.ts';
 import type { Endpoint } from './endpoint.ts';
 import type { ImportReport, Subject } from './report.ts';

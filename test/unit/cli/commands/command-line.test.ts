@@ -5,7 +5,8 @@ import path from 'node:path';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { createProgram, runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
-import { escapeControlCharacters, formatBytes } from '../../../../src/cli/commands/output.ts';
+import { escapeControlCharacters } from '../../../../src/cli/commands/output.ts';
+import { formatBytes } from '../../../../src/common/domain/byte-text.ts';
 import { NoResponseError, type HttpResponse } from '../../../../src/common/ports/http-client.ts';
 import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
 
