@@ -17,7 +17,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['lost hints are ignored', 'loss !== undefined &&', 'false &&'],
   ]),
   ...createMutants(
-    'src/cli/commands/minio-files-command.ts',
+    'src/common/ports/minio-files.ts',
     ['test/unit/app/program/conversion/reclaim.test.ts'],
     [["MinIO's files are deleted while a key dependency is down", 'keyOutage !== undefined', 'false']],
   ),

@@ -63,7 +63,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['changed tags are skipped', 'listed.protection === stored.protection', 'true'],
     ['changed metadata is skipped', 'listed.metadata === stored.metadata', 'true'],
   ]),
-  ...createMutants('src/cli/commands/import/listing-details.ts', TESTS, [
+  ...createMutants('src/cli/commands/import/minio-listing.ts', TESTS, [
     ['omitted tags count as none', 'digestProtection(protection) === sample.details?.protection', 'true'],
     ['a metadata name comments out a key', 'IRREGULAR_MARKUP.test(content)', 'false'],
   ]),

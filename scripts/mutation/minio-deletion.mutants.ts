@@ -66,7 +66,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/platform/runtime/node-file-remover.ts', UNIT, [
     ['a link is followed', "(await realpath(toBytes(location), 'latin1')) !== directory", 'false'],
   ]),
-  ...createMutants('src/cli/commands/minio-files-command.ts', UNIT, [
+  ...createMutants('src/common/ports/minio-files.ts', UNIT, [
     ['lost items are ignored', 'ring.lostItems > 0', 'false'],
     ['a full drive hides other causes', 'ring.causes.every(isHarmless)', 'ring.causes.some(isHarmless)'],
   ]),

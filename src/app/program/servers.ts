@@ -432,7 +432,9 @@ function createMinioAdminApi(context: AppContext, access: Authenticator, metrics
       return node.ring();
     },
   };
-  return createLazyAdminApi({ clock, random, access, deriveArgon2Key, services }, metrics);
+  return createLazyAdminApi({ clock, random, access, deriveArgon2Key, services }, metrics, async () =>
+    (await import('../../compat/minio/admin/iam-import-route.ts')).implementIamImport(services),
+  );
 }
 
 function getGatewayPort({ state, settings }: AppContext): number {

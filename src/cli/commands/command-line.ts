@@ -5,6 +5,7 @@ import { describeRemovedSetting } from '../../common/domain/removed-settings.ts'
 import { registerKeyCommands, registerUserCommands } from './access-commands.ts';
 import { registerBucketCommands } from './bucket-command.ts';
 import { registerClusterCommands } from './cluster-commands.ts';
+import { ImportAbortedError } from './import/run.ts';
 import { registerTopologyCommands } from './topology-command.ts';
 import type { CommandContext, CommandDeps, CommandOptions, GlobalFlags } from './command-context.ts';
 import { registerCompletionCommand } from './completion-command.ts';
@@ -184,6 +185,8 @@ export function toCommandFailure(error: unknown): CommandFailure {
     const message = error.message.replace(/^(error: unknown option '[^=]*)=.*'/s, "$1'");
     return createUsageError(message.replace(/^error: /, '').replaceAll('\n', ' '));
   }
+  if (error instanceof ImportAbortedError)
+    return new CommandFailure(error.isUnavailable ? EXIT.UNAVAILABLE : EXIT.ERROR, error.message);
   // Thrown for an invalid cluster secret.
   if (error instanceof DhtError) return new CommandFailure(EXIT.USAGE, error.message, error.code);
   if (error instanceof Error && 'syscall' in error) return new CommandFailure(EXIT.ERROR, error.message);

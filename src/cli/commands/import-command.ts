@@ -1,10 +1,7 @@
 /** `dht import`: copies buckets with their history from another S3 server. See docs/internals/import.md. */
 import { Option, type Command } from 'commander';
-import type { IndexCapacityJson } from '../../common/domain/api-types.ts';
 import { MAX_IAM_EXPORT_BYTES } from '../../common/domain/limits.ts';
-import { GetIndexCapacity } from '../../common/operations/configuration.ts';
 import { ImportIam } from '../../common/operations/identities.ts';
-import { encodeRequest } from '../../common/operations/operation.ts';
 import type { CommandContext } from './command-context.ts';
 import {
   parseBaseUrl,
@@ -17,6 +14,7 @@ import {
 import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
 import { importBuckets } from './import/bucket-import.ts';
 import { describeCredential, Endpoint } from './import/endpoint.ts';
+import { estimateOutage, readIndexCapacity } from './import/estimates.ts';
 import { importIam, reportBucketDenials, type IamExport } from './import/iam-import.ts';
 import { ReportPrinter } from './import/report-printer.ts';
 import type { ImportReport } from './import/report.ts';
@@ -83,7 +81,7 @@ async function runImport(context: CommandContext, flags: ImportFlags): Promise<v
     if (run === null) return;
     const startMs = run.clock.monotonicNow();
     await importBuckets(run);
-    if (dryRun) printer.estimateOutage(run.clock.monotonicNow() - startMs, flags.concurrency);
+    if (dryRun) printer.setOutage(estimateOutage(report, run.clock.monotonicNow() - startMs, flags.concurrency));
     if (dryRun) printer.compareIndexCapacity(await readIndexCapacity(run));
     if (users !== null) await reportBucketDenials(users, { sourceRootUser, policies: run.denials }, report);
   });
@@ -102,16 +100,6 @@ async function readIamExport(context: CommandContext, path: string): Promise<Iam
     throw new CommandFailure(error.exitCode, `destination: ${key}: ${error.message}`, error.code);
   };
   return { zip, send: (body) => readWithRetries(clock, () => client.call(ImportIam, { body })).catch(nameKey) };
-}
-
-/** Returns null if the destination cannot tell, as with release 0.4.0. That does not fail a dry run. */
-async function readIndexCapacity({ target }: ImportRun): Promise<IndexCapacityJson['index']> {
-  try {
-    const { body } = await target.send('GET', { path: encodeRequest(GetIndexCapacity, {}).target.slice(1) });
-    return GetIndexCapacity.output.parse(JSON.parse(body.toString())).index;
-  } catch {
-    return null;
-  }
 }
 
 async function prepareRun(

@@ -4,9 +4,8 @@ import type { Command } from 'commander';
 import type { RingJson } from '../../common/domain/api-types.ts';
 import { formatBytes } from '../../common/domain/byte-text.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { SALVAGE_AUTHOR } from '../../common/domain/restore.ts';
 import { GetCluster } from '../../common/operations/cluster.ts';
-import type { KeptReason, MinioFilesReport, ServingCluster } from '../../common/ports/minio-files.ts';
+import { describeCluster, findRisk, type KeptReason, type MinioFilesReport } from '../../common/ports/minio-files.ts';
 import type { CommandContext } from './command-context.ts';
 import { resolveGatewayCredentials, resolveGatewayUrls } from './connection-settings.ts';
 import { CommandFailure, createUsageError, EXIT, ReportedFailure } from './exit-code.ts';
@@ -67,10 +66,6 @@ async function deleteFiles(context: CommandContext, isDryRun: boolean): Promise<
     throw new ReportedFailure(EXIT.ERROR, "some of dht's copies could not be read");
 }
 
-function describeCluster({ clusterId, recoveries }: RingJson): ServingCluster {
-  return { id: clusterId ?? '', isSalvaged: recoveries.some(({ by }) => by === SALVAGE_AUTHOR) };
-}
-
 /** In another cluster, every version would look as if a client had deleted it. */
 async function connect(context: CommandContext, clusterId: string): Promise<Endpoint> {
   const { deps } = context;
@@ -94,20 +89,6 @@ async function connect(context: CommandContext, clusterId: string): Promise<Endp
       );
   }
   return new Endpoint(deps, 'dht', urls, credential);
-}
-
-/** Returns why dht's copy may not be enough, or null. */
-export function findRisk(
-  ring: Pick<RingJson, 'isSafe' | 'causes' | 'safety' | 'lostItems' | 'recoveries'>,
-): string | null {
-  if (ring.lostItems > 0) return 'The cluster has lost data; see "dht lost".';
-  if (ring.recoveries.some(({ lostShare = 0 }) => lostShare > 0)) return 'The cluster has lost data in a recovery.';
-  const keyOutage = ring.causes.find(({ dependency }) => dependency === 'vault' || dependency === 'kms-key');
-  if (keyOutage !== undefined) return keyOutage.summary;
-  // This command is the remedy for a full drive.
-  const isHarmless = ({ code }: RingJson['causes'][number]): boolean =>
-    code === 'node-full' || code === 'writes-rejected' || code === 'dependency-unavailable';
-  return ring.isSafe || (ring.causes.length > 0 && ring.causes.every(isHarmless)) ? null : ring.safety;
 }
 
 function formatReport({ isDryRun, deleted, kept, system, systemReasons }: MinioFilesReport): readonly string[] {

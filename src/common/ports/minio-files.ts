@@ -1,3 +1,7 @@
+/** The request, the report and the health rule of `dht minio-files delete`. */
+import type { RingJson } from '../domain/api-types.ts';
+import { SALVAGE_AUTHOR } from '../domain/restore.ts';
+
 export interface ServingCluster {
   readonly id: string;
   /** Whether `dht salvage` has found a gap in the log of its only node. */
@@ -40,4 +44,22 @@ export interface MinioFilesReport {
   /** What has become of .minio.sys. */
   readonly system: 'deleted' | 'kept' | 'absent';
   readonly systemReasons: readonly string[];
+}
+
+export function describeCluster({ clusterId, recoveries }: RingJson): ServingCluster {
+  return { id: clusterId ?? '', isSalvaged: recoveries.some(({ by }) => by === SALVAGE_AUTHOR) };
+}
+
+/** Returns why dht's copy may not be enough, or null. */
+export function findRisk(
+  ring: Pick<RingJson, 'isSafe' | 'causes' | 'safety' | 'lostItems' | 'recoveries'>,
+): string | null {
+  if (ring.lostItems > 0) return 'The cluster has lost data; see "dht lost".';
+  if (ring.recoveries.some(({ lostShare = 0 }) => lostShare > 0)) return 'The cluster has lost data in a recovery.';
+  const keyOutage = ring.causes.find(({ dependency }) => dependency === 'vault' || dependency === 'kms-key');
+  if (keyOutage !== undefined) return keyOutage.summary;
+  // This command is the remedy for a full drive.
+  const isHarmless = ({ code }: RingJson['causes'][number]): boolean =>
+    code === 'node-full' || code === 'writes-rejected' || code === 'dependency-unavailable';
+  return ring.isSafe || (ring.causes.length > 0 && ring.causes.every(isHarmless)) ? null : ring.safety;
 }

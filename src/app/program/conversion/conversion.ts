@@ -1,8 +1,7 @@
 /** Copies a MinIO volume into a new cluster on the same drives. Source: docs/internals/conversion.md. */
 import { posix } from 'node:path';
-import { CommandFailure } from '../../../cli/commands/exit-code.ts';
 import type { Endpoint } from '../../../cli/commands/import/endpoint.ts';
-import { isReportable } from '../../../cli/commands/import/run.ts';
+import { ImportAbortedError, isReportable } from '../../../cli/commands/import/run.ts';
 import { assert } from '../../../common/domain/assert.ts';
 import { formatBytes } from '../../../common/domain/byte-text.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
@@ -300,7 +299,7 @@ async function copy(host: MinioHost, survey: Survey, initial: ConversionState): 
   await withPrivateCluster(host.setup, host, { prepare, write }).catch(async (error: unknown) => {
     // If a drive is full, the next start needs this space.
     await deletion?.finish().catch(() => undefined);
-    if (!(error instanceof CommandFailure || isReportable(error))) throw error;
+    if (!(error instanceof ImportAbortedError || isReportable(error))) throw error;
     rejectConversion(`the copy failed, and the next start resumes it: ${error.message}`);
   });
   const state = (await deletion?.finish()) ?? bound;

@@ -25,8 +25,8 @@ import { rejectConversion } from './conversion-error.ts';
 import type { KeyDeletion } from './key-deletion.ts';
 import type { Progress } from './progress.ts';
 import type { UncarriedEntry } from './uncarried-list.ts';
-import type { ScannedBucket, VolumeScan } from './volume-scan.ts';
-import { createVolumeSource, findVersionProblem, type VolumeHistory } from './volume-source.ts';
+import type { VolumeScan } from './volume-scan.ts';
+import { createVolumeSource, findVersionProblem, type ScannedBucket, type VolumeHistory } from './volume-source.ts';
 
 const CONCURRENCY = 16;
 /** Several drives take seconds to confirm a bucket setting, but do little meanwhile. */

@@ -2,12 +2,7 @@
 import type { MinioBucket, MinioIdentities, MinioKey, MinioVolume } from '../../../compat/minio/volume/minio-volume.ts';
 import type { ConversionState, JournalEntry } from './conversion-state.ts';
 import { addToSum, computeHexDigest, EMPTY_SUM, type BucketFingerprint, type Fingerprint } from './fingerprint.ts';
-
-export interface ScannedBucket extends MinioBucket {
-  /** Whether any version needs versioning, or Object Lock. */
-  readonly hasVersionIds: boolean;
-  readonly hasLocks: boolean;
-}
+import type { ScannedBucket } from './volume-source.ts';
 
 export interface VolumeScan {
   readonly fingerprint: Fingerprint;

@@ -14,12 +14,12 @@ import {
   MinioDamageError,
   type BucketSettingName,
   type ByteRange,
+  type MinioBucket,
   type MinioKey,
   type MinioVersion,
   type MinioVolume,
 } from '../../../compat/minio/volume/minio-volume.ts';
 import { MAX_HEADER_BYTES } from '../../../platform/runtime/http-server.ts';
-import type { ScannedBucket } from './volume-scan.ts';
 
 const VERSIONING = Buffer.from('<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>');
 const OBJECT_LOCK = Buffer.from(
@@ -28,6 +28,12 @@ const OBJECT_LOCK = Buffer.from(
 /** Source: [RFC 9110] "Field Names", "Field Values". */
 const FIELD_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 const FIELD_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;
+
+export interface ScannedBucket extends MinioBucket {
+  /** Whether any version needs versioning, or Object Lock. */
+  readonly hasVersionIds: boolean;
+  readonly hasLocks: boolean;
+}
 
 /**
  * @param onRead - Receives the size of each chunk of data.

@@ -2,7 +2,6 @@
 import { listBuckets } from '../../../common/s3-client/listing.ts';
 import { ignoreStatus, isResponse } from '../../../common/s3-client/s3-error.ts';
 import { findElements, parseXml } from '../../../common/s3-client/xml-response.ts';
-import { CommandFailure, EXIT } from '../exit-code.ts';
 import {
   applySetting,
   copyQuota,
@@ -16,7 +15,7 @@ import { importKey } from './key-import.ts';
 import { createStateExtension } from './listing-details.ts';
 import { listVersions } from './listing.ts';
 import { PendingChecks } from './pending-checks.ts';
-import { attempt, ImportError, isReportable, isTransient, retry, type ImportRun } from './run.ts';
+import { attempt, ImportAbortedError, ImportError, isReportable, isTransient, retry, type ImportRun } from './run.ts';
 import type { SourceBucket } from './source.ts';
 import { abortUpload } from './transfer.ts';
 
@@ -76,7 +75,7 @@ async function findBuckets({ source, target, options }: ImportRun): Promise<read
     return await source.listBuckets();
   } catch (error) {
     if (!isReportable(error)) throw error;
-    throw new CommandFailure(isTransient(error) ? EXIT.UNAVAILABLE : EXIT.ERROR, error.message);
+    throw new ImportAbortedError(error.message, { isUnavailable: isTransient(error) });
   }
 }
 

@@ -29,7 +29,7 @@ const HARMLESS_SKIP =
   /^(?:Dropped the unsupported actions (?:(?:admin|kms):[\w*]+(?:, |\.$))+|LDAP, OpenID and STS |.* expired)/;
 const LOST_DENY = /, which has a Deny\.$/;
 
-/** Returns a `send` that uses the destination of a run. It throws S3Error, ImportError or CommandFailure. */
+/** Returns a `send` that uses the destination of a run. It throws S3Error, ImportError or ImportAbortedError. */
 export function createIamSender(run: Pick<ImportRun, 'clock' | 'target'>): IamExport['send'] {
   return async (body) => {
     const path = encodeRequest(ImportIam, { body }).target.slice(1);

@@ -1,13 +1,10 @@
-/** The listing extensions of MinIO and dht, which reveal changed tags, locks and metadata without further requests. */
-import { digestMetadata, digestProtection, IMPORT_STATE_HEADER } from '../../../common/domain/import-state.ts';
+/** Listing extensions reveal changed tags, locks and metadata without further requests. */
+import { IMPORT_STATE_HEADER } from '../../../common/domain/import-state.ts';
 import type { Message } from '../../../common/s3-client/s3-client.ts';
 import { isResponse } from '../../../common/s3-client/s3-error.ts';
-import { findElements, getChildText, parseXml, type XmlElement } from '../../../common/s3-client/xml-response.ts';
+import { getChildText, type XmlElement } from '../../../common/s3-client/xml-response.ts';
 import type { Endpoint } from './endpoint.ts';
-import { SSE_HEADER } from './object-headers.ts';
-import { isReportable, retry, type RetryScope } from './run.ts';
-import { addressVersion, readProtection, type S3Bucket } from './s3-object.ts';
-import type { DetailedVersion, ListedDetails } from './source.ts';
+import type { DetailedVersion } from './source.ts';
 
 export interface ListingExtension {
   /** Requests a page of ListObjectVersions. Returns null if it has to be requested without the extension. */
@@ -17,16 +14,14 @@ export interface ListingExtension {
   readonly isReliable?: (page: readonly DetailedVersion[]) => Promise<boolean>;
 }
 
-const ROOT = 'ListVersionsResult';
-/** A comment, a tag with attributes, or any other markup that is not a plain tag. */
-const IRREGULAR_MARKUP = /<(?!\/[\w.:-]+>|[\w.:-]+\/?>)/;
+export const LISTING_ROOT = 'ListVersionsResult';
 
 /** Release 0.4.0 and other servers ignore the header, and so list no details. */
 export function createStateExtension(endpoint: Endpoint): ListingExtension {
   return {
     send: (message) =>
       endpoint
-        .sendForXml(ROOT, 'GET', { ...message, headers: { [IMPORT_STATE_HEADER]: 'true' } })
+        .sendForXml(LISTING_ROOT, 'GET', { ...message, headers: { [IMPORT_STATE_HEADER]: 'true' } })
         .catch(ignoreRejection),
     parse(entry) {
       const [origin, protection] = [getChildText(entry, 'ImportOrigin'), getChildText(entry, 'ProtectionDigest')];
@@ -38,64 +33,8 @@ export function createStateExtension(endpoint: Endpoint): ListingExtension {
   };
 }
 
-export function createMinioExtension(scope: RetryScope, bucket: S3Bucket): ListingExtension {
-  return {
-    async send(message) {
-      const request = { ...message, query: { ...message.query, metadata: 'true' } };
-      const response = await bucket.endpoint.send('GET', request).catch(ignoreRejection);
-      return response && parseMinioPage(response.body);
-    },
-    parse: parseMinioEntry,
-    // MinIO silently omits the tags that the key may not read, so two versions of each page are read directly.
-    async isReliable(page) {
-      const detailed = page.filter(({ details }) => details !== undefined);
-      const untagged = detailed.filter(({ details }) => details?.hasTags === false);
-      const candidates = untagged.length > 0 ? untagged : detailed;
-      const samples = new Set([...candidates.slice(0, 1), ...candidates.slice(-1)]);
-      return !(await Promise.all([...samples].map((sample) => isConfirmed(scope, bucket, sample)))).includes(false);
-    },
-  };
-}
-
-function ignoreRejection(error: unknown): null {
+/** Returns null if the server has rejected an extended listing. */
+export function ignoreRejection(error: unknown): null {
   if (isResponse(error, 400, 403, 501)) return null;
   throw error;
-}
-
-/**
- * MinIO writes the names of user metadata into the XML without escaping them, so any uploader can break a page, or
- * hide entries in it. That takes irregular markup, or an element inside a metadata element.
- */
-function parseMinioPage(body: Buffer): XmlElement | null {
-  const root = parseXml(body);
-  if (root?.name !== ROOT) return null;
-  const content = body.toString('latin1', body.indexOf(`<${ROOT}`) + 1);
-  const isNested = ({ children }: XmlElement): boolean => children.some((child) => child.children.length > 0);
-  return IRREGULAR_MARKUP.test(content) || findElements(root, 'UserMetadata').some(isNested) ? null : root;
-}
-
-/** UserMetadata has the lock, and is absent if the key may not read the object. */
-function parseMinioEntry(entry: XmlElement): { details?: ListedDetails } {
-  const metadata = entry.children.find(({ name }) => name === 'UserMetadata');
-  if (metadata === undefined || entry.name !== 'Version') return {};
-  const headers = new Map(metadata.children.map(({ name, text }) => [name.toLowerCase(), text]));
-  const tags = [...new URLSearchParams(getChildText(entry, 'UserTags'))];
-  const mode = headers.get('x-amz-object-lock-mode')?.toUpperCase() ?? '';
-  const untilMs = Date.parse(headers.get('x-amz-object-lock-retain-until-date') ?? '');
-  const legalHold = headers.get('x-amz-object-lock-legal-hold')?.toUpperCase() ?? null;
-  const protection = digestProtection({ tags, retention: mode === '' ? null : { mode, untilMs }, legalHold });
-  const isEncrypted = headers.has(SSE_HEADER) || headers.has(`${SSE_HEADER}-customer-algorithm`);
-  const digests = { protection, metadata: digestMetadata([...headers]) };
-  return { details: { ...digests, grantCount: 0, hasTags: tags.length > 0, hasOpaqueEtag: isEncrypted } };
-}
-
-async function isConfirmed(scope: RetryScope, bucket: S3Bucket, sample: DetailedVersion): Promise<boolean> {
-  try {
-    const protection = await retry(scope, () => readProtection(bucket, addressVersion(bucket, sample)));
-    return digestProtection(protection) === sample.details?.protection;
-  } catch (error) {
-    if (!isReportable(error)) throw error;
-    // It was deleted after it was listed.
-    return isResponse(error, 404) && /^NoSuch(?:Key|Version)$/.test(error.code);
-  }
 }

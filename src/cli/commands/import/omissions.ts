@@ -1,8 +1,11 @@
 /** Reports what an import cannot carry over although every listed version was copied. */
+import type { Message } from '../../../common/s3-client/s3-client.ts';
+import { ignoreStatus } from '../../../common/s3-client/s3-error.ts';
+import { findElements, parseXml } from '../../../common/s3-client/xml-response.ts';
+import type { Endpoint } from './endpoint.ts';
 import { SSE_HEADER } from './object-headers.ts';
 import type { Subject } from './report.ts';
 import { isReportable, retry, type ImportRun } from './run.ts';
-import { countGrants } from './s3-object.ts';
 import type { SourceObject } from './source.ts';
 import { addressCopy } from './transfer.ts';
 
@@ -32,4 +35,13 @@ async function findAclProblem(run: ImportRun, object: SourceObject): Promise<str
     if (!isReportable(error)) throw error;
     return `its ACL cannot be read: ${error.message}`;
   }
+}
+
+/** Does not count the owner's grant. */
+export async function countGrants(endpoint: Endpoint, { path, query }: Message): Promise<number> {
+  const response = await endpoint
+    .send('GET', { path, query: { ...query, acl: '' } })
+    .catch(ignoreStatus(400, 404, 405, 501));
+  const grants = findElements(response && parseXml(response.body), 'Grant');
+  return grants.length - (grants.some((grant) => findElements(grant, 'URI').length === 0) ? 1 : 0);
 }

@@ -5,17 +5,12 @@ import { formatDuration } from '../../../common/domain/duration-text.ts';
 import type { CommandContext } from '../command-context.ts';
 import { EXIT, ReportedFailure } from '../exit-code.ts';
 import { printNotice, printResult } from '../output.ts';
+import { ASSUMED_BYTES_PER_SECOND, type Outage } from './estimates.ts';
 import { formatSubject, ImportReport, type Problem, type ReportListener, type Subject } from './report.ts';
 
 const PROGRESS_INTERVAL_MS = 5_000;
 /** Bounds the list in the result. Every problem is also printed to stderr when it is found. */
 const MAX_LISTED_PROBLEMS = 1_000;
-/** What a dry run cannot measure: storing one change and reading it back, and the speed of doing so with data. */
-const ASSUMED_CHANGE_MS = 200;
-const ASSUMED_BYTES_PER_SECOND = 50 * 2 ** 20;
-
-/** How long the same run would take without --dry-run. */
-type Outage = Readonly<Record<'seconds' | 'listingSeconds' | 'checkSeconds' | 'changeSeconds' | 'changes', number>>;
 
 export class ReportPrinter implements ReportListener {
   readonly report: ImportReport = new ImportReport(this);
@@ -51,20 +46,8 @@ export class ReportPrinter implements ReportListener {
       );
   }
 
-  /** @param elapsedMs - Of a dry run, which lists and checks everything that a real run does. */
-  estimateOutage(elapsedMs: number, concurrency: number): void {
-    const { totals, listingMs } = this.report;
-    const changes = totals.copied + totals.updated + totals.deleted;
-    const changeMs =
-      Math.ceil(changes / concurrency) * ASSUMED_CHANGE_MS + (1000 * totals.bytes) / ASSUMED_BYTES_PER_SECOND;
-    const toSeconds = (ms: number): number => Math.round(ms) / 1000;
-    this.#outage = {
-      seconds: toSeconds(elapsedMs + changeMs),
-      listingSeconds: toSeconds(listingMs),
-      checkSeconds: toSeconds(elapsedMs - listingMs),
-      changeSeconds: toSeconds(changeMs),
-      changes,
-    };
+  setOutage(outage: Outage): void {
+    this.#outage = outage;
   }
 
   /** Shows progress while `work` runs, and then prints the result. @throws ReportedFailure if there were problems. */

@@ -1,6 +1,5 @@
 import { sleep, type Clock } from '../../../common/ports/clock.ts';
 import { ignoreStatus, isResponse, NO_RESPONSE, S3Error } from '../../../common/s3-client/s3-error.ts';
-import { CommandFailure, EXIT } from '../exit-code.ts';
 import type { Endpoint } from './endpoint.ts';
 import type { ImportReport, Subject } from './report.ts';
 import type { ImportSource, KeyHistory } from './source.ts';
@@ -74,6 +73,17 @@ export class PartLayoutError extends ImportError {}
 /** dht lacks a feature of the source, as the migration guide documents. */
 export class DifferenceError extends ImportError {}
 
+/** Ends the whole import, because every other step would fail as well. */
+export class ImportAbortedError extends Error {
+  /** A server was unavailable at the start, so no bucket was changed. */
+  readonly isUnavailable: boolean;
+
+  constructor(message: string, { isUnavailable = false } = {}) {
+    super(message);
+    this.isUnavailable = isUnavailable;
+  }
+}
+
 /** Whether the error belongs in the report, unlike an outage or a bug, which ends the import. */
 export function isReportable(error: unknown): error is ImportError | S3Error {
   return error instanceof ImportError || error instanceof S3Error;
@@ -99,7 +109,7 @@ const SPACE_RETRY = { delayMs: 5_000, count: 24 };
 /**
  * Repeats an idempotent step after transient errors.
  *
- * @throws CommandFailure if a server stays unreachable, because every other step would fail as well.
+ * @throws ImportAbortedError if a server stays unreachable.
  */
 export async function retry<T>(run: RetryScope, step: () => Promise<T>): Promise<T> {
   let attempt = 0;
@@ -127,7 +137,7 @@ async function toFinalError({ source, target }: RetryScope, cause: S3Error): Pro
   const { message } = cause;
   const isOutage = (await Promise.all([source?.isDown(), target && isDown(target)])).includes(true);
   return isOutage
-    ? new CommandFailure(EXIT.ERROR, `${message}; run the command again to resume`)
+    ? new ImportAbortedError(`${message}; run the command again to resume`)
     : new ImportError(message, { cause });
 }
 

@@ -3,10 +3,11 @@ import { hash } from 'node:crypto';
 import type { HttpResponse } from '../../../common/ports/http-client.ts';
 import { unquote, type ListedVersion } from '../../../common/s3-client/listing.ts';
 import type { Fields, Message } from '../../../common/s3-client/s3-client.ts';
-import { ignoreStatus, isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
-import { findElements, getChildText, parseXml, type XmlElement } from '../../../common/s3-client/xml-response.ts';
+import { isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
+import { getChildText, type XmlElement } from '../../../common/s3-client/xml-response.ts';
 import type { Endpoint } from './endpoint.ts';
 import { isEncrypted, SSE_HEADER } from './object-headers.ts';
+import { countGrants } from './omissions.ts';
 import { ImportError, isTransient, PartLayoutError } from './run.ts';
 import type { DataSelector, Protection, SourceData, SourceObject } from './source.ts';
 
@@ -70,15 +71,6 @@ export async function readS3Object(bucket: S3Bucket, listed: ListedVersion): Pro
     open: (selector) => openData(endpoint, { request, headers }, selector),
     ...(hasAcl && { countGrants: () => countGrants(endpoint, request) }),
   };
-}
-
-/** Does not count the owner's grant. */
-export async function countGrants(endpoint: Endpoint, { path, query }: Message): Promise<number> {
-  const response = await endpoint
-    .send('GET', { path, query: { ...query, acl: '' } })
-    .catch(ignoreStatus(400, 404, 405, 501));
-  const grants = findElements(response && parseXml(response.body), 'Grant');
-  return grants.length - (grants.some((grant) => findElements(grant, 'URI').length === 0) ? 1 : 0);
 }
 
 async function countParts(endpoint: Endpoint, request: Address): Promise<number | null> {

@@ -9,7 +9,7 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import { createDisconnectResult } from '../../../api/http/audit-log.ts';
 import type { Authenticator } from '../../../api/http/authenticator.ts';
 import { discardBody, hasRequestBody } from '../../../api/http/body-collector.ts';
-import { addOperations } from '../../../api/http/dispatcher.ts';
+import { addOperations, type Implementation } from '../../../api/http/dispatcher.ts';
 import { authorize, authorizeKeys, checkEffects, describeCaller, getSelfServiceUser } from '../../../api/http/gate.ts';
 import { createListener, createRouter, sendText } from '../../../api/http/router.ts';
 import { validate } from '../../../api/http/json-requests.ts';
@@ -23,7 +23,6 @@ import { ADMIN_KEY, type AdminCall, type AdminServices } from './admin-call.ts';
 import { AdminError, createNotImplementedError, toErrorResponse, toInfoError } from './admin-error.ts';
 import { BodyCipher, type BodyCipherDeps } from './body-cipher.ts';
 import { GROUP_CALLS } from './group-calls.ts';
-import { implementIamImport } from './iam-import-route.ts';
 import { POLICY_CALLS } from './policy-calls.ts';
 import { QUOTA_CALLS } from './quota-calls.ts';
 import { INFO_CALLS } from './server-info.ts';
@@ -65,10 +64,11 @@ interface Caller {
   readonly sha256: string;
 }
 
-export function createAdminApi(deps: AdminApiDeps): RequestListener {
+/** @param iamImport - Not a call of MinIO, but served under the same path. */
+export function createAdminApi(deps: AdminApiDeps, iamImport: Implementation): RequestListener {
   const dispatcher = new CallDispatcher(deps);
   const router = createRouter();
-  addOperations(router, [implementIamImport(deps.services)], { access: deps.access });
+  addOperations(router, [iamImport], { access: deps.access });
   router.use((req) => getContext(req).runHandler(() => dispatcher.serve(getContext(req))));
   return createListener(router);
 }

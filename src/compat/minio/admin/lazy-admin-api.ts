@@ -1,4 +1,5 @@
 import type { RequestListener } from 'node:http';
+import type { Implementation } from '../../../api/http/dispatcher.ts';
 import { sendError } from '../../../api/http/router.ts';
 import { MINIO_ADMIN_OPERATION, type OperationMetrics } from '../../../api/http/operation-metrics.ts';
 import { getContext } from '../../../api/http/request-context.ts';
@@ -6,7 +7,11 @@ import { elapsedMs } from '../../../common/domain/instant.ts';
 import type { AdminApiDeps } from './admin-api.ts';
 
 /** Loads the admin API on its first request, because most nodes never get one. */
-export function createLazyAdminApi(deps: AdminApiDeps, metrics: Pick<OperationMetrics, 'record'>): RequestListener {
+export function createLazyAdminApi(
+  deps: AdminApiDeps,
+  metrics: Pick<OperationMetrics, 'record'>,
+  loadIamImport: () => Promise<Implementation>,
+): RequestListener {
   const { clock } = deps;
   let api: Promise<RequestListener> | undefined;
   return (req, res) => {
@@ -14,7 +19,7 @@ export function createLazyAdminApi(deps: AdminApiDeps, metrics: Pick<OperationMe
     res.once('finish', () =>
       metrics.record(MINIO_ADMIN_OPERATION, res.statusCode, elapsedMs(startedAt, clock.monotonicNow()) / 1000),
     );
-    api ??= import('./admin-api.ts').then(({ createAdminApi }) => createAdminApi(deps));
+    api ??= import('./admin-api.ts').then(async ({ createAdminApi }) => createAdminApi(deps, await loadIamImport()));
     api
       .then((serve) => serve(req, res))
       .catch((error: unknown) => {

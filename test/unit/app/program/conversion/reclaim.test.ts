@@ -20,9 +20,8 @@ import { describeRefusal, type UncarriedEntry } from '../../../../../src/app/pro
 import { importVolume } from '../../../../../src/app/program/conversion/volume-import.ts';
 import { scanVolume } from '../../../../../src/app/program/conversion/volume-scan.ts';
 import { Endpoint } from '../../../../../src/cli/commands/import/endpoint.ts';
-import { findRisk } from '../../../../../src/cli/commands/minio-files-command.ts';
 import type { RingJson } from '../../../../../src/common/domain/api-types.ts';
-import type { MinioFilesReport } from '../../../../../src/common/ports/minio-files.ts';
+import { findRisk, type MinioFilesReport } from '../../../../../src/common/ports/minio-files.ts';
 import type { Message } from '../../../../../src/common/s3-client/s3-client.ts';
 import { S3Error } from '../../../../../src/common/s3-client/s3-error.ts';
 import type { MinioKey } from '../../../../../src/compat/minio/volume/minio-volume.ts';

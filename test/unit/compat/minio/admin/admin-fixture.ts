@@ -1,4 +1,5 @@
 /** Serves the MinIO admin API on a socket, next to an in-memory gateway that shares its users and buckets. */
+import { implementIamImport } from '../../../../../src/compat/minio/admin/iam-import-route.ts';
 import { NO_TOLERANCE } from '../../../../../src/node/status/tolerance.ts';
 import { hash } from 'node:crypto';
 import { crc32, deflateRawSync } from 'node:zlib';
@@ -80,7 +81,9 @@ export async function startAdminApi() {
   const requestIds = new RequestIds(random);
   const deps = { clock, random, log, access, requestIds, deriveArgon2Key, services };
   const audit = new AuditLog({ write, wallNow: () => clock.wallNow() });
-  const app = createLazyAdminApi(deps, { record: () => undefined });
+  const app = createLazyAdminApi(deps, { record: () => undefined }, () =>
+    Promise.resolve(implementIamImport(services)),
+  );
   const server = await HttpServer.start(
     withRequestContext({ ...deps, audit, memoryBudget: new MemoryBudget(clock), operationsMax: OPERATIONS_MAX }, app),
     {
