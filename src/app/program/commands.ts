@@ -63,7 +63,11 @@ export async function runCommand(): Promise<void> {
         const log = createLogger((line) => terminal.printToStderr(line), { level: 'info', format: 'text', fields: {} });
         return createOfflineExport({ clock, random, log, loadKmsKey });
       },
-      deleteMinioFiles: async (request) => (await import('./conversion/delete-command.ts')).deleteMinioFiles(request),
+      deleteMinioFiles: async (request) => {
+        const { deleteMinioFiles } = await import('./conversion/delete-command.ts');
+        const { createGuardedDisk } = await import('./guarded-disk.ts');
+        return await deleteMinioFiles(request, createGuardedDisk);
+      },
       processes: new NodeChildProcesses(),
       ports: new NodeLocalPorts(),
       clock,

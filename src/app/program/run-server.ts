@@ -65,8 +65,8 @@ async function prepareVolume(plan: ServerPlan, log: Log): Promise<ServerSetup | 
   const setup = { ...plan, settings: toSettings(plan) };
   if (!plan.isFromMinio) return setup;
   // Imported lazily, so that other volumes load neither the reader nor the import.
-  const { prepareMinioVolume } = await import('./conversion/prepare-volume.ts');
-  const options = await prepareMinioVolume(setup, log);
+  const { runConversion } = await import('./run-conversion.ts');
+  const options = await runConversion(setup, log);
   return options && { ...setup, options };
 }
 

@@ -3,6 +3,13 @@ import { readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs';
 import { lstat } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { attempt } from './attempt.ts';
+import { detectProcessManager } from './process-manager.ts';
+
+/** The processes of other containers are not visible, and only Linux has /proc. */
+export function canSeeAllProcesses(): boolean {
+  const kind = detectProcessManager()?.kind;
+  return process.platform === 'linux' && kind !== 'container' && kind !== 'kubernetes';
+}
 
 /** Returns the ID of a visible `minio server` process whose arguments name one of the directories, or null. */
 export function findMinioProcess(directories: readonly string[]): number | null {

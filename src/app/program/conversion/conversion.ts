@@ -11,8 +11,6 @@ import type { MinioVolume } from '../../../compat/minio/volume/minio-volume.ts';
 import { clearDirectory } from '../../../platform/runtime/conversion-files.ts';
 import { listNodeDirectories } from '../../../platform/runtime/drive-files.ts';
 import { isDirectoryLocked } from '../../../platform/runtime/directory-lock.ts';
-import { createSettingFiles, loadRootKey } from '../credentials.ts';
-import { createGuardedDisk } from '../guarded-disk.ts';
 import { Demand } from './capacity-check.ts';
 import { rejectConversion } from './conversion-error.ts';
 import {
@@ -76,7 +74,7 @@ export async function convertVolume(host: MinioHost, previous: ConversionState |
   const volume = await host.openVolume();
   checkSingleHost(setup);
   if (previous === null) checkWholeVolume(volume, setup.options.volumes.length);
-  await checkDrives(setup, previous === null);
+  await checkDrives(setup, previous === null, host.deps.listFirstStartProblems);
   const survey = await surveyVolume(host, volume, previous);
   checkIndexMemory(setup, survey.demand);
   if (previous === null) await requireSpace(host, survey);
@@ -165,17 +163,17 @@ async function surveyVolume(host: MinioHost, volume: MinioVolume, previous: Conv
   const uploads = await volume.countIncompleteUploads();
   if (uploads > 0)
     log.warn('Differs from MinIO', { detail: `incomplete multipart uploads are not converted (${uploads})` });
-  const { rootAccessKey } = await loadRootKey(setup.settings, createSettingFiles(setup.settings, host.clock));
-  return { ...scan, volume, traces, demand, plan, total, findings, rootUser: rootAccessKey ?? '' };
+  const rootUser = (await host.deps.readRootUser()) ?? '';
+  return { ...scan, volume, traces, demand, plan, total, findings, rootUser };
 }
 
 /** Keeps a second server from converting, or discarding, at the same time. */
-async function lockDrives({ files }: MinioHost, previous: ConversionState | null): Promise<DiskLock> {
+async function lockDrives({ files, deps }: MinioHost, previous: ConversionState | null): Promise<DiskLock> {
   const locks: DiskLock[] = [];
   const release = async (): Promise<void> => void (await Promise.all(locks.map((lock) => lock.release())));
   try {
     for (const directory of files.dataDirectories) {
-      const disk = createGuardedDisk(directory);
+      const disk = deps.createDisk(directory);
       await disk.makeDirectory(directory);
       locks.push(await disk.lock(directory));
       for (const name of listNodeDirectories(await disk.list(directory)))

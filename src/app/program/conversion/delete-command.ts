@@ -14,6 +14,7 @@ import { selectState } from './conversion-state.ts';
 import { requireStoppedMinio } from './deletion-guard.ts';
 import { MinioDrives } from './minio-host.ts';
 import { reclaim, type ReclaimDeps } from './reclaim.ts';
+import type { CreateGuardedDisk } from './state-files.ts';
 import { readRecordedList } from './uncarried-list.ts';
 import { VolumeHistory } from './volume-source.ts';
 
@@ -22,9 +23,12 @@ const LOCK_ATTEMPTS = 3;
 const DRY_RUN = { concurrency: 1, lifecycle: false, dryRun: true };
 
 /** @throws DhtError, which says how to continue. */
-export async function deleteMinioFiles(request: MinioFilesRequest<Endpoint>): Promise<MinioFilesReport> {
+export async function deleteMinioFiles(
+  request: MinioFilesRequest<Endpoint>,
+  createDisk: CreateGuardedDisk,
+): Promise<MinioFilesReport> {
   const { isDryRun, drives: named } = request;
-  const host = new MinioDrives(named.directories);
+  const host = new MinioDrives(named.directories, createDisk);
   const { files } = host;
   // The server holds the lock only while it records a scan.
   const lock = isDryRun ? null : await files.lock(LOCK_ATTEMPTS);

@@ -1,8 +1,7 @@
 /** Keeps deletions away from a MinIO that is running. */
 import { sleep } from '../../../common/ports/clock.ts';
 import { MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
-import { findMinioProcess, readLatestChange } from '../../../platform/runtime/minio-activity.ts';
-import { detectProcessManager } from '../../../platform/runtime/process-manager.ts';
+import { canSeeAllProcesses, findMinioProcess, readLatestChange } from '../../../platform/runtime/minio-activity.ts';
 import { rejectConversion } from './conversion-error.ts';
 import type { MinioDrives } from './minio-host.ts';
 
@@ -28,9 +27,7 @@ export async function requireStoppedMinio(
   };
   const pid = findMinioProcess(directories);
   if (pid !== null) rejectConversion(`MinIO is running on this volume, as process ${pid}. Stop it, and start again`);
-  const kind = detectProcessManager()?.kind;
-  // The processes of other containers are not visible.
-  if (traces.length > 0 && (kind === 'container' || kind === 'kubernetes' || process.platform !== 'linux')) {
+  if (traces.length > 0 && !canSeeAllProcesses()) {
     const changedMs = await readLastActivity(directories);
     const waitMs = Math.min(QUIET_MS, changedMs + QUIET_MS - clock.wallNow());
     if (waitMs > 0) onWait(`waiting ${Math.ceil(waitMs / 1000)} s to be sure that MinIO has stopped`);

@@ -1,5 +1,7 @@
 /** What the conversion and the later checks share: the settings, the state files, and read access to MinIO's files. */
+import type { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { Log } from '../../../common/ports/log.ts';
+import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import { MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
 import { readActivityTrace } from '../../../compat/minio/volume/activity-trace.ts';
 import type { MinioKey, MinioVolume } from '../../../compat/minio/volume/minio-volume.ts';
@@ -8,9 +10,10 @@ import { NodeClock } from '../../../platform/runtime/node-clock.ts';
 import { NodeFileRemover } from '../../../platform/runtime/node-file-remover.ts';
 import { NodeReadOnlyFiles } from '../../../platform/runtime/node-read-only-files.ts';
 import type { ConversionState } from './conversion-state.ts';
+import type { InspectedDrive } from './preflight.ts';
 import type { ServerSetup } from './private-cluster.ts';
 import { Progress } from './progress.ts';
-import { StateFiles } from './state-files.ts';
+import { StateFiles, type CreateGuardedDisk } from './state-files.ts';
 import type { SystemRemovalDeps } from './system-removal.ts';
 import { scanVolume, type VolumeScan } from './volume-scan.ts';
 
@@ -18,14 +21,28 @@ import { scanVolume, type VolumeScan } from './volume-scan.ts';
 const NO_DIRECTORY = '/dev/null';
 const UNREADABLE = 'unreadable';
 
+/** What a conversion needs from the process of `dht server`. */
+export interface ConversionDeps {
+  readonly log: Log;
+  readonly createDisk: CreateGuardedDisk;
+  /** Returns the access key of the root user, if one is set. */
+  readonly readRootUser: () => Promise<string | null>;
+  /** Returns why the supervisor would not create a cluster on these drives. */
+  readonly listFirstStartProblems: (drives: readonly InspectedDrive[]) => readonly string[];
+  /** Holds the public ports and reports the progress, until the returned function is called. */
+  readonly showProgress: (options: ServerOptions, progress: Progress, scope: TaskScope) => Promise<() => Promise<void>>;
+  /** Must end the process, because MinIO has changed the volume that it serves. */
+  readonly stopServing: (error: unknown) => never;
+}
+
 /** The part that needs no settings, which `dht minio-files` uses too. */
 export class MinioDrives {
   readonly clock = new NodeClock();
   readonly files: StateFiles;
   readonly #minioFiles = new NodeReadOnlyFiles();
 
-  constructor(directories: readonly string[], onStall?: () => void) {
-    this.files = new StateFiles(directories, this.clock, onStall);
+  constructor(directories: readonly string[], createDisk: CreateGuardedDisk, onStall?: () => void) {
+    this.files = new StateFiles(directories, this.clock, createDisk, onStall);
   }
 
   /** Returns one trace for each drive that MinIO could start on. Waits while all are stalled. Never rejects. */
@@ -57,15 +74,18 @@ export class MinioDrives {
 
 export class MinioHost extends MinioDrives {
   readonly setup: ServerSetup;
+  readonly deps: ConversionDeps;
   readonly log: Log;
   readonly progress = new Progress(this.clock);
   /** MinIO encrypts its users and settings with it. */
   readonly kmsKey: Buffer | undefined;
 
-  constructor(setup: ServerSetup, log: Log) {
+  constructor(setup: ServerSetup, deps: ConversionDeps) {
+    const { log, createDisk } = deps;
     const { volumes, kmsKey } = setup.options;
-    super(volumes, () => log.warn('Drive I/O is stalled; waiting', { drives: volumes.join(', ') }));
+    super(volumes, createDisk, () => log.warn('Drive I/O is stalled; waiting', { drives: volumes.join(', ') }));
     this.setup = setup;
+    this.deps = deps;
     this.log = log;
     this.kmsKey = kmsKey === null ? undefined : Buffer.from(kmsKey.key, 'base64');
   }

@@ -7,7 +7,6 @@ import { findLink } from '../../../platform/runtime/conversion-files.ts';
 import { readVolumeDrive, type DriveContents } from '../../../platform/runtime/drive-files.ts';
 import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts';
 import { NodeDisk } from '../../../platform/runtime/node-disk.ts';
-import { listFirstStartProblems } from '../drives/drive-plan.ts';
 import { findIndexShortage, findSpaceShortages, type Demand, type DriveSpace } from './capacity-check.ts';
 import { rejectConversion } from './conversion-error.ts';
 import type { ServerSetup } from './private-cluster.ts';
@@ -15,6 +14,8 @@ import type { SpacePlan } from './space-plan.ts';
 import { getDataDirectory } from './state-files.ts';
 
 const UNCHANGED = "MinIO's files are unchanged";
+
+export type InspectedDrive = DriveContents & { kind: 'readable'; directory: string; path: string };
 
 /** @throws DhtError unless the settings create a new cluster on this host alone. */
 export function checkSingleHost({ settings, drives }: ServerSetup): void {
@@ -58,7 +59,11 @@ export function getInitialCode({ settings, options }: ServerSetup): ErasureCode 
 }
 
 /** @throws DhtError if a drive is read-only, has a link for its data or, for a new cluster, looks unmounted. */
-export async function checkDrives({ settings, options, drives }: ServerSetup, isNew: boolean): Promise<void> {
+export async function checkDrives(
+  { options, drives }: ServerSetup,
+  isNew: boolean,
+  listFirstStartProblems: (drives: readonly InspectedDrive[]) => readonly string[],
+): Promise<void> {
   for (const volume of options.volumes) {
     // It could lead to MinIO's files or to those of others, and a conversion that starts over empties the directory.
     const link = await findLink(getDataDirectory(volume));
@@ -77,7 +82,7 @@ export async function checkDrives({ settings, options, drives }: ServerSetup, is
         'read-write, and run dht as the user that MinIO ran as',
       UNCHANGED,
     );
-  const problems = isNew && drives !== null ? listFirstStartProblems(settings, inspections) : [];
+  const problems = isNew && drives !== null ? listFirstStartProblems(inspections) : [];
   if (problems.length > 0) rejectConversion(`the conversion needs all drives. ${problems.join('. ')}`);
 }
 
@@ -119,9 +124,7 @@ export function checkIndexMemory({ settings }: ServerSetup, demand: Demand): voi
   if (shortage !== null) rejectConversion(shortage, UNCHANGED);
 }
 
-function inspectDrives(
-  volumes: readonly string[],
-): Promise<(DriveContents & { kind: 'readable'; directory: string; path: string })[]> {
+function inspectDrives(volumes: readonly string[]): Promise<InspectedDrive[]> {
   return Promise.all(
     volumes.map(async (path) => {
       const directory = getDataDirectory(path);

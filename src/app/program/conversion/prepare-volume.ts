@@ -1,23 +1,18 @@
 /** The phase of `dht server` that precedes its nodes on a volume of MinIO. Source: docs/internals/conversion.md. */
 import { resolve } from 'node:path';
-import { EXIT } from '../../../cli/commands/exit-code.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { isInUseError, LOCK_WAIT_REASON } from '../../../common/domain/lock-files.ts';
 import { TaskScope } from '../../../common/pacing/task-scope.ts';
-import type { Log } from '../../../common/ports/log.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
 import { appendSentence, VolumeRefusalError } from '../../../compat/minio/volume/volume-refusal.ts';
 import { isDirectoryLocked } from '../../../platform/runtime/directory-lock.ts';
-import { exitProcess } from '../../../platform/runtime/exit-process.ts';
-import { onStopSignal } from '../../../platform/runtime/process-signals.ts';
 import { ChangeCheck } from './change-check.ts';
 import { convertVolume } from './conversion.ts';
 import { rejectConversion } from './conversion-error.ts';
 import { decideStart, ONLY_COPY, type DriveFinding } from './conversion-rules.ts';
 import { selectState, type ConversionState } from './conversion-state.ts';
-import { MinioHost } from './minio-host.ts';
+import { MinioHost, type ConversionDeps } from './minio-host.ts';
 import type { ServerSetup } from './private-cluster.ts';
-import { showProgress } from './progress-ports.ts';
 import { DELETE_COMMAND } from './state-files.ts';
 import { isRemovingSystem, removeSystemFiles } from './system-removal.ts';
 
@@ -26,30 +21,21 @@ const QUICK_SCAN_MS = 3_000;
 const LOCK_POLL_MS = 2_000;
 
 /**
- * Converts the volume, or checks that MinIO has not changed it since. Afterward, ends the process if MinIO does.
+ * Converts the volume, or checks that MinIO has not changed it since. Afterward, calls `stopServing` if MinIO does.
  *
  * @returns The options to serve with, or null after a wait for another server, which makes the setup stale.
  * @throws DhtError DHT_ERR_MINIO_VOLUME, which says how to continue.
  */
-export async function prepareMinioVolume(setup: ServerSetup, log: Log): Promise<ServerOptions | null> {
-  // Every step can be interrupted, and the private cluster exits with this process.
-  const removeHandler = onStopSignal((signal) => {
-    log.info('Stopping; the next start resumes from here', { signal });
-    exitProcess(EXIT.OK);
-  });
-  const host = new MinioHost(setup, log);
-  const options = await prepare(host, new TaskScope(host.clock, log)).catch((error: unknown) =>
-    rethrowWithAdvice(host, error),
-  );
-  removeHandler();
-  return options;
+export function prepareMinioVolume(setup: ServerSetup, deps: ConversionDeps): Promise<ServerOptions | null> {
+  const host = new MinioHost(setup, deps);
+  return prepare(host, new TaskScope(host.clock, deps.log)).catch((error: unknown) => rethrowWithAdvice(host, error));
 }
 
 async function prepare(host: MinioHost, scope: TaskScope): Promise<ServerOptions | null> {
-  const { setup, files, progress, log } = host;
+  const { setup, deps, files, progress, log } = host;
   const liveOptions = { ...setup.options, isLiveAtOnce: true };
   const withPorts = async <T>(work: () => Promise<T>): Promise<T> => {
-    const close = await showProgress(setup.settings, liveOptions, { progress, scope, log });
+    const close = await deps.showProgress(liveOptions, progress, scope);
     const result = await work();
     await close();
     return result;
@@ -74,7 +60,7 @@ async function prepare(host: MinioHost, scope: TaskScope): Promise<ServerOptions
   const scanning = isConverting && !isSuspect ? Promise.resolve() : check.run();
   const isDone = (await scope.withTimeout(scanning, isConverting && isSuspect ? 0 : QUICK_SCAN_MS)) !== null;
   if (!isDone && isSuspect) await withPorts(() => scanning);
-  void check.watch(scanning).catch((error: unknown) => stopServing(error, log));
+  void check.watch(scanning).catch(deps.stopServing);
   if (!isConverting && setup.settings.minioFiles === 'delete' && check.state.minioBytes > 0 && !check.state.deletion)
     log.warn('DHT_MINIO_FILES applies only during the conversion', { advice: `run "${DELETE_COMMAND}"` });
   const minioDrives = {
@@ -126,11 +112,4 @@ async function rethrowWithAdvice({ files }: MinioHost, error: unknown): Promise<
   if (!(error instanceof DhtError) || (state?.deletion ?? null) === null) throw error;
   const reason = error instanceof VolumeRefusalError ? error.reason : error.message;
   throw new DhtError(error.code, reason.includes(ONLY_COPY) ? reason : appendSentence(reason, ONLY_COPY));
-}
-
-/** Does not drain, because every further response could be stale. */
-function stopServing(error: unknown, log: Log): never {
-  if (!(error instanceof DhtError)) throw error;
-  log.error('Stopping', { code: error.code, detail: error.message });
-  return exitProcess(EXIT.ERROR);
 }

@@ -12,7 +12,7 @@ import { NodeRandom } from '../../../platform/runtime/node-random.ts';
 import { SupervisedProcess, type ProcessExit } from '../../../platform/runtime/supervised-process.ts';
 import { LOOPBACK } from '../../../config/parse-settings.ts';
 import { DEFAULT_SETTINGS, type NodeSettings } from '../../../config/settings.ts';
-import { CONVERSION_COMMAND } from '../drives/drive-state.ts';
+import { CONVERSION_COMMAND } from './conversion-command.ts';
 import { rejectConversion } from './conversion-error.ts';
 
 const SECRET_BYTES = 32;

@@ -4,7 +4,7 @@ import { coalesce } from '../../../api/admin/coalesce.ts';
 import type { RingJson } from '../../../common/domain/api-types.ts';
 import { isInUseError } from '../../../common/domain/lock-files.ts';
 import { sleep, type Clock } from '../../../common/ports/clock.ts';
-import type { DiskLock } from '../../../common/ports/disk.ts';
+import type { DiskLock, Disk } from '../../../common/ports/disk.ts';
 import { CONVERSION_FILE, DATA_DIRECTORY, MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
 import { replaceFile } from '../../../platform/runtime/conversion-files.ts';
 import { listNodeDirectories } from '../../../platform/runtime/drive-files.ts';
@@ -12,7 +12,6 @@ import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
 import { NodeDisk } from '../../../platform/runtime/node-disk.ts';
 import { NodeLocalFiles } from '../../../platform/runtime/node-local-files.ts';
 import { withFileTimeout, withReadTimeout } from '../../../platform/runtime/read-timeout.ts';
-import { createGuardedDisk } from '../guarded-disk.ts';
 import type { DriveFinding } from './conversion-rules.ts';
 import { decodeState, encodeState, type ConversionState } from './conversion-state.ts';
 
@@ -27,18 +26,28 @@ const MAX_STATE_BYTES = 64 * 2 ** 20;
 const DRIVE_TIMEOUT_MS = 15_000;
 const STATUS_TIMEOUT_MS = 1_000;
 
+/** Returns a disk that can lock `directory`, and calls `onWait` if it has to wait for an abandoned lease. */
+export type CreateGuardedDisk = (directory: string, onWait?: () => void) => Disk;
+
 export class StateFiles {
   /** The volumes that the operator has named. */
   readonly directories: readonly string[];
   readonly #clock: Clock;
+  readonly #createDisk: CreateGuardedDisk;
   readonly #onStall: () => void;
   readonly #stalled = new Set<string>();
   #generation = 0;
 
-  constructor(directories: readonly string[], clock: Clock, onStall: () => void = () => undefined) {
+  constructor(
+    directories: readonly string[],
+    clock: Clock,
+    createDisk: CreateGuardedDisk,
+    onStall: () => void = () => undefined,
+  ) {
     this.#onStall = onStall;
     this.directories = directories;
     this.#clock = clock;
+    this.#createDisk = createDisk;
   }
 
   get dataDirectories(): readonly string[] {
@@ -120,7 +129,7 @@ export class StateFiles {
     const path = getDataDirectory(directory);
     const waiting = Promise.withResolvers<null>();
     let locking: Promise<DiskLock> | undefined;
-    const lock = (): Promise<DiskLock> => (locking ??= createGuardedDisk(path, () => waiting.resolve(null)).lock(path));
+    const lock = (): Promise<DiskLock> => (locking ??= this.#createDisk(path, () => waiting.resolve(null)).lock(path));
     await this.access(directory, () => Promise.race([lock(), waiting.promise])).catch((error: unknown) => {
       // A stalled drive grants the lock when it resumes.
       void locking?.then((late) => late.release()).catch(() => undefined);

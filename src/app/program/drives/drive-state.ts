@@ -9,8 +9,6 @@ import type { NodeSettings } from '../../../config/settings.ts';
 
 /** The first argument of a supervised node. Its settings, which may contain secrets, arrive as a message. */
 export const DRIVE_NODE_COMMAND = 'drive-node';
-/** The first argument of the private cluster of a conversion, which gets its settings in the same way. */
-export const CONVERSION_COMMAND = 'conversion-cluster';
 
 /**
  * "TOKEN ADDRESS": the peer of a request that the supervisor forwards. The token is needed because any local user can

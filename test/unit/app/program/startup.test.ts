@@ -5,6 +5,7 @@ import { StateFiles } from '../../../../src/app/program/conversion/state-files.t
 import { DRIVE_PLATFORM, type DrivePlatform } from '../../../../src/app/program/drives/drive-platform.ts';
 import type { NodeReport } from '../../../../src/app/program/drives/drive-state.ts';
 import { Supervisor } from '../../../../src/app/program/drives/supervisor.ts';
+import { createGuardedDisk } from '../../../../src/app/program/guarded-disk.ts';
 import { retryAfterStall } from '../../../../src/app/program/server-files.ts';
 import { createInUseError } from '../../../../src/common/domain/lock-files.ts';
 import { inspectVolumes } from '../../../../src/compat/minio/server/server-volume.ts';
@@ -180,7 +181,7 @@ describe('a pause of all drives', () => {
     const host = new Host();
     const resumed = pause(host);
     const readAll = (paused: readonly string[]): Promise<readonly string[]> =>
-      new StateFiles(DRIVES, host.clock).readAll(
+      new StateFiles(DRIVES, host.clock, createGuardedDisk).readAll(
         (path) => (paused.includes(path) ? resumed.then(() => path) : Promise.resolve(path)),
         () => 'unreadable',
       );

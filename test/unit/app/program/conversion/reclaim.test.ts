@@ -19,6 +19,7 @@ import { markSystemRemoval } from '../../../../../src/app/program/conversion/sys
 import { describeRefusal, type UncarriedEntry } from '../../../../../src/app/program/conversion/uncarried-list.ts';
 import { importVolume } from '../../../../../src/app/program/conversion/volume-import.ts';
 import { scanVolume } from '../../../../../src/app/program/conversion/volume-scan.ts';
+import { createGuardedDisk } from '../../../../../src/app/program/guarded-disk.ts';
 import { Endpoint } from '../../../../../src/cli/commands/import/endpoint.ts';
 import type { RingJson } from '../../../../../src/common/domain/api-types.ts';
 import { findRisk, type MinioFilesReport } from '../../../../../src/common/ports/minio-files.ts';
@@ -133,7 +134,7 @@ describe('the command', () => {
     const { drives, run } = await convert();
     const root = fs.mkdtempSync(`${tmpdir()}/dht-status-`);
     const readStatus = async (): Promise<RingJson['minioFiles']> => {
-      await new StateFiles([root], new NodeClock()).write(drives.state);
+      await new StateFiles([root], new NodeClock(), createGuardedDisk).write(drives.state);
       return await createMinioFilesReader(`${root}/.dht`, new NodeClock())();
     };
     try {
@@ -243,7 +244,7 @@ test('an emptied node directory does not pass for the converted cluster', async 
   const root = fs.mkdtempSync(`${tmpdir()}/dht-emptied-`);
   try {
     fs.mkdirSync(`${root}/.dht/localhost_9000`, { recursive: true });
-    const files = new StateFiles([root], new NodeClock());
+    const files = new StateFiles([root], new NodeClock(), createGuardedDisk);
     await files.write(createState({ phase: 'converted' }));
     expect(decideStart(await files.inspect(), null)).toMatchObject({ message: expect.stringContaining('no data') });
   } finally {

@@ -1,0 +1,42 @@
+/** Connects the conversion of MinIO's volume to the signals, ports and settings of this process. */
+import { EXIT } from '../../common/domain/exit-codes.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
+import { prepareMinioVolume } from './conversion/prepare-volume.ts';
+import type { ServerSetup } from './conversion/private-cluster.ts';
+import { exitProcess } from '../../platform/runtime/exit-process.ts';
+import { NodeClock } from '../../platform/runtime/node-clock.ts';
+import { onStopSignal } from '../../platform/runtime/process-signals.ts';
+import { showProgress } from './conversion/progress-ports.ts';
+import { createSettingFiles, loadRootKey } from './credentials.ts';
+import { listFirstStartProblems } from './drives/drive-plan.ts';
+import { createGuardedDisk } from './guarded-disk.ts';
+
+/** Returns and throws as `prepareMinioVolume` does. */
+export async function runConversion(setup: ServerSetup, log: Log): Promise<ServerOptions | null> {
+  const { settings } = setup;
+  // Every step can be interrupted, and the private cluster exits with this process.
+  const removeHandler = onStopSignal((signal) => {
+    log.info('Stopping; the next start resumes from here', { signal });
+    exitProcess(EXIT.OK);
+  });
+  const options = await prepareMinioVolume(setup, {
+    log,
+    createDisk: createGuardedDisk,
+    readRootUser: async () =>
+      (await loadRootKey(settings, createSettingFiles(settings, new NodeClock()))).rootAccessKey,
+    listFirstStartProblems: (drives) => listFirstStartProblems(settings, drives),
+    showProgress: (liveOptions, progress, scope) => showProgress(settings, liveOptions, { progress, scope, log }),
+    stopServing: (error) => stopServing(error, log),
+  });
+  removeHandler();
+  return options;
+}
+
+/** Does not drain, because every further response could be stale. */
+function stopServing(error: unknown, log: Log): never {
+  if (!(error instanceof DhtError)) throw error;
+  log.error('Stopping', { code: error.code, detail: error.message });
+  return exitProcess(EXIT.ERROR);
+}
