@@ -1,8 +1,8 @@
 /** Mutants for the conversion of MinIO's volume. Each entry is [injected bug, original code, replacement]. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const DIRECTORY = 'src/app/program/conversion';
-const RULES = ['test/unit/app/program/conversion/conversion-rules.test.ts'];
+const DIRECTORY = 'src/migration/conversion';
+const RULES = ['test/unit/migration/conversion/conversion-rules.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${DIRECTORY}/conversion-rules.ts`, RULES, [

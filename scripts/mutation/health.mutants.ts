@@ -17,8 +17,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['lost hints are ignored', 'loss !== undefined &&', 'false &&'],
   ]),
   ...createMutants(
-    'src/common/ports/minio-files.ts',
-    ['test/unit/app/program/conversion/reclaim.test.ts'],
+    'src/migration/minio-files.ts',
+    ['test/unit/migration/conversion/deletion/reclaim.test.ts'],
     [["MinIO's files are deleted while a key dependency is down", 'keyOutage !== undefined', 'false']],
   ),
   ...createMutants(

@@ -42,13 +42,13 @@ export const MUTANTS: readonly Mutant[] = [
     ["a client's upload is aborted", 'upload.protection.origin === undefined', 'false'],
     ['a replay replaces the null version', '!isSame(current)', 'true'],
   ]),
-  ...createMutants('src/cli/commands/import/transfer.ts', TESTS, [
+  ...createMutants('src/migration/copy/transfer.ts', TESTS, [
     ['a wrong part is stored', 'size > 0 && offset !== end', 'false'],
   ]),
   ...createMutants('src/common/s3-client/listing.ts', TESTS, [
     ['an unencoded marker skips keys', 'marker === lastKey', 'false'],
   ]),
-  ...createMutants('src/cli/commands/import/listing.ts', TESTS, [
+  ...createMutants('src/migration/copy/listing.ts', TESTS, [
     ['a history is imported in reverse', 'history.isMisordered ? move', 'false ? move'],
     ['a reversed history passes for a misplaced null version', ' && isSorted', ''],
   ]),
@@ -57,31 +57,31 @@ export const MUTANTS: readonly Mutant[] = [
     ['a listing reveals the digest of unreadable tags', ' || !actions.every(isAllowed)', ''],
     ['a listing reveals the digest of metadata to any user', 'mayImport && ', ''],
   ]),
-  ...createMutants('src/cli/commands/import/comparison.ts', TESTS, [
+  ...createMutants('src/migration/copy/comparison.ts', TESTS, [
     ['an overwrite with the same ETag is skipped', 'stored?.modifiedMs !== listed.modifiedMs', 'stored === undefined'],
     ["a client's write passes for the source's", "stored.origin === 'client'", 'false'],
     ['changed tags are skipped', 'listed.protection === stored.protection', 'true'],
     ['changed metadata is skipped', 'listed.metadata === stored.metadata', 'true'],
   ]),
-  ...createMutants('src/cli/commands/import/minio-listing.ts', TESTS, [
+  ...createMutants('src/migration/sources/s3/minio-listing.ts', TESTS, [
     ['omitted tags count as none', 'digestProtection(protection) === sample.details?.protection', 'true'],
     ['a metadata name comments out a key', 'IRREGULAR_MARKUP.test(content)', 'false'],
   ]),
-  ...createMutants('src/cli/commands/import/pending-checks.ts', TESTS, [
+  ...createMutants('src/migration/copy/pending-checks.ts', TESTS, [
     ['a problem is forgotten after one more run', ' && !this.#kept.has(key)', ''],
   ]),
-  ...createMutants('src/cli/commands/import/hidden-keys.ts', TESTS, [
+  ...createMutants('src/migration/sources/s3/hidden-keys.ts', TESTS, [
     ['a failed search for hidden keys counts as none', 'drives.length === 0', 'false'],
   ]),
-  ...createMutants('src/cli/commands/import/bucket-import.ts', TESTS, [
+  ...createMutants('src/migration/copy/bucket-import.ts', TESTS, [
     ['a policy exposes an incomplete history', 'isIncomplete || !hasPublicAccessBlock', '!hasPublicAccessBlock'],
     ['a policy precedes Block Public Access', 'isIncomplete || !hasPublicAccessBlock', 'isIncomplete'],
   ]),
-  ...createMutants('src/cli/commands/import/s3-source.ts', TESTS, [
+  ...createMutants('src/migration/sources/s3/s3-source.ts', TESTS, [
     ['any 404 counts as a deletion', " && error.code === 'NoSuchVersion'", ''],
     ['a listed version is deleted', 'await isListed(server, listed)', 'false'],
   ]),
-  ...createMutants('src/cli/commands/import/key-import.ts', TESTS, [
+  ...createMutants('src/migration/copy/key-import.ts', TESTS, [
     ['an interrupted copy is never read back', '!isCheckedOnWrite(object)', 'false'],
     ['deletions need no flag', 'run.options.delete !== true', 'false'],
     ['a failed verification deletes an earlier copy', '!this.#hasWritten || !(await', '!(await'],

@@ -56,8 +56,8 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createPermissionMutants('identities', [['an operator may import users', 'ImportIam', 'operator']]),
   ...createMutants(
-    'src/compat/minio/admin/iam-import.ts',
-    ['test/unit/compat/minio/admin/iam-import.slow.test.ts'],
+    'src/migration/iam/iam-import.ts',
+    ['test/unit/migration/iam/iam-import.slow.test.ts'],
     [
       ['a dry run imports', 'if (!this.#options.dryRun) await result.create?.();', 'await result.create?.();'],
       ["an OpenID token escapes a skipped policy's Deny", 'needsPlaceholder = hasDeny', 'needsPlaceholder = false'],
@@ -87,7 +87,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/compat/minio/admin/policy-translation.ts',
-    ['test/unit/compat/minio/admin/iam-import.slow.test.ts'],
+    ['test/unit/migration/iam/iam-import.slow.test.ts'],
     [
       [
         'an unsupported Deny is dropped',
@@ -97,8 +97,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/compat/minio/admin/iam-export.ts',
-    ['test/unit/compat/minio/admin/iam-import.slow.test.ts'],
+    'src/migration/iam/iam-export.ts',
+    ['test/unit/migration/iam/iam-import.slow.test.ts'],
     [
       ['decompression is unbounded', 'totalBytes > MAX_UNZIPPED_BYTES', 'false'],
       ['checksums are ignored', 'crc32(data) !== entry.crc32', 'false'],
@@ -121,8 +121,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/compat/minio/admin/iam-import.ts',
-    ['test/unit/compat/minio/admin/iam-import.slow.test.ts'],
+    'src/migration/iam/iam-import.ts',
+    ['test/unit/migration/iam/iam-import.slow.test.ts'],
     [['an IAM import revives a deleted group', 'await groups.isRevoked(name)', 'false']],
   ),
 ];

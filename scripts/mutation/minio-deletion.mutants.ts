@@ -1,12 +1,12 @@
 /** Mutants for the deletion of MinIO's files. Each entry is [injected bug, original code, replacement]. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const DIRECTORY = 'src/app/program/conversion';
-const CRASHES = ['test/unit/app/program/conversion/deletion-crashes.slow.test.ts'];
-const UNIT = ['test/unit/app/program/conversion/reclaim.test.ts'];
+const DIRECTORY = 'src/migration/conversion';
+const CRASHES = ['test/unit/migration/conversion/deletion/deletion-crashes.slow.test.ts'];
+const UNIT = ['test/unit/migration/conversion/deletion/reclaim.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants(`${DIRECTORY}/key-deletion.ts`, CRASHES, [
+  ...createMutants(`${DIRECTORY}/deletion/key-deletion.ts`, CRASHES, [
     ['an unverified key is deleted', '(await verify()) &&', '((await verify()) || true) &&'],
     ['a batch is not journaled', '[...this.#stuck, ...entries]', 'this.#stuck'],
     ['a batch stays in the fingerprint', 'subtractBatch(this.#state, batch)', 'this.#state'],
@@ -16,7 +16,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['an xl.meta is not synced', 'unsynced.push([drive, path]);', ''],
     ["a bucket's directory goes with its last key", "path.includes('/')", "path !== '.'"],
   ]),
-  ...createMutants(`${DIRECTORY}/key-deletion.ts`, UNIT, [
+  ...createMutants(`${DIRECTORY}/deletion/key-deletion.ts`, UNIT, [
     ['a journal is replayed before it is durable', 'await deletion.#save(state, journal);', ''],
     ['a rewritten key is deleted', 'if (!isSameKey(entry, key)) return false;', ''],
     ['a batch is deleted although it is unsafe', 'await this.#deps.requireSafety();', ''],
@@ -24,15 +24,15 @@ export const MUTANTS: readonly Mutant[] = [
     ['an xl.meta goes although its part stays', 'removals.filter(({ hasFailed }) => !hasFailed)', 'removals'],
     ['corrupt remains look like damage', 'rest.problem !== null || ', ''],
   ]),
-  ...createMutants(`${DIRECTORY}/system-removal.ts`, CRASHES, [
+  ...createMutants(`${DIRECTORY}/deletion/system-removal.ts`, CRASHES, [
     ['.minio.sys is removed without a record', 'await saveState(marked)', 'marked'],
     ['format.json can come back alone', 'await remover.syncDirectory(drive, MINIO_DIRECTORY);', ''],
     ['the removal of .minio.sys is not synced', "await remover.syncDirectory(drive, '');", ''],
   ]),
-  ...createMutants(`${DIRECTORY}/system-removal.ts`, UNIT, [
+  ...createMutants(`${DIRECTORY}/deletion/system-removal.ts`, UNIT, [
     ["another MinIO's .minio.sys is removed", ' && !state.hasDiverged', ''],
   ]),
-  ...createMutants(`${DIRECTORY}/reclaim.ts`, UNIT, [
+  ...createMutants(`${DIRECTORY}/deletion/reclaim.ts`, UNIT, [
     ['an unfinished conversion suffices', "state.phase !== 'converted'", 'false'],
     ['MinIO may have run', 'if (hasMinioRun(state, traces))', 'if (false)'],
     ['the files may have changed', 'await requireUnchanged(deps, volume, state);', ''],
@@ -47,7 +47,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['unknown files lose .minio.sys', 'if (others > 0)', 'if (false)'],
     ['a dry run deletes .minio.sys', 'if (!isDryRun) await finish', 'await finish'],
   ]),
-  ...createMutants(`${DIRECTORY}/delete-command.ts`, UNIT, [
+  ...createMutants(`${DIRECTORY}/deletion/delete-command.ts`, UNIT, [
     ['a tagged version is not read back', "version.origin === 'client'", "version.origin !== 'imported'"],
   ]),
   ...createMutants(`${DIRECTORY}/volume-import.ts`, UNIT, [
@@ -55,7 +55,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['an earlier copy is trusted', 'verifyData: true, ', ''],
     ['the only copy is overwritten', ', keepsImported: true', ''],
   ]),
-  ...createMutants(`${DIRECTORY}/volume-source.ts`, UNIT, [
+  ...createMutants('src/migration/sources/minio-volume/volume-source.ts', UNIT, [
     ['the check reads no data', 'await this.#checkData(version);', ';'],
     ['the check ignores metadata', 'checkHeaders(modifiedMs, object, this.#checkClock);', ''],
   ]),
@@ -66,7 +66,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/platform/runtime/node-file-remover.ts', UNIT, [
     ['a link is followed', "(await realpath(toBytes(location), 'latin1')) !== directory", 'false'],
   ]),
-  ...createMutants('src/common/ports/minio-files.ts', UNIT, [
+  ...createMutants('src/migration/minio-files.ts', UNIT, [
     ['lost items are ignored', 'ring.lostItems > 0', 'false'],
     ['a full drive hides other causes', 'ring.causes.every(isHarmless)', 'ring.causes.some(isHarmless)'],
   ]),

@@ -1,7 +1,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/unit/compat/minio/volume/minio-volume.test.ts'];
-const DIRECTORY = 'src/compat/minio/volume';
+const TESTS = ['test/unit/migration/sources/minio-volume/minio-volume.test.ts'];
+const DIRECTORY = 'src/migration/sources/minio-volume';
 
 /** Bugs by which the reader of MinIO's drives would lose data, widen access or name the wrong files for deletion. */
 export const MUTANTS: readonly Mutant[] = [

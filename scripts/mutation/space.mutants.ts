@@ -111,7 +111,7 @@ export const MUTANTS: readonly Mutant[] = [
     [['a discarded copy takes system entries with it', '!isSystemEntry(name)', 'true']],
   ),
   ...createMutants(
-    'src/app/program/conversion/system-removal.ts',
+    'src/migration/conversion/deletion/system-removal.ts',
     ['test/unit/app/program/system-entries.test.ts'],
     [['.minio.sys takes system entries with it', 'if (isWellKnownSystemEntry(name)) continue;', '']],
   ),

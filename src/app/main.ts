@@ -9,7 +9,7 @@ import { parseSettings } from '../config/parse-settings.ts';
 import { formatSettingsHelp } from '../config/settings-help.ts';
 import { assertNever } from '../common/domain/assert.ts';
 import { runCommand } from './program/commands.ts';
-import { CONVERSION_COMMAND } from './program/conversion/conversion-command.ts';
+import { CONVERSION_COMMAND } from '../migration/conversion/conversion-command.ts';
 import { DRIVE_NODE_COMMAND } from './program/drives/drive-state.ts';
 import { SupervisorLink } from './program/drives/supervisor-link.ts';
 import { runDriveNode, runNode } from './program/run-node.ts';

@@ -14,7 +14,7 @@ import { createWebsiteApp, rejectWebsiteHosts } from '../../src/api/website/webs
 import { buildOpenApiDocument } from '../../src/api/http/openapi.ts';
 import { DhtError } from '../../src/common/domain/error-catalog.ts';
 import type { Port } from '../../src/common/operations/operation.ts';
-import { implementIamImport } from '../../src/compat/minio/admin/iam-import-route.ts';
+import { implementIamImport } from '../../src/migration/iam/iam-import-route.ts';
 import { findOperation } from '../support/operations.ts';
 import { encodeRawProblem } from '../../src/api/http/problem.ts';
 import { RequestIds } from '../../src/api/http/request-ids.ts';

@@ -5,7 +5,7 @@ import { OPERATIONS } from '../../src/api/s3/s3-operations.ts';
 import type { CommandDeps } from '../../src/cli/commands/command-context.ts';
 import { runCommandLine } from '../../src/cli/commands/command-line.ts';
 import { CommandFailure, EXIT } from '../../src/cli/commands/exit-code.ts';
-import { WINDOW_VERSIONS } from '../../src/cli/commands/import/listing.ts';
+import { WINDOW_VERSIONS } from '../../src/migration/copy/listing.ts';
 import { NoResponseError, type HttpClient } from '../../src/common/ports/http-client.ts';
 import { encodeComponent } from '../../src/common/s3-client/signing.ts';
 import { USER_PERMISSIONS } from '../../src/common/domain/permissions.ts';

@@ -8,9 +8,9 @@ import {
   decodeState,
   encodeState,
   type ConversionState,
-} from '../../src/app/program/conversion/conversion-state.ts';
-import { scanVolume } from '../../src/app/program/conversion/volume-scan.ts';
-import { openMinioVolume } from '../../src/compat/minio/volume/open-volume.ts';
+} from '../../src/migration/conversion/conversion-state.ts';
+import { scanVolume } from '../../src/migration/conversion/volume-scan.ts';
+import { openMinioVolume } from '../../src/migration/sources/minio-volume/open-volume.ts';
 import { NodeReadOnlyFiles } from '../../src/platform/runtime/node-read-only-files.ts';
 import { ConvertingServer, ROOT, snapshotMinioFiles } from '../support/converting-server.ts';
 import { IS_LONG_RUN } from '../support/long-run.ts';

@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import * as fs from 'node:fs';
 import * as path from 'node:path';
-import type { ProgressJson } from '../../src/app/program/conversion/progress.ts';
+import type { ProgressJson } from '../../src/migration/conversion/progress.ts';
 import { directory, Program, waitUntil } from './program.ts';
 import { buildSignedHeaders, type SigningKey } from './sign-request.ts';
 

@@ -1,6 +1,6 @@
 /** MinIO's drives in memory, with a process that can be killed and a power supply that can fail. */
 import { posix } from 'node:path';
-import type { ConversionState } from '../../src/app/program/conversion/conversion-state.ts';
+import type { ConversionState } from '../../src/migration/conversion/conversion-state.ts';
 import type { FileRemover } from '../../src/common/ports/file-remover.ts';
 import {
   UnreadableFileError,
@@ -9,7 +9,7 @@ import {
   type ReadOnlyFile,
   type ReadOnlyFiles,
 } from '../../src/common/ports/read-only-files.ts';
-import { fromByteString, toByteString } from '../../src/compat/minio/volume/codecs.ts';
+import { fromByteString, toByteString } from '../../src/migration/sources/minio-volume/codecs.ts';
 import type { MemoryFiles } from './minio-volume-builder.ts';
 
 type Entry = Buffer | 'other' | Set<string>;

@@ -10,9 +10,9 @@ import {
   type ReadOnlyFile,
   type ReadOnlyFiles,
 } from '../../src/common/ports/read-only-files.ts';
-import { fromByteString, loadCodecs, toByteString } from '../../src/compat/minio/volume/codecs.ts';
-import type { MinioVolume } from '../../src/compat/minio/volume/minio-volume.ts';
-import { openMinioVolume } from '../../src/compat/minio/volume/open-volume.ts';
+import { fromByteString, loadCodecs, toByteString } from '../../src/migration/sources/minio-volume/codecs.ts';
+import type { MinioVolume } from '../../src/migration/sources/minio-volume/minio-volume.ts';
+import { openMinioVolume } from '../../src/migration/sources/minio-volume/open-volume.ts';
 
 const codecs = await loadCodecs();
 const BLOCK_BYTES = 2 ** 20;

@@ -5,8 +5,8 @@ import path from 'node:path';
 import { brotliDecompressSync } from 'node:zlib';
 import { canonicalizePolicy } from '../../src/common/domain/canonical-policy.ts';
 import { formatXml, parseXml } from '../../src/common/s3-client/xml-response.ts';
-import { readIamExport } from '../../src/compat/minio/admin/iam-export.ts';
-import type { MinioVersion, MinioVolume } from '../../src/compat/minio/volume/minio-volume.ts';
+import { readIamExport } from '../../src/migration/iam/iam-export.ts';
+import type { MinioVersion, MinioVolume } from '../../src/migration/sources/minio-volume/minio-volume.ts';
 
 type Attribute = 'etag' | 'size' | 'headers' | 'tags' | 'retention' | 'legalHold' | 'storageClass' | 'checksums';
 
@@ -37,7 +37,7 @@ export interface VolumeFixture {
   readonly served: VolumeState;
 }
 
-export const FIXTURE_DIRECTORY = path.join(import.meta.dirname, '../unit/compat/minio/volume/fixtures');
+export const FIXTURE_DIRECTORY = path.join(import.meta.dirname, '../unit/migration/sources/minio-volume/fixtures');
 /** Encrypts the identities and the configuration of the single-drive fixtures. */
 export const FIXTURE_KMS_KEY = Buffer.alloc(32, 7);
 

@@ -64,7 +64,7 @@ export async function runCommand(): Promise<void> {
         return createOfflineExport({ clock, random, log, loadKmsKey });
       },
       deleteMinioFiles: async (request) => {
-        const { deleteMinioFiles } = await import('./conversion/delete-command.ts');
+        const { deleteMinioFiles } = await import('../../migration/conversion/deletion/delete-command.ts');
         const { createGuardedDisk } = await import('./guarded-disk.ts');
         return await deleteMinioFiles(request, createGuardedDisk);
       },

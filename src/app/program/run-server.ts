@@ -19,7 +19,7 @@ import { findWebsiteConflict } from '../../common/domain/website-hosts.ts';
 import { getWebsiteHosts } from '../../config/website-settings.ts';
 import { parseSettings } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
-import type { ServerSetup } from './conversion/private-cluster.ts';
+import type { ServerSetup } from '../../migration/conversion/private-cluster.ts';
 import { supervise } from './drives/supervise.ts';
 import { locateHost, prepareEnrollment } from './enrollment/enrolling-server.ts';
 import { announceServer } from './local-server.ts';

@@ -51,7 +51,7 @@ import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-
 import { NODE_HEAP } from '../../platform/runtime/node-heap.ts';
 import { getProgramCommand } from '../../platform/runtime/program-command.ts';
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
-import { createMinioFilesReader } from './conversion/state-files.ts';
+import { createMinioFilesReader } from '../../migration/conversion/state-files.ts';
 import type { DisruptionGuard } from '../../platform/kubernetes/disruption-guard.ts';
 import { createSupervisorMetrics } from './drives/drive-metrics.ts';
 import type { NodeProcessState } from './drives/supervisor-link.ts';
@@ -433,7 +433,7 @@ function createMinioAdminApi(context: AppContext, access: Authenticator, metrics
     },
   };
   return createLazyAdminApi({ clock, random, access, deriveArgon2Key, services }, metrics, async () =>
-    (await import('../../compat/minio/admin/iam-import-route.ts')).implementIamImport(services),
+    (await import('../../migration/iam/iam-import-route.ts')).implementIamImport(services),
   );
 }
 

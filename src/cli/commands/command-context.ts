@@ -3,11 +3,11 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { HttpClient } from '../../common/ports/http-client.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { LocalPorts } from '../../common/ports/local-ports.ts';
-import type { MinioFilesReport, MinioFilesRequest } from '../../common/ports/minio-files.ts';
 import type { OfflineExport } from '../../common/ports/offline-export.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { Terminal } from '../../common/ports/terminal.ts';
-import type { Endpoint } from './import/endpoint.ts';
+import type { Endpoint } from '../../migration/copy/endpoint.ts';
+import type { MinioFilesReport, MinioFilesRequest } from '../../migration/minio-files.ts';
 
 export interface CommandDeps {
   readonly terminal: Terminal;

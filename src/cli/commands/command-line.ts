@@ -5,7 +5,7 @@ import { describeRemovedSetting } from '../../common/domain/removed-settings.ts'
 import { registerKeyCommands, registerUserCommands } from './access-commands.ts';
 import { registerBucketCommands } from './bucket-command.ts';
 import { registerClusterCommands } from './cluster-commands.ts';
-import { ImportAbortedError } from './import/run.ts';
+import { ImportAbortedError } from '../../migration/copy/run.ts';
 import { registerTopologyCommands } from './topology-command.ts';
 import type { CommandContext, CommandDeps, CommandOptions, GlobalFlags } from './command-context.ts';
 import { registerCompletionCommand } from './completion-command.ts';

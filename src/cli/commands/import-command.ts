@@ -2,6 +2,13 @@
 import { Option, type Command } from 'commander';
 import { MAX_IAM_EXPORT_BYTES } from '../../common/domain/limits.ts';
 import { ImportIam } from '../../common/operations/identities.ts';
+import { importBuckets } from '../../migration/copy/bucket-import.ts';
+import { describeCredential, Endpoint } from '../../migration/copy/endpoint.ts';
+import { estimateOutage, readIndexCapacity } from '../../migration/copy/estimates.ts';
+import { importIam, reportBucketDenials, type IamExport } from '../../migration/copy/iam-upload.ts';
+import type { ImportReport } from '../../migration/copy/report.ts';
+import { createRun, type ImportOptions, type ImportRun } from '../../migration/copy/run.ts';
+import { S3Source } from '../../migration/sources/s3/s3-source.ts';
 import type { CommandContext } from './command-context.ts';
 import {
   parseBaseUrl,
@@ -12,14 +19,7 @@ import {
   resolveSourceKey,
 } from './connection-settings.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
-import { importBuckets } from './import/bucket-import.ts';
-import { describeCredential, Endpoint } from './import/endpoint.ts';
-import { estimateOutage, readIndexCapacity } from './import/estimates.ts';
-import { importIam, reportBucketDenials, type IamExport } from './import/iam-import.ts';
-import { ReportPrinter } from './import/report-printer.ts';
-import type { ImportReport } from './import/report.ts';
-import { createRun, type ImportOptions, type ImportRun } from './import/run.ts';
-import { S3Source } from './import/s3-source.ts';
+import { ReportPrinter } from './import-printer.ts';
 import { NodeClient } from './node-client.ts';
 import { HttpStatusError } from './node-response.ts';
 import { collectValues, createIntegerParser, parseNonEmpty } from './option-parsers.ts';

@@ -5,13 +5,13 @@ import type { RingJson } from '../../common/domain/api-types.ts';
 import { formatBytes } from '../../common/domain/byte-text.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { GetCluster } from '../../common/operations/cluster.ts';
-import { describeCluster, findRisk, type KeptReason, type MinioFilesReport } from '../../common/ports/minio-files.ts';
+import { readClusterId } from '../../migration/copy/cluster-id.ts';
+import { Endpoint } from '../../migration/copy/endpoint.ts';
+import { isReportable } from '../../migration/copy/run.ts';
+import { describeCluster, findRisk, type KeptReason, type MinioFilesReport } from '../../migration/minio-files.ts';
 import type { CommandContext } from './command-context.ts';
 import { resolveGatewayCredentials, resolveGatewayUrls } from './connection-settings.ts';
 import { CommandFailure, createUsageError, EXIT, ReportedFailure } from './exit-code.ts';
-import { readClusterId } from './import/cluster-id.ts';
-import { Endpoint } from './import/endpoint.ts';
-import { isReportable } from './import/run.ts';
 import { NodeClient } from './node-client.ts';
 import { printNotice, printResult } from './output.ts';
 

@@ -4,7 +4,7 @@
  * Each seed determines one sequence. Set DIFFERENTIAL_SEEDS=FIRST-LAST to select the seeds.
  */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { listLostRequests } from '../../../src/compat/minio/admin/lost-permissions.ts';
+import { listLostRequests } from '../../../src/migration/iam/lost-permissions.ts';
 import { extendExclusions } from '../../../src/compat/minio/admin/policy-exclusions.ts';
 import { parseStoredIdentityPolicy } from '../../../src/iam/access/identity-policy.ts';
 import { reservePorts } from '../../support/real-cluster.ts';

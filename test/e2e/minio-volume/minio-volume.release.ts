@@ -9,9 +9,9 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { brotliCompressSync, constants } from 'node:zlib';
-import { readActivityTrace } from '../../../src/compat/minio/volume/activity-trace.ts';
-import type { MinioVolume } from '../../../src/compat/minio/volume/minio-volume.ts';
-import { openMinioVolume } from '../../../src/compat/minio/volume/open-volume.ts';
+import { readActivityTrace } from '../../../src/migration/sources/minio-volume/activity-trace.ts';
+import type { MinioVolume } from '../../../src/migration/sources/minio-volume/minio-volume.ts';
+import { openMinioVolume } from '../../../src/migration/sources/minio-volume/open-volume.ts';
 import { NodeReadOnlyFiles } from '../../../src/platform/runtime/node-read-only-files.ts';
 import {
   FIXTURE_DIRECTORY,

@@ -1,7 +1,7 @@
 import { setImmediate as flush } from 'node:timers/promises';
 import { describe, expect, jest, test } from '@jest/globals';
 import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
-import { StateFiles } from '../../../../src/app/program/conversion/state-files.ts';
+import { StateFiles } from '../../../../src/migration/conversion/state-files.ts';
 import { DRIVE_PLATFORM, type DrivePlatform } from '../../../../src/app/program/drives/drive-platform.ts';
 import type { NodeReport } from '../../../../src/app/program/drives/drive-state.ts';
 import { Supervisor } from '../../../../src/app/program/drives/supervisor.ts';

@@ -1,8 +1,8 @@
 import * as fs from 'node:fs';
 import path from 'node:path';
 import { expect, test } from '@jest/globals';
-import { createState } from '../../../../src/app/program/conversion/conversion-state.ts';
-import { removeSystemFiles } from '../../../../src/app/program/conversion/system-removal.ts';
+import { createState } from '../../../../src/migration/conversion/conversion-state.ts';
+import { removeSystemFiles } from '../../../../src/migration/conversion/deletion/system-removal.ts';
 import { createServerFiles } from '../../../../src/app/program/server-files.ts';
 import { readCertsDirectory } from '../../../../src/compat/minio/server/certs-directory.ts';
 import { clearDirectory } from '../../../../src/platform/runtime/conversion-files.ts';

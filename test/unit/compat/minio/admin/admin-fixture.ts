@@ -1,5 +1,5 @@
 /** Serves the MinIO admin API on a socket, next to an in-memory gateway that shares its users and buckets. */
-import { implementIamImport } from '../../../../../src/compat/minio/admin/iam-import-route.ts';
+import { implementIamImport } from '../../../../../src/migration/iam/iam-import-route.ts';
 import { NO_TOLERANCE } from '../../../../../src/node/status/tolerance.ts';
 import { hash } from 'node:crypto';
 import { crc32, deflateRawSync } from 'node:zlib';

@@ -1,0 +1,93 @@
+/** Decides whether anything still needs .minio.sys, and removes it if not. Source: docs/internals/conversion.md. */
+import { isWellKnownSystemEntry } from '../../../common/domain/system-entries.ts';
+import type { FileRemover } from '../../../common/ports/file-remover.ts';
+import { UnreadableFileError, type ReadOnlyFiles } from '../../../common/ports/read-only-files.ts';
+import { isVisibleEntry, MINIO_BUCKET_NAME, MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
+import { fromByteString, toByteString } from '../../sources/minio-volume/codecs.ts';
+import type { ConversionState } from '../conversion-state.ts';
+
+const FORMAT_FILE = 'format.json';
+const OBJECT_FILE = /\/(?:xl\.meta|part\.\d+)$/;
+
+export interface RemainingFiles {
+  /** Includes links, and directories that cannot be listed. */
+  readonly count: number;
+  /** The path of one, if possible of one that cannot belong to a key. */
+  readonly example: string | null;
+}
+
+/** Counts what is in the directories that may be buckets, and what MinIO has not put into .minio.sys. */
+export async function countRemainingFiles(files: ReadOnlyFiles, drives: readonly string[]): Promise<RemainingFiles> {
+  let count = 0;
+  let example: string | null = null;
+  const add = (drive: string, path: string): void => {
+    count++;
+    if (example === null || OBJECT_FILE.test(example)) example = `${drive}/${fromByteString(path)}`;
+  };
+  const visit = async (drive: string, path: string): Promise<void> => {
+    const listing = await files.list(drive, path).catch((error: unknown) => {
+      if (!(error instanceof UnreadableFileError)) throw error;
+      return add(drive, path);
+    });
+    for (const [name, kind] of listing ?? []) {
+      // A directory of such a name may be a key.
+      if (kind === 'file' && isWellKnownSystemEntry(name)) continue;
+      const child = path === '' ? name : `${path}/${name}`;
+      if (path === MINIO_DIRECTORY) {
+        if (kind !== 'directory' && name !== FORMAT_FILE && !name.startsWith('.')) add(drive, child);
+      } else if (path !== '' || name === MINIO_DIRECTORY || (mayBeBucket(name) && kind !== 'file')) {
+        if (kind === 'directory') await visit(drive, child);
+        else add(drive, child);
+      }
+    }
+  };
+  for (const drive of drives) await visit(drive, '');
+  return { count, example };
+}
+
+function mayBeBucket(name: string): boolean {
+  return isVisibleEntry(name) || MINIO_BUCKET_NAME.test(name);
+}
+
+export interface SystemRemovalDeps {
+  readonly files: ReadOnlyFiles;
+  readonly remover: FileRemover;
+  readonly drives: readonly string[];
+  readonly saveState: (state: ConversionState) => Promise<ConversionState>;
+}
+
+/** Returns the state that permits `removeSystemFiles`. */
+export function markSystemRemoval(state: ConversionState): ConversionState {
+  return { ...state, minioBytes: 0, deletion: { journal: [], isRemovingSystem: true } };
+}
+
+/** Whether a removal was decided and is unfinished. After an accepted change, .minio.sys may be another one. */
+export function isRemovingSystem(state: ConversionState): boolean {
+  return state.deletion?.isRemovingSystem === true && !state.hasDiverged;
+}
+
+/** Removes the empty buckets and .minio.sys. Can be repeated. The caller checks that MinIO has not run. */
+export async function removeSystemFiles(deps: SystemRemovalDeps, marked: ConversionState): Promise<ConversionState> {
+  const { remover, drives, saveState } = deps;
+  const state = await saveState(marked);
+  // Without it, the server takes the rest for no MinIO data at all, and not for changed data.
+  for (const drive of drives) {
+    await remover.removeFile(drive, `${MINIO_DIRECTORY}/${FORMAT_FILE}`);
+    await remover.syncDirectory(drive, MINIO_DIRECTORY);
+  }
+  for (const drive of drives) {
+    for (const { name } of state.fingerprint.buckets) await removeTree(deps, drive, toByteString(name), false);
+    await removeTree(deps, drive, MINIO_DIRECTORY, true);
+    await remover.syncDirectory(drive, '');
+  }
+  return await saveState({ ...state, deletion: { journal: [], isRemovingSystem: false } });
+}
+
+async function removeTree(deps: SystemRemovalDeps, drive: string, path: string, hasOwnFiles: boolean): Promise<void> {
+  for (const [name, kind] of (await deps.files.list(drive, path)) ?? []) {
+    if (isWellKnownSystemEntry(name)) continue;
+    if (kind === 'directory') await removeTree(deps, drive, `${path}/${name}`, hasOwnFiles);
+    else if (hasOwnFiles) await deps.remover.removeFile(drive, `${path}/${name}`);
+  }
+  await deps.remover.removeEmptyDirectory(drive, path);
+}

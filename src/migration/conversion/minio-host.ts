@@ -1,0 +1,101 @@
+/** What the conversion and the later checks share: the settings, the state files, and read access to MinIO's files. */
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
+import { MINIO_DIRECTORY } from '../../compat/minio/server/server-volume.ts';
+import { NodeClock } from '../../platform/runtime/node-clock.ts';
+import { NodeFileRemover } from '../../platform/runtime/node-file-remover.ts';
+import { NodeReadOnlyFiles } from '../../platform/runtime/node-read-only-files.ts';
+import { readActivityTrace } from '../sources/minio-volume/activity-trace.ts';
+import type { MinioKey, MinioVolume } from '../sources/minio-volume/minio-volume.ts';
+import { openMinioVolume } from '../sources/minio-volume/open-volume.ts';
+import type { ConversionState } from './conversion-state.ts';
+import type { SystemRemovalDeps } from './deletion/system-removal.ts';
+import type { InspectedDrive } from './preflight/preflight.ts';
+import type { ServerSetup } from './private-cluster.ts';
+import { Progress } from './progress.ts';
+import { StateFiles, type CreateGuardedDisk } from './state-files.ts';
+import { scanVolume, type VolumeScan } from './volume-scan.ts';
+
+/** Stands in for a hung drive. The reader takes it for a lost one. */
+const NO_DIRECTORY = '/dev/null';
+const UNREADABLE = 'unreadable';
+
+/** What a conversion needs from the process of `dht server`. */
+export interface ConversionDeps {
+  readonly log: Log;
+  readonly createDisk: CreateGuardedDisk;
+  /** Returns the access key of the root user, if one is set. */
+  readonly readRootUser: () => Promise<string | null>;
+  /** Returns why the supervisor would not create a cluster on these drives. */
+  readonly listFirstStartProblems: (drives: readonly InspectedDrive[]) => readonly string[];
+  /** Holds the public ports and reports the progress, until the returned function is called. */
+  readonly showProgress: (options: ServerOptions, progress: Progress, scope: TaskScope) => Promise<() => Promise<void>>;
+  /** Must end the process, because MinIO has changed the volume that it serves. */
+  readonly stopServing: (error: unknown) => never;
+}
+
+/** The part that needs no settings, which `dht minio-files` uses too. */
+export class MinioDrives {
+  readonly clock = new NodeClock();
+  readonly files: StateFiles;
+  readonly #minioFiles = new NodeReadOnlyFiles();
+
+  constructor(directories: readonly string[], createDisk: CreateGuardedDisk, onStall?: () => void) {
+    this.files = new StateFiles(directories, this.clock, createDisk, onStall);
+  }
+
+  /** Returns one trace for each drive that MinIO could start on. Waits while all are stalled. Never rejects. */
+  async readTraces(): Promise<readonly string[]> {
+    const read = async (directory: string): Promise<string | null> => {
+      const trace = await readActivityTrace(this.#minioFiles, [directory]);
+      // format.json is deleted first, so if it is still there, the trace was not one of our own deletions.
+      return (await this.#minioFiles.stat(directory, `${MINIO_DIRECTORY}/format.json`)) && trace;
+    };
+    const results = await this.files.readAll(read, () => UNREADABLE);
+    const traces = results.filter((trace) => trace !== null);
+    const readable = traces.filter((trace) => trace !== UNREADABLE);
+    // One dead drive says nothing about MinIO, but files that are hidden from this user are not gone.
+    return traces.length < results.length || readable.length > 0 ? readable : [UNREADABLE];
+  }
+
+  /** @throws DhtError DHT_ERR_MINIO_VOLUME */
+  openVolume(): Promise<MinioVolume> {
+    const directories = this.files.directories.map((it) => (this.files.isStalled(it) ? NO_DIRECTORY : it));
+    return openMinioVolume(this.#minioFiles, directories);
+  }
+
+  /** @param drives - Those on which the state must be durable before anything is deleted. */
+  createDeletionDeps(drives = this.files.directories): SystemRemovalDeps {
+    const saveState = (state: ConversionState): Promise<ConversionState> => this.files.write(state, drives);
+    return { files: this.#minioFiles, remover: new NodeFileRemover(), drives, saveState };
+  }
+}
+
+export class MinioHost extends MinioDrives {
+  readonly setup: ServerSetup;
+  readonly deps: ConversionDeps;
+  readonly log: Log;
+  readonly progress = new Progress(this.clock);
+  /** MinIO encrypts its users and settings with it. */
+  readonly kmsKey: Buffer | undefined;
+
+  constructor(setup: ServerSetup, deps: ConversionDeps) {
+    const { log, createDisk } = deps;
+    const { volumes, kmsKey } = setup.options;
+    super(volumes, createDisk, () => log.warn('Drive I/O is stalled; waiting', { drives: volumes.join(', ') }));
+    this.setup = setup;
+    this.deps = deps;
+    this.log = log;
+    this.kmsKey = kmsKey === null ? undefined : Buffer.from(kmsKey.key, 'base64');
+  }
+
+  /** @throws DhtError DHT_ERR_MINIO_VOLUME */
+  scan(
+    volume: MinioVolume,
+    state: ConversionState | null,
+    visit: (key: MinioKey) => Promise<void> | void,
+  ): Promise<VolumeScan> {
+    return scanVolume(volume, this.kmsKey, visit, state);
+  }
+}

@@ -1,0 +1,73 @@
+/** Reads all metadata of a MinIO volume once. */
+import type { MinioBucket, MinioIdentities, MinioKey, MinioVolume } from '../sources/minio-volume/minio-volume.ts';
+import type { ScannedBucket } from '../sources/minio-volume/volume-source.ts';
+import type { ConversionState, JournalEntry } from './conversion-state.ts';
+import { addToSum, computeHexDigest, EMPTY_SUM, type BucketFingerprint, type Fingerprint } from './fingerprint.ts';
+
+export interface VolumeScan {
+  readonly fingerprint: Fingerprint;
+  /** The disk space of the objects' files. */
+  readonly minioBytes: number;
+  readonly buckets: readonly ScannedBucket[];
+  readonly identities: MinioIdentities;
+}
+
+/**
+ * @param visit - Receives each key, and can slow the scan down.
+ * @param state - The keys of its journal are skipped.
+ */
+export async function scanVolume(
+  volume: MinioVolume,
+  kmsKey: Buffer | undefined,
+  visit: (key: MinioKey) => Promise<void> | void,
+  state: ConversionState | null = null,
+): Promise<VolumeScan> {
+  const isJournaled = createJournalFilter(state);
+  const buckets: ScannedBucket[] = [];
+  const summaries: BucketFingerprint[] = [];
+  let minioBytes = 0;
+  const identities = await volume.readIdentities(kmsKey);
+  for (const bucket of (await volume.listBuckets()).buckets) {
+    let [keys, hasVersionIds, hasLocks] = [EMPTY_SUM, false, false];
+    for await (const entry of volume.walk(bucket.name)) {
+      if (isJournaled(bucket.name, entry)) continue;
+      keys = addToSum(keys, identifyKey(entry));
+      hasVersionIds ||= entry.versions.some(({ versionId }) => versionId !== 'null');
+      hasLocks ||= entry.versions.some(({ retention, legalHold }) => retention !== null || legalHold === 'ON');
+      for (const { allocatedBytes } of entry.files) minioBytes += allocatedBytes;
+      await visit(entry);
+    }
+    buckets.push({ ...bucket, hasVersionIds, hasLocks });
+    summaries.push({ name: bucket.name, settings: digestSettings(bucket), keys });
+  }
+  const fingerprint = { identities: computeHexDigest([volume.deploymentId, identities.digest]), buckets: summaries };
+  return { fingerprint, minioBytes, buckets, identities };
+}
+
+/** Returns the item that a key adds to the sum of its bucket. */
+export function identifyKey({ key, digest }: MinioKey): unknown {
+  return [key, digest];
+}
+
+/** Whether no drive has an xl.meta of the key other than those that were verified. */
+export function isSameKey({ copies }: JournalEntry, { files }: MinioKey): boolean {
+  return files.every(({ digest }) => copies.includes(digest));
+}
+
+/** Returns a function that tells whether a key, read with its files, is what an unfinished deletion has left. */
+export function createJournalFilter(state: ConversionState | null): (bucket: string, key: MinioKey) => boolean {
+  const entries = new Map(state?.deletion?.journal.map((entry) => [`${entry.bucket}/${entry.key}`, entry]));
+  return (bucket, key) => {
+    const entry = entries.get(`${bucket}/${key.key}`);
+    return entry !== undefined && isSameKey(entry, key);
+  };
+}
+
+/**
+ * Omits the creation time, which MinIO assigns at its next start if the bucket was made with `mkdir`, and the problem,
+ * which can depend on keys that are deleted later.
+ */
+function digestSettings({ settings }: MinioBucket): string {
+  const documents = Object.entries(settings).map(([name, document]) => `${name} ${document.toString('base64')}`);
+  return computeHexDigest(documents.sort());
+}

@@ -1,0 +1,286 @@
+/** Copies the settings of a bucket. A setting that dht already has is never replaced. */
+import { z } from 'zod';
+import { canonicalizePolicy } from '../../common/domain/canonical-policy.ts';
+import { MAX_BUCKET_POLICY_BYTES } from '../../common/domain/limits.ts';
+import { ignoreStatus, isResponse } from '../../common/s3-client/s3-error.ts';
+import {
+  findElements,
+  formatXml,
+  getChildText,
+  parseXml,
+  type XmlElement,
+} from '../../common/s3-client/xml-response.ts';
+import { RESOURCE_ACTIONS, toVersionedAction } from '../../iam/access/actions.ts';
+import { addImpliedActions, createActionMatcher } from '../../iam/access/implied-actions.ts';
+import type { Server } from './listing.ts';
+import { attempt, DifferenceError, ensureKmsKey, ImportError, retry, type ImportRun } from './run.ts';
+import type { SourceBucket } from './source.ts';
+
+/** These are only reported, because they name resources of the source or have no equivalent. */
+const UNPORTABLE_SETTINGS = {
+  notification: 'register its targets in dht, and then configure the notifications again',
+  replication: 'configure it again with "dht replication"',
+  logging: "use dht's audit log instead",
+};
+
+/** These are reported even if only dht has them, because they could expose or expire what the source does not. */
+const RISKY_SETTINGS = ['policy', 'lifecycle'];
+
+/** MinIO accepts and ignores ACLs, so applications may have been uploading private objects as public-read. */
+const IGNORE_PUBLIC_ACLS = Buffer.from(
+  '<PublicAccessBlockConfiguration><IgnorePublicAcls>true</IgnorePublicAcls></PublicAccessBlockConfiguration>',
+);
+const USER_CONDITION_KEY = /["{](?:aws:(?:username|userid|principaltype)|jwt:\w+|s3:(?:authtype|signature\w+))["}]/i;
+/** If a request lacks one of these, its value is "" in MinIO, but absent in dht. */
+const EMPTY_CONDITION_KEY =
+  /^(?:aws:(?:referer|useragent|username|userid)|s3:(?:versionid|authtype|signatureversion))$/i;
+/** These operators tell "" from an absent value. */
+const PRESENCE_OPERATOR = /^(?:Null|ForAllValues:|ForAnyValue:\w+Not)/;
+
+const conditionsSchema = z.record(z.string(), z.record(z.string(), z.unknown())).catch({});
+const policySchema = z.looseObject({
+  Statement: z.preprocess((value) => [value].flat(), z.array(z.looseObject({ Effect: z.string() }))),
+});
+const quotaSchema = z.object({ bytes: z.number().nullable() });
+const minioQuotaSchema = z.object({ quota: z.number().default(0), size: z.number().default(0) });
+
+/** Returns the document of a bucket subresource, or null if it is not set. */
+export async function fetchSetting(server: Server, bucket: string, name: string): Promise<Buffer | null> {
+  try {
+    const { body } = await retry(server, () => server.endpoint.send('GET', { path: bucket, query: { [name]: '' } }));
+    return describe(name, body) === '' ? null : body;
+  } catch (error) {
+    if (isResponse(error, 404, 501)) return null;
+    throw error;
+  }
+}
+
+function readTargetSetting(run: ImportRun, bucket: string, name: string): Promise<Buffer | null> {
+  return fetchSetting({ ...run, endpoint: run.target }, bucket, name);
+}
+
+/** Returns the source's document, or null if it is absent or empty. */
+export async function readSetting(bucket: SourceBucket, name: string): Promise<Buffer | null> {
+  const document = await bucket.readSetting(name);
+  return document === null || describe(name, document) === '' ? null : document;
+}
+
+/** Returns whether the XML document has such an element at any depth. */
+export function hasValue(document: Buffer, name: string, value: string): boolean {
+  return findElements(parseXml(document), name).some(({ text }) => text.trim() === value);
+}
+
+/** @param document - The source's setting. */
+export async function applySetting(run: ImportRun, bucket: string, name: string, document: Buffer): Promise<void> {
+  const existing = await readTargetSetting(run, bucket, name);
+  if (existing !== null && describe(name, existing) === describe(name, document)) {
+    // A dry run cannot know the defaults of a new bucket, and counts them too.
+    if (run.newBuckets.has(bucket)) run.report.totals.settings++;
+    return;
+  }
+  if (existing !== null && !isInterim(name, existing, document))
+    throw new ImportError('dht has a different setting, which is kept');
+  await change(run, bucket, name, async () => {
+    const body = name === 'encryption' ? await translateKmsKey(run, document) : document;
+    await run.target.send('PUT', { path: bucket, query: { [name]: '' }, body }).catch((error: unknown) => {
+      const hasTransition = name === 'lifecycle' && /<(?:NoncurrentVersion)?Transition>/.test(body.toString());
+      throw hasTransition && isResponse(error, 400, 501) ? new DifferenceError(error.message) : error;
+    });
+  });
+}
+
+/** Replaces the source's KMS key ID in a default encryption setting with that of a key in dht. */
+async function translateKmsKey(run: ImportRun, document: Buffer): Promise<Buffer> {
+  const root = parseXml(document);
+  const [keyId] = findElements(root, 'KMSMasterKeyID');
+  if (root === null || keyId === undefined || keyId.text.trim() === '') return document;
+  keyId.text = await ensureKmsKey(run, keyId.text.trim());
+  return Buffer.from(formatXml(root));
+}
+
+/**
+ * Returns false after reporting the setting.
+ *
+ * @param isDeferred - Holds the setting back, except for the Deny statements of a policy.
+ */
+export function copySetting(run: ImportRun, source: SourceBucket, name: string, isDeferred = false): Promise<boolean> {
+  const bucket = source.name;
+  return attempt(run, { bucket, setting: name }, async () => {
+    const document = await readSourceSetting(run, source, name);
+    if (document === null) {
+      if (RISKY_SETTINGS.includes(name) && (await readTargetSetting(run, bucket, name)) !== null)
+        throw new ImportError('the source has none, but dht has one, which is kept');
+      return;
+    }
+    const existing = isDeferred ? await readTargetSetting(run, bucket, name) : null;
+    if (!isDeferred || (existing !== null && !isInterim(name, existing, document)))
+      return await applySetting(run, bucket, name, document);
+    const denials = name === 'policy' ? pickDenials(document) : null;
+    if (denials !== null) await applySetting(run, bucket, name, denials);
+    if (denials === null || describe(name, denials) !== describe(name, document)) throw createDeferredError();
+  });
+}
+
+/** Returns the document that allows no more in dht than the source does, or null if none is needed. */
+async function readSourceSetting(run: ImportRun, bucket: SourceBucket, name: string): Promise<Buffer | null> {
+  const document = await readSetting(bucket, name);
+  if (!bucket.hasMinioAccessRules) return document;
+  if (name === 'policy' && document !== null) return translateMinioPolicy(run, bucket, document);
+  if (name !== 'publicAccessBlock' || document !== null) return document;
+  const existing = await readTargetSetting(run, bucket.name, name);
+  const hasOther = existing !== null && describe(name, existing) !== describe(name, IGNORE_PUBLIC_ACLS);
+  return hasOther ? null : IGNORE_PUBLIC_ACLS;
+}
+
+function translateMinioPolicy(
+  run: ImportRun,
+  { name: bucket, isVersioned }: SourceBucket,
+  document: Buffer,
+): Buffer | null {
+  const policy = parseJson(policySchema, document);
+  if (policy === null) throw new ImportError('source: the policy is malformed');
+  const statements = policy.Statement.filter(
+    (statement) =>
+      statement.Effect === 'Deny' ||
+      (JSON.stringify(statement['Principal'] ?? null).includes('"*"') &&
+        !USER_CONDITION_KEY.test(JSON.stringify(statement))),
+  );
+  if (statements.length < policy.Statement.length)
+    run.report.addProblem(
+      { bucket, setting: 'policy' },
+      'its Allow statements for users are dropped, because MinIO applies a bucket policy only to anonymous clients',
+      'difference',
+    );
+  if (statements.length === 0) return null;
+  if (statements.some((statement) => testsEmptyValue(statement['Condition'])))
+    throw new ImportError('a condition tests for an empty or missing value, which dht evaluates differently');
+  const translated = Buffer.from(JSON.stringify({ ...policy, Statement: statements.map(addImpliedActions) }));
+  const denials = pickDenials(translated);
+  // A larger policy is rejected, and so denies nothing.
+  if (denials !== null && denials.length <= MAX_BUCKET_POLICY_BYTES && !run.denials.has(bucket)) {
+    run.denials.set(bucket, denials.toString());
+    run.report.warnings.push(`the Deny statements in the policy of ${bucket} also apply to users, unlike in MinIO`);
+  }
+  const missing = new Set(isVersioned ? statements.flatMap(listMissingVersionActions) : []);
+  if (missing.size > 0)
+    run.report.warnings.push(
+      `anonymous clients of ${bucket} lose requests for versions: its policy lacks ${[...missing].sort().join(', ')}`,
+    );
+  return translated;
+}
+
+/** Returns the actions for versions that an Allow covers only in MinIO. */
+function listMissingVersionActions({ Effect, Action = [] }: Readonly<Record<string, unknown>>): readonly string[] {
+  const isAllowed = createActionMatcher(Effect === 'Allow' ? [Action].flat().map(String) : []);
+  return RESOURCE_ACTIONS.filter(isAllowed)
+    .map((action) => (action === 's3:ListBucket' ? 's3:ListBucketVersions' : toVersionedAction(action)))
+    .filter((action) => !isAllowed(action));
+}
+
+function testsEmptyValue(conditions: unknown): boolean {
+  return Object.entries(conditionsSchema.parse(conditions)).some(([operator, tests]) =>
+    Object.entries(tests).some(
+      ([key, values]) =>
+        EMPTY_CONDITION_KEY.test(key) &&
+        (PRESENCE_OPERATOR.test(operator) || [values].flat().some((value) => /^\**$/.test(String(value)))),
+    ),
+  );
+}
+
+/** Returns whether dht's setting is only a step toward the source's, and may be replaced by it. */
+function isInterim(name: string, existing: Buffer, document: Buffer): boolean {
+  if (name === 'object-lock') return findElements(parseXml(existing), 'Rule').length === 0;
+  // `dht server` creates buckets with IgnorePublicAcls.
+  if (name === 'publicAccessBlock')
+    return (
+      describe(name, existing) === describe(name, IGNORE_PUBLIC_ACLS) && hasValue(document, 'IgnorePublicAcls', 'true')
+    );
+  const denials = name === 'policy' ? pickDenials(document) : null;
+  return denials !== null && describe(name, denials) === describe(name, existing);
+}
+
+/** Returns a policy with only the Deny statements, or null if there are none. */
+function pickDenials(document: Buffer): Buffer | null {
+  const policy = parseJson(policySchema, document);
+  const statements = policy?.Statement.filter(({ Effect }) => Effect === 'Deny') ?? [];
+  return statements.length === 0 ? null : Buffer.from(JSON.stringify({ ...policy, Statement: statements }));
+}
+
+export async function copyQuota(run: ImportRun, source: SourceBucket, isDeferred: boolean): Promise<void> {
+  const bucket = source.name;
+  await attempt(run, { bucket, setting: 'quota' }, async () => {
+    const bytes = await source.readQuota();
+    if (bytes === 0) return;
+    const path = `v1/buckets/${bucket}/quota`;
+    const response = await retry(run, () => run.target.send('GET', { path })).catch(ignoreStatus(404));
+    const existing = (response && parseJson(quotaSchema, response.body))?.bytes ?? null;
+    if (existing === bytes) return;
+    if (existing !== null) throw new ImportError('dht has a different setting, which is kept');
+    if (isDeferred) throw createDeferredError();
+    const objects = (response && parseJson(z.object({ objects: z.number() }), response.body))?.objects ?? null;
+    const body = Buffer.from(JSON.stringify({ bytes, objects }));
+    const headers = { 'content-type': 'application/json' };
+    await change(run, bucket, 'quota', () => run.target.send('PUT', { path, headers, body }));
+  });
+}
+
+export async function reportUnportableSettings(run: ImportRun, source: SourceBucket): Promise<void> {
+  const bucket = source.name;
+  for (const [setting, advice] of Object.entries(UNPORTABLE_SETTINGS))
+    await attempt(run, { bucket, setting }, async () => {
+      if ((await readSetting(source, setting)) === null) return;
+      if ((await readTargetSetting(run, bucket, setting)) === null) throw new DifferenceError(advice);
+    });
+  await attempt(run, { bucket, setting: 'acl' }, async () => {
+    const countGrants = (acl: Buffer | null): number => findElements(acl && parseXml(acl), 'Grant').length;
+    const count = countGrants(await readSetting(source, 'acl'));
+    if (count > Math.max(countGrants(await readTargetSetting(run, bucket, 'acl')), 1))
+      throw new DifferenceError('it grants access to other accounts; use a bucket policy instead');
+  });
+}
+
+async function change(run: ImportRun, bucket: string, setting: string, write: () => Promise<unknown>): Promise<void> {
+  run.report.preview('set', { bucket, setting });
+  if (run.options.dryRun !== true) await retry(run, write);
+  run.report.totals.settings++;
+}
+
+function createDeferredError(): ImportError {
+  return new ImportError('it is applied once all other problems of the bucket are resolved');
+}
+
+export function parseJson<T>(schema: z.ZodType<T>, body: Buffer): T | null {
+  try {
+    return schema.parse(JSON.parse(body.toString()));
+  } catch {
+    return null;
+  }
+}
+
+/** Returns the limit of MinIO's quota document in bytes, 0 if it has none, or null if it is malformed. */
+export function parseMinioQuota(document: Buffer): number | null {
+  const limits = parseJson(minioQuotaSchema, document);
+  return limits && (limits.size || limits.quota);
+}
+
+/** Returns a text that is equal for equivalent documents of different servers, and empty for an empty document. */
+function describe(name: string, document: Buffer): string {
+  const root = parseXml(document);
+  // A server that does not know a subresource may list the bucket instead.
+  if (root?.name === 'ListBucketResult') return '';
+  if (name === 'policy') return canonicalizePolicy(JSON.stringify(parseJson(z.unknown(), document)));
+  if (root === null && document.length > 0) throw new ImportError(`the ${name} document is not XML`);
+  return root === null ? '' : describeXml(root).toSorted().join();
+}
+
+function describeXml(element: XmlElement): string[] {
+  const { name, children } = element;
+  const text = (name === 'KMSMasterKeyID' ? (element.text.split(/[:/]/).at(-1) ?? '') : element.text).trim();
+  if (children.length === 0) {
+    const isDefault = text === '' || text === 'false' || name === 'ID' || (name === 'MfaDelete' && text !== 'Enabled');
+    return isDefault ? [] : [`${name}=${text}`];
+  }
+  if (name === 'Tag') return [`Tag(${getChildText(element, 'Key')}=${getChildText(element, 'Value')})`];
+  const values = children.flatMap(describeXml).toSorted();
+  return name.endsWith('Rule') && values.length > 0 ? [`(${values.join()})`] : values;
+}

@@ -1,0 +1,82 @@
+/** The source or the destination of an import. Adds streamed bodies and several URLs to the S3 client. */
+import type { BodySource } from '../../common/domain/object-operation.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import {
+  NoResponseError,
+  type HttpClient,
+  type HttpDownload,
+  type HttpRequest,
+  type HttpResponse,
+} from '../../common/ports/http-client.ts';
+import { S3Client, type Message, type S3Credential } from '../../common/s3-client/s3-client.ts';
+
+export interface EndpointDeps {
+  readonly http: HttpClient;
+  readonly clock: Clock;
+}
+
+/** Replicas sync a large body to disk before the node responds. */
+const IDLE_TIMEOUT_MS = 120_000;
+const UNHEALTHY_MS = 10_000;
+
+/** Every method throws S3Error. */
+export class Endpoint extends S3Client {
+  /** Names the access key, which can come from any of several flags and variables. */
+  readonly denialPrefix: string;
+  readonly #deps: EndpointDeps;
+  readonly #urls: readonly string[];
+  /** When each URL last failed to respond, on the monotonic clock. */
+  readonly #failedAt = new Map<string, number>();
+  #turn = 0;
+
+  constructor(deps: EndpointDeps, name: string, urls: readonly string[], credential: S3Credential) {
+    const pickEndpoint = (): string => this.#pickUrl();
+    const denialPrefix = `${name}: ${describeCredential(credential)}: `;
+    super(deps, { pickEndpoint, credential, idleTimeoutMs: IDLE_TIMEOUT_MS, errorPrefix: `${name}: `, denialPrefix });
+    this.denialPrefix = denialPrefix;
+    this.#deps = deps;
+    this.#urls = urls;
+  }
+
+  async upload(message: Message, source: BodySource, size: number): Promise<HttpResponse> {
+    const request = this.prepareRequest('PUT', message);
+    const response = await this.#deps.http.upload({ ...request, source, size }).catch(this.rethrowNoResponse(request));
+    return this.checkResponse(response);
+  }
+
+  /** The caller must read or cancel the body, which is never decompressed. */
+  async download(message: Message): Promise<HttpDownload> {
+    const request = this.prepareRequest('GET', message);
+    const rethrow = this.rethrowNoResponse(request);
+    const { body, ...head } = await this.#deps.http.download(request).catch(rethrow);
+    if (head.status >= 300) {
+      const chunk = await body.next().catch(() => null);
+      body.cancel();
+      this.checkResponse({ ...head, body: chunk ?? Buffer.alloc(0) });
+    }
+    return { ...head, body: { next: () => body.next().catch(rethrow), cancel: () => body.cancel() } };
+  }
+
+  protected override rethrowNoResponse(request: HttpRequest): (error: unknown) => never {
+    const url = this.#urls.find((candidate) => request.url.startsWith(`${candidate}/`)) ?? '';
+    return (error) => {
+      if (error instanceof NoResponseError) this.#failedAt.set(url, this.#deps.clock.monotonicNow());
+      return super.rethrowNoResponse(request)(error);
+    };
+  }
+
+  /** Takes turns among the URLs that have not failed recently. */
+  #pickUrl(): string {
+    const now = this.#deps.clock.monotonicNow();
+    const healthy = this.#urls.filter((url) => now - (this.#failedAt.get(url) ?? -Infinity) > UNHEALTHY_MS);
+    const urls = healthy.length > 0 ? healthy : this.#urls;
+    return urls[this.#turn++ % urls.length] ?? '';
+  }
+}
+
+/** The result has no secret. */
+export function describeCredential(credential: S3Credential): string {
+  if (credential === null) return 'no access key';
+  const id = 'key' in credential ? credential.key.id : /^([^:]+):/.exec(credential.bearer)?.[1];
+  return id === undefined ? 'operator token' : `access key ${id}`;
+}

@@ -1,0 +1,93 @@
+/** `dht import --iam`: sends MinIO's IAM export to a node, which creates the users, keys, groups and policies. */
+import type { IamImportJson } from '../../common/domain/api-types.ts';
+import { MAX_COMPARED_BUCKET_POLICIES } from '../../common/domain/limits.ts';
+import { ImportIam } from '../../common/operations/identities.ts';
+import { encodeRequest, type Input } from '../../common/operations/operation.ts';
+import { parseJson } from './bucket-settings.ts';
+import type { ImportReport } from './report.ts';
+import { ImportError, retry, type ImportRun } from './run.ts';
+
+export interface IamImportOptions {
+  readonly dryRun: boolean;
+  /** The access key of MinIO's root user, which the export does not identify. */
+  readonly sourceRootUser: string | undefined;
+}
+
+type Body = Input<typeof ImportIam>['body'];
+type Request = Omit<Body, 'zip' | 'offset'>;
+type Entry = IamImportJson['entries'][number];
+
+export interface IamExport {
+  /** The file of `mc admin cluster iam export`. */
+  readonly zip: Buffer;
+  /** Calls ImportIam, with retries. */
+  readonly send: (body: Body) => Promise<IamImportJson>;
+}
+
+/** Skipping these entries takes no access to data from a user or key that dht could have. */
+const HARMLESS_SKIP =
+  /^(?:Dropped the unsupported actions (?:(?:admin|kms):[\w*]+(?:, |\.$))+|LDAP, OpenID and STS |.* expired)/;
+const LOST_DENY = /, which has a Deny\.$/;
+
+/** Returns a `send` that uses the destination of a run. It throws S3Error, ImportError or ImportAbortedError. */
+export function createIamSender(run: Pick<ImportRun, 'clock' | 'target'>): IamExport['send'] {
+  return async (body) => {
+    const path = encodeRequest(ImportIam, { body }).target.slice(1);
+    const message = { path, headers: { 'content-type': 'application/json' }, body: Buffer.from(JSON.stringify(body)) };
+    const page = parseJson(ImportIam.output, (await retry(run, () => run.target.send('POST', message))).body);
+    if (page === null) throw new ImportError('destination: unexpected response to the IAM export');
+    return page;
+  };
+}
+
+export async function importIam(source: IamExport, options: IamImportOptions, report: ImportReport): Promise<void> {
+  const totals = { created: 0, unchanged: 0 };
+  report.iam = totals;
+  for await (const entry of sendExport(source, options, report)) {
+    const { kind, name, outcome, problems } = entry;
+    const subject = { setting: `${kind} ${name}` };
+    const isImported = outcome === 'created' || outcome === 'unchanged';
+    if (isImported) totals[outcome]++;
+    if (outcome === 'created') report.preview('create', subject);
+    if (problems.length > 0)
+      report.addProblem(
+        subject,
+        `${isImported ? 'incomplete: ' : ''}${problems.join(' ')}`,
+        isDifference(entry) ? 'difference' : 'failure',
+      );
+  }
+}
+
+function isDifference({ outcome, problems }: Entry): boolean {
+  if (outcome === 'skipped') return problems.every((problem) => HARMLESS_SKIP.test(problem));
+  return outcome !== 'conflict' && !problems.some((problem) => LOST_DENY.test(problem));
+}
+
+/**
+ * Reports the users and service accounts that lose a permission to a bucket policy. Changes nothing.
+ *
+ * @param policies - By bucket.
+ */
+export async function reportBucketDenials(
+  source: IamExport,
+  { sourceRootUser, policies }: Pick<IamImportOptions, 'sourceRootUser'> & { policies: ReadonlyMap<string, string> },
+  report: ImportReport,
+): Promise<void> {
+  const remaining = [...policies].map(([bucket, policy]) => ({ bucket, policy }));
+  while (remaining.length > 0) {
+    const bucketPolicies = remaining.splice(0, MAX_COMPARED_BUCKET_POLICIES);
+    await Array.fromAsync(sendExport(source, { dryRun: true, sourceRootUser, bucketPolicies }, report));
+  }
+}
+
+/** Yields the entries of all pages, and reports their losses. */
+async function* sendExport(source: IamExport, request: Request, report: ImportReport): AsyncGenerator<Entry> {
+  report.position = 'the IAM export';
+  for (let offset: number | null = 0; offset !== null;) {
+    const page: IamImportJson = await source.send({ zip: source.zip.toString('base64'), ...request, offset });
+    for (const { kind, name, losses } of page.entries)
+      if (losses.length > 0) report.warnings.push(`${kind} ${name} loses: ${losses.join('; ')}`);
+    yield* page.entries;
+    offset = page.offset;
+  }
+}

@@ -1,0 +1,318 @@
+/** Brings one key up to date. It keeps no state: each step starts from what dht has, and so can be repeated. */
+import { importStateSchema, type ImportStateJson, type StoredVersionJson } from '../../common/domain/import-state.ts';
+import type { ListedVersion } from '../../common/s3-client/listing.ts';
+import type { Fields, Message } from '../../common/s3-client/s3-client.ts';
+import { isResponse, S3Error } from '../../common/s3-client/s3-error.ts';
+import { compareVersions, hasSameMetadata, type KeyPair, type StoredVersions } from './comparison.ts';
+import { findMetadataDifferences, isEncrypted, toProtectionHeaders } from './object-headers.ts';
+import { reportUnportableAttributes } from './omissions.ts';
+import type { PendingChecks } from './pending-checks.ts';
+import type { Subject } from './report.ts';
+import { attempt, ImportError, isReportable, retry, UnreadableVersionError, type ImportRun } from './run.ts';
+import type { DetailedVersion, KeyHistory, SourceBucket, SourceObject, SourceVersion } from './source.ts';
+import {
+  abortUpload,
+  addressCopy,
+  copyData,
+  createUpload,
+  digestDownload,
+  hasSameData,
+  isCheckedOnWrite,
+} from './transfer.ts';
+
+const SLASH_OMISSION = 'the bucket in dht drops leading slashes; copy the object under a key without one';
+const REWRITE_HINT = '; if the source rewrote this version, see docs/guides/migrate.md#repeated-runs';
+
+export interface BucketRun {
+  readonly run: ImportRun;
+  readonly bucket: SourceBucket;
+  readonly checks: PendingChecks;
+}
+
+/** Copies what the source has added or changed, and then handles the versions that only dht lists. */
+export async function importKey(scope: BucketRun, { history, stored }: KeyPair): Promise<void> {
+  const { run, bucket } = scope;
+  if (history !== null) await new KeyImport(scope, history, stored).run();
+  for (const listed of stored.values())
+    if (listed.origin !== 'client') await attempt(run, toSubject(listed), () => reconcileDeletion(run, bucket, listed));
+}
+
+class KeyImport {
+  readonly #scope: BucketRun;
+  readonly #history: KeyHistory;
+  /** Each version that the source lists is removed. */
+  readonly #stored: StoredVersions;
+  #previousId: string | null = null;
+  /** Once a newer version is imported, an older one can no longer be, so a gap stops the key. */
+  #isBlocked = false;
+  #isComplete = true;
+  #isSearched = false;
+
+  constructor(scope: BucketRun, history: KeyHistory, stored: StoredVersions) {
+    this.#scope = scope;
+    this.#history = history;
+    this.#stored = stored;
+  }
+
+  async run(): Promise<void> {
+    const { run, bucket, checks } = this.#scope;
+    const history = this.#history;
+    const { key } = history;
+    const subject = { bucket: bucket.name, key };
+    if (checks.needs('search', key)) await this.#searchHiddenKeys();
+    const comparesListings = !checks.needs('metadata', key);
+    const isListed = await attempt(run, subject, async () => {
+      for await (const listed of history.readOldestFirst()) {
+        const stored = this.#stored.get(listed.versionId);
+        this.#stored.delete(listed.versionId);
+        if (comparesListings && this.#skipUnchanged(listed, stored)) continue;
+        await this.#searchHiddenKeys();
+        if (this.#previousId === null && (await retry(run, () => isSlashRejected(run, listed)))) {
+          this.#isComplete = false;
+          return run.report.addProblem(subject, SLASH_OMISSION, 'omission');
+        }
+        await this.#importVersion(listed, stored);
+      }
+    });
+    if (!isListed && this.#stored.size > 0) await checks.keep('metadata', key);
+    if (!this.#isSearched && bucket.hasMinioAccessRules && bucket.reportHiddenKeys !== undefined)
+      run.report.coverage.unsearchedKeys++;
+    await run.onKeyDone?.({ bucket: bucket.name, history, isComplete: isListed && this.#isComplete });
+  }
+
+  #skipUnchanged(listed: SourceVersion, stored: DetailedVersion | undefined): boolean {
+    const { options, report } = this.#scope.run;
+    const match = compareVersions(listed, stored);
+    const isTrusted = match === 'same-data' && options.trustListing === true;
+    if (isTrusted) report.coverage.trusted++;
+    else if (match === 'same-data') report.coverage.unlistedBySource++;
+    else if (match === 'unknown') report.coverage.unlistedByTarget++;
+    if (match !== 'same' && !isTrusted) return false;
+    report.totals.unchanged++;
+    this.#previousId = listed.versionId;
+    return true;
+  }
+
+  /** Precedes the first write, after which the key would look unchanged to the next run. */
+  async #searchHiddenKeys(): Promise<void> {
+    if (this.#isSearched) return;
+    this.#isSearched = true;
+    const { bucket, checks } = this.#scope;
+    const { key } = this.#history;
+    const problem = (await bucket.reportHiddenKeys?.(key)) ?? null;
+    if (problem !== null) await checks.keep('search', problem === 'key' ? key : null);
+  }
+
+  async #importVersion(listed: SourceVersion, stored: DetailedVersion | undefined): Promise<void> {
+    const { run, checks } = this.#scope;
+    const isStored = stored !== undefined;
+    const version = new VersionImport(run, listed, this.#previousId, stored);
+    const isImported = await attempt(run, toSubject(listed), () =>
+      version.run(this.#isBlocked, checks.needsData(listed.key)),
+    );
+    this.#isComplete &&= isImported;
+    if (version.hasOmission || (!isImported && (version.isPresent || isStored)))
+      await checks.keep('metadata', listed.key);
+    const isSkipped = version.isSuperseded || version.isUnreadable || run.options.skipsFailedVersions === true;
+    this.#isBlocked ||= !version.isPresent && !isSkipped;
+    if (version.isPresent) this.#previousId = listed.versionId;
+  }
+}
+
+/** Reports a version that was imported and that the source no longer has or, with `--delete`, deletes it. */
+async function reconcileDeletion(run: ImportRun, bucket: SourceBucket, listed: ListedVersion): Promise<void> {
+  const { version } = await retry(run, () => readState(run, listed));
+  if (version === null || version.origin === 'client' || (await bucket.hasVersion(listed))) return;
+  if (version.origin === 'edited') throw new ImportError('the source deleted it, but a client has changed it in dht');
+  if (run.options.delete !== true) throw new ImportError('the source deleted it; pass --delete to delete it in dht');
+  run.report.preview('delete', toSubject(listed));
+  if (run.options.dryRun !== true) await retry(run, () => run.target.send('DELETE', addressImport(listed)));
+  run.report.totals.deleted++;
+}
+
+function toSubject({ bucket, key, versionId }: ListedVersion): Subject {
+  return { bucket, key, versionId };
+}
+
+class VersionImport {
+  /** dht has the version, although its tags or lock may be out of date. */
+  isPresent = false;
+  /** dht has a newer version of the source, so this one can never be added. */
+  isSuperseded = false;
+  isUnreadable = false;
+  hasOmission = false;
+  readonly #run: ImportRun;
+  readonly #listed: SourceVersion;
+  readonly #previousId: string | null;
+  readonly #isMetadataChanged: boolean;
+  #hasWritten = false;
+  /** Of the parts that this run copied. */
+  #digests: readonly string[] | null = null;
+  /** An empty upload that stays open until the copy is read back, so that the next run knows if this one is killed. */
+  #pendingId: string | null = null;
+
+  constructor(run: ImportRun, listed: SourceVersion, previousId: string | null, stored: DetailedVersion | undefined) {
+    this.#isMetadataChanged = !hasSameMetadata(listed.details, stored?.details);
+    this.#run = run;
+    this.#listed = listed;
+    this.#previousId = previousId;
+  }
+
+  async run(isBlocked: boolean, verifiesData: boolean): Promise<void> {
+    const run = this.#run;
+    const { object, isUpdated } = await retry(run, () => this.#synchronize(isBlocked)).catch((error: unknown) => {
+      this.isUnreadable = error instanceof UnreadableVersionError;
+      throw error;
+    });
+    if (object !== null && !(this.#hasWritten && run.options.dryRun === true))
+      await this.#verify(object, verifiesData).catch((error: unknown) => {
+        if (this.isPresent) run.unverifiedBuckets.add(object.bucket);
+        throw error;
+      });
+    if (object !== null && this.#pendingId !== null) await abortUpload(run, addressCopy(object).path, this.#pendingId);
+    if (object !== null) this.hasOmission = await reportUnportableAttributes(run, toSubject(object), object);
+    run.report.totals[this.#hasWritten ? 'copied' : isUpdated ? 'updated' : 'unchanged']++;
+  }
+
+  async #synchronize(isBlocked: boolean): Promise<{ object: SourceObject | null; isUpdated: boolean }> {
+    const listed = this.#listed;
+    const state = await readState(this.#run, listed);
+    const { version } = state;
+    // Even if the source cannot be read below, newer versions may follow this one.
+    this.isPresent = version !== null && version.origin !== 'client' && version.modifiedMs === listed.modifiedMs;
+    const object = await listed.read();
+    this.isPresent &&= version?.object?.etag === object?.etag;
+    if (version !== null && this.isPresent)
+      return { object, isUpdated: object !== null && (await this.#updateProtection(object, version)) };
+    this.#checkWritable(state, isBlocked);
+    await this.#write(object);
+    this.isPresent = true;
+    return { object, isUpdated: false };
+  }
+
+  /** dht enforces all this when it commits. Checking first saves the transfer, and lets a dry run report it. */
+  #checkWritable({ version, current }: ImportStateJson, isBlocked: boolean): void {
+    const { versionId, modifiedMs } = this.#listed;
+    if (current?.origin === 'client' || (version !== null && version.origin !== 'imported'))
+      throw new ImportError('a client has written to this key in dht, and that is kept');
+    if (version !== null && versionId !== 'null') throw new ImportError('dht has a different version with this ID');
+    if (version !== null && this.#run.options.keepsImported === true)
+      throw new ImportError('it would replace a version that only dht has');
+    if (isBlocked) throw new ImportError('an older version of this key has to be imported first');
+    this.isSuperseded = current !== null && current.modifiedMs > modifiedMs;
+    // Only the predecessor's ID can tell that a source's times are out of order, and dht checks that.
+    if (this.isSuperseded && this.#previousId === null)
+      throw new ImportError('a newer version of this key was already imported');
+  }
+
+  async #write(object: SourceObject | null): Promise<void> {
+    const run = this.#run;
+    const listed = this.#listed;
+    this.#hasWritten = true;
+    run.report.preview('copy', toSubject(listed));
+    if (run.options.dryRun === true) {
+      run.report.totals.bytes += object?.size ?? 0;
+      // The ETag of a multipart object ends with its number of parts.
+      run.report.indexEntries += 1 + Number(/-(\d{1,5})$/.exec(object?.etag ?? '')?.[1] ?? 0);
+      return;
+    }
+    const headers: Fields = {
+      'x-amz-dht-last-modified': new Date(listed.modifiedMs).toISOString(),
+      ...(this.#previousId !== null && { 'x-amz-dht-previous-version-id': this.#previousId }),
+    };
+    if (object !== null && !isCheckedOnWrite(object))
+      this.#pendingId ??= await createUpload(run, addressCopy(object).path);
+    if (object === null) await run.target.send('POST', { ...addressImport(listed), headers });
+    else this.#digests = await copyData(run, object, headers);
+  }
+
+  async #updateProtection(object: SourceObject, stored: StoredVersionJson): Promise<boolean> {
+    if (hasSameProtection(object, stored)) return false;
+    if (stored.origin === 'edited')
+      throw new ImportError('its tags or lock differ, and a client has changed them in dht, which is kept');
+    const run = this.#run;
+    run.report.preview('update', toSubject(object));
+    const message = {
+      ...addressImport(object, 'dht-import-protection'),
+      headers: toProtectionHeaders(object.protection),
+    };
+    if (run.options.dryRun !== true) await run.target.send('PUT', message);
+    return true;
+  }
+
+  /** Compares what a client of dht gets with what the source returned. */
+  async #verify(object: SourceObject, verifiesData: boolean): Promise<void> {
+    const run = this.#run;
+    const { headers } = await retry(run, () => run.target.send('HEAD', addressCopy(object)));
+    const differences = findMetadataDifferences(object.headers, headers, this.#isMetadataChanged && !this.#hasWritten);
+    if (headers.get('content-length') !== String(object.size)) differences.push('size');
+    if (headers.get('etag') !== `"${object.etag}"`) differences.push('ETag');
+    if (isEncrypted(object.headers) && !isEncrypted(headers)) differences.push('encryption');
+    if (this.#hasWritten) {
+      const { version } = await retry(run, () => readState(run, object));
+      if (version?.modifiedMs !== object.modifiedMs) differences.push('time');
+      else if (!hasSameProtection(object, version)) differences.push('tags or lock');
+    }
+    const hint = this.#hasWritten ? '' : REWRITE_HINT;
+    if (differences.length > 0) throw new ImportError(`verification failed: ${differences.join(', ')}${hint}`);
+    if (!this.#hasWritten && !verifiesData) return;
+    const digests = this.#digests ?? [await retry(run, () => digestDownload(object.open()))];
+    if (await hasSameData(run, object, digests)) return;
+    const isKept = !this.#hasWritten || !(await this.#rollBack());
+    const advice = isKept
+      ? 'that copy is kept, and later runs may need --verify-data to report it'
+      : 'run the command again';
+    throw new ImportError(`verification failed: the data in dht differs from the source; ${advice}`);
+  }
+
+  /** Deletes a damaged copy, which the next run would take for a good one. Returns false if dht refuses. */
+  async #rollBack(): Promise<boolean> {
+    const run = this.#run;
+    try {
+      await retry(run, () => run.target.send('DELETE', addressImport(this.#listed)));
+    } catch (error) {
+      if (isReportable(error)) return false;
+      throw error;
+    }
+    this.isPresent = this.isSuperseded = false;
+    return true;
+  }
+}
+
+function hasSameProtection({ protection }: SourceObject, { object }: StoredVersionJson): boolean {
+  return (
+    object !== null && JSON.stringify(toProtectionHeaders(protection)) === JSON.stringify(toProtectionHeaders(object))
+  );
+}
+
+type VersionAddress = Pick<ListedVersion, 'bucket' | 'key' | 'versionId'>;
+
+function addressImport({ bucket, key, versionId }: VersionAddress, subresource = 'dht-import'): Message {
+  return { path: `${bucket}/${key}`, query: { [subresource]: '', versionId } };
+}
+
+/** In a dry run, a missing bucket counts as an empty one. */
+export async function readState(
+  { target, options }: Pick<ImportRun, 'target' | 'options'>,
+  listed: VersionAddress,
+): Promise<ImportStateJson> {
+  try {
+    return importStateSchema.parse(JSON.parse((await target.send('GET', addressImport(listed))).body.toString()));
+  } catch (error) {
+    if (!(error instanceof S3Error)) throw new ImportError('destination: this release does not support imports');
+    if (options.dryRun === true && error.code === 'NoSuchBucket') return { version: null, current: null };
+    throw error;
+  }
+}
+
+/** Whether the key has a leading slash that its bucket in dht cannot store. */
+async function isSlashRejected(run: ImportRun, listed: ListedVersion): Promise<boolean> {
+  if (!listed.key.startsWith('/')) return false;
+  try {
+    await readState(run, listed);
+    return false;
+  } catch (error) {
+    if (isResponse(error, 400) && error.code === 'InvalidRequest') return true;
+    throw error;
+  }
+}

@@ -1,0 +1,50 @@
+/** Converts between the attributes of a version and HTTP headers. */
+import { normalizeHeaderValue } from '../../common/domain/import-state.ts';
+import type { HttpResponse } from '../../common/ports/http-client.ts';
+import type { Fields } from '../../common/s3-client/s3-client.ts';
+import { encodeComponent } from '../../common/s3-client/signing.ts';
+import type { Protection } from './source.ts';
+
+export const SSE_HEADER = 'x-amz-server-side-encryption';
+const METADATA_HEADER =
+  /^(?:x-amz-(?:meta|website)-|(?:content-(?:type|encoding|disposition|language)|cache-control|expires)$)/;
+
+export function isEncrypted(headers: HttpResponse['headers']): boolean {
+  return headers.has(SSE_HEADER) || headers.has(`${SSE_HEADER}-customer-algorithm`);
+}
+
+/** Returns the user metadata and content headers, sorted by name. */
+export function pickMetadata(headers: HttpResponse['headers']): Fields {
+  const entries = [...headers].filter(([name]) => METADATA_HEADER.test(name));
+  return Object.fromEntries(entries.toSorted(([a], [b]) => (a < b ? -1 : 1)));
+}
+
+/**
+ * Returns the names of the user metadata and content headers that differ.
+ *
+ * @param isStrict - Includes the content headers that only the copy has, although a proxy may have added them.
+ */
+export function findMetadataDifferences(
+  source: HttpResponse['headers'],
+  copy: HttpResponse['headers'],
+  isStrict: boolean,
+): string[] {
+  const [expected, actual] = [pickMetadata(source), pickMetadata(copy)];
+  const added = Object.keys(actual).filter((name) => !(name in expected) && (isStrict || name.startsWith('x-amz-')));
+  return [...Object.keys(expected), ...added].filter(
+    (name) => normalizeHeaderValue(expected[name]) !== normalizeHeaderValue(actual[name]),
+  );
+}
+
+/** Returns the request headers that set the tags and lock. Equal protections have equal headers. */
+export function toProtectionHeaders({ tags, retention, legalHold }: Protection): Fields {
+  const tagging = tags.map((tag) => tag.map(encodeComponent).join('=')).toSorted();
+  return {
+    ...(tags.length > 0 && { 'x-amz-tagging': tagging.join('&') }),
+    ...(retention !== null && {
+      'x-amz-object-lock-mode': retention.mode,
+      'x-amz-object-lock-retain-until-date': new Date(retention.untilMs).toISOString(),
+    }),
+    ...(legalHold === 'ON' && { 'x-amz-object-lock-legal-hold': legalHold }),
+  };
+}

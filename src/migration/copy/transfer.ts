@@ -1,0 +1,241 @@
+/** Streams the data of a version from the source to dht, and verifies it. */
+import { createHash, hash } from 'node:crypto';
+import pMap from 'p-map';
+import type { HttpResponse } from '../../common/ports/http-client.ts';
+import { unquote } from '../../common/s3-client/listing.ts';
+import { formatCompletion, type Fields, type Message } from '../../common/s3-client/s3-client.ts';
+import { ignoreStatus } from '../../common/s3-client/s3-error.ts';
+import { getChildText } from '../../common/s3-client/xml-response.ts';
+import { isEncrypted, pickMetadata, SSE_HEADER, toProtectionHeaders } from './object-headers.ts';
+import { ensureKmsKey, ImportError, PartLayoutError, retry, type ImportRun } from './run.ts';
+import type { DataSelector, SourceData, SourceObject } from './source.ts';
+
+interface SentPart {
+  /** Of the bytes that the source returned, in hex. */
+  readonly sha256: string;
+  /** Where the source says that these bytes start in the object. */
+  readonly offset: number;
+  readonly size: number;
+  /** The response headers of dht. */
+  readonly headers: HttpResponse['headers'];
+}
+
+const MAX_PUT_BYTES = 5 * 2 ** 30;
+const MAX_PARTS = 10_000;
+const MIN_RANGE_BYTES = 64 * 2 ** 20;
+const PART_CONCURRENCY = 4;
+const EMPTY_SHA256 = hash('sha256', '');
+const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'SHA1', 'SHA256'];
+
+/**
+ * Copies a version. Returns the SHA-256 of each part, or of the whole object if it has no parts.
+ *
+ * @param identity - The headers that set the version's time and predecessor.
+ */
+export async function copyData(run: ImportRun, object: SourceObject, identity: Fields): Promise<string[]> {
+  const headers = await buildObjectHeaders(run, object);
+  const commit = { ...identity, 'x-amz-dht-etag': object.etag };
+  try {
+    const parts = await findParts(object);
+    if (parts !== null) return await copyParts(run, object, parts, headers, commit);
+  } catch (error) {
+    if (!(error instanceof PartLayoutError)) throw error;
+  }
+  if (object.size > MAX_PUT_BYTES) return await copyParts(run, object, splitIntoRanges(object.size), headers, commit);
+  const { path } = addressCopy(object);
+  const { versionId } = object;
+  const message = {
+    query: { 'dht-import': '', versionId },
+    headers: { ...headers, ...commit, ...pickDigests(object) },
+  };
+  return [(await pipe(run, object, { path, ...message })).sha256];
+}
+
+/** Addresses the version in dht, with the SSE-C key if it needs one. */
+export function addressCopy({
+  bucket,
+  key,
+  versionId,
+  customerKey = {},
+}: SourceObject): Required<Omit<Message, 'body'>> {
+  return { path: `${bucket}/${key}`, query: { versionId }, headers: customerKey };
+}
+
+/** Returns whether dht rejects damaged data of this version before it commits. */
+export function isCheckedOnWrite({ etag, headers, size }: Pick<SourceObject, 'etag' | 'headers' | 'size'>): boolean {
+  return !isEncrypted(headers) && /^[0-9a-f]{32}$/.test(etag) && size <= MAX_PUT_BYTES;
+}
+
+/** Returns the upload ID. */
+export async function createUpload({ target }: ImportRun, path: string, headers: Fields = {}): Promise<string> {
+  const message = { path, query: { 'dht-import-uploads': '' }, headers };
+  return getChildText(await target.sendForXml('InitiateMultipartUploadResult', 'POST', message), 'UploadId');
+}
+
+/** Does nothing if the upload has ended or belongs to a client. */
+export async function abortUpload(run: ImportRun, path: string, id: string): Promise<void> {
+  const message = { path, query: { 'dht-import-upload': id } };
+  await retry(run, () => run.target.send('DELETE', message)).catch(ignoreStatus(400, 404));
+}
+
+/** Reads the version back from dht. @param digests - The result of `copyData`. */
+export async function hasSameData(run: ImportRun, object: SourceObject, digests: readonly string[]): Promise<boolean> {
+  const isSamePart = async (expected: string, index: number): Promise<boolean> => {
+    if (expected === EMPTY_SHA256) return true;
+    const query = { versionId: object.versionId, ...(digests.length > 1 && { partNumber: String(index + 1) }) };
+    return (
+      (await retry(run, () => digestDownload(run.target.download({ ...addressCopy(object), query })))) === expected
+    );
+  };
+  return !(await pMap(digests, isSamePart, { concurrency: PART_CONCURRENCY })).includes(false);
+}
+
+/** Returns the SHA-256 of a response body in hex. */
+export async function digestDownload(download: Promise<Pick<SourceData, 'body'>>): Promise<string> {
+  const { body } = await download;
+  const digest = createHash('sha256');
+  for (let chunk = await body.next(); chunk !== null; chunk = await body.next()) digest.update(chunk);
+  return digest.digest('hex');
+}
+
+async function buildObjectHeaders(run: ImportRun, { headers, protection, customerKey }: SourceObject): Promise<Fields> {
+  const algorithm = headers.get(SSE_HEADER)?.replace(/:dsse$/, '');
+  const keyId = headers.get(`${SSE_HEADER}-aws-kms-key-id`) ?? '';
+  // MinIO reports the name of a remote tier as the storage class.
+  const storageClass = /^(?:REDUCED_REDUNDANCY|(?:STANDARD|ONEZONE)_IA|INTELLIGENT_TIERING|GLACIER_IR)$/.exec(
+    headers.get('x-amz-storage-class') ?? '',
+  );
+  return {
+    ...pickMetadata(headers),
+    ...toProtectionHeaders(protection),
+    ...customerKey,
+    ...(algorithm !== undefined && { [SSE_HEADER]: algorithm }),
+    ...(algorithm === 'aws:kms' && { [`${SSE_HEADER}-aws-kms-key-id`]: await ensureKmsKey(run, keyId) }),
+    ...(storageClass !== null && { 'x-amz-storage-class': storageClass[0] }),
+  };
+}
+
+/** Returns the source's digests of the whole object, with which dht rejects damaged data before it commits. */
+function pickDigests(object: SourceObject): Fields {
+  const { etag, headers } = object;
+  const checksum = findChecksum(headers);
+  return {
+    ...(isCheckedOnWrite(object) && { 'content-md5': Buffer.from(etag, 'hex').toString('base64') }),
+    ...(checksum?.type === 'FULL_OBJECT' && { [checksum.header]: checksum.value }),
+  };
+}
+
+function findChecksum(
+  headers: HttpResponse['headers'],
+): Record<'algorithm' | 'header' | 'value' | 'type', string> | null {
+  for (const algorithm of CHECKSUM_ALGORITHMS) {
+    const header = `x-amz-checksum-${algorithm.toLowerCase()}`;
+    const value = headers.get(header);
+    if (value !== undefined)
+      return { algorithm, header, value, type: /-\d+$/.test(value) ? 'COMPOSITE' : 'FULL_OBJECT' };
+  }
+  return null;
+}
+
+/** Returns the source's own parts, or null if it has none or does not reveal them. */
+async function findParts(object: SourceObject): Promise<DataSelector[] | null> {
+  if (!/-\d+$/.test(object.etag) || object.size === 0) return null;
+  const count = (await object.countParts()) ?? 0;
+  if (!(count >= 1 && count <= MAX_PARTS)) return null;
+  return Array.from({ length: count }, (_, index) => ({ partNumber: index + 1 }));
+}
+
+function splitIntoRanges(size: number): DataSelector[] {
+  const partSize = Math.max(MIN_RANGE_BYTES, Math.ceil(size / MAX_PARTS));
+  return Array.from({ length: Math.ceil(size / partSize) }, (_, index) => ({
+    first: index * partSize,
+    last: Math.min((index + 1) * partSize, size) - 1,
+  }));
+}
+
+async function copyParts(
+  run: ImportRun,
+  object: SourceObject,
+  selectors: readonly DataSelector[],
+  objectHeaders: Fields,
+  commit: Fields,
+): Promise<string[]> {
+  const { path, headers: customerKey } = addressCopy(object);
+  const checksum = findChecksum(object.headers);
+  // Only CRCs can be combined into a checksum of the whole object.
+  const type = checksum?.algorithm.startsWith('SHA') === true ? 'COMPOSITE' : (checksum?.type ?? '');
+  const checksumHeaders = checksum && { 'x-amz-checksum-algorithm': checksum.algorithm, 'x-amz-checksum-type': type };
+  const uploadId = await createUpload(run, path, { ...objectHeaders, ...checksumHeaders });
+  const copyPart = (selector: DataSelector, index: number): Promise<SentPart> => {
+    const message = { path, query: { uploadId, partNumber: String(index + 1) }, headers: customerKey };
+    return retry(run, () => pipe(run, object, message, selector));
+  };
+  const parts = await pMap(selectors, copyPart, { concurrency: PART_CONCURRENCY });
+  checkContiguous(parts);
+  if (selectors.every((selector) => 'partNumber' in selector)) checkMultipartEtag(object, parts);
+  const completion = {
+    path,
+    query: { 'dht-import-upload': uploadId, versionId: object.versionId },
+    headers: { ...commit, ...customerKey, 'x-amz-mp-object-size': String(object.size) },
+    body: formatCompletion(parts.map(describePart)),
+  };
+  await retry(run, () => run.target.send('POST', completion));
+  return parts.map(({ sha256 }) => sha256);
+}
+
+/** For an encrypted object, nothing else would reveal a wrong part. */
+function checkContiguous(parts: readonly SentPart[]): void {
+  let end = 0;
+  for (const { offset, size } of parts) {
+    if (size > 0 && offset !== end) throw new PartLayoutError('source: the parts are not contiguous');
+    end += size;
+  }
+}
+
+/** Whether the ETag of an unencrypted multipart object fits the MD5 digests of its parts. */
+export function matchesMultipartEtag(etag: string, digests: readonly Buffer[]): boolean {
+  // MinIO gives some single PUTs a random ETag with "-1".
+  return digests.length <= 1 || etag === `${hash('md5', Buffer.concat(digests))}-${digests.length}`;
+}
+
+function checkMultipartEtag({ etag, headers }: SourceObject, parts: readonly SentPart[]): void {
+  if ([headers, ...parts.map((part) => part.headers)].some(isEncrypted)) return;
+  const digests = parts.map((part) => Buffer.from(unquote(part.headers.get('etag') ?? ''), 'hex'));
+  if (!matchesMultipartEtag(etag, digests))
+    throw new ImportError("the data that the source returned does not match the object's ETag");
+}
+
+function describePart({ headers }: SentPart): Fields {
+  const checksum = findChecksum(headers);
+  return { ETag: headers.get('etag') ?? '', ...(checksum && { [`Checksum${checksum.algorithm}`]: checksum.value }) };
+}
+
+async function pipe(
+  run: ImportRun,
+  object: SourceObject,
+  message: Message,
+  selector?: DataSelector,
+): Promise<SentPart> {
+  const { offset, size, body } = await object.open(selector);
+  const digest = createHash('sha256');
+  let sentBytes = 0;
+  const next = async (): Promise<Buffer | null> => {
+    const chunk = await body.next();
+    if (chunk === null) return null;
+    digest.update(chunk);
+    sentBytes += chunk.length;
+    run.report.totals.bytes += chunk.length;
+    return chunk;
+  };
+  try {
+    if (!Number.isSafeInteger(size) || (selector === undefined && size !== object.size))
+      throw new ImportError('source: the response does not have the length of the object');
+    const response = await run.target.upload(message, { next }, size);
+    return { sha256: digest.digest('hex'), offset, size, headers: response.headers };
+  } catch (error) {
+    run.report.totals.bytes -= sentBytes;
+    throw error;
+  } finally {
+    body.cancel();
+  }
+}

@@ -1,0 +1,211 @@
+/** Presents a MinIO volume to the import. */
+import { createHash } from 'node:crypto';
+import { S3Error } from '../../../api/http/s3-error.ts';
+import { checkImportHeaders } from '../../../api/s3/operations/import.ts';
+import { ModelError } from '../../../common/domain/model-error.ts';
+import type { Clock } from '../../../common/ports/clock.ts';
+import type { ListedVersion } from '../../../common/s3-client/listing.ts';
+import { MAX_HEADER_BYTES } from '../../../platform/runtime/http-server.ts';
+import { parseMinioQuota } from '../../copy/bucket-settings.ts';
+import { pickMetadata, toProtectionHeaders } from '../../copy/object-headers.ts';
+import { ImportError, UnreadableVersionError } from '../../copy/run.ts';
+import type * as source from '../../copy/source.ts';
+import { isCheckedOnWrite, matchesMultipartEtag } from '../../copy/transfer.ts';
+import {
+  MinioDamageError,
+  type BucketSettingName,
+  type ByteRange,
+  type MinioBucket,
+  type MinioKey,
+  type MinioVersion,
+  type MinioVolume,
+} from './minio-volume.ts';
+
+const VERSIONING = Buffer.from('<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>');
+const OBJECT_LOCK = Buffer.from(
+  '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>',
+);
+/** Source: [RFC 9110] "Field Names", "Field Values". */
+const FIELD_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
+const FIELD_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;
+
+export interface ScannedBucket extends MinioBucket {
+  /** Whether any version needs versioning, or Object Lock. */
+  readonly hasVersionIds: boolean;
+  readonly hasLocks: boolean;
+}
+
+/**
+ * @param onRead - Receives the size of each chunk of data.
+ * @param checkClock - If set, each version is checked as a write would check it, which a dry run does not.
+ */
+export function createVolumeSource(
+  volume: MinioVolume,
+  buckets: readonly ScannedBucket[],
+  onRead: (bytes: number) => void,
+  checkClock: Clock | null = null,
+): source.ImportSource {
+  const byName = new Map(buckets.map((bucket) => [bucket.name, bucket]));
+  return {
+    listBuckets: () => Promise.resolve([...byName.keys()]),
+    openBucket: (name) => Promise.resolve(openBucket(volume, byName.get(name) as ScannedBucket, onRead, checkClock)),
+    isDown: () => Promise.resolve(false),
+  };
+}
+
+function openBucket(
+  volume: MinioVolume,
+  bucket: ScannedBucket,
+  onRead: (bytes: number) => void,
+  checkClock: Clock | null,
+): source.SourceBucket {
+  const { name, hasVersionIds, hasLocks } = bucket;
+  // The versions need these settings even if MinIO has lost them.
+  const settings = {
+    ...((hasVersionIds || hasLocks) && { versioning: VERSIONING }),
+    ...(hasLocks && { 'object-lock': OBJECT_LOCK }),
+    ...bucket.settings,
+  };
+  return {
+    name,
+    isVersioned: settings.versioning !== undefined,
+    hasMinioAccessRules: true,
+    readSetting: (setting) => Promise.resolve(settings[setting as BucketSettingName] ?? null),
+    readQuota: () => {
+      const bytes = settings.quota === undefined ? 0 : parseMinioQuota(settings.quota);
+      return bytes === null ? Promise.reject(new ImportError('it is malformed')) : Promise.resolve(bytes);
+    },
+    listHistories: async function* () {
+      for await (const entry of volume.walk(name, { isMetadataOnly: true }))
+        yield new VolumeHistory(name, entry, onRead, checkClock);
+    },
+    hasVersion: async ({ key, versionId }) =>
+      (await volume.readKey(name, key))?.versions.some((version) => version.versionId === versionId) ?? false,
+  };
+}
+
+export class VolumeHistory implements source.KeyHistory {
+  readonly entry: MinioKey;
+  /** Of the data of all versions, including retries. */
+  readBytes = 0;
+  readonly #bucket: string;
+  readonly #onRead: (bytes: number) => void;
+  readonly #checkClock: Clock | null;
+
+  constructor(bucket: string, entry: MinioKey, onRead: (bytes: number) => void, checkClock: Clock | null = null) {
+    this.#checkClock = checkClock;
+    this.entry = entry;
+    this.#bucket = bucket;
+    this.#onRead = onRead;
+  }
+
+  get key(): string {
+    return this.entry.key;
+  }
+
+  *readOldestFirst(): Generator<source.SourceVersion> {
+    const { key, versions, problem } = this.entry;
+    if (problem !== null) throw new ImportError(problem.reason);
+    for (const version of versions.toReversed()) {
+      const { versionId, modifiedMs, etag, size, isDeleteMarker: isMarker } = version;
+      const listed = { bucket: this.#bucket, key, versionId, modifiedMs, etag, size, isMarker };
+      const withRank = { ...listed, isLatest: version === versions[0] };
+      const read = async (): Promise<source.SourceObject | null> => {
+        const object = this.#describe(withRank, version);
+        if (this.#checkClock === null) return object;
+        if (object !== null) await this.#checkData(version);
+        checkHeaders(modifiedMs, object, this.#checkClock);
+        return object;
+      };
+      yield { ...withRank, read };
+    }
+  }
+
+  /** Finds what a copy would: a corrupt shard, or data that does not match an ETag that the import compares. */
+  async #checkData(version: MinioVersion): Promise<void> {
+    const { etag, parts, size } = version;
+    const isMultipart = /-\d+$/.test(etag);
+    const digests: Buffer[] = [];
+    for (const range of isMultipart ? parts : [{ offset: 0, size }]) {
+      const { body } = this.#open(version, range);
+      const digest = createHash('md5');
+      for (let chunk = await body.next(); chunk !== null; chunk = await body.next()) digest.update(chunk);
+      digests.push(digest.digest());
+    }
+    const isIntact = isMultipart
+      ? size === 0 || matchesMultipartEtag(etag, digests)
+      : !isCheckedOnWrite({ etag, size, headers: new Map() }) || etag === digests[0]?.toString('hex');
+    if (!isIntact) throw new UnreadableVersionError('its data does not match its ETag');
+  }
+
+  #describe(listed: ListedVersion, version: MinioVersion): source.SourceObject | null {
+    const { problem, parts, tags, retention, legalHold } = version;
+    if (problem !== null) throw new UnreadableVersionError(problem.reason);
+    if (version.isDeleteMarker) return null;
+    const headers = Object.entries({
+      ...version.headers,
+      ...version.checksums,
+      'x-amz-storage-class': version.storageClass,
+    });
+    if (!headers.every(([name, value]) => FIELD_NAME.test(name) && FIELD_VALUE.test(value)))
+      throw new UnreadableVersionError('its metadata is not valid in HTTP headers');
+    return {
+      ...listed,
+      headers: new Map(headers),
+      protection: { tags: tags.map(([name, value]) => [name, value]), retention, legalHold },
+      countParts: () => Promise.resolve(parts.length > 0 ? parts.length : null),
+      open: (selector) => Promise.try(() => this.#open(version, toRange(version, selector))),
+    };
+  }
+
+  #open(version: MinioVersion, { offset, size }: ByteRange): source.SourceData {
+    const chunks = version.read({ offset, size })[Symbol.asyncIterator]();
+    const next = async (): Promise<Buffer | null> => {
+      const step = await chunks.next().catch((error: unknown) => {
+        throw error instanceof MinioDamageError ? new UnreadableVersionError(error.message) : error;
+      });
+      if (step.done === true) return null;
+      this.readBytes += step.value.length;
+      this.#onRead(step.value.length);
+      return step.value;
+    };
+    return { offset, size, body: { next, cancel: () => void chunks.return?.().catch(() => undefined) } };
+  }
+}
+
+/** @param object - Null for a delete marker. @throws ImportError if dht would reject the version. */
+function checkHeaders(modifiedMs: number, object: source.SourceObject | null, clock: Clock): void {
+  const headers = {
+    'x-amz-dht-last-modified': new Date(modifiedMs).toISOString(),
+    ...(object && {
+      ...pickMetadata(object.headers),
+      ...toProtectionHeaders(object.protection),
+      'x-amz-dht-etag': object.etag,
+    }),
+  };
+  if (Object.entries(headers).flat().join('').length > MAX_HEADER_BYTES)
+    throw new ImportError(`its metadata and encoded tags exceed ${MAX_HEADER_BYTES} bytes`);
+  try {
+    checkImportHeaders(headers, clock.wallNow());
+  } catch (error) {
+    throw error instanceof S3Error || error instanceof ModelError ? new ImportError(error.message) : error;
+  }
+}
+
+function toRange({ size, parts }: MinioVersion, selector: source.DataSelector | undefined): ByteRange {
+  if (selector === undefined) return { offset: 0, size };
+  if ('partNumber' in selector) return parts[selector.partNumber - 1] as ByteRange;
+  return { offset: selector.first, size: selector.last - selector.first + 1 };
+}
+
+/** Returns why MinIO's files do not yield this version, or null if they do. Reads all its data. */
+export async function findVersionProblem(version: MinioVersion): Promise<MinioVersion['problem']> {
+  if (version.problem !== null || version.isDeleteMarker) return version.problem;
+  try {
+    for await (const _chunk of version.read());
+    return null;
+  } catch (error) {
+    if (error instanceof MinioDamageError) return { kind: 'damaged', reason: error.message };
+    throw error;
+  }
+}

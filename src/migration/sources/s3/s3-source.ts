@@ -1,0 +1,153 @@
+/** Reads the source of an import over S3, and over MinIO's admin API if it has one. */
+import type { Clock } from '../../../common/ports/clock.ts';
+import { listBuckets, type ListedVersion } from '../../../common/s3-client/listing.ts';
+import { ignoreStatus, isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
+import { parseXml } from '../../../common/s3-client/xml-response.ts';
+import { fetchSetting, hasValue, parseMinioQuota } from '../../copy/bucket-settings.ts';
+import type { Endpoint } from '../../copy/endpoint.ts';
+import { createStateExtension } from '../../copy/listing-details.ts';
+import { isListed, listHistories, readOldestFirst, type History, type Server } from '../../copy/listing.ts';
+import type { ImportReport } from '../../copy/report.ts';
+import { ImportError, isDown, isReportable, isTransient, retry } from '../../copy/run.ts';
+import type { ImportSource, KeyHistory, SourceBucket, SourceVersion } from '../../copy/source.ts';
+import { HiddenKeyFinder } from './hidden-keys.ts';
+import { createMinioExtension } from './minio-listing.ts';
+import { addressVersion, readS3Object, type S3Bucket } from './s3-object.ts';
+
+export interface S3SourceOptions {
+  readonly clock: Clock;
+  readonly endpoint: Endpoint;
+  readonly report: ImportReport;
+  readonly customerKeys: readonly Buffer[];
+  /** Whether to search MinIO's drives for the keys that it does not list. */
+  readonly inspect: boolean;
+}
+
+export class S3Source implements ImportSource {
+  readonly #options: S3SourceOptions;
+  readonly #server: Server;
+  #hasMinioRoutes: Promise<boolean> | undefined;
+
+  constructor(options: S3SourceOptions) {
+    this.#options = options;
+    this.#server = { clock: options.clock, endpoint: options.endpoint, source: this };
+  }
+
+  listBuckets(): Promise<readonly string[]> {
+    return listBuckets(this.#options.endpoint);
+  }
+
+  isDown(): Promise<boolean> {
+    return isDown(this.#options.endpoint);
+  }
+
+  async openBucket(name: string): Promise<SourceBucket> {
+    const server = this.#server;
+    const { endpoint, customerKeys, report, inspect } = this.#options;
+    const isMinioServer = await (this.#hasMinioRoutes ??= hasMinioRoutes(server));
+    const { headers } = await retry(server, () => endpoint.send('GET', { path: name, query: { 'max-keys': '1' } }));
+    // A proxy may block MinIO's own routes, or replace this header. dht has those routes too.
+    const isMinio = isMinioServer || headers.get('server') === 'MinIO';
+    const hasMinioAccessRules = isMinio && !(await retry(server, () => supportsPublicAccessBlock(endpoint, name)));
+    const versioning = await fetchSetting(server, name, 'versioning');
+    // Otherwise the listing would fall back to the current versions alone.
+    if (versioning !== null && hasValue(versioning, 'Status', 'Enabled'))
+      await retry(server, () => endpoint.send('GET', { path: name, query: { versions: '', 'max-keys': '1' } }));
+    const lock = await fetchSetting(server, name, 'object-lock');
+    const known = new Map([
+      ['versioning', versioning],
+      ['object-lock', lock],
+    ]);
+    const bucket: S3Bucket = {
+      endpoint,
+      customerKeys,
+      isVersioned: versioning !== null,
+      hasObjectLock: lock !== null,
+      ignoresSubresources: await retry(server, () => isListingReturned(endpoint, name, ['tagging', 'acl'])),
+    };
+    const extension = hasMinioAccessRules ? createMinioExtension(server, bucket) : createStateExtension(endpoint);
+    const finder = new HiddenKeyFinder(server, report, name);
+    return {
+      name,
+      isVersioned: bucket.isVersioned,
+      hasMinioAccessRules,
+      readSetting: async (setting) =>
+        known.has(setting) ? (known.get(setting) ?? null) : await fetchSetting(server, name, setting),
+      readQuota: async () => (isMinio ? await retry(server, () => readMinioQuota(endpoint, name)) : 0),
+      listHistories: () => listKeys({ ...server, extension }, name, bucket),
+      ...(isMinio && inspect && { reportHiddenKeys: (key: string) => finder.reportKeysBelow(key) }),
+      // Some servers return the same error for a delete marker or an unreadable version as for a missing one.
+      hasVersion: async (listed) =>
+        (await retry(server, () => isInSource(bucket, listed))) || (await isListed(server, listed)),
+    };
+  }
+}
+
+async function* listKeys(server: Server, name: string, bucket: S3Bucket): AsyncGenerator<KeyHistory> {
+  for await (const history of listHistories(server, name))
+    yield { key: history.key, readOldestFirst: () => readVersions(server, bucket, history) };
+}
+
+async function* readVersions(server: Server, bucket: S3Bucket, history: History): AsyncGenerator<SourceVersion> {
+  for await (const listed of readOldestFirst(server, history))
+    yield { ...listed, read: async () => (listed.isMarker ? null : await readS3Object(bucket, listed)) };
+}
+
+async function hasMinioRoutes(server: Server): Promise<boolean> {
+  try {
+    await retry(server, () => server.endpoint.send('GET', { path: 'minio/health/live' }));
+    return true;
+  } catch (error) {
+    if (isReportable(error)) return false;
+    throw error;
+  }
+}
+
+/** Tells dht from MinIO. */
+async function supportsPublicAccessBlock(endpoint: Endpoint, name: string): Promise<boolean> {
+  try {
+    const { body } = await endpoint.send('GET', { path: name, query: { publicAccessBlock: '' } });
+    return parseXml(body)?.name === 'PublicAccessBlockConfiguration';
+  } catch (error) {
+    if (!(error instanceof S3Error) || isTransient(error)) throw error;
+    return error.code === 'NoSuchPublicAccessBlockConfiguration';
+  }
+}
+
+/** Returns whether the source responds to each of these subresources with the bucket's objects, as rclone does. */
+async function isListingReturned(endpoint: Endpoint, name: string, subresources: string[]): Promise<boolean> {
+  try {
+    for (const subresource of subresources)
+      await endpoint.sendForXml('ListBucketResult', 'GET', { path: name, query: { [subresource]: '' } });
+    return true;
+  } catch (error) {
+    if (!(error instanceof S3Error) || isTransient(error)) throw error;
+    return false;
+  }
+}
+
+async function readMinioQuota(endpoint: Endpoint, bucket: string): Promise<number> {
+  const message = { path: 'minio/admin/v3/get-bucket-quota', query: { bucket } };
+  const response = await endpoint.send('GET', message).catch((error: unknown) => {
+    if (isResponse(error, 403)) throw new ImportError('the source refuses to read it; allow admin:GetBucketQuota');
+    return ignoreStatus(404, 501)(error);
+  });
+  return (response && parseMinioQuota(response.body)) ?? 0;
+}
+
+/** Only an S3 error that names the key or version counts as absence: a bare 404 may come from a proxy. */
+async function isInSource(bucket: S3Bucket, listed: ListedVersion): Promise<boolean> {
+  try {
+    (
+      await bucket.endpoint.download({ ...addressVersion(bucket, listed), headers: { range: 'bytes=0-0' } })
+    ).body.cancel();
+    return true;
+  } catch (error) {
+    if (isResponse(error, 404) && error.code === 'NoSuchVersion') return false;
+    // Some servers also return NoSuchKey for a delete marker.
+    if (isResponse(error, 404) && error.code === 'NoSuchKey') return error.isDeleteMarker;
+    // An SSE-C object, a delete marker, or an empty object.
+    if (isResponse(error, 400, 405, 416)) return true;
+    throw error;
+  }
+}

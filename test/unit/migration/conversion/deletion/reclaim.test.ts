@@ -1,0 +1,515 @@
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { describe, expect, test } from '@jest/globals';
+import {
+  decideAttempt,
+  decideChange,
+  decideStart,
+  findClusterRefusal,
+  findResumeRefusal,
+} from '../../../../../src/migration/conversion/conversion-rules.ts';
+import { createState, type ConversionState } from '../../../../../src/migration/conversion/conversion-state.ts';
+import { createComparison, createReadBack } from '../../../../../src/migration/conversion/deletion/delete-command.ts';
+import { KeyDeletion } from '../../../../../src/migration/conversion/deletion/key-deletion.ts';
+import { Progress } from '../../../../../src/migration/conversion/progress.ts';
+import { reclaim, type ReclaimDeps } from '../../../../../src/migration/conversion/deletion/reclaim.ts';
+import { SpacePlan } from '../../../../../src/migration/conversion/preflight/space-plan.ts';
+import { createMinioFilesReader, StateFiles } from '../../../../../src/migration/conversion/state-files.ts';
+import { markSystemRemoval } from '../../../../../src/migration/conversion/deletion/system-removal.ts';
+import { describeRefusal, type UncarriedEntry } from '../../../../../src/migration/conversion/uncarried-list.ts';
+import { importVolume } from '../../../../../src/migration/conversion/volume-import.ts';
+import { scanVolume } from '../../../../../src/migration/conversion/volume-scan.ts';
+import { createGuardedDisk } from '../../../../../src/app/program/guarded-disk.ts';
+import { Endpoint } from '../../../../../src/migration/copy/endpoint.ts';
+import type { RingJson } from '../../../../../src/common/domain/api-types.ts';
+import { findRisk, type MinioFilesReport } from '../../../../../src/migration/minio-files.ts';
+import type { Message } from '../../../../../src/common/s3-client/s3-client.ts';
+import { S3Error } from '../../../../../src/common/s3-client/s3-error.ts';
+import type { MinioKey } from '../../../../../src/migration/sources/minio-volume/minio-volume.ts';
+import { openMinioVolume } from '../../../../../src/migration/sources/minio-volume/open-volume.ts';
+import { NodeClock } from '../../../../../src/platform/runtime/node-clock.ts';
+import { NodeFileRemover } from '../../../../../src/platform/runtime/node-file-remover.ts';
+import { NodeHttpClient } from '../../../../../src/platform/runtime/node-http-client.ts';
+import { CrashingDrives, KilledError } from '../../../../support/crashing-drives.ts';
+import { MinioVolumeBuilder } from '../../../../support/minio-volume-builder.ts';
+import { ROOT_KEY, S3Gateway } from '../../../../support/s3-gateway.ts';
+
+const FOUR = ['/d0', '/d1', '/d2', '/d3'];
+const IN_FILES = { isInline: false };
+
+/** A converted volume with the keys "a" and "b". */
+async function convert(edit: (builder: MinioVolumeBuilder) => unknown = () => undefined, roots = ['/d0']) {
+  const builder = new MinioVolumeBuilder(roots);
+  builder.putBucket('bucket');
+  for (const key of ['a', 'b']) builder.putObject('bucket', key, key, IN_FILES);
+  edit(builder);
+  const state = createState({ phase: 'converted', traces: ['trace'], clusterId: 'own' });
+  const drives = new CrashingDrives(state, builder.files);
+  const volume = await openMinioVolume(drives, roots);
+  const scan = await scanVolume(volume, undefined, () => undefined);
+  drives.state = { ...drives.state, fingerprint: scan.fingerprint, minioBytes: scan.minioBytes };
+  const deps = {
+    ...{ volume, files: drives, remover: drives, drives: roots, unavailable: [], saveState: drives.saveState },
+    ...{ requireSafety: () => Promise.resolve(), onProgress: () => undefined, readUncarried: () => [] },
+    openVolume: () => openMinioVolume(drives, roots),
+    readTraces: () => Promise.resolve(['trace']),
+    isStored: (_bucket: string, { key }: MinioKey) => Promise.resolve(key === 'a'),
+    isReadable: () => Promise.resolve(true),
+    cluster: { id: 'own', isSalvaged: false },
+  };
+  const run = (
+    overrides: Partial<ReclaimDeps> = {},
+    fields: Partial<ConversionState> = {},
+    isDryRun = false,
+  ): Promise<MinioFilesReport> => reclaim({ ...deps, ...overrides }, { ...drives.state, ...fields }, isDryRun);
+  const listKeys = (): string[] =>
+    drives.listFiles().flatMap((path) => /^\/d0\/bucket\/(.*)\/xl\.meta$/.exec(path)?.[1] ?? []);
+  return { builder, drives, volume, scan, deps, run, listKeys };
+}
+
+const listing = (entry: Partial<UncarriedEntry>): Partial<ReclaimDeps> => ({
+  readUncarried: () => [{ kind: 'rejected', reason: '', ...entry }],
+});
+
+describe('the command', () => {
+  test('a dry run predicts the result, and changes nothing', async () => {
+    const { drives, run } = await convert();
+    const [files, { minioBytes }] = [drives.listFiles(), drives.state];
+    const predicted = await run({}, {}, true);
+    expect(drives.listFiles()).toEqual(files);
+    expect(predicted).toMatchObject({ deleted: { keys: 2, bytes: minioBytes }, system: 'deleted' });
+    expect(await run()).toEqual({ ...predicted, isDryRun: false });
+    expect([...drives.entries.keys()]).toEqual(['/', '/d0']);
+  });
+
+  test.each<[string, Partial<ReclaimDeps>, Partial<ConversionState>]>([
+    ['not complete', {}, { phase: 'blocked' }],
+    ['MinIO has used', { readTraces: () => Promise.resolve(['other']) }, {}],
+    ['differ from what was converted', {}, { fingerprint: { identities: '', buckets: [] } }],
+    ['into cluster own', { cluster: { id: 'other', isSalvaged: false } }, {}],
+    ['degraded', { requireSafety: () => Promise.reject(new Error('degraded')) }, {}],
+  ])('refuses: %s', async (message, overrides, fields) => {
+    const { drives, run } = await convert();
+    const files = drives.listFiles();
+    await expect(run(overrides, fields)).rejects.toThrow(message);
+    expect(drives.listFiles()).toEqual(files);
+  });
+
+  test.each<[string, Partial<ReclaimDeps>, Partial<ConversionState>, string[]]>([
+    ['an uncarried key', listing({ bucket: 'bucket', key: 'b' }), {}, ['b']],
+    ['an uncarried bucket', listing({ bucket: 'bucket' }), {}, ['a', 'b']],
+    ['an uncarried policy', listing({ bucket: 'bucket', setting: 'policy' }), {}, []],
+    ['an unavailable drive', { unavailable: ['/d1'] }, {}, []],
+    ['an ignored change of a key', {}, { hasDiverged: true }, ['b']],
+    ['an unreadable copy', { isReadable: (_bucket, { key }) => Promise.resolve(key === 'a') }, {}, ['b']],
+    ['a key that a salvage has lost', { cluster: { id: 'own', isSalvaged: true } }, {}, ['b']],
+    ['a salvage that has changed the ID', { cluster: { id: 'other', isSalvaged: true } }, {}, ['b']],
+    ['any salvage', { cluster: { id: 'own', isSalvaged: true }, isStored: () => Promise.resolve(true) }, {}, []],
+    ['an unknown cluster', {}, { clusterId: null }, ['b']],
+    ['any ignored change', { isStored: () => Promise.resolve(true) }, { hasDiverged: true }, []],
+  ])('%s keeps .minio.sys', async (_name, overrides, fields, keys) => {
+    const { drives, run, listKeys } = await convert();
+    expect((await run(overrides, fields)).system).toBe('kept');
+    expect([listKeys(), drives.entries.has('/d0/.minio.sys/format.json')]).toEqual([keys, true]);
+  });
+
+  test.each(['/d0/bucket/a/notes.txt', '/d0/_other/file', '/d0/.minio.sys/notes.txt'])(
+    '%s stays, and is named',
+    async (path) => {
+      const { drives, run } = await convert((builder) => builder.files.entries.set(path, Buffer.of(1)));
+      expect((await run()).systemReasons).toEqual([expect.stringContaining(`(1, such as ${path})`)]);
+      expect(drives.entries.has(path)).toBe(true);
+    },
+  );
+
+  test('the report names a key that cannot be read back, and a later run deletes it', async () => {
+    const { drives, run } = await convert();
+    const { kept } = await run({ isReadable: (_bucket, { key }) => Promise.resolve(key === 'a') });
+    expect(kept).toMatchObject([{ reason: 'unreadable', examples: ['bucket/b'] }]);
+    expect(drives.state.keptBytes).toBe(0);
+    expect((await run()).system).toBe('deleted');
+  });
+
+  test('the status stops advising it once only files that it keeps are left', async () => {
+    const { drives, run } = await convert();
+    const root = fs.mkdtempSync(`${tmpdir()}/dht-status-`);
+    const readStatus = async (): Promise<RingJson['minioFiles']> => {
+      await new StateFiles([root], new NodeClock(), createGuardedDisk).write(drives.state);
+      return await createMinioFilesReader(`${root}/.dht`, new NodeClock())();
+    };
+    try {
+      fs.mkdirSync(`${root}/.dht`);
+      expect(await readStatus()).toHaveProperty('command');
+      const { kept } = await run(listing({ bucket: 'bucket', key: 'b' }));
+      expect(await readStatus()).toEqual({ bytes: kept[0]?.bytes });
+    } finally {
+      fs.rmSync(root, { recursive: true });
+    }
+  });
+
+  test('a key on a minority of the drives stays', async () => {
+    const { run, listKeys } = await convert(
+      (builder) => builder.putObject('bucket', 'c', 'c', { drives: ['/d0'] }),
+      FOUR,
+    );
+    expect((await run()).kept).toMatchObject([{ reason: 'leftover', examples: ['bucket/c'] }]);
+    expect(listKeys()).toEqual(['c']);
+  });
+
+  test('corrupt copies of an xl.meta stay with their parts, and do not look like a change', async () => {
+    const corrupt = ({ files }: MinioVolumeBuilder): void =>
+      ['/d2', '/d3'].forEach((root) => files.corrupt(`${root}/bucket/a/xl.meta`, 40));
+    const { drives, run } = await convert(corrupt, FOUR);
+    await run();
+    expect((await run()).kept).toMatchObject([{ reason: 'undeletable', keys: 1 }]);
+    expect(drives.listFiles().filter((path) => /^\/d.\/bucket/.test(path))).toHaveLength(4);
+  });
+
+  test('a part that cannot be deleted keeps its xl.meta until a later run', async () => {
+    const { drives, run, listKeys } = await convert();
+    drives.immutable.add(drives.listFiles().find((path) => path.endsWith('part.1')) ?? '');
+    expect([(await run()).system, listKeys()]).toEqual(['kept', ['a']]);
+    drives.immutable.clear();
+    expect((await run()).system).toBe('deleted');
+  });
+
+  test('an xl.meta stays until the deletion of its parts is durable', async () => {
+    const { drives, run, listKeys } = await convert();
+    drives.syncDirectory = () => Promise.reject(new Error('EIO'));
+    await run();
+    expect(listKeys()).toEqual(['a', 'b']);
+  });
+
+  test('a journal that was never synced is made durable before it is replayed', async () => {
+    const { drives, run } = await convert();
+    for (const steps of [1, 3]) {
+      drives.stepsLeft = steps;
+      await expect(run()).rejects.toThrow(KilledError);
+    }
+    drives.cutPower(() => true);
+    expect(drives.state.deletion?.journal).toHaveLength(2);
+  });
+
+  test('a key that is rewritten after its verification stays', async () => {
+    const { builder, drives, run, listKeys } = await convert();
+    const rewrite = (): void => {
+      builder.putObject('bucket', 'a', 'new');
+      drives.load(builder.files);
+    };
+    await run({ requireSafety: () => Promise.try(rewrite) });
+    expect(listKeys()).toEqual(['a']);
+  });
+
+  test('an unfinished removal of .minio.sys does not continue after an accepted change', async () => {
+    const { drives, run } = await convert();
+    await run({}, { ...markSystemRemoval(drives.state), hasDiverged: true });
+    expect(drives.entries.has('/d0/.minio.sys/format.json')).toBe(true);
+  });
+
+  test.each<[string[], object, boolean]>([
+    [[], {}, true],
+    [['writes-rejected', 'node-full'], {}, true],
+    [['node-full', 'node-down'], {}, false],
+    [[], { causes: [{ dependency: 'vault', summary: 'Unavailable' }] }, false],
+    [[], { causes: [{ dependency: 'kms-key', summary: 'Unavailable' }] }, false],
+    [[], { causes: [{ dependency: 'openid-provider', summary: 'Unavailable' }] }, true],
+    [[], { lostItems: 1 }, false],
+    [[], { recoveries: [{ lostShare: 0.1 }] }, false],
+  ])('a cluster with the causes %j and %j permits it: %s', (codes, fields, isPermitted) => {
+    const health = { isSafe: codes.length === 0, causes: codes.map((code) => ({ code })), safety: 'Degraded' };
+    expect(findRisk({ ...health, lostItems: 0, recoveries: [], ...fields } as unknown as RingJson) === null).toBe(
+      isPermitted,
+    );
+  });
+});
+
+test('no symbolic link is followed', async () => {
+  const root = fs.mkdtempSync(`${tmpdir()}/dht-remover-`);
+  try {
+    fs.mkdirSync(`${root}/other/key/empty`, { recursive: true });
+    fs.writeFileSync(`${root}/other/key/xl.meta`, '');
+    fs.symlinkSync('other', `${root}/bucket`);
+    const remover = new NodeFileRemover();
+    await expect(remover.removeFile(root, 'bucket/key/xl.meta')).rejects.toThrow('symbolic link');
+    await expect(remover.removeEmptyDirectory(root, 'bucket/key/empty')).rejects.toThrow('symbolic link');
+    expect(await remover.removeEmptyDirectory(root, 'bucket')).toBe(false);
+    await remover.removeFile(root, 'bucket');
+    expect(fs.readdirSync(root, { recursive: true })).toHaveLength(4);
+  } finally {
+    fs.rmSync(root, { recursive: true });
+  }
+});
+
+test('an emptied node directory does not pass for the converted cluster', async () => {
+  const root = fs.mkdtempSync(`${tmpdir()}/dht-emptied-`);
+  try {
+    fs.mkdirSync(`${root}/.dht/localhost_9000`, { recursive: true });
+    const files = new StateFiles([root], new NodeClock(), createGuardedDisk);
+    await files.write(createState({ phase: 'converted' }));
+    expect(decideStart(await files.inspect(), null)).toMatchObject({ message: expect.stringContaining('no data') });
+  } finally {
+    fs.rmSync(root, { recursive: true });
+  }
+});
+
+describe('once files are deleted', () => {
+  const fingerprint = { identities: 'i', buckets: [] };
+  const changed = { identities: 'other', buckets: [] };
+  const state = createState({ phase: 'copying', fingerprint, deletion: { journal: [], isRemovingSystem: false } });
+  const converted = { ...state, phase: 'converted' } as const;
+  const drive = { directory: '/d0', failure: null, hasMinioFiles: true, hasNode: true, state };
+
+  test('the copy is never discarded', () => expect(decideAttempt(state, changed)).toBe('resume'));
+
+  test('objects that a lost drive has damaged can still be healed', () =>
+    expect(describeRefusal({ digest: 'd', counts: { damaged: 9 }, findings: '' }, 'list', state)).toMatch(
+      /heal it in MinIO.*start dht again/,
+    ));
+
+  test('a change blocks the conversion until it is accepted', () => {
+    const digest = /ACCEPT=(\w+)/.exec(findResumeRefusal(state, changed, null) ?? '')?.[1];
+    expect([digest?.length, findResumeRefusal(state, changed, digest ?? '')]).toEqual([12, null]);
+  });
+
+  test.each([
+    decideStart([{ ...drive, hasNode: false }], null),
+    decideStart([{ ...drive, hasNode: false, state: converted }], null),
+    decideStart([{ ...drive, hasMinioFiles: false }], null),
+    { kind: 'refuse', message: findClusterRefusal({ ...state, clusterId: 'own' }, 'other') },
+    decideChange(
+      converted,
+      { traces: ['t'], hasMinioRun: true, contents: { fingerprint: changed, minioBytes: 0 } },
+      null,
+    ),
+  ])('refusal %# offers no way back', (decision) => {
+    expect(decision).toEqual({ kind: 'refuse', message: expect.not.stringMatching(/dht-old|back to MinIO|anew/) });
+  });
+});
+
+test('the time that the nodes take to start does not count toward the estimate', () => {
+  let nowMs = 0;
+  const progress = new Progress({ monotonicNow: () => nowMs as ReturnType<NodeClock['monotonicNow']> });
+  progress.begin('copying', { versions: 1001, bytes: 0 });
+  const estimates = [0, 1, 500].map((versions) => {
+    nowMs += 5000;
+    progress.add(versions, 0);
+    const { secondsLeft } = progress.toJson();
+    progress.sample();
+    return secondsLeft;
+  });
+  expect(estimates).toEqual([null, null, 5]);
+});
+
+describe('space', () => {
+  const GIB = 2 ** 30;
+  const plan = (freeGib: number, keys: readonly (readonly [gib: number, isKept?: boolean])[]): SpacePlan => {
+    const space = { totalBytes: 1000 * GIB, freeBytes: freeGib * GIB, totalInodes: 0, freeInodes: 0 };
+    const result = new SpacePlan({ dataShards: 1, parityShards: 0 }, [{ ...space, directory: '/d0', device: 1 }]);
+    for (const [gib, isKept] of keys) {
+      const versions = [{ problem: null, parts: [{ size: gib * GIB }] }, ...(isKept ? [{ problem: {} }] : [])];
+      result.addKey({
+        key: 'k',
+        versions,
+        files: [{ drive: '/d0', allocatedBytes: gib * GIB }],
+      } as unknown as MinioKey);
+    }
+    return result;
+  };
+
+  test('a volume that is 90% full fits', () =>
+    expect(
+      plan(
+        100,
+        Array.from({ length: 18 }, () => [50]),
+      ).findShortages(),
+    ).toEqual([]));
+
+  test('a key that is too large does not', () =>
+    expect(plan(80, [[80]]).findShortages()).toEqual([expect.stringContaining('80.0 GiB for its largest key')]));
+
+  test('keys that keep their files are growth', () =>
+    expect(plan(26, [[25, true]]).findShortages()).toEqual([expect.stringContaining('25.0 GiB for growth')]));
+
+  test('a key is not copied until the deletions have made room', async () => {
+    const { deps, drives, volume, listKeys } = await convert();
+    const deletion = await KeyDeletion.open(deps, drives.state, 3);
+    const seen: string[][] = [];
+    const verify = (): Promise<boolean> => Promise.resolve(seen.push(listKeys()) > 0);
+    await Promise.all(
+      (await Array.fromAsync(volume.walk('bucket'))).map((key) => deletion.offer('bucket', key, 2, verify)),
+    );
+    expect(seen).toEqual([['a', 'b'], ['b']]);
+  });
+});
+
+describe('with the import', () => {
+  const clock = new NodeClock();
+  /** Shortens the pauses between retries. */
+  const fastClock = new NodeClock();
+  fastClock.after = (_delayMs, callback) => clock.after(0, callback);
+  const withGateway = async (use: (target: Endpoint) => Promise<void>): Promise<void> => {
+    const gateway = await S3Gateway.start();
+    const deps = { clock, http: new NodeHttpClient({ bytesMax: 2 ** 20 }) };
+    const target = new Endpoint(deps, 'dht', [`http://${gateway.host}`], {
+      bearer: `${ROOT_KEY.id}:${ROOT_KEY.secret}`,
+    });
+    // This gateway cannot import identities.
+    const send = target.send.bind(target);
+    const noIdentities = {
+      status: 200,
+      headers: new Map(),
+      body: Buffer.from('{"entries":[],"total":0,"offset":null}'),
+    };
+    target.send = (method, message) =>
+      message.path.includes('iam') ? Promise.resolve(noIdentities) : send(method, message);
+    await use(target).finally(() => gateway.stop());
+  };
+  const run = async (
+    target: Endpoint,
+    { deps, drives, volume, scan }: Awaited<ReturnType<typeof convert>>,
+    mode: 'check' | 'keep' | 'delete',
+    format = ({ kind, key }: UncarriedEntry): string => `${kind} ${key ?? ''}`,
+  ): Promise<string[]> => {
+    const entries: string[] = [];
+    const deletion = await KeyDeletion.open(deps, drives.state);
+    const onUncarried = (entry: UncarriedEntry): void => void entries.push(format(entry));
+    await importVolume(
+      {
+        ...{ clock: fastClock, volume, target, progress: new Progress(clock), minioStoppedMs: 0 },
+        ...{ onDifference: () => undefined, onUncarried },
+      },
+      {
+        scan,
+        rootUser: '',
+        deletesOthers: false,
+        checksOnly: mode === 'check',
+        ...(mode === 'delete' && { reclaim: { deletion, measure: () => 1 } }),
+      },
+    );
+    await deletion.finish();
+    return entries.sort();
+  };
+
+  test('the check finds what the copy cannot carry, and those keys keep their files', () =>
+    withGateway(async (target) => {
+      const volume = await convert((builder) => {
+        builder.putObject('bucket', 'wrong-etag', 'x', { metadata: { etag: '0'.repeat(32) } });
+        builder.files.corrupt(builder.files.entries.keys().find((path) => path.endsWith('part.1')) ?? '', -1);
+      });
+      expect(await run(target, volume, 'check')).toEqual(['damaged a', 'rejected wrong-etag']);
+      expect(await run(target, volume, 'delete')).toEqual(['damaged a', 'rejected wrong-etag']);
+      expect(volume.listKeys()).toEqual(['a', 'wrong-etag']);
+    }));
+
+  test.each([
+    ['user metadata', { metadata: { 'X-Amz-Meta-Long': 'x'.repeat(3000) } }],
+    ['content type', { metadata: { 'content-type': 'x'.repeat(5000) } }],
+    ['tag', { metadata: { 'X-Amz-Tagging': `a=${'x'.repeat(300)}` } }],
+    ['ETag', { metadata: { etag: 'a b' } }],
+    ['time', { modifiedMs: Date.UTC(2200, 0) }],
+  ])('the check finds the %s that a write rejects', (_name, options) =>
+    withGateway(async (target) => {
+      const volume = await convert((builder) => builder.putObject('bucket', 'c', 'c', options));
+      const found = await run(target, volume, 'check');
+      expect([found, await run(target, volume, 'delete')]).toEqual([['rejected c'], ['rejected c']]);
+    }),
+  );
+
+  test('a version from the future points to the clock', () =>
+    withGateway(async (target) => {
+      const volume = await convert((builder) =>
+        builder.putObject('bucket', 'c', 'c', { modifiedMs: Date.UTC(2200, 0) }),
+      );
+      expect(await run(target, volume, 'keep', ({ reason }) => reason)).toEqual([
+        expect.stringContaining("2200-01-01T00:00:00.000Z, is ahead of this host's clock"),
+      ]);
+    }));
+
+  const rejectUploads = (target: Endpoint, count: number): void => {
+    const upload = target.upload.bind(target);
+    let remaining = count;
+    target.upload = (...args) =>
+      remaining-- > 0 ? Promise.reject(new S3Error('full', { status: 507 })) : upload(...args);
+  };
+
+  test('the copy waits for the space that an interrupted run still takes', () =>
+    withGateway(async (target) => {
+      const volume = await convert();
+      rejectUploads(target, 20);
+      await run(target, volume, 'delete');
+      expect(volume.listKeys()).toEqual([]);
+    }));
+
+  test('a drive that stays full ends the copy, and puts nothing on the list', () =>
+    withGateway(async (target) => {
+      rejectUploads(target, Infinity);
+      await expect(run(target, await convert(), 'delete')).rejects.toThrow('start again to resume');
+    }));
+
+  test('an earlier copy is read back before its files are deleted', () =>
+    withGateway(async (target) => {
+      const volume = await convert();
+      await run(target, volume, 'keep');
+      const download = target.download.bind(target);
+      target.download = (message) => download({ ...message, path: 'bucket/b' });
+      await run(target, volume, 'delete');
+      expect(volume.listKeys()).toEqual(['a']);
+    }));
+
+  describe('reading back', () => {
+    const readBack = async (target: Endpoint, { volume }: Awaited<ReturnType<typeof convert>>): Promise<boolean[]> => {
+      const isReadable = createReadBack(fastClock, target, () => undefined);
+      return await Promise.all((await Array.fromAsync(volume.walk('bucket'))).map((key) => isReadable('bucket', key)));
+    };
+    const cutOff = (target: Endpoint, isDamaged: (message: Message) => boolean): void => {
+      const download = target.download.bind(target);
+      const body = { next: () => Promise.reject(new S3Error('cut off', { status: 500 })), cancel: () => undefined };
+      target.download = (message) =>
+        isDamaged(message) ? Promise.resolve({ status: 200, headers: new Map(), body }) : download(message);
+    };
+
+    test('finds damage in a noncurrent version that a client has tagged', () =>
+      withGateway(async (target) => {
+        let versionId = '';
+        const volume = await convert((builder) => {
+          versionId = builder.putObject('bucket', 'c', 'old', { versionId: 'new' });
+          builder.putObject('bucket', 'c', 'new', { versionId: 'new' });
+          builder.putDeleteMarker('bucket', 'c');
+        });
+        await run(target, volume, 'keep');
+        expect(await readBack(target, volume)).toEqual([true, true, true]);
+        const body = Buffer.from('<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>');
+        await target.send('PUT', { path: 'bucket/c', query: { tagging: '', versionId }, body });
+        cutOff(target, ({ query }) => query?.['versionId'] === versionId);
+        expect(await readBack(target, volume)).toEqual([true, true, false]);
+      }));
+
+    test('needs nothing of what clients have deleted or replaced', () =>
+      withGateway(async (target) => {
+        const volume = await convert();
+        await run(target, volume, 'keep');
+        await target.send('DELETE', { path: 'bucket/a' });
+        await target.send('PUT', { path: 'bucket/b', body: Buffer.from('new') });
+        cutOff(target, ({ path }) => path === 'bucket/b');
+        expect(await readBack(target, volume)).toEqual([true, true]);
+        for (const path of ['bucket/b', 'bucket']) await target.send('DELETE', { path });
+        expect(await readBack(target, volume)).toEqual([true, true]);
+      }));
+
+    test('does not take a denial for a deletion', () =>
+      withGateway(async (target) => {
+        target.send = () => Promise.reject(new S3Error('denied', { status: 403 }));
+        expect(await readBack(target, await convert())).toEqual([false, false]);
+      }));
+  });
+
+  test('what MinIO has overwritten replaces nothing, and does not count as stored', () =>
+    withGateway(async (target) => {
+      await run(target, await convert(), 'delete');
+      const changed = await convert((builder) => builder.putObject('bucket', 'a', 'new'));
+      const isStored = createComparison(clock, target);
+      const keys = await Array.fromAsync(changed.volume.walk('bucket'));
+      expect(await Promise.all(keys.map((key) => isStored('bucket', key)))).toEqual([false, true]);
+      expect(await run(target, changed, 'delete')).toEqual(['rejected a']);
+    }));
+});
