@@ -1,6 +1,7 @@
 /** The request, the report and the health rule of `dht minio-files delete`. */
 import type { RingJson } from '../common/domain/api-types.ts';
 import { SALVAGE_AUTHOR } from '../common/domain/restore.ts';
+import type { Endpoint } from './copy/endpoint.ts';
 
 export interface ServingCluster {
   readonly id: string;
@@ -9,7 +10,7 @@ export interface ServingCluster {
 }
 
 /** What `dht minio-files` needs from the program, because commands have no access to drives. */
-export interface MinioFilesRequest<Target> {
+export interface MinioFilesRequest {
   /** As the server has named them. `id` identifies its conversion. */
   readonly drives: { readonly id: string; readonly directories: readonly string[] };
   readonly cluster: ServingCluster;
@@ -17,7 +18,7 @@ export interface MinioFilesRequest<Target> {
   /** Called before each batch. Rejects unless the cluster is healthy, and still the same. */
   readonly requireHealth: () => Promise<void>;
   /** A client of that cluster's S3 API. */
-  readonly target: Target;
+  readonly target: Endpoint;
   /** Receives lines of text. */
   readonly onProgress: (text: string) => void;
 }

@@ -6,7 +6,6 @@ import type { LocalPorts } from '../../common/ports/local-ports.ts';
 import type { OfflineExport } from '../../common/ports/offline-export.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { Terminal } from '../../common/ports/terminal.ts';
-import type { Endpoint } from '../../migration/copy/endpoint.ts';
 import type { MinioFilesReport, MinioFilesRequest } from '../../migration/minio-files.ts';
 
 export interface CommandDeps {
@@ -18,7 +17,7 @@ export interface CommandDeps {
   /** Loads the storage engine and the object model, which only `dht export` and `dht salvage` need. */
   readonly loadOfflineExport: () => Promise<OfflineExport>;
   /** @throws DhtError if it is not safe. */
-  readonly deleteMinioFiles: (request: MinioFilesRequest<Endpoint>) => Promise<MinioFilesReport>;
+  readonly deleteMinioFiles: (request: MinioFilesRequest) => Promise<MinioFilesReport>;
   readonly processes: ChildProcesses;
   readonly ports: LocalPorts;
   readonly clock: Clock;

@@ -24,7 +24,7 @@ const DRY_RUN = { concurrency: 1, lifecycle: false, dryRun: true };
 
 /** @throws DhtError, which says how to continue. */
 export async function deleteMinioFiles(
-  request: MinioFilesRequest<Endpoint>,
+  request: MinioFilesRequest,
   createDisk: CreateGuardedDisk,
 ): Promise<MinioFilesReport> {
   const { isDryRun, drives: named } = request;
@@ -105,7 +105,7 @@ export function createReadBack(
   };
 }
 
-function createProgress({ clock }: MinioDrives, request: MinioFilesRequest<Endpoint>): ReclaimDeps['onProgress'] {
+function createProgress({ clock }: MinioDrives, request: MinioFilesRequest): ReclaimDeps['onProgress'] {
   let printedMs = -Infinity;
   let total = 0;
   return (step, keys) => {
