@@ -179,7 +179,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   upgrade: {
     description:
-      'rolling upgrades of replicated and coded clusters from release 0.4.0, under load; needs the full git history',
+      'rolling upgrades of replicated and coded clusters from release 0.5.0, under load; needs the full git history',
     checkPrerequisites: requireOldCommit,
     commands: [
       ['test/e2e/upgrade/main.ts'],
@@ -238,16 +238,14 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   kube: {
     description:
-      'long chart tests and Helm upgrades; needs Helm, kubectl, a cluster, DHT_TEST_IMAGE and images of older releases',
+      'long chart tests and Helm upgrades; needs Helm, kubectl, a cluster, DHT_TEST_IMAGE and DHT_TEST_OLD_IMAGE',
     usesKubernetes: true,
     checkPrerequisites: () => {
       requireCommand('helm', 'version');
       requireCommand('kubectl', 'version', '--client');
       requireOldCommit();
       if ((process.env['DHT_TEST_OLD_IMAGE'] ?? '') === '')
-        throw new Error('Set DHT_TEST_OLD_IMAGE to an image of release 0.4.0.');
-      if ((process.env['DHT_TEST_PREVIOUS_IMAGE'] ?? '') === '')
-        throw new Error('Set DHT_TEST_PREVIOUS_IMAGE to an image of release 0.5.0.');
+        throw new Error('Set DHT_TEST_OLD_IMAGE to an image of release 0.5.0.');
     },
     commands: [
       [...JEST, '--selectProjects', 'kube'],

@@ -16,4 +16,4 @@ annotations:
   artifacthub.io/license: Apache-2.0
   artifacthub.io/changes: |
     - kind: removed
-      description: Upgrades from chart 0.3.0. Upgrade to 0.4.0 first.
+      description: Upgrades from chart 0.4.0. Upgrade to 0.5.0 first.

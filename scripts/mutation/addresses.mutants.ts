@@ -25,7 +25,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['a restart lifts the fence', 'this.#state = saved', 'this.#state = { ...saved, fence: null }'],
       ['a damaged file lifts the fence', " ?? parseConflictState(copy ?? '')", ''],
       ['silence lifts the fence', "!== 'unlisted'", "=== 'listed'"],
-      ['any rejected peer fences', "result === 'listed'", 'true'],
+      ['any rejected peer fences', '(features & EXPECTS_MEMBER_FEATURE) !== 0', 'true'],
     ],
   ),
   ...createMutants('src/rpc/peer/peer-server.ts', DIAL_BACK_TESTS, [

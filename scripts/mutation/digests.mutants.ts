@@ -4,10 +4,6 @@ import { createMutants, type Mutant } from './mutant.ts';
 const SIMULATION = ['test/simulation/cluster/body-digests.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/model/transaction/digest-choice.ts', SIMULATION, [
-    ['BLAKE3 is written beside an old member', 'this.#gate.isEnabled(BLAKE3_VERSION)', 'true'],
-    ['the version is never requested', 'void this.#gate.enable(BLAKE3_VERSION);', ''],
-  ]),
   ...createMutants('src/kv/replication/staged-file.ts', SIMULATION, [
     ['a recode changes the algorithm', 'getDigestAlgorithm(body.digest)', "'SHA256'"],
   ]),

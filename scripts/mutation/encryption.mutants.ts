@@ -26,10 +26,9 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/encryption/sse-key.ts', KEY_SERVICE_TESTS, [
     [
       'a node without Vault uses the master key',
-      'this.#deps.versionGate === undefined) return null',
+      'this.#deps.isOnline !== true) return null',
       'this.serviceId === null) return null',
     ],
-    ['a move ignores the version gate', '(await versionGate?.enable(SSE_KEY_VERSION)) !== true', 'false'],
     ['a move keeps an exposed version current', '|| (isExternal && !record.isExternal)', ''],
   ]),
   ...createMutants('src/model/encryption/sse-key-admin.ts', KEY_SERVICE_TESTS, [

@@ -34,9 +34,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/kv/bodies/inline-body.test.ts'],
     [['a body stays in the pool', ' && only.buffer !== poolMemory?.buffer', '']],
   ),
-  ...createMutants('src/kv/bodies/small-shards.ts', SHARDS, [
-    ['parity is freed before release 0.4.0 gets it', " && getReply(outcome, 'prepare-reply') !== null", ''],
-  ]),
+  ...createMutants('src/kv/bodies/small-shards.ts', SHARDS, []),
   ...createMutants('src/kv/replication/body-stager.ts', SHARDS, [
     ['stripes in memory have no limit', 'isCandidate && hasRoom', 'isCandidate'],
     ['a stripe keeps its share', 'this.#stripeShardWrites -= shardCount;', ''],

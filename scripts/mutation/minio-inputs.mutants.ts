@@ -20,7 +20,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['slash: a pinned bucket drops the slash', "current === 'pinned' ? 'retained'", "current === 'pinned' ? found"],
   ]),
   ...createMutants('src/model/buckets/key-scan.ts', MIGRATION_TESTS, [
-    ['slash: the setting is final beside an older node', "isEnabled ? 'dropped' : 'pending'", "'dropped'"],
     ['slash: the scan misses an upload', '(record).bucketId === id', '(record).bucketId !== id'],
     ['slash: the scan misses a delete marker', 'includesHidden: true', 'includesHidden: false'],
   ]),

@@ -36,7 +36,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['parts outside the partition are missed', 'row?.isSpread === upload.isSpread', 'row !== null'],
     ['a concurrent renewal is ignored', 'activeMs: row.activeMs ?? 0', 'activeMs: 0'],
     ['a new abort rule is ignored', 'listAbortPrefixes(bucket.lifecycle)', '[]'],
-    ['uploads are aborted beside release 0.4.0', '(await versionGate.enable(STALE_UPLOADS_VERSION))', 'true'],
   ]),
   ...createMutants('src/model/uploads/upload-activity.ts', STALE_TESTS, [
     ['a part in flight renews nothing', 'if (expiryMs !== null)', 'if (false)'],
@@ -44,7 +43,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['a part is acknowledged without a renewal', 'work(() => this.#renewIfDue(active))', 'work(async () => {})'],
   ]),
   ...createMutants(`${SERVER}/storage-class.ts`, PLAN_TESTS, [
-    ['does not enroll with release 0.4.0', 'code && chooseLegacyCode(deployment, storageClass)', 'code'],
     ['does not warn of the loss of a host', 'machines.length === 1 ||', 'true ||'],
   ]),
   ...createMutants(`${SERVER}/server-environment.ts`, PLAN_TESTS, [

@@ -15,6 +15,9 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/node/lifecycle/node-peers.ts', CLUSTER, [
     ['an older node can join', 'min > versions.min', 'false'],
   ]),
+  ...createMutants('src/node/lifecycle/client-operations.ts', CLUSTER, [
+    ['a node writes beside a member of version 10', ' && node.getUpgradeObstacle() === null', ''],
+  ]),
   ...createMutants('src/node/lifecycle/open-store.ts', CLUSTER, [
     [
       'a member restarts with an older version',

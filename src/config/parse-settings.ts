@@ -3,9 +3,9 @@
  * are errors, because a misspelled setting would otherwise silently use its default.
  */
 import { parseArgs } from 'node:util';
-import { formatCode, getCodeVersion } from '../common/domain/erasure-code.ts';
 import { DhtError } from '../common/domain/error-catalog.ts';
 import { isLoopback, type NodeAddress } from '../common/domain/node-address.ts';
+import { UNGATED_VERSION } from '../common/domain/protocol-versions.ts';
 import { describeRemovedSetting } from '../common/domain/removed-settings.ts';
 import { findWebsiteConflict } from '../common/domain/website-hosts.ts';
 import { findDirectoryOverlap, listDataDirectories } from './data-directories.ts';
@@ -148,7 +148,12 @@ function parseValues(environment: Environment): NodeSettings {
   return rejectValue(setting, setting.environment, input[setting.key]);
 }
 
-function rejectValue({ allowedValues }: Setting, name: string, text: string | undefined): never {
+function rejectValue({ key, allowedValues }: Setting, name: string, text: string | undefined): never {
+  if (key === 'protocolMax' && Number(text) === UNGATED_VERSION)
+    fail(
+      `${name}=${UNGATED_VERSION} is no longer supported. Nothing has been changed. First remove the setting on ` +
+        'release 0.5.0, and restart every node without it. Then upgrade; see docs/operations/upgrade.md',
+    );
   return fail(`invalid ${name} ${formatValue(name, text)}: expected ${allowedValues}`);
 }
 
@@ -179,13 +184,9 @@ function checkCombinations(settings: NodeSettings): void {
     fail(`--bootstrap-expect is ${bootstrapExpect}, which exceeds the number of --join addresses (${join.length})`);
 }
 
-function checkCode({ code, protocolMax, explicitKeys }: NodeSettings): void {
-  if (code === null) return;
-  if (explicitKeys?.includes('replicas') === true)
+function checkCode({ code, explicitKeys }: NodeSettings): void {
+  if (code !== null && explicitKeys?.includes('replicas') === true)
     fail('--code and --replicas are mutually exclusive; the code K+M has K + M replicas');
-  const version = getCodeVersion(code);
-  if (version > protocolMax)
-    fail(`--code ${formatCode(code)} needs protocol version ${version}; remove --protocol-max`);
 }
 
 function checkWebsite(settings: NodeSettings): void {

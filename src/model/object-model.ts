@@ -6,7 +6,6 @@ import type { DigestWorkers } from '../common/ports/digest-workers.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
 import { replaceWallTime, type ClusterTime } from '../common/ports/cluster-time.ts';
-import { OPEN_VERSION_GATE, type VersionGate } from '../common/ports/version-gate.ts';
 import { Buckets, type BucketsDeps } from './buckets/buckets.ts';
 import { KeyNames } from './buckets/key-names.ts';
 import { Quotas } from './buckets/quotas.ts';
@@ -19,7 +18,6 @@ import { ObjectReader } from './objects/object-reader.ts';
 import { Objects } from './objects/objects.ts';
 import { Rewinds } from './objects/rewind.ts';
 import { ChangeFeed } from './transaction/change-feed.ts';
-import { DigestChoice } from './transaction/digest-choice.ts';
 import { Transactions } from './transaction/transaction.ts';
 import { UploadActivity } from './uploads/upload-activity.ts';
 import { UploadData } from './uploads/upload-data.ts';
@@ -36,8 +34,6 @@ export interface ObjectModelDeps extends JobsEnvironment, Pick<BucketsDeps, 'buc
   readonly digestWorkers?: DigestWorkers;
   /** Whether this is the only node in the cluster. Defaults to true. */
   readonly isSingleNode?: () => boolean;
-  /** Defaults to a gate with every version enabled. */
-  readonly versionGate?: VersionGate;
   /** See `BucketsDeps`. Defaults to 0. */
   readonly getRecoveryEpoch?: () => number;
 }
@@ -46,7 +42,6 @@ export class ObjectModel {
   /** Owns the background tasks of the model and of the services on top of it. */
   readonly scope: TaskScope;
   readonly clusterTime: ClusterTime;
-  readonly versionGate: VersionGate;
   readonly documents: Documents;
   readonly ciphers: Ciphers;
   readonly buckets: Buckets;
@@ -67,8 +62,7 @@ export class ObjectModel {
   constructor(nodeDeps: ObjectModelDeps, options: JobsOptions) {
     // Nothing in the model may be dated by a clock that the cluster contradicts.
     const clock = replaceWallTime(nodeDeps.clock, () => nodeDeps.clusterTime.getTimestamp());
-    const deps = { versionGate: OPEN_VERSION_GATE, ...nodeDeps, clock };
-    this.versionGate = deps.versionGate;
+    const deps = { ...nodeDeps, clock };
     this.clusterTime = deps.clusterTime;
     const { isSingleNode = () => true, getRecoveryEpoch = () => 0 } = deps;
     const documents = new Documents(deps.registers);
@@ -89,8 +83,7 @@ export class ObjectModel {
       checkBacklog: (bucket) => this.jobs.checkBacklog(bucket),
     });
     const uploadData = new UploadData(deps);
-    const digestChoice = new DigestChoice(deps.versionGate, clock);
-    const services = { ...deps, digestChoice, documents, buckets, keyNames, quotas, transactions, uploadData };
+    const services = { ...deps, documents, buckets, keyNames, quotas, transactions, uploadData };
     this.scope = deps.scope;
     this.documents = documents;
     this.ciphers = deps.ciphers;

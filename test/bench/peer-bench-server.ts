@@ -2,6 +2,7 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../src/common/domain/limits.ts';
+import { ABSENT_REPLY } from '../../src/rpc/peer/chunk-fetches.ts';
 import type { RequestHandler } from '../../src/rpc/peer/peer-caller.ts';
 import { PeerMeters } from '../../src/rpc/peer/peer-meters.ts';
 import { PeerServer } from '../../src/rpc/peer/peer-server.ts';
@@ -33,13 +34,8 @@ function buildReply(request: PeerRequest): PeerReply {
       isContended: false,
     };
   if (request.kind === 'stage') return { kind: 'stage-reply', state: 'ok', length: request.body.length };
-  if (request.kind === 'body-fetch')
-    return {
-      kind: 'body-fetch-reply',
-      hasBody: true,
-      size: request.length,
-      body: largeBody.subarray(0, request.length),
-    };
+  if (request.kind === 'chunk-fetch')
+    return { ...ABSENT_REPLY, state: 'intact', size: request.length, body: largeBody.subarray(0, request.length) };
   return { kind: 'read-reply', epoch: 1, promised: ZERO_BALLOT, accepted: null, watermark: ZERO_BALLOT, body };
 }
 

@@ -8,6 +8,8 @@ import { Worker } from 'node:worker_threads';
 import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
 import type { BodyId } from '../../src/common/domain/ids.ts';
 import { CHUNK_BYTES, MAX_FRAME_BODY_BYTES } from '../../src/common/domain/limits.ts';
+import { objectKey } from '../../src/common/domain/hasher.ts';
+import { buildChunkFetch } from '../../src/rpc/peer/chunk-fetches.ts';
 import type { RequestHandler } from '../../src/rpc/peer/peer-caller.ts';
 import { PeerClient } from '../../src/rpc/peer/peer-client.ts';
 import { PeerMeters } from '../../src/rpc/peer/peer-meters.ts';
@@ -82,9 +84,13 @@ export async function runPeerBench(report: Report): Promise<void> {
       for (const [label, call] of [
         ['stage', () => client.call(target, { kind: 'stage', name: 'bench/12345', bodyId, offset: 0, body }, 5000)],
         [
-          'body-fetch',
+          'chunk-fetch',
           () =>
-            client.call(target, { kind: 'body-fetch', name: 'bench/12345', bodyId, offset: 0, length: bytes }, 5000),
+            client.call(
+              target,
+              buildChunkFetch({ key: objectKey('bench/12345', 32), bodyId, offset: 0, length: bytes }),
+              5000,
+            ),
         ],
       ] as const) {
         for (const concurrency of BODY_CONCURRENCIES) {

@@ -35,7 +35,6 @@ import { createTestNotifications } from '../support/test-notifications.ts';
 import { createTestTracer } from '../support/test-tracer.ts';
 import type { Tracer } from '../../src/api/trace/tracer.ts';
 import { createOidcProviders } from '../../src/app/program/oidc-providers.ts';
-import { OPEN_VERSION_GATE } from '../../src/common/ports/version-gate.ts';
 import { SecretProtection } from '../../src/iam/identity/secret-protection.ts';
 import { FederatedKeys } from '../../src/iam/oidc/federated-keys.ts';
 import { Federation } from '../../src/iam/oidc/federation.ts';
@@ -111,7 +110,6 @@ const DOCUMENTED_STATUSES = new Map(
 
 export class HttpFixture {
   /** Of the access keys of federated users. */
-  readonly versionGate = { ...OPEN_VERSION_GATE };
   /** If set, the date of every write, in Unix milliseconds. */
   timestampMs: number | null = null;
   readonly node = new FakeNode();
@@ -220,8 +218,7 @@ export class HttpFixture {
     const federation = new Federation({ providers, identities, ssoSessions });
     const findKey = (id: string): ReturnType<Identities['findKey']> => identities.findKey(id);
     const sessions = new Sessions({ ...common, identities, findKey, trust: federation, meter }, 43_200);
-    const { versionGate } = fixture;
-    const federatedKeys = new FederatedKeys({ providers, ssoSessions, sessions, versionGate, meter }, 30 * 86_400);
+    const federatedKeys = new FederatedKeys({ providers, ssoSessions, sessions, meter }, 30 * 86_400);
     fixture.identities = identities;
     fixture.singleSignOn = {
       federation,

@@ -10,8 +10,7 @@ import { SYSTEM_PREFIX } from '../../src/common/domain/partition.ts';
 import { translateOpenId } from '../../src/compat/minio/server/openid-variables.ts';
 import { ServerEnvironment } from '../../src/compat/minio/server/server-environment.ts';
 import { Documents } from '../../src/documents/documents.ts';
-import { SSO_SESSIONS_PREFIX, USER_PREFIX } from '../../src/documents/reserved-names.ts';
-import { USER_NAME } from '../../src/iam/identity/identities.ts';
+import { SSO_SESSIONS_PREFIX } from '../../src/documents/reserved-names.ts';
 import { MAX_MAPPED_GROUPS } from '../../src/iam/oidc/federation.ts';
 import { MAX_KEYS_PER_SUBJECT } from '../../src/iam/oidc/federated-keys.ts';
 import { parseProviders } from '../../src/iam/oidc/provider-config.ts';
@@ -725,18 +724,6 @@ describe('access keys of federated users', () => {
     const key = await createKey(await signIn());
     configure({ issuer: 'new', jwksUrl: `${issuer.url}/keys`, console: undefined });
     expect([await read(await signIn({ iss: 'new' })), await read(key)]).toEqual([200, 401]);
-  });
-
-  test('need the version gate, and name no user that an older node could find', async () => {
-    const session = await signIn();
-    const spies = [
-      jest.spyOn(second.versionGate, 'isEnabled').mockReturnValue(false),
-      jest.spyOn(second.versionGate, 'enable').mockResolvedValue(false),
-    ];
-    expect((await request(session)).status).toBe(409);
-    for (const spy of spies) spy.mockRestore();
-    const { user } = assertDefined(await first.identities.describeKey(toId(await createKey(session))), 'key');
-    expect([USER_NAME.test(user), await new Documents(objects).read(USER_PREFIX + user)]).toEqual([false, null]);
   });
 
   test("stay with their subject when another takes the user's name", async () => {

@@ -103,7 +103,7 @@ export function buildNodeView(nodeId: string, overrides: Partial<NodeView> = {})
       isReadOnly: false,
       isSlow: false,
       // `unhealed` is the API's field name for corrupt objects not yet repaired.
-      scrub: { progress: 0, lastPassAtMs: null, corrupt: 0, unhealed: 0 },
+      scrub: { progress: 0, lastPassAtMs: null, corrupt: 0, unhealed: 0, projectedSeconds: null },
       detail: 'ok',
     },
     transport: 'plaintext',

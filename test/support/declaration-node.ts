@@ -6,7 +6,6 @@ import { Buckets } from '../../src/model/buckets/buckets.ts';
 import { parseDeclaration } from '../../src/services/declaration/declaration-format.ts';
 import type { AppliedChange } from '../../src/services/declaration/pass.ts';
 import { Reconciler, type NodeStatus, type ReconcilerDeps } from '../../src/services/declaration/reconciler.ts';
-import { OPEN_VERSION_GATE } from '../../src/common/ports/version-gate.ts';
 import { Documents } from '../../src/documents/documents.ts';
 import { Identities } from '../../src/iam/identity/identities.ts';
 import { silentLog } from './silent-log.ts';
@@ -27,7 +26,6 @@ export class DeclarationNode {
     const identities = new Identities({ documents, keyring, clock, random, log: silentLog, rootKey });
     const buckets = new Buckets({
       ...{ documents, registers, clock },
-      versionGate: OPEN_VERSION_GATE,
       isSingleNode: () => true,
       getRecoveryEpoch: () => 0,
       flushOutbox: () => Promise.resolve(),

@@ -43,6 +43,8 @@ export class Scenario {
   readonly cluster: SimCluster;
   /** The maximum peer protocol version by node name, to emulate older releases. */
   readonly protocolMax = new Map<string, number>();
+  /** The minimum version of the nodes that start from now on. */
+  protocolMin = PROTOCOL_VERSIONS.min;
   /** The failure domains by node name. A change takes effect when the node next starts. */
   readonly locations = new Map<string, { readonly zone: string | null; readonly machine: string }>();
   /** The drive and the weight by node name. A change takes effect when the node next starts. */
@@ -78,7 +80,7 @@ export class Scenario {
         ...tuning,
       },
       outAfterMs,
-      getVersions: (name) => ({ ...PROTOCOL_VERSIONS, max: this.protocolMax.get(name) ?? PROTOCOL_VERSIONS.max }),
+      getVersions: (name) => ({ min: this.protocolMin, max: this.protocolMax.get(name) ?? PROTOCOL_VERSIONS.max }),
       getDriveOptions: (name) => this.drives.get(name),
       getSiblingDrives: () => this.siblingDrives,
       getLocation: (name) => this.locations.get(name),

@@ -14,7 +14,7 @@ export interface FeedQuery {
   readonly pageLength: number;
 }
 
-/** The first document of every page. Release 0.4.0 replies without one. */
+/** The first document of every page. */
 export interface PageHeader {
   /** The entries that were evicted before this poll, or null if recording was interrupted since the last one. */
   readonly dropped: number | null;

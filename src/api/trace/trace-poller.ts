@@ -25,7 +25,6 @@ const MAX_POLL_LENGTH = 2 * 2 ** 20;
 const MESSAGES: Readonly<Record<Exclude<TraceNotice['code'], 'dropped'>, string>> = {
   interrupted: 'The node restarted or was unreachable, so some of its requests may be missing.',
   unreachable: 'The node does not respond, so its requests are missing.',
-  unsupported: 'The node runs a release without tracing, so its requests are missing.',
   resumed: 'The node is being traced again.',
 };
 
@@ -44,7 +43,7 @@ export class TracePoller {
   readonly #query: Omit<FeedQuery, 'pageLength'>;
   readonly #cursors = new Map<string, number>();
   /** The members whose absence has been reported, by node ID. */
-  readonly #missing = new Map<string, 'unreachable' | 'unsupported'>();
+  readonly #missing = new Set<string>();
 
   constructor(deps: TracePollerDeps, query: Omit<FeedQuery, 'pageLength'>) {
     this.#deps = deps;
@@ -83,10 +82,9 @@ export class TracePoller {
 
   /** Returns null unless the member has just disappeared from the trace, or returned to it. */
   #updatePresence(nodeId: string, page: ChangePage | undefined): keyof typeof MESSAGES | null {
-    const cause = page === undefined ? 'unreachable' : page.changes.length === 0 ? 'unsupported' : undefined;
-    if (cause === this.#missing.get(nodeId)) return null;
-    if (cause === undefined) this.#missing.delete(nodeId);
-    else this.#missing.set(nodeId, cause);
-    return cause ?? 'resumed';
+    if (page !== undefined && page.changes.length > 0) return this.#missing.delete(nodeId) ? 'resumed' : null;
+    if (this.#missing.has(nodeId)) return null;
+    this.#missing.add(nodeId);
+    return 'unreachable';
   }
 }

@@ -236,6 +236,7 @@ function createKeyServices(
     externalKey,
     encryptsAll: deps.encryptsAll,
     keyService: deps.keyService,
+    isOnline: true,
     versionGate: createLazyVersionGate(node),
     meter,
     clock,
@@ -268,7 +269,6 @@ function createObjectServices(
       meter,
       localReplica,
       isSingleNode,
-      versionGate: createLazyVersionGate(node),
       getRecoveryEpoch: () => startedNode()?.recoveryEpoch ?? 0,
       confirmNoDownloads: async (upload) => (await node()?.confirmNoDownloads(upload)) ?? false,
       bucketDefaults: deps.bucketDefaults,
@@ -352,10 +352,7 @@ function createSignOnServices(
     },
     settings.stsMaxDuration,
   );
-  const federatedKeys = new FederatedKeys(
-    { providers, ssoSessions, sessions, versionGate: createLazyVersionGate(node), meter },
-    settings.oidcKeyMaxDuration,
-  );
+  const federatedKeys = new FederatedKeys({ providers, ssoSessions, sessions, meter }, settings.oidcKeyMaxDuration);
   scope.every(SSO_CLEANUP_INTERVAL_MS, 'single-sign-on-cleanup', async () => {
     if (node() === null) return;
     await identities.deleteExpiredKeys(clusterTime.getConfirmed());
@@ -518,6 +515,5 @@ function createLazyVersionGate(getNode: () => DhtNode | null): VersionGate {
   return {
     isEnabled: (version) => getNode()?.versionGate.isEnabled(version) ?? false,
     enable: async (version) => (await getNode()?.versionGate.enable(version)) ?? false,
-    findBlockers: async (version) => (await getNode()?.versionGate.findBlockers(version)) ?? [],
   };
 }

@@ -2,7 +2,6 @@ import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import { resolve } from 'node:path';
 import type { NodeSettings } from '../../config/settings.ts';
 import { getAdvertisedAddress } from '../../config/parse-settings.ts';
-import { narrowToUngated } from '../../common/domain/erasure-code.ts';
 import { truncateDrivePath } from '../../common/domain/member-drive.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
 import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
@@ -21,7 +20,6 @@ export function toNodeOptions(
 ): NodeOptions {
   const { host, port, replicas, code, keyBits, tokens, candidates } = settings;
   const isExplicit = (key: keyof NodeSettings): boolean => settings.explicitKeys?.includes(key) === true;
-  const fallbackCode = code === null || isExplicit('code') ? null : narrowToUngated(code);
   const isPlanned = command === 'server' && !isExplicit('code') && !isExplicit('replicas');
   return {
     address: { host, port },
@@ -46,7 +44,6 @@ export function toNodeOptions(
       tokensPerNode: tokens,
       candidatesPerToken: candidates,
       ...(code && { code }),
-      ...(fallbackCode && { fallbackCode }),
     },
     explicitRing: {
       ...(isExplicit('code') && code && { code }),

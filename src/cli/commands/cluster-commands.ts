@@ -188,7 +188,6 @@ async function leave(context: CommandContext, member: string | undefined, option
     const node = await client.callFor(nodeStateSchema, LeaveCluster, { force: isForced });
     return printResult(context, node, [formatRemoval(formatAddress(node), false), EXPOSURE_NOTICE]);
   }
-  // Release 0.4.0 rejects the field, so it is sent only if it is set.
   const body = { member, ...(acceptDataLoss === true && { acceptDataLoss }) };
   const ring = await client.callFor(statusSchema.pick({ members: true }), RemoveMember, { body });
   const isDown = ring.members.some(({ name, liveness }) => name === member && liveness === 'down');
@@ -270,7 +269,6 @@ function formatLayout(
 
 function formatStatus(ring: z.infer<typeof statusSchema>, showsRing = false): string[] {
   const { members, ranges, moves, coding } = ring;
-  // Release 0.4.0 does not list its hosts.
   const hosts = showsRing ? undefined : ring.hosts;
   const drives = hosts?.flatMap((host) => host.drives) ?? [];
   const getName = (member: string): string => drives.find((drive) => drive.member === member)?.name ?? member;

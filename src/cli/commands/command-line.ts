@@ -1,7 +1,6 @@
 /** Entry point of all `dht` commands except `dht node`. Parses arguments and maps errors to exit codes. */
 import { Command, CommanderError } from 'commander';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { describeRemovedSetting } from '../../common/domain/removed-settings.ts';
 import { registerKeyCommands, registerUserCommands } from './access-commands.ts';
 import { registerBucketCommands } from './bucket-command.ts';
 import { registerClusterCommands } from './cluster-commands.ts';
@@ -179,8 +178,6 @@ export function toCommandFailure(error: unknown): CommandFailure {
   if (error instanceof CommandFailure) return error;
   if (error instanceof CommanderError) {
     if (error.code === 'commander.help') return createUsageError('missing or unknown command');
-    const removal = describeRemovedSetting(/^error: unknown option '(--[\w-]+)/.exec(error.message)?.[1] ?? '');
-    if (removal !== null) return createUsageError(removal);
     // The value of a misspelled option, such as `--tokn=VALUE`, may be a secret.
     const message = error.message.replace(/^(error: unknown option '[^=]*)=.*'/s, "$1'");
     return createUsageError(message.replace(/^error: /, '').replaceAll('\n', ' '));

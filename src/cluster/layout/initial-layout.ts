@@ -3,10 +3,9 @@
  * by Paxos; see protocol#bootstrap. Tokens are allocated one member at a time, as if the nodes had joined one by one,
  * and then balanced if that is not enough.
  */
-import { getCodeVersion, getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
+import { getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import { PROTOCOL_VERSIONS, SIZE_WEIGHTS_VERSION } from '../../common/domain/protocol-versions.ts';
 import { runToEnd, type Steps } from '../../common/domain/steps.ts';
 import { getMachineKey } from '../ring/failure-domains.ts';
 import { allocateTokensInSteps, isWeighted, type TokenAllocationOptions } from '../ring/token-allocation.ts';
@@ -29,8 +28,8 @@ export interface JoiningNode {
 export interface BootstrapRingOptions extends TokenAllocationOptions {
   /** If set, its width overrides `replicas`. The cluster may start with fewer members than that. */
   readonly code?: ErasureCode;
-  /** Replaces `code` if an initial node's protocol version is too low for that. Without it, bootstrap waits. */
-  readonly fallbackCode?: ErasureCode;
+  /** The lowest peer protocol version that the cluster admits. */
+  readonly minVersion?: number;
 }
 
 export interface InitialLayoutOptions extends BootstrapRingOptions, Pick<Layout, 'isWeightedBySize'> {
@@ -48,8 +47,7 @@ export function createInitialLayout(requested: InitialLayoutOptions): Layout {
 }
 
 export function* createInitialLayoutInSteps(requested: InitialLayoutOptions): Steps<Layout> {
-  const { code, isWeightedBySize } = requested;
-  const minVersion = Math.max(getCodeVersion(code), isWeightedBySize ? SIZE_WEIGHTS_VERSION : 0);
+  const { code, isWeightedBySize, minVersion } = requested;
   const options = code === undefined ? requested : { ...requested, replicas: getCodeWidth(code) };
   const { clusterId, keyBits, replicas, tokensPerNode, candidatesPerToken } = options;
   const joined: LayoutMember[] = [];
@@ -69,7 +67,7 @@ export function* createInitialLayoutInSteps(requested: InitialLayoutOptions): St
     keyBits,
     replicas,
     ...(code && { code }),
-    ...(minVersion > PROTOCOL_VERSIONS.min && { minVersion }),
+    ...(minVersion !== undefined && { minVersion }),
     ...(isWeightedBySize && { isWeightedBySize }),
     tokensPerNode,
     candidatesPerToken,

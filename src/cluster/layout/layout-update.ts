@@ -9,10 +9,10 @@
  * their shards; a second update lowers the factor once they are recoded. Source: protocol L13.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { formatCode, getCodeVersion, getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
+import { formatCode, getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import { getMinVersion, SIZE_WEIGHTS_VERSION } from '../../common/domain/protocol-versions.ts';
+import { getMinVersion } from '../../common/domain/protocol-versions.ts';
 import { runToEnd, type Steps } from '../../common/domain/steps.ts';
 import { balanceTokens, hasUnequalWeights, needsBalancing } from '../ring/token-balancing.ts';
 import { inheritRecoveries } from './lineage.ts';
@@ -53,15 +53,6 @@ export function isWeightUpdate({ replicas, code, minVersion, weights, locations,
   return replicas === null && code === undefined && minVersion === undefined && !changesMembers && weights.length > 0;
 }
 
-/** Returns the protocol version that every member must support. The update raises the layout's minimum to it. */
-export function getRequiredVersion(update: LayoutUpdate): number {
-  return Math.max(
-    getMinVersion(update),
-    getCodeVersion(update.code),
-    update.isWeightedBySize ? SIZE_WEIGHTS_VERSION : 0,
-  );
-}
-
 /** Combines two updates. Where both set a value, `later` wins. */
 export function mergeUpdates(earlier: LayoutUpdate, later: LayoutUpdate): LayoutUpdate {
   const keepLatest = <T extends { readonly nodeId: NodeId }>(entries: readonly T[]): T[] => [
@@ -96,7 +87,7 @@ export function findUnappliedUpdate(layout: Layout, update: LayoutUpdate): Layou
     layout.members.some((member) => member.nodeId === location.nodeId && !isSameLocation(member, location)),
   );
   const renames = (update.renames ?? []).filter((rename) => renameMember(layout.members, rename) !== layout.members);
-  const minVersion = getRequiredVersion(update);
+  const minVersion = getMinVersion(update);
   const raisesVersion = minVersion > getMinVersion(layout);
   const { isWeightedBySize } = update;
   const changesWeighting = isWeightedBySize === !layout.isWeightedBySize;

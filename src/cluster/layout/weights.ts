@@ -13,7 +13,7 @@ import type { JoiningNode } from './initial-layout.ts';
 /** Weights within this factor become equal. It covers the drives of one class, such as 3.84 TB and 4 TB. */
 const MAX_EQUAL_RATIO = 1.1;
 
-/** Without a request, the node has an explicit weight or runs release 0.4.0. */
+/** Without a request, the node has an explicit weight. */
 export interface Applicant extends JoiningNode {
   readonly weightRequest?: WeightRequest | undefined;
 }

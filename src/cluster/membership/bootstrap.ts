@@ -18,17 +18,14 @@
  * A majority of the initial nodes would not be enough: one wiped disk plus one partitioned node can form a second
  * majority of empty nodes. Source: protocol#bootstrap, I2.
  */
-import { formatCode, getCodeVersion } from '../../common/domain/erasure-code.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { isSameAddress } from '../../common/domain/node-address.ts';
-import { PROTOCOL_VERSIONS, SIZE_WEIGHTS_VERSION } from '../../common/domain/protocol-versions.ts';
 import { runSlice, type Steps } from '../../common/domain/steps.ts';
 import {
   createInitialLayout,
   createInitialLayoutInSteps,
-  type BootstrapRingOptions,
   type InitialLayoutOptions,
 } from '../layout/initial-layout.ts';
 import { resolveInitialWeights, type Applicant } from '../layout/weights.ts';
@@ -173,8 +170,6 @@ export class Bootstrap {
       });
       return null;
     }
-    const ring = this.#chooseRing(members);
-    if (ring === null) return null;
     return this.#planLayout(
       members.map(({ from, zone, machine, weight, weightRequest }) => ({
         nodeId: from.nodeId,
@@ -185,30 +180,12 @@ export class Bootstrap {
         weight,
         weightRequest,
       })),
-      ring,
     );
-  }
-
-  /** Returns null if an initial node could not decode the layout, and would therefore be locked out of the cluster. */
-  #chooseRing(replies: readonly WhoAreYouReply[]): BootstrapRingOptions | null {
-    const { self, versionMax, ring } = this.#deps.options;
-    const { code, fallbackCode } = ring;
-    const outdated = [{ from: self, versionMax }, ...replies].filter(
-      (node) => (node.versionMax ?? PROTOCOL_VERSIONS.min) < getCodeVersion(code),
-    );
-    if (code === undefined || outdated.length === 0) return ring;
-    const fields = { erasureCode: formatCode(code), members: outdated.map(({ from }) => from.name).join(', ') };
-    if (fallbackCode === undefined) {
-      this.#log('Bootstrap is waiting for initial nodes to be upgraded, because the code is too wide for them', fields);
-      return null;
-    }
-    this.#log(`Using the code ${formatCode(fallbackCode)}, because some initial nodes are not upgraded`, fields);
-    return { ...ring, code: fallbackCode };
   }
 
   /** Returns null until the plan is complete. Only a later round that finds the same empty nodes may then use it. */
-  #planLayout(others: readonly Applicant[], ring: BootstrapRingOptions): Layout | null {
-    const cluster = this.#describeCluster(others, ring);
+  #planLayout(others: readonly Applicant[]): Layout | null {
+    const cluster = this.#describeCluster(others);
     const key = JSON.stringify(cluster);
     if (this.#plan?.key !== key) {
       this.#plan = { key, steps: createInitialLayoutInSteps(cluster), layout: null };
@@ -223,13 +200,13 @@ export class Bootstrap {
   }
 
   createSingleNodeLayout(): Layout {
-    return createInitialLayout(this.#describeCluster([], this.#deps.options.ring));
+    return createInitialLayout(this.#describeCluster([]));
   }
 
-  #describeCluster(others: readonly Applicant[], ring: BootstrapRingOptions): InitialLayoutOptions {
-    const { self, zone, machine, weight } = this.#deps.options;
+  #describeCluster(others: readonly Applicant[]): InitialLayoutOptions {
+    const { self, zone, machine, weight, weightRequest, ring } = this.#deps.options;
     const clusterId = self.nodeId as string as ClusterId;
-    const applicants = [{ ...self, zone, machine, weight, ...this.#getWeightRequest() }, ...others];
+    const applicants = [{ ...self, zone, machine, weight, weightRequest }, ...others];
     return { ...ring, clusterId, ...resolveInitialWeights(applicants) };
   }
 
@@ -237,7 +214,7 @@ export class Bootstrap {
   replyToDiscovery(id: number, from: NodeId, layout: Layout | null, isJoining: boolean, now: MonotonicMs): void {
     const { effectTracker, options } = this.#deps;
     if (layout === null && this.isBootstrapNode) this.#heardNodes.add(from);
-    const { self, zone, machine, weight, ring } = options;
+    const { self, zone, machine, weight, weightRequest, ring } = options;
     const reply: WhoAreYouReply = {
       kind: 'who-are-you-reply',
       from: self,
@@ -249,17 +226,11 @@ export class Bootstrap {
       weight,
       keyBits: ring.keyBits,
       versionMax: options.versionMax,
-      ...this.#getWeightRequest(),
+      ...(weightRequest && { weightRequest }),
     };
     effectTracker.afterWrites(() => {
       effectTracker.emit({ kind: 'reply', id, reply });
     }, now);
-  }
-
-  /** A node that could not run in a cluster that weights by size withholds its request, which prevents one. */
-  #getWeightRequest(): Pick<Applicant, 'weightRequest'> {
-    const { weightRequest, versionMax } = this.#deps.options;
-    return weightRequest && versionMax >= SIZE_WEIGHTS_VERSION ? { weightRequest } : {};
   }
 
   #log(message: string, fields: Readonly<Record<string, string | number>>): void {

@@ -13,7 +13,7 @@ import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { MAX_MEMBERS, MAX_PENDING_JOINS } from '../../common/domain/limits.ts';
-import { getMinVersion, SIZE_WEIGHTS_VERSION } from '../../common/domain/protocol-versions.ts';
+import { getMinVersion } from '../../common/domain/protocol-versions.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import {
@@ -25,7 +25,6 @@ import {
 import {
   EMPTY_UPDATE,
   findUnappliedUpdate,
-  getRequiredVersion,
   isWeightUpdate,
   mergeUpdates,
   type LayoutUpdate,
@@ -274,7 +273,7 @@ export class LayoutLeader {
   serveUpdate(epoch: Epoch, update: LayoutUpdate, now: MonotonicMs): void {
     const { layout } = this.#deps.layoutState;
     if (layout?.epoch !== epoch || (layout.phase !== 'stable' && !isWeightUpdate(update))) return;
-    if (!this.#checkSupport(layout, getRequiredVersion(update), now)) return;
+    if (!this.#checkSupport(layout, getMinVersion(update), now)) return;
     const value = findUnappliedUpdate(layout, mergeUpdates(this.#update?.value ?? EMPTY_UPDATE, update));
     this.#update = value === null ? null : { value, lastRequestAt: now };
     this.#nextPlanAt = now;
@@ -425,7 +424,7 @@ export class LayoutLeader {
     if (layout.phase === 'moving') this.#updateProgress(layout, now);
     else if (!hasPendingVote && this.#awaitsReplacement(now)) return;
     else if (!hasPendingVote && suspended === null && this.#awaitsDrives(layout, now)) return;
-    else if (!hasPendingVote && suspended === null && this.#awaitsWeights(layout, now)) return;
+    else if (!hasPendingVote && suspended === null) this.#requestSizeWeights(layout, now);
     if (
       !paxos.canPropose(now) ||
       !this.#shouldPropose(layout, now) ||
@@ -449,21 +448,13 @@ export class LayoutLeader {
     return hasRecentJoin && aimsForBalance(layout) && hasDrivesOnHosts(layout.members);
   }
 
-  /**
-   * Weights the drives of a single host by size before it grows, so that the joining nodes are weighted by theirs. The
-   * joins wait only briefly for the members to confirm their versions.
-   */
-  #awaitsWeights(layout: Layout, now: MonotonicMs): boolean {
-    const { getDrives, weightRequest, layoutState, times, versionMax } = this.#deps;
-    if (this.#joins.size === 0 || weightRequest?.policy !== 'default-size' || versionMax < SIZE_WEIGHTS_VERSION)
-      return false;
-    const joins = [...this.#joins.values()];
-    const applicants = joins.map(({ joiningNode }) => joiningNode);
+  /** Weights the drives of a single host by size before it grows, so that joining nodes are weighted by theirs. */
+  #requestSizeWeights(layout: Layout, now: MonotonicMs): void {
+    const { getDrives, weightRequest } = this.#deps;
+    if (this.#joins.size === 0 || weightRequest?.policy !== 'default-size') return;
+    const applicants = [...this.#joins.values()].map(({ joiningNode }) => joiningNode);
     const weights = planSizeWeights(layout, applicants, getDrives?.() ?? new Map());
-    if (weights === null) return false;
-    this.serveUpdate(layout.epoch, { ...EMPTY_UPDATE, weights, isWeightedBySize: true }, now);
-    const isRecent = (at: MonotonicMs): boolean => elapsedMs(at, now) < times.pendingChangeTtlMs;
-    return this.#update === null && [layoutState.adoptedAt, ...joins.map((it) => it.firstRequestAt)].some(isRecent);
+    if (weights !== null) this.serveUpdate(layout.epoch, { ...EMPTY_UPDATE, weights, isWeightedBySize: true }, now);
   }
 
   /**

@@ -491,8 +491,7 @@ export const nodeSchema = address.extend({
       lastPassAtMs: number.nullable(),
       corrupt: int,
       unhealed: int,
-      /** Release 0.4.0 omits it. */
-      projectedSeconds: scrubSeconds.optional(),
+      projectedSeconds: scrubSeconds,
     }),
     /** `ok`, or a description of the problem and its remedy. */
     detail: string,
@@ -682,7 +681,7 @@ export const ringSchema = z.object({
       /** For a down member, describes its downtime and whether it will be removed automatically. */
       trouble: string.nullable(),
       disk: z.enum(['ok', 'nearly full', 'slow', 'unknown']).describe('"unknown" if the member did not report.'),
-      drive: memberDriveSchema.nullable().describe('Also known while it is down. Null if it has run only 0.4.0.'),
+      drive: memberDriveSchema.nullable().describe('Also known while it is down. Null until it has reported once.'),
       storage: memberStorageSchema.nullable().describe('Null if the member did not report.'),
       isComplete: boolean.describe('Whether the member is known to have all its replicas and shards.'),
       isVoter: boolean,

@@ -7,12 +7,9 @@
  *
  * Source: docs/internals/erasure-coding.md#format.
  */
-import { PROTOCOL_VERSIONS, WIDE_CODE_VERSION } from './protocol-versions.ts';
 
 /** The most shards of a code, which is also the size of MinIO's largest erasure set. */
 export const MAX_CODE_WIDTH = 16;
-/** Release 0.4.0 rejects a wider code, and higher slots and numbers of data shards. */
-export const MAX_UNGATED_CODE_WIDTH = 9;
 
 /** The code k+m. With one data shard, every shard is a full copy. */
 export interface ErasureCode {
@@ -77,17 +74,6 @@ export function formatRecoveryNote(
 /** Returns n, the number of replicas that the code needs. */
 export function getCodeWidth({ dataShards, parityShards }: ErasureCode): number {
   return dataShards + parityShards;
-}
-
-/** Returns the protocol version that every member must support before a layout may have this code. */
-export function getCodeVersion(code: ErasureCode | undefined): number {
-  return code !== undefined && getCodeWidth(code) > MAX_UNGATED_CODE_WIDTH ? WIDE_CODE_VERSION : PROTOCOL_VERSIONS.min;
-}
-
-/** Returns the widest code with the same parity that release 0.4.0 supports, or null if there is none. */
-export function narrowToUngated({ dataShards, parityShards }: ErasureCode): ErasureCode | null {
-  const narrowed = Math.min(dataShards, MAX_UNGATED_CODE_WIDTH - parityShards);
-  return narrowed < parityShards ? null : { dataShards: narrowed, parityShards };
 }
 
 /** Returns a layout's code. Plain replication is the code with one data shard. */

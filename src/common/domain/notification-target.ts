@@ -1,6 +1,6 @@
 /**
  * Names the targets of bucket notifications. A target's ID is "NAME" for a webhook and "NAME:TYPE" for a broker. IDs
- * are stored in rules and subscriptions. Release 0.4.0 takes a broker for a missing webhook, and keeps its events.
+ * are stored in rules and subscriptions.
  */
 export const NOTIFICATION_TARGET_TYPES = ['webhook', 'kafka', 'amqp', 'nats'] as const;
 export type NotificationTargetType = (typeof NOTIFICATION_TARGET_TYPES)[number];

@@ -5,12 +5,10 @@
 
 /** The replacement of each removed flag. Its variable is named as usual: --users-file is DHT_USERS_FILE. */
 const REPLACEMENTS: Readonly<Record<string, string>> = {
-  '--api': '"dht canary" always uses the S3 API',
   '--gateway-tokens-file':
     'set a root key with --root-key-file or DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY, and create an access key ' +
     'for each client with "dht user add". Run release 0.4.0 first; see docs/operations/upgrade.md',
   '--kubernetes-tokens': 'the nodes use the "rootKey" entry of --kubernetes-secret, which they generate by default',
-  '--size-max': 'use --max-size of "dht canary"',
   '--users-file':
     'declare users in --declaration-file; the users and keys that it created remain. See docs/guides/declarations.md',
 };

@@ -38,7 +38,7 @@ const noticeSchema = z.object({
   kind: z.literal('notice'),
   time: z.string(),
   ...origin,
-  code: z.enum(['dropped', 'interrupted', 'unreachable', 'unsupported', 'resumed']),
+  code: z.enum(['dropped', 'interrupted', 'unreachable', 'resumed']),
   count: z.number().optional().describe('Of the dropped entries.'),
   message: z.string(),
 });

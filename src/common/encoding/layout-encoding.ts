@@ -39,7 +39,7 @@ const SYSTEM_RESTORE_FLAG = 4;
 const MACHINE_FLAG = 0x80;
 /** In the phase byte: each recovery record ends with its lost share. */
 const LOST_SHARES_FLAG = 64;
-/** In the phase byte. Release 0.4.0 rejects it. */
+/** In the phase byte. */
 const SIZE_WEIGHTS_FLAG = 32;
 export const MAX_LAYOUT_LIST_LENGTH = 100_000;
 /** A layout is logged, hashed and sent to every member, and a large one takes tens of milliseconds to encode. */

@@ -12,13 +12,4 @@ export interface VersionGate {
    * @returns False if a member is older or does not reply, during a rebalance, or before this node has a layout.
    */
   enable(version: number): Promise<boolean>;
-  /** Returns the names of the members that are not known to support `version`. Never rejects. */
-  findBlockers(version: number): Promise<readonly string[]>;
 }
-
-/** For a model without peers. */
-export const OPEN_VERSION_GATE: VersionGate = {
-  isEnabled: () => true,
-  enable: () => Promise.resolve(true),
-  findBlockers: () => Promise.resolve([]),
-};

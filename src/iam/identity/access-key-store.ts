@@ -35,7 +35,7 @@ export interface StoredKey extends KeyAttributes {
   readonly user: string;
   /** The user's canonical ID. If absent, it equals the name. */
   readonly userId?: string;
-  /** Of a federated user's key. `user` is then their canonical ID, which release 0.4.0 takes for a missing user. */
+  /** Of a federated user's key. `user` is then their canonical ID. */
   readonly federated?: WebIdentity;
   /** Encrypted by the keyring. */
   readonly secret: string;

@@ -7,9 +7,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ignoreLost } from '../../common/domain/lost-record.ts';
-import { FEDERATED_KEYS_VERSION } from '../../common/domain/protocol-versions.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
-import type { VersionGate } from '../../common/ports/version-gate.ts';
 import type { DocumentList } from '../../documents/documents.ts';
 import type { User } from '../access/principal.ts';
 import type { FederatedIdentity, WebIdentity } from '../access/web-identity.ts';
@@ -24,7 +22,6 @@ export interface FederatedKeysDeps {
   readonly providers: Providers;
   readonly ssoSessions: SsoSessions;
   readonly sessions: Pick<Sessions, 'findParentUser'>;
-  readonly versionGate: VersionGate;
   readonly meter: Meter;
 }
 
@@ -65,7 +62,6 @@ export class FederatedKeys implements FederatedOwners {
   async register(creator: FederatedIdentity, key: StoredKey, stored: DocumentList<StoredKey>): Promise<number> {
     const { id, createdMs } = key;
     const expiresMs = this.#checkExpiry(key);
-    await this.#requireVersion();
     const mayExist = (entry: Pick<StoredKey, 'id' | 'createdMs'>): boolean =>
       entry.createdMs > createdMs - CREATION_GRACE_MS ||
       stored.items.some((it) => it.id === entry.id && it.createdMs === entry.createdMs) ||
@@ -99,7 +95,6 @@ export class FederatedKeys implements FederatedOwners {
   }
 
   async revokeAll(owner: WebIdentity): Promise<void> {
-    await this.#requireVersion();
     await this.#deps.ssoSessions.revokeAll(owner);
     this.#events.add(1, { kind: 'user_revoked' });
   }
@@ -119,16 +114,6 @@ export class FederatedKeys implements FederatedOwners {
       'DHT_ERR_REQUEST_INVALID',
       `With single sign-on, an access key must expire in the future, and by ${new Date(maxMs).toISOString()}. ` +
         "The server's setting --oidc-key-max-duration determines the maximum.",
-    );
-  }
-
-  async #requireVersion(): Promise<void> {
-    const { versionGate } = this.#deps;
-    if (versionGate.isEnabled(FEDERATED_KEYS_VERSION) || (await versionGate.enable(FEDERATED_KEYS_VERSION))) return;
-    throw new DhtError(
-      'DHT_ERR_CONFLICT',
-      `Access keys and revocations for single sign-on need protocol version ${FEDERATED_KEYS_VERSION} on every node. ` +
-        'Retry when all nodes are upgraded and up, and no rebalance is in progress.',
     );
   }
 }

@@ -22,13 +22,7 @@ import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts
 import { findMember, findReplicasOf, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { fetchChunks, type ChunkFetchReply } from '../../rpc/peer/chunk-fetches.ts';
 import { fetchNodeCells, findUsableIndex } from '../../rpc/peer/node-cells.ts';
-import {
-  getReply,
-  isUnsupported,
-  type CallOutcome,
-  type PeerCaller,
-  type PeerTarget,
-} from '../../rpc/peer/peer-caller.ts';
+import { getReply, type CallOutcome, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { BodyIdentity } from '../../storage/register-store.ts';
 import type { DirectReader } from './direct-reads.ts';
 import { PeerLatencies } from './peer-latencies.ts';
@@ -324,8 +318,7 @@ export class CellFetcher {
     const sent = candidate.isDisplaced === true ? undefined : request.sent?.calls.get(candidate.nodeId);
     const name = sent && request.length === 0 ? this.#findName(candidate) : undefined;
     if (sent && request.sent && name !== undefined) this.#task.directReader?.adopt(name, sent, request.sent.createdAt);
-    let outcome = await (sent ?? this.#send(candidate, request));
-    if (sent !== undefined && isUnsupported(outcome)) outcome = await this.#send(candidate, request);
+    const outcome = await (sent ?? this.#send(candidate, request));
     this.hasSeenOverload ||= isOverloaded(outcome);
     return getReply(outcome, 'chunk-fetch-reply');
   }

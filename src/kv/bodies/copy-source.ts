@@ -14,7 +14,6 @@ import { isOverloaded } from './rejection.ts';
 
 export interface CopyTask {
   readonly key: ObjectKey;
-  readonly name: string;
   readonly bodyId: BodyId;
   readonly size: number;
   /** See `RemoteBodyReaderTask`. */
@@ -116,8 +115,8 @@ export class CopySource implements ChunkSource {
   }
 
   #call(target: PeerTarget, offset: number, length: number): Promise<CallOutcome<'chunk-fetch'>> {
-    const { key, name, bodyId } = this.#task;
-    return fetchChunks(this.#caller, target, { key, name, bodyId, offset, length }, this.#options.callTimeoutMs);
+    const { key, bodyId } = this.#task;
+    return fetchChunks(this.#caller, target, { key, bodyId, offset, length }, this.#options.callTimeoutMs);
   }
 
   #rankReplicas(): readonly PeerTarget[] {

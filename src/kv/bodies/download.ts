@@ -403,7 +403,7 @@ export class BodyDownloads {
     return null;
   }
 
-  #openStream({ key, name, body }: BodyDownloadTask, download: Download, range: ByteRange): BodyReader {
+  #openStream({ key, body }: BodyDownloadTask, download: Download, range: ByteRange): BodyReader {
     const { store, caller, sleeper } = this.#deps;
     const { bodyId, size } = body;
     const mismatchCount = this.#mismatchCounts.get(bodyId) ?? 0;
@@ -413,7 +413,6 @@ export class BodyDownloads {
     };
     const source = new CopySource(caller, this.#options, {
       key,
-      name,
       bodyId,
       size,
       isInFile: true,

@@ -38,7 +38,7 @@ export function fetchBody(
   callTimeoutMs: number,
 ): Promise<Buffer | null> {
   if (body.size > CHUNK_BYTES) return Promise.resolve(null);
-  const fetch = { key: objectKey(name, layout.keyBits), name, bodyId: body.bodyId, offset: 0, length: body.size };
+  const fetch = { key: objectKey(name, layout.keyBits), bodyId: body.bodyId, offset: 0, length: body.size };
   return requestHedged(clock, replicaIds, hedgeDelayMs, async (nodeId) => {
     const member = findMember(layout, nodeId);
     if (member === undefined) return null;

@@ -7,13 +7,7 @@ import { freeBuffer } from '../../common/domain/body-memory.ts';
 import { getShardSize } from '../../common/domain/erasure-code.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
-import {
-  getReply,
-  isUnsupported,
-  type CallOutcome,
-  type PeerCaller,
-  type PeerTarget,
-} from '../../rpc/peer/peer-caller.ts';
+import { getReply, type CallOutcome, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { PrepareRequest } from '../../rpc/protocol/message.ts';
 
 export class SmallShards {
@@ -57,14 +51,6 @@ export class SmallShards {
     );
     // A reply shows that no connection or file still needs the parity.
     if (slot >= data.length && getReply(outcome, 'prepare-reply') !== null) freeBuffer(body);
-    if (!isUnsupported(outcome)) return outcome;
-    // Release 0.4.0 needs an upload first. The promise reports whether that has succeeded.
-    void caller.call<'stage'>(target, { kind: 'stage', name, bodyId, offset: 0, body }, timeoutMs);
-    const end = { kind: 'shard-end', name, bodyId, size, digest, shard } as const;
-    const upload = await caller.call<'shard-end'>(target, end, timeoutMs);
-    if (upload.kind !== 'reply') return upload;
-    return upload.reply.kind === 'fault'
-      ? { ...upload, reply: upload.reply }
-      : await caller.call<'prepare'>(target, request, timeoutMs);
+    return outcome;
   }
 }

@@ -146,6 +146,6 @@ export class SnapshotSource {
     if ((await this.#links.get(bodyId)) === 'busy')
       throw new DhtError('DHT_ERR_NOT_READY', 'cannot link a shard; is the volume full?');
     const probe = buildChunkFetch({ key, bodyId, shardBytes: getShardSize(size, dataShards), offset: 0, length: 0 });
-    return { ...(await serveChunkFetch(this.#deps, probe)), kind: 'shard-fetch-reply' };
+    return { ...(await serveChunkFetch(this.#deps, probe)), kind: 'restore-shard-reply' };
   }
 }

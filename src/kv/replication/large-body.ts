@@ -86,7 +86,7 @@ function openCopies(
   const { bodyId, size, where } = body;
   const getReplicas = (): readonly PeerTarget[] => rankTargets(context, name, holders);
   return (range) => {
-    const task = { key: getKey(context, name), name, bodyId, size, isInFile: where === 'file', getReplicas, readLocal };
+    const task = { key: getKey(context, name), bodyId, size, isInFile: where === 'file', getReplicas, readLocal };
     return openReader(context, name, body, range, new CopySource(context.caller, context.options.streams, task));
   };
 }
@@ -210,7 +210,7 @@ export async function locateBody(
       const result = await fetched;
       if (result !== 'refused') return result === 'silent' ? null : nodeId;
     }
-    const probe = { key: getKey(context, name), name, bodyId, offset: 0, length: 0 };
+    const probe = { key: getKey(context, name), bodyId, offset: 0, length: 0 };
     const reply = getReply(await fetchChunks(caller, target, probe, callTimeoutMs), 'chunk-fetch-reply');
     if (reply === null) return null;
     if (reply.state === 'absent') onMissing?.(nodeId);
@@ -278,7 +278,7 @@ function fetchWhole(
   const { caller, options } = context;
   const { readAheadBudget } = context.largeBodies;
   if (size === 0 || size > options.streams.fetchBytes || !readAheadBudget.tryAcquire(size)) return null;
-  const fetch = { key: getKey(context, name), name, bodyId, offset: 0, length: size };
+  const fetch = { key: getKey(context, name), bodyId, offset: 0, length: size };
   return fetchChunks(caller, target, fetch, timeoutMs).then((outcome) => {
     readAheadBudget.release(size);
     if (outcome.kind !== 'reply') return 'silent';

@@ -12,7 +12,6 @@ import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { serveVersion10Fetch } from '../../rpc/peer/chunk-fetches.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { declareLabels, type Meter } from '../../common/ports/meter.ts';
@@ -66,9 +65,6 @@ export type ReplicationRequest = RequestOf<
   | 'history'
   | 'chunk-fetch'
   | 'shard-read'
-  | 'body-fetch'
-  | 'shard-fetch'
-  | 'body-chunk'
   | 'body-states'
   | 'stage'
   | 'stage-freeing'
@@ -214,12 +210,6 @@ export class Replication {
         return this.#replica.readChunks(request, remainingMs);
       case 'shard-read':
         return this.#replica.readShard(request, remainingMs);
-      case 'body-fetch':
-      case 'shard-fetch':
-      case 'body-chunk':
-        return serveVersion10Fetch(request, this.#views.current()?.layout.keyBits, (fetch) =>
-          this.#replica.readChunks(fetch, remainingMs),
-        );
       case 'body-states':
         return this.#lostBodies.handle(request);
       case 'shard-mismatch':

@@ -16,7 +16,6 @@ import { decide, type Authorization } from '../../iam/access/decision.ts';
 import { createAdminUser, ROOT_USER } from '../../iam/access/principal.ts';
 import { splitName } from '../../model/buckets/bucket.ts';
 import { Buckets } from '../../model/buckets/buckets.ts';
-import { OPEN_VERSION_GATE } from '../../common/ports/version-gate.ts';
 import { Documents } from '../../documents/documents.ts';
 import { FIRST_CLIENT_NAME } from '../../documents/reserved-names.ts';
 import type { Ciphers } from '../../model/encryption/object-cipher.ts';
@@ -53,7 +52,6 @@ export class ObjectExport implements ExportSource {
     this.#buckets = new Buckets({
       ...deps,
       documents,
-      versionGate: OPEN_VERSION_GATE,
       isSingleNode: () => true,
       getRecoveryEpoch: () => 0,
       flushOutbox: () => Promise.resolve(),

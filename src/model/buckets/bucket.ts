@@ -93,13 +93,13 @@ export interface BucketSettings {
   readonly policyPrincipalIds?: PrincipalIds;
   /** Absent if release 0.4.0 or earlier created the bucket. */
   readonly leadingSlash?: LeadingSlash;
-  /** The form of `BucketAccess.deniesBothSpellings` that release 0.4.0 reads and writes. */
+  /** Implies `BucketAccess.deniesBothSpellings`, whatever `leadingSlash` is. */
   readonly hasDroppedSlash?: true;
   readonly publicAccessBlock: PublicAccessBlock | null;
   readonly cors: readonly CorsRule[];
-  /** Absent or null for none. Release 0.4.0 ignores it, and keeps it when it changes other settings. */
+  /** Absent or null for none. */
   readonly website?: Website | null;
-  /** Each HOST[:PORT] under which objects are served without the sandbox. Absent means none, as in release 0.4.0. */
+  /** Each HOST[:PORT] under which objects are served without the sandbox. Absent means none. */
   readonly sandboxExemptHosts?: readonly string[];
   readonly lifecycle: readonly LifecycleRule[];
   /** TransitionDefaultMinimumObjectSize. There are no transitions, so it is only read back. */

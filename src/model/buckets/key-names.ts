@@ -3,25 +3,25 @@
  *
  * A bucket of release 0.4.0 has no `leadingSlash` setting, and gets one through compare-and-swaps on its record:
  *
- *   absent --dht server--> pending --version enabled, and no key has a slash--> dropped
- *     |                       |
- *     | literal write         | a key has a slash
- *     v                       v
- *   pinned --dht server--> retained
+ *   absent --dht server, and no key has a slash--> dropped
+ *     |  \
+ *     |   `--dht server, and a key has a slash---> retained
+ *     | literal write                                 ^
+ *     v                                               |
+ *   pinned --dht server-------------------------------'
  *
  * A node pins the bucket before it writes a key with a slash, so the write either prevents the drop or fails, however
- * stale the node's cache is. Release 0.4.0 does not, so while it may be running, each use of a slash scans the bucket.
+ * stale the node's cache is. A `pending` bucket awaits its scan, which any node runs.
  * Source: protocol#key-names.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
-import { LEADING_SLASH_VERSION } from '../../common/domain/protocol-versions.ts';
 import { dropLeadingSlash } from '../../common/domain/url-path.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { isBuiltIn } from '../records/records.ts';
 import { dropsLeadingSlash, splitName, type Bucket, type LeadingSlash } from './bucket.ts';
 import type { Buckets } from './buckets.ts';
-import { inspectKeys, toSettings, type BucketRef, type KeyScanDeps } from './key-scan.ts';
+import { inspectKeys, type BucketRef, type KeyScanDeps } from './key-scan.ts';
 
 export interface KeyNamesDeps extends KeyScanDeps {
   readonly buckets: Pick<Buckets, 'find' | 'listNames' | 'migratesLeadingSlash' | 'scan' | 'update'>;
@@ -74,34 +74,27 @@ export class KeyNames {
 
   /** Migrates the existing buckets in the background, if this node's new buckets drop the slash. */
   startMigration(): void {
-    const { buckets, versionGate, scope } = this.#deps;
+    const { buckets, scope } = this.#deps;
     if (!buckets.migratesLeadingSlash) return;
     const job = scope.createChild();
-    let awaitsVersion = false;
     const run = async (): Promise<void> => {
-      if (awaitsVersion && !(await versionGate.enable(LEADING_SLASH_VERSION))) return;
-      awaitsVersion = await this.#migrateAll();
-      if (!awaitsVersion) job.stop();
+      await this.#migrateAll();
+      job.stop();
     };
     job.every(MIGRATION_RETRY_MS, 'leading-slash-migration', run, { startsNow: true });
   }
 
-  /** Returns whether any bucket stays pending. */
-  async #migrateAll(): Promise<boolean> {
-    const { buckets, versionGate } = this.#deps;
-    let enabling: Promise<boolean> | undefined;
-    let isPending = false;
+  async #migrateAll(): Promise<void> {
+    const { buckets } = this.#deps;
     const visit = async (bucket: Bucket): Promise<void> => {
       if (!this.#needsMigration(bucket)) return;
-      await (enabling ??= versionGate.enable(LEADING_SLASH_VERSION));
       try {
-        if ((await this.#migrateOnce(bucket)) === 'pending') isPending = true;
+        await this.#migrateOnce(bucket);
       } catch (error) {
         if (!(error instanceof ModelError && error.code === 'NoSuchBucket')) throw error;
       }
     };
     await buckets.scan(await buckets.listNames(), visit, { onLost: () => null });
-    return isPending;
   }
 
   #needsMigration({ leadingSlash }: Bucket): boolean {
@@ -118,8 +111,6 @@ export class KeyNames {
 
   async #migrate(bucket: BucketRef): Promise<LeadingSlash> {
     const found = await inspectKeys(this.#deps, bucket);
-    // A request does not wait for this, which can take seconds. A later one finishes the migration.
-    if (found === 'pending') void this.#deps.versionGate.enable(LEADING_SLASH_VERSION);
     return await this.#advance(bucket, (current = 'pending') => {
       if (current === 'pending') return found;
       return current === 'pinned' ? 'retained' : current;
@@ -131,7 +122,7 @@ export class KeyNames {
     let result: LeadingSlash = 'pending';
     await this.#deps.buckets.update(bucket, ({ leadingSlash }) => {
       result = next(leadingSlash);
-      return result === leadingSlash ? null : toSettings(result);
+      return result === leadingSlash ? null : { leadingSlash: result };
     });
     return result;
   }

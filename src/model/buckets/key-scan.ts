@@ -1,9 +1,7 @@
 /** Finds the `leadingSlash` setting that a bucket's stored keys allow. See key-names.ts. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isLostRecord } from '../../common/domain/lost-record.ts';
-import { LEADING_SLASH_VERSION } from '../../common/domain/protocol-versions.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
-import type { VersionGate } from '../../common/ports/version-gate.ts';
 import { decodeHead, decodeRow } from '../records/record-codec.ts';
 import { BUILT_IN_STAMP, isInBucket } from '../records/records.ts';
 import { getTablePrefix } from '../records/row-names.ts';
@@ -13,7 +11,6 @@ import type { Bucket, BucketSettings, LeadingSlash } from './bucket.ts';
 
 export interface KeyScanDeps {
   readonly registers: Pick<Registers, 'list'>;
-  readonly versionGate: Pick<VersionGate, 'enable' | 'isEnabled'>;
 }
 
 export type BucketRef = Pick<Bucket, 'name' | 'id'>;
@@ -22,25 +19,16 @@ const SCAN_PAGE_SIZE = 100;
 
 /** Returns the settings of a new bucket that should drop the slash, but may adopt what release 0.3.0 stored. */
 export async function planDroppingBucket(deps: KeyScanDeps, name: string): Promise<Partial<BucketSettings>> {
-  await deps.versionGate.enable(LEADING_SLASH_VERSION);
   const found = await inspectKeys(deps, { name, id: BUILT_IN_STAMP.id }).catch((error: unknown) => {
     if (error instanceof DhtError) return 'pending' as const;
     throw error;
   });
-  return toSettings(found);
+  return { leadingSlash: found };
 }
 
-/** Release 0.4.0 may be running beside a pending bucket, and must apply a Deny to both spellings too. */
-export function toSettings(leadingSlash: LeadingSlash): Partial<BucketSettings> {
-  return leadingSlash === 'pending' ? { leadingSlash, hasDroppedSlash: true } : { leadingSlash };
-}
-
-/** Returns `retained`, `dropped` or `pending`. @throws DhtError if any token range has no quorum. */
-export async function inspectKeys({ registers, versionGate }: KeyScanDeps, bucket: BucketRef): Promise<LeadingSlash> {
-  // Read before the scan, which could otherwise miss the last write of an older node.
-  const isEnabled = versionGate.isEnabled(LEADING_SLASH_VERSION);
-  if (await hasSlashKeys(registers, bucket)) return 'retained';
-  return isEnabled ? 'dropped' : 'pending';
+/** Returns `retained` or `dropped`. @throws DhtError if any token range has no quorum. */
+export async function inspectKeys({ registers }: KeyScanDeps, bucket: BucketRef): Promise<LeadingSlash> {
+  return (await hasSlashKeys(registers, bucket)) ? 'retained' : 'dropped';
 }
 
 /** Whether a key with a leading slash has a version, a delete marker or an open upload. A lost record may be one. */

@@ -8,9 +8,7 @@
  */
 import pMap from 'p-map';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { SSE_KEY_VERSION } from '../../common/domain/protocol-versions.ts';
 import type { Random } from '../../common/ports/random.ts';
-import type { VersionGate } from '../../common/ports/version-gate.ts';
 import { DocumentCache, SETTINGS_CACHE } from '../../documents/document-cache.ts';
 import { ifUnchanged, type Document, type Documents } from '../../documents/documents.ts';
 import { KEYRING_NAME, SSE_KEY_NAME } from '../../documents/reserved-names.ts';
@@ -31,7 +29,7 @@ export interface SseKeyDeps extends KeyServiceClientDeps {
   readonly keyring: Keyring;
   readonly random: Random;
   /** Absent in offline tools, which only decrypt. */
-  readonly versionGate?: VersionGate;
+  readonly isOnline?: true;
 }
 
 /** All property names are part of the stored format, and of the configuration file. */
@@ -117,7 +115,7 @@ export class SseKey {
 
   /** Returns the key for new data, or null if the cluster has no SSE key. */
   async deriveCurrent(purpose: Purpose): Promise<DerivedSseKey | null> {
-    if (this.#deps.versionGate === undefined) return null;
+    if (this.#deps.isOnline !== true) return null;
     // Creating the master key may create the record.
     await this.#deps.keyring.derive('encrypt');
     // A KMS key outlives the write, so it must not miss a move.
@@ -148,7 +146,7 @@ export class SseKey {
    * @param id - Undefined for the master key.
    */
   async isCurrent(id: string | undefined): Promise<boolean> {
-    if (this.#deps.versionGate === undefined) return id === undefined;
+    if (this.#deps.isOnline !== true) return id === undefined;
     const record = await this.#getRecord().catch(() => EMPTY_SSE_KEY);
     return id === undefined ? record.currentId === null && !record.isExternal : id === record.currentId;
   }
@@ -275,14 +273,9 @@ export class SseKey {
 
   /** Returns false if the record is no longer `document`. */
   async #write(document: Document | null, record: SseKeyRecord, maxVersions = MAX_VERSIONS): Promise<boolean> {
-    const { documents, versionGate, clock } = this.#deps;
+    const { documents, clock } = this.#deps;
     if (record.versions.length > Math.max(maxVersions, document === null ? 0 : parseRecord(document).versions.length))
       throw new DhtError('DHT_ERR_CONFLICT', `Too many versions of the SSE key (limit ${MAX_VERSIONS}).`);
-    if ((await versionGate?.enable(SSE_KEY_VERSION)) !== true)
-      throw new DhtError(
-        'DHT_ERR_CONFLICT',
-        'The SSE key can be created only while every node is up and upgraded, and no rebalance is in progress.',
-      );
     // Other nodes use the master key until their cache expires.
     const value = document === null ? { ...record, movedMs: clock.wallNow() + SETTINGS_CACHE.maxAgeMs } : record;
     return await documents

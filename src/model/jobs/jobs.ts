@@ -18,7 +18,6 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { DownloadProbe } from '../../common/ports/download-probe.ts';
-import type { VersionGate } from '../../common/ports/version-gate.ts';
 import type { Bucket, Usage } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
@@ -66,7 +65,6 @@ export interface JobsDeps extends JobsEnvironment {
   readonly uploadData: UploadData;
   readonly clock: Clock;
   readonly clusterTime: ClusterTime;
-  readonly versionGate: VersionGate;
   readonly log: Log;
 }
 

@@ -74,8 +74,6 @@ export class ScanPass {
   #savedAt: MonotonicMs;
   /** Of the running phase. */
   #result: PhaseResult = { fingerprint: '', amount: null, dueMs: Infinity };
-  /** Decided once per scan, because that can take seconds. */
-  #mayAbortStale: boolean | null = null;
   #report = { deleted: 0, aborted: 0, failed: 0, lastError: '' };
 
   constructor(deps: ScanPassDeps, options: ScanPassOptions, { cursor, counts }: ScanState) {
@@ -219,8 +217,7 @@ export class ScanPass {
       this.#run('usage', async () => this.#count(bucket, await uploads.measure(upload)));
     if (state === 'deleted') await this.#start('orphans', () => uploads.abort(upload).catch(ignoreClosedUpload));
     if (state !== 'live') return;
-    const isStale =
-      staleUploads.isCandidate(bucket.abortPrefixes, upload) && (this.#mayAbortStale ??= await staleUploads.enable());
+    const isStale = staleUploads.isCandidate(bucket.abortPrefixes, upload);
     if (!isStale && !lifecycle.isUploadDue(bucket.rules, upload)) return await this.#enqueue(measure);
     await this.#start('lifecycle', async () => {
       let isAborted = false;

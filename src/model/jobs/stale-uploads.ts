@@ -3,10 +3,8 @@
  * them. Source: protocol#objects.
  */
 import { ModelError } from '../../common/domain/model-error.ts';
-import { STALE_UPLOADS_VERSION } from '../../common/domain/protocol-versions.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
-import type { VersionGate } from '../../common/ports/version-gate.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { listAbortPrefixes } from '../buckets/lifecycle-rules.ts';
 import { read, type Plan } from '../transaction/plans.ts';
@@ -19,7 +17,6 @@ export interface StaleUploadsDeps {
   readonly buckets: Pick<Buckets, 'findUncached'>;
   readonly lifecycle: Pick<Lifecycle, 'abort'>;
   readonly clusterTime: ClusterTime;
-  readonly versionGate: VersionGate;
 }
 
 export class StaleUploads {
@@ -30,12 +27,6 @@ export class StaleUploads {
   constructor(deps: StaleUploadsDeps, expiryMs: number | null) {
     this.#deps = deps;
     this.#expiryMs = expiryMs ?? Infinity;
-  }
-
-  /** Returns false while a member may run release 0.4.0, whose parts in flight would go unnoticed. Never rejects. */
-  async enable(): Promise<boolean> {
-    const { versionGate } = this.#deps;
-    return versionGate.isEnabled(STALE_UPLOADS_VERSION) || (await versionGate.enable(STALE_UPLOADS_VERSION));
   }
 
   /** @param abortPrefixes - See `listAbortPrefixes`. */

@@ -4,6 +4,7 @@ import type { BodyAlgorithm, DigestAlgorithm, Digests } from '../../common/domai
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import type { Registers, StagedBody } from '../../common/domain/register-update.ts';
+import { isBlake3Accelerated } from '../../common/encoding/blake3.ts';
 import { formatDigest, getDigestHex } from '../../common/encoding/body-digest.ts';
 import { computeDigests } from '../../common/encoding/digest-set.ts';
 import type { DigestWorkers } from '../../common/ports/digest-workers.ts';
@@ -11,13 +12,14 @@ import type { Random } from '../../common/ports/random.ts';
 import type { QuotaReservation } from '../buckets/quotas.ts';
 import { SALT_BYTES, type ObjectCipher } from '../encryption/object-cipher.ts';
 import type { Checksum, ChecksumAlgorithm } from '../records/checksums.ts';
-import type { DigestChoice } from './digest-choice.ts';
 import { HashedSource } from './hashed-source.ts';
+
+/** Below this size, the call into the native module costs more than BLAKE3 saves. */
+const MIN_BLAKE3_BYTES = 8 * 1024;
 
 export interface BodyPipelineDeps {
   readonly registers: Registers;
   readonly random: Random;
-  readonly digestChoice: Pick<DigestChoice, 'choose'>;
   /** If absent, all bodies are hashed in place. */
   readonly digestWorkers?: DigestWorkers;
 }
@@ -92,7 +94,7 @@ export async function stageBody(
   const encryption = cipher && { cipher, salt: saltPrefix + deps.random.hex(SALT_BYTES) };
   // A SHA-256 that is needed anyway also serves as the stored digest, unless that is of the ciphertext.
   const hasSha256 = cipher === null && algorithms.includes('SHA256');
-  const storedAlgorithm = hasSha256 ? 'SHA256' : deps.digestChoice.choose(getDeclaredSize(input));
+  const storedAlgorithm = hasSha256 ? 'SHA256' : chooseAlgorithm(getDeclaredSize(input));
   const { staged, size, sums } = Buffer.isBuffer(data)
     ? await stageBytes(deps, name, data, algorithms, storedAlgorithm, encryption)
     : await stageStream(deps, name, data, algorithms, storedAlgorithm, encryption, reservation);
@@ -217,4 +219,9 @@ function toBodyDigests(size: number, sums: Digests, algorithm: ChecksumAlgorithm
     value: Buffer.from(getDigest(sums, algorithm), 'hex').toString('base64'),
   };
   return { size, md5: getDigest(sums, 'MD5'), sha256: sums.SHA256 ?? null, blake3: sums.BLAKE3, checksum };
+}
+
+/** Returns the fastest algorithm for `size` bytes (null if unknown). Source: protocol#body-digests. */
+function chooseAlgorithm(size: number | null): BodyAlgorithm {
+  return (size ?? Infinity) >= MIN_BLAKE3_BYTES && isBlake3Accelerated() ? 'BLAKE3' : 'SHA256';
 }

@@ -26,8 +26,6 @@ const EVIDENCE_TTL_MS = 15_000;
 /** The poll interval grows with the cluster, because every member polls. */
 const POLL_MS = { min: 1_000, perMember: 200, max: 5_000 };
 const CALL_TIMEOUT_MS = 3_000;
-/** Up to this protocol version, a HELLO may lack EXPECTS_MEMBER_FEATURE although it applies. */
-const LAST_VERSION_WITHOUT_CLAIMS = 10;
 /** Written one after the other, so that a torn write or a bad sector leaves one intact. */
 const STATE_FILES = ['cluster-conflicts', 'cluster-conflicts-copy'] as const;
 
@@ -62,8 +60,6 @@ export class ClusterConflicts implements ForeignClusterObserver {
   #claims: { readonly first: Claim; readonly latest: Claim; readonly at: MonotonicMs } | null = null;
   /** When another cluster last replied at each expected address. */
   readonly #takenAt = new Map<string, MonotonicMs>();
-  #verifiedAt: MonotonicMs | null = null;
-  #verification: Promise<void> | null = null;
   /** Since when the claimant has replied with a layout that lacks this address, without claiming it. */
   #unlistedSince: MonotonicMs | null = null;
   #timer: Timer | null = null;
@@ -107,11 +103,6 @@ export class ClusterConflicts implements ForeignClusterObserver {
     return this.#state.fence !== null && this.#state.bootstrap?.clusterId === this.#deps.getLayout()?.clusterId;
   }
 
-  /** Resolves, within CALL_TIMEOUT_MS, once a claim that may fence this node is verified. Null if there is none. */
-  get pendingVerdict(): Promise<void> | null {
-    return this.#verification !== null && !this.isFenced && this.#mayBeFenced() ? this.#verification : null;
-  }
-
   get conflict(): ClusterConflict | null {
     const { fence, advertise } = this.#state;
     if (fence !== null && this.isFenced) return { kind: 'fenced', address: advertise, peer: fence.peer };
@@ -149,11 +140,10 @@ export class ClusterConflicts implements ForeignClusterObserver {
     return at !== undefined && this.#isRecent(at);
   }
 
-  onForeignHello({ clusterId, identity, features, versionMax }: Hello): void {
+  onForeignHello({ clusterId, identity, features }: Hello): void {
     if (clusterId === null) return;
     const claim = { clusterId, peer: identity.advertise, pollsRemovedMembers: true };
     if ((features & EXPECTS_MEMBER_FEATURE) !== 0) this.#recordClaim(claim);
-    else if (versionMax <= LAST_VERSION_WITHOUT_CLAIMS) this.#verifyClaim({ ...claim, pollsRemovedMembers: false });
   }
 
   onForeignRejection(dialed: string): void {
@@ -163,18 +153,6 @@ export class ClusterConflicts implements ForeignClusterObserver {
 
   onPeerAccepted(advertise: string): void {
     this.#takenAt.delete(advertise);
-  }
-
-  /** The peer may have dialed for another reason, such as `dht join`. Its layout tells. */
-  #verifyClaim(claim: Claim): void {
-    const now = this.#deps.clock.monotonicNow();
-    if (this.#verifiedAt !== null && elapsedMs(this.#verifiedAt, now) < POLL_MS.min) return;
-    this.#verifiedAt = now;
-    const verification = this.#checkClaim(claim).then((result) => {
-      if (result === 'listed') this.#recordClaim(claim);
-      if (this.#verification === verification) this.#verification = null;
-    });
-    this.#verification = verification;
   }
 
   async #checkClaim({ peer, clusterId }: Claim): Promise<'listed' | 'unlisted' | 'unknown'> {

@@ -52,6 +52,7 @@ import { registerRepairGauges } from '../status/repair-gauges.ts';
 import { registerClockMetrics } from '../status/clock-report.ts';
 import { registerClusterHealthMetrics } from '../status/cluster-health-metrics.ts';
 import { createClientOperations } from './client-operations.ts';
+import { UngatedLayout } from './legacy/ungated-layout.ts';
 import type { FsckSource } from './local-report.ts';
 import { isSoleMember, MembershipCommands } from './membership-commands.ts';
 import { DriveNames } from '../status/drive-names.ts';
@@ -91,6 +92,7 @@ export class DhtNode implements NodeService {
   readonly #status: StatusReporter;
   readonly #commands: MembershipCommands;
   readonly #monitor: NodeMonitor;
+  readonly #ungatedLayout: UngatedLayout;
   /** Null during startup. */
   #componentsOrNull: NodeComponents | null = null;
   readonly #resolveTermination: (termination: NodeTermination) => void;
@@ -112,7 +114,9 @@ export class DhtNode implements NodeService {
       options,
       getComponents: () => this.#components,
       getTermination: () => this.#termination,
+      getUpgradeObstacle: () => this.#ungatedLayout.obstacle,
     };
+    this.#ungatedLayout = new UngatedLayout(context, () => this.versionGate);
     this.#status = new StatusReporter(context, () => this.#commands.isLeaving);
     this.objects = createClientOperations(context, this.#status);
     this.#commands = new MembershipCommands(context, this.#status, () => {
@@ -248,6 +252,7 @@ export class DhtNode implements NodeService {
     const layout = store.layout();
     this.#commands.joinAtStartup(layout);
     if (layout !== null) repair.resume(layout);
+    if (layout !== null) this.#ungatedLayout.onLayout(layout);
     this.#monitor.start();
   }
 
@@ -499,7 +504,7 @@ export class DhtNode implements NodeService {
   }
 
   changeTopology(request: TopologyRequest): Promise<TopologyChange> {
-    return this.#commands.changeTopology(request, this.versionGate).then((change) => this.#status.adaptPreview(change));
+    return this.#commands.changeTopology(request).then((change) => this.#status.adaptPreview(change));
   }
 
   remove(name?: string, acceptDataLoss?: boolean): Promise<LeaveOutcome> {
@@ -614,6 +619,7 @@ export class DhtNode implements NodeService {
     this.#components.discovery.onLayoutChanged();
     this.#components.clockMonitor.onLayout();
     this.#components.drives?.onLayout();
+    this.#ungatedLayout.onLayout(layout);
     this.#monitor.onLayout();
   }
 

@@ -12,7 +12,7 @@ import type { LayoutMember } from '../../common/domain/layout.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { getReply, isUnsupported, type CallOutcome, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type CallOutcome, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { MemberReport, RequestOf } from '../../rpc/protocol/message.ts';
 import { findBehindMembers } from '../status/health-verdict.ts';
 import type { DriveServiceRequest } from '../status/node-service.ts';
@@ -101,8 +101,7 @@ async function sendClaim(
   const send = async (member: LayoutMember): Promise<void> => {
     const outcome = await caller.call<'drive-claim'>(member, { kind: 'drive-claim', ...claim }, QUERY_TIMEOUT_MS);
     const reply = getReply(outcome, 'drive-claim-reply');
-    // Release 0.4.0 keeps no claims, but cannot be taken offline either.
-    if (reply !== null || isUnsupported(outcome)) responders.add(member.nodeId);
+    if (reply !== null) responders.add(member.nodeId);
     for (const name of reply?.members ?? []) claimed.add(name);
   };
   await Promise.all(layout.members.filter(({ nodeId }) => !unreachable.has(nodeId)).map(send));
@@ -181,7 +180,6 @@ function explainMissingTarget(
 ): DhtError {
   const { outcomes, isMember, isComplete } = search;
   const conflict = (detail: string): DhtError => new DhtError('DHT_ERR_CONFLICT', detail);
-  if (outcomes.some(isUnsupported)) return conflict(`Upgrade ${host} first; its release has no drive commands.`);
   const replies = outcomes.flatMap((outcome) => getReply(outcome, 'drive-control-reply') ?? []);
   if (replies.some(({ isSupervised }) => !isSupervised))
     return conflict(

@@ -1,8 +1,8 @@
 /**
  * Keeps the host, path and size of every member on every node, so that any of them can name a dead drive.
  *
- * Only a member revises its own record. The records spread by push-pull gossip, and each node saves them in a file that
- * release 0.4.0 ignores. In the layout, they would need the version gate, and a quorum for every change.
+ * Only a member revises its own record. The records spread by push-pull gossip, and each node saves them in a file.
+ * In the layout, they would need a quorum for every change.
  * Source: protocol#drive-records.
  */
 import { hash } from 'node:crypto';
@@ -14,7 +14,7 @@ import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { MemberDrive } from '../../common/domain/member-drive.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import { getReply, isUnsupported, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import { decodeDriveRecords, encodeDriveRecords, type DriveRecord } from '../../rpc/protocol/health-messages.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import { readSmallFile, replaceSmallFile } from '../status/small-file.ts';
@@ -56,7 +56,7 @@ export class MemberDrives {
     this.#deps = deps;
   }
 
-  /** Omits the members that have run only release 0.4.0. */
+  /** Omits the members whose record has not arrived. */
   list(): ReadonlyMap<NodeId, MemberDrive> {
     const drives = new Map(Array.from(this.#records, ([nodeId, { drive }]) => [nodeId, drive]));
     return drives.set(this.#deps.self, this.#deps.describeOwnDrive());
@@ -177,7 +177,7 @@ export class MemberDrives {
     const request = { kind: 'drives', digest: this.#encode().digest, body } as const;
     const outcome = await this.#deps.caller.call<'drives'>(peer, request, CALL_TIMEOUT_MS);
     const reply = getReply(outcome, 'drives-reply');
-    if (reply === null) return outcome.kind === 'reply' || isUnsupported(outcome);
+    if (reply === null) return outcome.kind === 'reply';
     this.#merge(reply.body);
     if (body.length > 0 || this.#records.size === 0 || reply.digest === this.#encode().digest) return true;
     return await this.#syncWith(peer, [...this.#records.values()]);

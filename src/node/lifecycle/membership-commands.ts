@@ -4,7 +4,6 @@ import type { TopologyChangeJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import type { VersionGate } from '../../common/ports/version-gate.ts';
 import { SYSTEM_LOSS_DETAIL } from '../../kv/repair/system/system-loss.ts';
 import type { JoinOutcome, LeaveOutcome, RecoverOutcome, TopologyRequest } from '../status/node-service.ts';
 import type { NodeComponents } from './node-assembly.ts';
@@ -163,9 +162,9 @@ export class MembershipCommands {
     return await requestRemoval(this.#getLayoutChangeDeps(), member.nodeId, layout.epoch);
   }
 
-  async changeTopology(request: TopologyRequest, versionGate: VersionGate): Promise<TopologyChangeJson> {
+  async changeTopology(request: TopologyRequest): Promise<TopologyChangeJson> {
     const input = await this.#status.fetchPreviewInput();
-    const result = await changeTopology({ ...this.#getLayoutChangeDeps(), versionGate }, request, input);
+    const result = await changeTopology(this.#getLayoutChangeDeps(), request, input);
     const { outcome, epoch, replicationFactor, conversion } = result;
     if (outcome === 'applied')
       this.#node.deps.log.info('Topology changed', {

@@ -67,8 +67,6 @@ export interface RingOptions {
   readonly replicas: number;
   /** The erasure code of a cluster that this node bootstraps. Its width overrides `replicas`. */
   readonly code?: ErasureCode;
-  /** Replaces a default `code` that an initial node does not support. */
-  readonly fallbackCode?: ErasureCode;
   readonly tokensPerNode: number;
   /** Number of ring positions evaluated for each new token. */
   readonly candidatesPerToken: number;

@@ -32,6 +32,7 @@ export class NodeVersionGate implements VersionGate {
     return attempt;
   }
 
+  /** Returns the names of the members that are not known to support `version`. Never rejects. */
   async findBlockers(version: number): Promise<readonly string[]> {
     if (this.isEnabled(version)) return [];
     return (await this.#fetchVersions()).filter(({ versionMax = 0 }) => versionMax < version).map(({ name }) => name);

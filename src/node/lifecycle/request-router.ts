@@ -150,9 +150,6 @@ export class RequestRouter implements RequestHandler {
       case 'history':
       case 'chunk-fetch':
       case 'shard-read':
-      case 'body-fetch':
-      case 'shard-fetch':
-      case 'body-chunk':
       case 'body-states':
       case 'stage':
       case 'stage-freeing':

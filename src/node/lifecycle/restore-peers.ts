@@ -11,7 +11,6 @@ import { serveChunkFetch } from '../../kv/bodies/chunk-server.ts';
 import { getDownloadOptions } from '../../kv/bodies/transfers.ts';
 import { SnapshotSource } from '../../kv/repair/snapshot-shards.ts';
 import { SyncSource } from '../../kv/repair/sync-source.ts';
-import { serveVersion10Fetch } from '../../rpc/peer/chunk-fetches.ts';
 import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { Dialer } from '../../rpc/peer/dialer.ts';
 import { PeerClient } from '../../rpc/peer/peer-client.ts';
@@ -101,10 +100,6 @@ function createHandler(
     if (request.kind === 'restore-record') return await snapshot.serveRecord(request);
     if (request.kind === 'restore-shard') return await snapshot.serveShard(request);
     if (request.kind === 'chunk-fetch') return await serveChunkFetch({ store, sleeper }, request);
-    if (request.kind === 'body-fetch' || request.kind === 'shard-fetch')
-      return await serveVersion10Fetch(request, options.ring.keyBits, (fetch) =>
-        serveChunkFetch({ store, sleeper }, fetch),
-      );
     throw new DhtError('DHT_ERR_NOT_READY', 'this node is restoring a snapshot');
   };
   const toFault = (error: unknown): PeerReply => {

@@ -357,6 +357,8 @@ export class StatusReporter {
         state: view === null && this.#isAwaitingJoinCommand() ? 'starting' : 'joining',
         detail: membership.state.detail,
       };
+    const obstacle = this.#node.getUpgradeObstacle();
+    if (obstacle !== null) return { state: 'starting', detail: obstacle };
     // A restarted node blocks replica requests until peers confirm that its log has lost no writes (protocol R16).
     if (driver.layoutBarrier() !== null && !confirmation.isConfirmed) {
       const mismatch = this.#components.configuration.describeSecretMismatch();

@@ -2,7 +2,6 @@
 import {
   applyUpdateInSteps,
   findUnappliedUpdate,
-  getRequiredVersion,
   hasSameTokens,
   type LayoutUpdate,
 } from '../../cluster/layout/layout-update.ts';
@@ -10,9 +9,7 @@ import type { TopologyChangeJson } from '../../common/domain/api-types.ts';
 import { formatCode, getLayoutCode } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { SIZE_WEIGHTS_VERSION } from '../../common/domain/protocol-versions.ts';
 import { runInSlices } from '../../common/pacing/time-slice.ts';
-import type { VersionGate } from '../../common/ports/version-gate.ts';
 import type { ChangePreviewInput } from '../status/change-preview.ts';
 import type { TopologyRequest } from '../status/node-service.ts';
 import { planUpdate, previewUpdate } from '../status/topology-preview.ts';
@@ -25,20 +22,16 @@ const PLANNING_MS_PER_MEMBER = 100;
 
 /** See `NodeService.changeTopology`. */
 export async function changeTopology(
-  deps: LayoutChangeDeps & { readonly versionGate: VersionGate },
+  deps: LayoutChangeDeps,
   request: TopologyRequest,
   input: ChangePreviewInput,
 ): Promise<TopologyChangeJson> {
   const { layout } = input;
-  const { update, risks } = await planWeighting(deps.versionGate, layout, planUpdate(request, input));
+  const update = planUpdate(request, input);
   const { clock } = deps.sleeper;
   const updated = await runInSlices(clock, applyUpdateInSteps(layout, update));
   const planned = await runInSlices(clock, previewUpdate(update, updated, input));
-  const preview = {
-    ...planned,
-    risks: [...planned.risks, ...risks],
-    refusal: planned.refusal ?? (await describeBlockers(deps.versionGate, update)),
-  };
+  const preview = { ...planned, risks: [...planned.risks, ...listWeightingRisks(layout, update)] };
   if (updated === null) return { ...preview, outcome: 'unchanged', epoch: layout.epoch };
   const loss = describeLossOfRedundancy(layout, update);
   if (request.dryRun === true)
@@ -60,36 +53,9 @@ export async function changeTopology(
   );
 }
 
-/** New weights may be urgent, so they apply even if a member is too old for the cluster to record their scale. */
-async function planWeighting(
-  gate: VersionGate,
-  layout: Layout,
-  update: LayoutUpdate,
-): Promise<{ readonly update: LayoutUpdate; readonly risks: readonly string[] }> {
-  const { isWeightedBySize, ...rest } = update;
-  if (isWeightedBySize === undefined || isWeightedBySize === (layout.isWeightedBySize ?? false))
-    return { update, risks: [] };
-  if (!isWeightedBySize)
-    return { update, risks: ['Drives that join later get the median weight. Add --auto to keep weighting by size.'] };
-  const blockers = await gate.findBlockers(SIZE_WEIGHTS_VERSION);
-  if (blockers.length > 0) {
-    const advice = `Upgrade ${blockers.join(', ')}, remove --protocol-max, and repeat the command.`;
-    return { update: rest, risks: [`Drives that join later are not weighted by size. ${advice}`] };
-  }
-  const isGated = gate.isEnabled(SIZE_WEIGHTS_VERSION);
-  return { update, risks: isGated ? [] : ['The cluster can no longer return to release 0.4.0.'] };
-}
-
-/** The voters would ignore the update, and one of release 0.4.0 could not even decode it. */
-async function describeBlockers(gate: VersionGate, update: LayoutUpdate): Promise<string | null> {
-  if (update.code === undefined) return null;
-  const version = getRequiredVersion(update);
-  const blockers = await gate.findBlockers(version);
-  if (blockers.length === 0) return null;
-  return (
-    `${formatCode(update.code)} needs protocol version ${version} on every member. ` +
-    `Upgrade ${blockers.join(', ')}, and remove --protocol-max.`
-  );
+function listWeightingRisks(layout: Layout, update: LayoutUpdate): readonly string[] {
+  const endsWeighting = layout.isWeightedBySize === true && update.isWeightedBySize === false;
+  return endsWeighting ? ['Drives that join later get the median weight. Add --auto to keep weighting by size.'] : [];
 }
 
 /** Returns why the update needs a confirmation, or null. */

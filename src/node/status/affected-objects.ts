@@ -26,7 +26,7 @@ export function findCountedRanges(layout: Layout, self: NodeId, isUp: NodeFilter
  * Exact for members that are down, and an estimate for rebuilds and repairs. Its parts overlap, so it is limited to the
  * number of objects that are known to exist.
  *
- * @param fallback - Used if release 0.4.0 has sent or relayed a report, or if no reports have been collected.
+ * @param fallback - Used if a report has no details, or if no reports have been collected.
  */
 export function countAffectedObjects(
   layout: Layout,

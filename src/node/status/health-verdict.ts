@@ -172,12 +172,10 @@ export function findUnverifiedMembers(layout: Layout, reports: HealthInput['repo
   const isServing = (nodeId: NodeId): boolean => reports.get(nodeId)?.isServing === true;
   if (phase !== 'stable' && layout.code === undefined) return [];
   if (!getAllReplicaSets(layout).every((sets) => hasQuorum(sets, isServing))) return [];
-  const isConnected = members.every(({ nodeId }) => isServing(nodeId) && reports.get(nodeId)?.unreachable.length === 0);
   const latestLosses = [...reports.values()].sort((a, b) => a.hintLossAgeMs - b.hintLossAgeMs).slice(0, 2);
   return members.filter(({ nodeId }) => {
     const report = reports.get(nodeId);
-    // Release 0.4.0 cannot complete a pass during an outage.
-    if (report?.isServing !== true || (report.gaps === undefined && !isConnected)) return false;
+    if (report?.isServing !== true) return false;
     const loss = latestLosses.find((other) => other.nodeId !== nodeId);
     return loss !== undefined && (report.syncAgeMs ?? Infinity) > loss.hintLossAgeMs;
   });

@@ -103,7 +103,7 @@ async function hashRange(
   const candidates = [...targets];
   for (let offset = range.offset, failures = 0; offset < end;) {
     const length = Math.min(chunkBytes - (offset % chunkBytes), end - offset);
-    const fetch = { key, name, bodyId, offset, length, reopensFile: offset === range.offset };
+    const fetch = { key, bodyId, offset, length, reopensFile: offset === range.offset };
     const [target] = candidates;
     if (target === undefined) return 'silent';
     const reply = getReply(await fetchChunks(caller, target, fetch, CALL_TIMEOUT_MS), 'chunk-fetch-reply');

@@ -161,7 +161,7 @@ export function isFull(report: MemberReport | undefined): boolean {
   return report !== undefined && (report.isIndexFull || isAtLeast(report.space, 'full'));
 }
 
-/** Release 0.4.0 reports only that it lacks something. What it receives in a rebalance, no `old` set relies on. */
+/** Without `gaps`, a report shows only that data is missing. No `old` set relies on what a rebalance delivers. */
 function listGaps(layout: Layout, { gaps, corruptCount, lostCount, bodies }: MemberReport): readonly Gap[] {
   if (gaps !== undefined) return gaps;
   const isRebuilding = bodies.rebuildShare > 0 && layout.phase === 'stable';

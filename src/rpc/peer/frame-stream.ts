@@ -30,7 +30,6 @@ import {
 } from '../protocol/hello.ts';
 import type { Channel, PeerMessage } from '../protocol/message.ts';
 import { getMinProtocolVersion } from '../protocol/message.ts';
-import { UNSUPPORTED_DETAIL } from './peer-caller.ts';
 import { buildHello, type LocalNode } from './local-node.ts';
 import type { Direction, PeerMeters } from './peer-meters.ts';
 import { MIN_PROGRESS_BYTES } from './peer-options.ts';
@@ -196,11 +195,11 @@ export class FrameStream {
     if (!this.supports(message.kind))
       return {
         kind: 'not-sent',
-        detail: `${message.kind} ${UNSUPPORTED_DETAIL} ${this.#version}`,
+        detail: `${message.kind} is not supported by negotiated protocol version ${this.#version}`,
       };
     const { local, meters } = this.#deps;
     const envelope: Envelope = { reqId, epoch: local.epoch(), timeoutMs: remainingMs };
-    const outcome = encodeMessage(message, envelope, this.#version);
+    const outcome = encodeMessage(message, envelope);
     if (outcome.kind === 'too-large') return { kind: 'not-sent', detail: outcome.detail };
     if (local.clusterId() !== this.#announcedClusterId) this.#sendHello();
     meters.frames.add('out', 1);

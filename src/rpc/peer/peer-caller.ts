@@ -31,13 +31,6 @@ export function getReply<R extends PeerReply, Kind extends R['kind'] = R['kind']
   return outcome.reply as Extract<R, { readonly kind: Kind }>;
 }
 
-export const UNSUPPORTED_DETAIL = 'is not supported by negotiated protocol version';
-
-/** Returns whether the request was not sent because the peer's protocol version lacks it. */
-export function isUnsupported(outcome: CallOutcome<RequestKind>): boolean {
-  return outcome.kind === 'not-sent' && outcome.detail.includes(UNSUPPORTED_DETAIL);
-}
-
 export interface PeerCaller {
   /** Never rejects. `timeoutMs` covers connecting, sending and waiting. The peer is sent the time that remains. */
   call<K extends RequestKind>(

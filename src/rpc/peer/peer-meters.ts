@@ -1,6 +1,6 @@
 /** Metrics for peer connections and requests. */
 import { GossipMeters } from './gossip-meters.ts';
-import { isUnsupported, type CallOutcome } from './peer-caller.ts';
+import type { CallOutcome } from './peer-caller.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import { declareLabels, type Counter, type Histogram, type Labels, type Meter } from '../../common/ports/meter.ts';
 import { REQUEST_KINDS } from '../protocol/message.ts';
@@ -124,8 +124,6 @@ export class PeerMeters {
   }
 
   recordCall(kind: RequestKind, outcome: CallOutcome<RequestKind>, durationMs: number): void {
-    // The caller falls back to an older message, so a rolling upgrade does not look like an outage.
-    if (isUnsupported(outcome)) return;
     this.#requests.add(1, { op: kind, result: toResultLabel(outcome) });
     this.#durations.observe(durationMs / 1000, { op: kind });
   }

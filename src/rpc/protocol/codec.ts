@@ -6,13 +6,11 @@
  * of the frame size (I24), or 16 MiB for a compressed layout.
  * A frame that exceeds the limits of its type is never sent.
  */
-import { COMPRESSED_LAYOUT_VERSION, PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
 import { DecodeError, BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { FRAME_HEADER_BYTES, writeFrameHeader, type Envelope, type Frame, type FrameLimits } from './frame.ts';
 import { HELLO_LIMITS, isHandshakeType } from './hello.ts';
 import type { MessageEntry } from './message-entry.ts';
-import { isCompressedBody } from './message-fields.ts';
 import { MESSAGES, CONTROL_MESSAGE_KINDS, type MessageKind, type PeerMessage } from './message.ts';
 
 const MEMBERSHIP_KINDS_BY_TYPE: ReadonlyMap<number, MessageKind> = new Map(
@@ -45,20 +43,15 @@ export type EncodeOutcome =
   /** The message exceeds the frame size limits. */
   | { readonly kind: 'too-large'; readonly detail: string };
 
-/** Encodes a message as one complete frame for a peer with this protocol version. */
-export function encodeMessage(
-  message: PeerMessage,
-  envelope: Envelope,
-  version = PROTOCOL_VERSIONS.max,
-): EncodeOutcome {
+/** Encodes a message as one complete frame. */
+export function encodeMessage(message: PeerMessage, envelope: Envelope): EncodeOutcome {
   const codec = MESSAGES[message.kind] as unknown as MessageEntry<PeerMessage>;
   const writer = new BinaryWriter(INITIAL_BUFFER_BYTES);
   writer.zeros(FRAME_HEADER_BYTES);
   const body = codec.write(writer, message);
   const headerAndMetadata = writer.finish();
   const metadataBytes = headerAndMetadata.length - FRAME_HEADER_BYTES;
-  const isUnreadable = version < COMPRESSED_LAYOUT_VERSION && isCompressedBody(body);
-  if (metadataBytes > codec.metadataBytesMax || body.length > codec.bodyBytesMax || isUnreadable) {
+  if (metadataBytes > codec.metadataBytesMax || body.length > codec.bodyBytesMax) {
     return {
       kind: 'too-large',
       detail: `${message.kind} is too large (metadata ${metadataBytes} bytes, body ${body.length} bytes)`,

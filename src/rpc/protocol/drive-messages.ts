@@ -11,19 +11,16 @@ const drive = field.struct({ path, member: field.optional(field.address), state:
 export const DRIVE_MESSAGES = defineMessages({
   'drive-control': {
     type: 0xc4,
-    minVersion: 11,
     channel: 'data',
     replies: ['drive-control-reply'],
     fields: { action: field.oneOf(['find', ...DRIVE_ACTIONS]), drive: path },
   },
   'drive-control-reply': {
     type: 0xc5,
-    minVersion: 11,
     fields: { isSupervised: field.bool, drive: field.optional(drive) },
   },
   'drive-claim': {
     type: 0xc6,
-    minVersion: 11,
     channel: 'data',
     replies: ['drive-claim-reply'],
     /** `clear` releases the claims of all commands on the member. */
@@ -31,7 +28,6 @@ export const DRIVE_MESSAGES = defineMessages({
   },
   'drive-claim-reply': {
     type: 0xc7,
-    minVersion: 11,
     fields: { members: field.list(field.address, MAX_DRIVE_CLAIMS, 2) },
   },
 });

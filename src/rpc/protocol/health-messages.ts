@@ -158,14 +158,14 @@ export type MemberReport = field.ValueOf<typeof reportHead> &
   field.ValueOf<typeof reportTail> & {
     /**
      * Covers the data that this node knows it lacks, apart from lost items and missed writes. Follows the tail. Absent
-     * if release 0.4.0 has sent or relayed the report.
+     * if release 0.5.0 has relayed the report of a member that is still older.
      */
     readonly gaps?: readonly Gap[];
     /** Present if the node has yet to accept a write, because its body is overdue. No hint records such a write. */
     readonly awaitsBody?: true;
     /** Narrows `gaps` if they had to be merged. Omitted if the tail has no space for it. */
     readonly gapBitmap?: GapBitmap;
-    /** Follows all tails, where release 0.4.0 stops reading. Also absent if a collector's reply has no space for it. */
+    /** Follows all tails. Absent if a collector's reply has no space for it. */
     readonly details?: ReportDetails;
     /** Uploads are rejected below this many free bytes. Sent with the details, and not by release 0.5.0. */
     readonly reserveBytes?: number;
@@ -279,13 +279,12 @@ export const HEALTH_MESSAGES = defineMessages({
   /** `digest` covers all of the sender's drive records. `body` has them too, or is empty. */
   drives: {
     type: 0xce,
-    minVersion: 11,
     channel: 'control',
     replies: ['drives-reply'],
     fields: { digest: field.sha256, body: driveRecords },
   },
   /** `body` is empty if the digests are equal. */
-  'drives-reply': { type: 0xcf, minVersion: 11, fields: { digest: field.sha256, body: driveRecords } },
+  'drives-reply': { type: 0xcf, fields: { digest: field.sha256, body: driveRecords } },
   /** Asks for the receiver's lost items whose keys follow `after`. */
   'lost-items': {
     type: 0xf6,

@@ -32,24 +32,6 @@ export const LOST_BODY_MESSAGES = defineMessages({
     /** One report per entry, in order. */
     fields: { reports: field.bodyList(bodyReport, MAX_PAGE_ENTRIES, 1 + field.BALLOT_BYTES) },
   },
-  /** The form in version 10 of a `chunk-fetch` that wants the damaged bytes of a full copy. */
-  'body-chunk': {
-    type: 0xec,
-    channel: 'body',
-    replies: ['body-chunk-reply'],
-    fields: { key: field.key, bodyId: field.bodyId, offset: field.u64, length: field.u32 },
-  },
-  'body-chunk-reply': {
-    type: 0xed,
-    fields: {
-      /** `absent`: the receiver has no copy of the body at all. */
-      state: field.oneOf(['absent', 'damaged', 'intact']),
-      /** See `DamagedChunk`. */
-      checksum: field.optional(field.u32),
-      recoveredChecksums: field.list(field.u32, 3, 4),
-      body: field.rawBody,
-    },
-  },
   /** Asks a replica to copy whatever the sender, a previous replica, has of a body. Repeated until it is done. */
   'body-handover': {
     type: 0xee,
@@ -60,7 +42,7 @@ export const LOST_BODY_MESSAGES = defineMessages({
   'body-handover-reply': { type: 0xef, fields: { isDone: field.bool } },
   /**
    * Reports a cell that passes its checksum but is wrong. If the receiver still has it, it rebuilds its shard. For a
-   * full copy the range is empty, and the receiver verifies the digest itself. Release 0.4.0 ignores that.
+   * full copy the range is empty, and the receiver verifies the digest itself.
    */
   'shard-mismatch': {
     type: 0xf8,

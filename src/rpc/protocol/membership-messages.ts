@@ -50,21 +50,12 @@ export type DiskHealth = Pick<NodeHealth, 'diskUsed' | 'space' | 'isDiskSlow'>;
 const MAX_RANGE_ENDS = MAX_FRAME_METADATA_BYTES / 8;
 const gossip = field.list(gossipEntry, MAX_MEMBERS, 41);
 const weight = field.checked(field.f64, 'weight', (value) => value > 0 && value < Infinity);
-/** Overrides `weight`, which release 0.4.0 uses instead. Absent if the weight is explicit. */
+/** Overrides `weight`. Absent if the weight is explicit. */
 const weightRequest = field.struct({
   policy: field.oneOf(WEIGHT_POLICIES),
   totalBytes: field.u64,
   directoryCount: field.checked(field.u16, 'directory count', (value) => value > 0),
 });
-
-/** Release 0.4.0 sends an empty reply, which stands for its highest version. */
-const UNSTATED_VERSION = 10;
-const versionMax: field.Codec<number> = {
-  write: (writer, version) => {
-    if (version !== UNSTATED_VERSION) writer.u16(version);
-  },
-  read: (reader) => (reader.remaining > 0 ? reader.u16() : UNSTATED_VERSION),
-};
 
 const layoutUpdateFields = {
   epoch: field.u64,
@@ -189,7 +180,6 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
   /** Like `layout-update`, but raises the layout's minimum version. */
   'version-update': {
     type: 0x9f,
-    minVersion: 11,
     channel: 'control',
     replies: ['layout-update-reply'],
     fields: { epoch: field.u64, minVersion: field.u16 },
@@ -197,14 +187,13 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
   /** Like `layout-update`, but evens out the members' shares. */
   'rebalance-update': {
     type: 0x9e,
-    minVersion: 11,
     channel: 'control',
     replies: ['layout-update-reply'],
     fields: { epoch: field.u64 },
   },
-  /** Asks for the highest version that the receiver negotiates. Release 0.4.0 sends it before the first code. */
+  /** Asks for the highest version that the receiver negotiates. */
   'version-check': { type: 0x95, channel: 'control', replies: ['version-check-reply'], fields: {} },
-  'version-check-reply': { type: 0x96, fields: { versionMax } },
+  'version-check-reply': { type: 0x96, fields: { versionMax: field.u16 } },
   /** Sent by a leaving node to its predecessor. Only a hint that speeds up convergence; the layout is authoritative. */
   notify: {
     type: 0x1c,

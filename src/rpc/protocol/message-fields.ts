@@ -48,7 +48,6 @@ const COMPRESSION = {
   [constants.ZSTD_c_hashLog]: 20,
   [constants.ZSTD_c_chainLog]: 20,
 };
-const compressedBodies = new WeakSet<Uint8Array>();
 /** A node may send one layout to every member at once. */
 const compressedLayouts = new WeakMap<Layout, { readonly first: Layout; readonly body: Buffer }>();
 const compressedPairs: typeof compressedLayouts = new WeakMap();
@@ -145,14 +144,8 @@ export function encodeLayouts(first: Layout, successor?: Layout): Buffer {
   const bytes = successor ? Buffer.concat([first, successor].map(serializeLayout)) : serializeLayout(first);
   if (bytes.length <= MAX_FRAME_BODY_BYTES) return bytes;
   const body = zstdCompressSync(bytes, { params: COMPRESSION });
-  compressedBodies.add(body);
   cache.set(successor ?? first, { first, body });
   return body;
-}
-
-/** Whether `encodeLayouts` has compressed this body, which a peer before `COMPRESSED_LAYOUT_VERSION` cannot read. */
-export function isCompressedBody(body: Uint8Array): boolean {
-  return compressedBodies.has(body);
 }
 
 /**

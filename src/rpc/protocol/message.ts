@@ -177,9 +177,7 @@ export function canFreeBody(kind: RequestKind): boolean {
 
 /** Returns the reply's body if it was read from a file for this reply. A smaller one may be shared with a cache. */
 export function findFreeableBody(reply: PeerReply): Buffer | null {
-  const { kind } = reply;
-  const isFetched = kind === 'chunk-fetch-reply' || kind === 'body-fetch-reply' || kind === 'shard-fetch-reply';
-  const body = isFetched ? reply.body : null;
+  const body = reply.kind === 'chunk-fetch-reply' ? reply.body : null;
   return body !== null && body.length > MAX_INLINE_BODY_BYTES ? body : null;
 }
 

@@ -4,6 +4,7 @@ import { MAX_RESTORE_ID_LENGTH, RESTORE_STAGES } from '../../common/domain/resto
 import { bodyDigest } from '../../common/encoding/body-digest.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
+import { fetchedFields } from './transfer-messages.ts';
 
 const addresses = field.list(field.address, MAX_MEMBERS, 2);
 
@@ -38,7 +39,8 @@ export const RESTORE_MESSAGES = defineMessages({
   'restore-shard': {
     type: 0x97,
     channel: 'body',
-    replies: ['shard-fetch-reply'],
+    replies: ['restore-shard-reply'],
     fields: { key: field.key, bodyId: field.bodyId, size: field.u64, digest: bodyDigest, dataShards: field.u8 },
   },
+  'restore-shard-reply': { type: 0x75, fields: fetchedFields },
 });

@@ -71,7 +71,6 @@ export const STAGE_MESSAGES = defineMessages({
   /** `stage`, `shard-end` and `prepare` in one message, for a shard of at most one chunk. */
   'prepare-shard': {
     type: 0x7e,
-    minVersion: 11,
     channel: 'data',
     replies: ['prepare-reply', 'stale-epoch'],
     bodyBytesMax: CHUNK_BYTES,
@@ -116,7 +115,7 @@ export const STAGE_MESSAGES = defineMessages({
   /** Asks which of these bodies the member holds or references. `key` is null if the sender does not know it. */
   claims: { type: 0xe6, ...CLAIMS },
   /** Like `claims`, but the reply also lists a link to each body's data that is intact. */
-  'link-claims': { type: 0xdc, minVersion: 11, ...CLAIMS },
+  'link-claims': { type: 0xdc, ...CLAIMS },
   /** Asks whether the member may be reading the parts of a multipart upload. */
   'download-lease': {
     type: 0xd8,

@@ -29,7 +29,7 @@ const transferredRecord = field.struct({
 });
 export type TransferredRecord = field.ValueOf<typeof transferredRecord>;
 
-const fetchedFields = {
+export const fetchedFields = {
   /** In reply to a probe, `damaged` means that only some of the file's chunks may be intact. */
   state: field.oneOf(['absent', 'damaged', 'intact']),
   /** What the file holds. Null for a full copy. A shard whose number is unknown is `absent`. */
@@ -73,7 +73,6 @@ export const TRANSFER_MESSAGES = defineMessages({
    */
   'chunk-fetch': {
     type: 0x76,
-    minVersion: 11,
     channel: 'body',
     replies: ['chunk-fetch-reply'],
     fields: {
@@ -94,7 +93,6 @@ export const TRANSFER_MESSAGES = defineMessages({
   /** Combines `ballots` for one key with a `chunk-fetch` of a whole shard, or with a probe for it. */
   'shard-read': {
     type: 0x7a,
-    minVersion: 11,
     channel: 'data',
     replies: ['chunk-fetch-reply'],
     fields: { epoch: field.u64, key: field.key, bodyId: field.bodyId, shardBytes: field.u32 },
@@ -102,7 +100,6 @@ export const TRANSFER_MESSAGES = defineMessages({
   },
   'chunk-fetch-reply': {
     type: 0x77,
-    minVersion: 11,
     isTransient: true,
     freesBody: true,
     fields: {
@@ -114,44 +111,6 @@ export const TRANSFER_MESSAGES = defineMessages({
       /** Only in reply to `shard-read`, and only if `ballots` would report it. */
       accepted: field.optional(field.ballot),
     },
-  },
-  /** Only in version 10, like `shard-fetch` and `body-chunk`. rpc/peer/chunk-fetches.ts translates all three. */
-  'body-fetch': {
-    type: 0x50,
-    channel: 'body',
-    replies: ['body-fetch-reply'],
-    fields: { bodyId: field.bodyId, name: field.name, offset: field.u64, length: field.u32 },
-    appendedFlag: 'reopensFile',
-  },
-  'body-fetch-reply': {
-    type: 0x51,
-    freesBody: true,
-    fields: {
-      hasBody: field.bool,
-      /** Size of the entire body. In reply to an empty read, 0 means that the copy has a corrupt chunk. */
-      size: field.u64,
-      body: field.optionalBody,
-    },
-  },
-  'shard-fetch': {
-    type: 0x74,
-    channel: 'body',
-    replies: ['shard-fetch-reply'],
-    fields: {
-      key: field.key,
-      bodyId: field.bodyId,
-      fileBytes: field.u64,
-      offset: field.u64,
-      length: field.u32,
-      wantsDamaged: field.bool,
-      preferredIndex: field.optional(field.u8),
-    },
-    appendedFlag: 'reopensFile',
-  },
-  'shard-fetch-reply': {
-    type: 0x75,
-    freesBody: true,
-    fields: fetchedFields,
   },
   /** Requests the Paxos state of the keys in the token range (from, to], in key order. */
   page: {

@@ -1,12 +1,13 @@
 /**
- * Upgrades from the charts and images of earlier releases, and rolls back. Needs kubectl on the PATH and the full git
- * history. The tests of each release share one installation, in order.
+ * Upgrades from the chart and image of release 0.5.0, and rolls back. Needs kubectl on the PATH and the full git
+ * history. The tests share one installation, in order.
  */
 import * as s3 from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
+import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import type { RingView } from '../../../src/node/status/node-service.ts';
 import { KubernetesCluster } from '../../e2e/chaos/kubernetes-cluster.ts';
 import { OLD_COMMIT } from '../../e2e/upgrade/old-build.ts';
@@ -25,10 +26,6 @@ import {
 } from './kube-client.ts';
 import { VerifiedLoad } from './verified-load.ts';
 
-const OLD_RELEASES = [
-  { version: '0.4.0', commit: OLD_COMMIT, imageVariable: 'DHT_TEST_OLD_IMAGE', protocol: 10 },
-  { version: '0.5.0', commit: '6160790a', imageVariable: 'DHT_TEST_PREVIOUS_IMAGE', protocol: 11 },
-];
 /** Enough for a rebuild to outlast the start of a pod. */
 const OBJECT_COUNT = 1000;
 const RELEASE = 'dht';
@@ -115,28 +112,28 @@ async function expectDataAndKey(): Promise<void> {
   expect(await hashSecretEntries()).toEqual(secretDigests);
 }
 
-async function installOldRelease(commit: string, image: string, protocol: number): Promise<void> {
+async function installOldRelease(image: string): Promise<void> {
   const directory = await mkdtemp(`${tmpdir()}/dht-old-chart-`);
-  await runCommand('git', ['-C', ROOT, 'archive', '--output', `${directory}/chart.tar`, commit, 'charts/dht']);
+  await runCommand('git', ['-C', ROOT, 'archive', '--output', `${directory}/chart.tar`, OLD_COMMIT, 'charts/dht']);
   await runCommand('tar', ['-xf', `${directory}/chart.tar`, '-C', directory]);
   await client.createNamespace();
   const values = [
     '--set=minReadySeconds=2,shutdown.drainDelaySeconds=3',
     '--set=probes.startup.periodSeconds=1,probes.readiness.periodSeconds=1',
     // Keeps a rollback possible; see docs/operations/upgrade.md#rollback.
-    `--set-string=extraEnv[0].name=DHT_PROTOCOL_MAX,extraEnv[0].value=${protocol}`,
+    `--set-string=extraEnv[0].name=DHT_PROTOCOL_MAX,extraEnv[0].value=${PROTOCOL_VERSIONS.min}`,
   ];
   await helm('install', RELEASE, `${directory}/charts/dht`, ...buildImageArguments(image), ...values);
   await rm(directory, { recursive: true });
   await client.waitUntilReady(RELEASE, REPLICAS, TIMEOUT_MS);
 }
 
-describe.each(OLD_RELEASES)('from release $version', ({ version, commit, imageVariable, protocol }) => {
+describe('from release 0.5.0', () => {
   beforeAll(async () => {
     client = new KubeClient(`dht-upgrade-${randomBytes(3).toString('hex')}`);
-    const image = process.env[imageVariable] ?? '';
-    if (image === '') throw new Error(`${imageVariable} is not set`);
-    await installOldRelease(commit, image, protocol);
+    const image = process.env['DHT_TEST_OLD_IMAGE'] ?? '';
+    if (image === '') throw new Error('DHT_TEST_OLD_IMAGE is not set');
+    await installOldRelease(image);
     url = await client.getServiceUrl(RELEASE);
     rootKey = await client.readRootKey(RELEASE);
     setBearerToken(rootKey);
@@ -150,13 +147,13 @@ describe.each(OLD_RELEASES)('from release $version', ({ version, commit, imageVa
   });
   afterAll(() => client.deleteNamespace());
 
-  test('the chart refuses an upgrade from 0.3.0 before anything changes', async () => {
+  test('the chart refuses an upgrade from 0.4.0 before anything changes', async () => {
     const setChartLabel = (label: string): Promise<string> =>
       kubectl('label', 'statefulset', RELEASE, '--overwrite', `helm.sh/chart=dht-${label}`);
-    await setChartLabel('0.3.0');
+    await setChartLabel('0.4.0');
     const message = await upgrade().catch(String);
-    await setChartLabel(version);
-    expect(message).toContain('Upgrade to release 0.4.0 first');
+    await setChartLabel('0.5.0');
+    expect(message).toContain('Upgrade to release 0.5.0 first');
     expect(await helm('history', RELEASE, '--output', 'json')).not.toContain('"revision":2');
   });
 

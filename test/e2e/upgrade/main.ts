@@ -1,4 +1,4 @@
-/** `npm run test:release -- upgrade`: a rolling upgrade of real processes from release 0.4.0, under load. */
+/** `npm run test:release -- upgrade`: a rolling upgrade of real processes from release 0.5.0, under load. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -27,7 +27,7 @@ import { buildOldRelease } from './old-build.ts';
 const USAGE = `Usage: node test/e2e/upgrade/main.ts [--nodes N] [--code K+M] [--skip-gc]
 
 Needs "npm run build". --skip-gc omits the check that deleted parts are freed, which takes about ten minutes.
-OLD_BUILD may name a built checkout of release 0.4.0.`;
+OLD_BUILD may name a built checkout of release 0.5.0.`;
 const TIMEOUT_MS = 180_000;
 const GC_TIMEOUT_MS = 15 * 60_000;
 const ROOT_ENVIRONMENT = { DHT_ROOT_ACCESS_KEY: ROOT_KEY.id, DHT_ROOT_SECRET_KEY: ROOT_KEY.secret };

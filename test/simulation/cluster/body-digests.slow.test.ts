@@ -1,7 +1,6 @@
 /** Bodies with a SHA-256 and with a BLAKE3 in one cluster. Source: protocol#body-digests. */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { BLAKE3_VERSION } from '../../../src/common/domain/protocol-versions.ts';
 import { computeBodyDigest, getDigestAlgorithm } from '../../../src/common/encoding/body-digest.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
@@ -19,8 +18,8 @@ const BODY = Buffer.from(generateText('body', 140_001));
 const SMALL_BODY = BODY.subarray(0, SIM_BODIES.inlineBytesMax);
 
 async function connect(scenario: CodedScenario, node: SimNode) {
-  const { objects: registers, versionGate } = scenario.getInstance(node).service as DhtNode;
-  const model = createTestObjectStore(new MemoryObjects(), 'node', scenario.sim.clock, { registers, versionGate });
+  const { objects: registers } = scenario.getInstance(node).service as DhtNode;
+  const model = createTestObjectStore(new MemoryObjects(), 'node', scenario.sim.clock, { registers });
   await model.buckets.create(BUCKET, { owner: 'anna' }, true);
   /** Also verifies the bytes. */
   const describe = async (key: string) => {
@@ -37,30 +36,15 @@ async function connect(scenario: CodedScenario, node: SimNode) {
     await model.objects.put(authorizeOwner(BUCKET, key), { ...buildPut(''), body });
     return (await describe(key)).algorithm;
   };
-  return { put, describe, versionGate };
+  return { put, describe };
 }
 
-test('BLAKE3 is used only once every member supports it', async () => {
+test('BLAKE3 is used unless the body is tiny or needs a SHA-256 anyway', async () => {
   const scenario = new CodedScenario('2+1');
-  scenario.protocolMax.set('node:3', BLAKE3_VERSION - 1);
   const violations = await scenario.runOnCluster(async (nodes) => {
-    const { put, describe, versionGate } = await connect(scenario, nodes[0] as SimNode);
-    expect(await put('old')).toBe('SHA256');
-    await scenario.sleep(31_000);
-    expect([await put('old'), versionGate.isEnabled(BLAKE3_VERSION)]).toEqual(['SHA256', false]);
-    scenario.protocolMax.clear();
-    await scenario.restartAll(nodes.slice(2));
-    await scenario.sleep(31_000);
-    await put('small', SMALL_BODY);
-    await scenario.sleep(1_000);
-    expect(versionGate.isEnabled(BLAKE3_VERSION)).toBe(false);
-
-    await put('first');
-    await scenario.sleep(1_000);
-
+    const { put } = await connect(scenario, nodes[0] as SimNode);
     expect([await put('new'), await put('small', SMALL_BODY)]).toEqual(['BLAKE3', 'BLAKE3']);
     expect([await put('signed', BODY, true), await put('tiny', BODY.subarray(0, 100))]).toEqual(['SHA256', 'SHA256']);
-    expect((await describe('old')).algorithm).toBe('SHA256');
   });
   expect(violations).toEqual([]);
 });
@@ -69,8 +53,7 @@ test('a body keeps its algorithm through repair, a restart, recoding and export'
   const scenario = new CodedScenario('2+1', { isReplicated: true, tuning: FAST_RECODER });
   const violations = await scenario.runOnCluster(async (nodes) => {
     const [first, , last] = nodes as [SimNode, SimNode, SimNode];
-    const { put, describe, versionGate } = await connect(scenario, first);
-    await versionGate.enable(BLAKE3_VERSION);
+    const { put, describe } = await connect(scenario, first);
     last.crash();
     await put('blake3');
     await put('sha256', BODY, true);

@@ -3,7 +3,6 @@ import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { DriveAction, SupervisedDrive } from '../../../src/common/domain/drive-control.ts';
 import type { DhtError } from '../../../src/common/domain/error-catalog.ts';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { Sleeper } from '../../../src/common/pacing/sleeper.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { MachineCluster } from './machine-cluster.ts';
@@ -20,10 +19,7 @@ interface Fixture {
 }
 
 /** Runs three copies on the drives /1, /2 and /3, whose supervisor every node reaches unless the options differ. */
-async function runCluster(
-  body: (fixture: Fixture) => Promise<void>,
-  { isSupervised = true, oldHost = '' } = {},
-): Promise<void> {
+async function runCluster(body: (fixture: Fixture) => Promise<void>, { isSupervised = true } = {}): Promise<void> {
   const cluster = new MachineCluster();
   const sleep = (ms: number): Promise<void> => new Sleeper(cluster.sim.clock).wait(ms);
   const states: SupervisedDrive['state'][] = HOSTS.map(() => 'running');
@@ -50,9 +46,8 @@ async function runCluster(
       );
   const { violations } = await cluster.sim.run(async () => {
     for (const [index, host] of HOSTS.entries()) {
-      const versions = { ...PROTOCOL_VERSIONS, ...(host === oldHost && { max: PROTOCOL_VERSIONS.min }) };
       const machine = cluster.createMachine(host, index + 1);
-      nodes.push(await cluster.start(machine, SEEDS, undefined, { bootstrapExpect: HOSTS.length, versions }));
+      nodes.push(await cluster.start(machine, SEEDS, undefined, { bootstrapExpect: HOSTS.length }));
     }
     await cluster.waitUntil('all nodes are ready', () => nodes.every((node) => node.readiness().isOk));
     await sleep(5_000);
@@ -96,16 +91,6 @@ test('a replacement is accepted only while the other drives have all data, unles
     expect(await run(0, 'replace', 'localhost:/2')).toContain('the old drive localhost:/2 may hold it');
     expect(await run(0, 'replace', 'localhost:/2', true)).toBe('stopped');
   });
-});
-
-test('a member of release 0.4.0 counts, but its own drive needs an upgrade', async () => {
-  await runCluster(
-    async ({ run }) => {
-      expect(await run(0, 'offline', 'c:/3')).toContain('Upgrade c first');
-      expect(await run(0, 'offline', 'localhost:/2')).toBe('stopping');
-    },
-    { oldHost: 'c' },
-  );
 });
 
 test.each([

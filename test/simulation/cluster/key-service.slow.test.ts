@@ -3,8 +3,6 @@ import { expect, jest, test } from '@jest/globals';
 import { DEFAULT_SETTINGS } from '../../../src/config/settings.ts';
 import { createGatewayServices, type GatewayServices } from '../../../src/app/program/gateway-services.ts';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
-import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { TaskScope } from '../../../src/common/pacing/task-scope.ts';
 import { SETTINGS_CACHE } from '../../../src/documents/document-cache.ts';
 import { Documents } from '../../../src/documents/documents.ts';
@@ -164,21 +162,14 @@ test('requests share one unwrap, and wait neither for a refresh nor for a servic
     await expectQuick(UNAVAILABLE);
   }));
 
-test('a move needs upgraded nodes and a service that unwraps what it wrapped', async () => {
-  const mixed = new Scenario(ALL_RULES);
-  mixed.protocolMax.set('node:3', PROTOCOL_VERSIONS.min);
-  const steps = async ({ scenario, nodes, vault, start }: Fixture): Promise<void> => {
+test('a move needs a service that unwraps what it wrapped', () =>
+  run('existing', async ({ vault, start }) => {
     const gateway = start();
-    expect(await gateway.change({ isExternal: true })).toBe('DHT_ERR_CONFLICT');
-    scenario.protocolMax.clear();
-    await scenario.restartAll([nodes[2]]);
     vault.isFaulty = true;
     expect(await gateway.change({ isExternal: true })).toBe(UNAVAILABLE);
     expect(await findKeyServiceProblem(gateway.services.kmsKeys.sseKey)).toContain('dht sse-key move vault');
     expect(await start(null).read('old-s3', 'old-kms')).toEqual(['old-s3', 'old-kms']);
-  };
-  await run('existing', steps, mixed);
-});
+  }));
 
 test('the key moves to the service, is rotated and rewrapped, and moves back', () =>
   run('existing', async ({ vault, start }) => {

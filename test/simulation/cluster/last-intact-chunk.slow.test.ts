@@ -52,8 +52,6 @@ const PLACES: Readonly<Record<string, Place>> = {
 };
 const DISPLACED: Place = { getPath: (directory, bodyId) => `${getRepairDirectory(directory)}/${bodyId}.shard-2-0` };
 const SHARD_PLACES = { ...PLACES, displaced: DISPLACED };
-/** They exchange the fetch messages of protocol version 10. */
-const OLD_NODES = ['node:2', 'node:3'];
 
 async function writeFile({ disk }: SimNode, path: string, bytes: Buffer): Promise<void> {
   const booted = disk.boot();
@@ -114,78 +112,72 @@ function createModel(scenario: CodedScenario, node: SimNode) {
 }
 
 test.each([
-  ['copies', true, PLACES, []],
-  ['shards', false, SHARD_PLACES, []],
-  ['copies in a rolling upgrade', true, PLACES, OLD_NODES],
-  ['shards in a rolling upgrade', false, SHARD_PLACES, OLD_NODES],
-])(
-  'repair, fsck and export agree on where the last intact chunk of %s may be',
-  async (_, isReplicated, places, oldNodes) => {
-    // Otherwise the scrub would start the repair early, and the sweeper would delete the files that no log names.
-    const tuning = { scrub: NODE_TUNING.scrub, bodySweeper: NODE_TUNING.bodySweeper };
-    const scenario = new CodedScenario('2+1', { nodeCount: 4, isReplicated, tuning });
-    for (const name of oldNodes) scenario.protocolMax.set(name, 10);
-    const results: Record<string, object> = {};
-    const violations = await scenario.runOnCluster(async (nodes) => {
-      const { model, registers } = createModel(scenario, nodes[0] as SimNode);
-      await model.buckets.create(BUCKET, { owner: 'anna' }, true);
-      for (const key of Object.keys(places))
-        await model.objects.put(authorizeOwner(BUCKET, `${key}.`), buildPut(Buffer.from(BODY)));
-      await scenario.sleep(6_000);
-      const objects = Object.entries(places).map(([key, place]) => {
-        const name = `${BUCKET}/${key}.`;
-        const outsider = nodes.find((node) => !scenario.listReplicas(name).includes(node)) as SimNode;
-        return { key, name, outsider, ...prepare(scenario, name, place, isReplicated) };
-      });
-      const records = new Map<string, LiveRecord>();
-      for (const { name } of objects) {
-        const found = await registers.get({ name, wantBody: false });
-        if (found.kind === 'found') records.set(name, found.record);
-      }
-      for (const node of nodes) {
-        node.crash();
-        node.expectLostBodies();
-      }
-      for (const { damage } of objects) await damage();
+  ['copies', true, PLACES],
+  ['shards', false, SHARD_PLACES],
+])('repair, fsck and export agree on where the last intact chunk of %s may be', async (_, isReplicated, places) => {
+  // Otherwise the scrub would start the repair early, and the sweeper would delete the files that no log names.
+  const tuning = { scrub: NODE_TUNING.scrub, bodySweeper: NODE_TUNING.bodySweeper };
+  const scenario = new CodedScenario('2+1', { nodeCount: 4, isReplicated, tuning });
+  const results: Record<string, object> = {};
+  const violations = await scenario.runOnCluster(async (nodes) => {
+    const { model, registers } = createModel(scenario, nodes[0] as SimNode);
+    await model.buckets.create(BUCKET, { owner: 'anna' }, true);
+    for (const key of Object.keys(places))
+      await model.objects.put(authorizeOwner(BUCKET, `${key}.`), buildPut(Buffer.from(BODY)));
+    await scenario.sleep(6_000);
+    const objects = Object.entries(places).map(([key, place]) => {
+      const name = `${BUCKET}/${key}.`;
+      const outsider = nodes.find((node) => !scenario.listReplicas(name).includes(node)) as SimNode;
+      return { key, name, outsider, ...prepare(scenario, name, place, isReplicated) };
+    });
+    const records = new Map<string, LiveRecord>();
+    for (const { name } of objects) {
+      const found = await registers.get({ name, wantBody: false });
+      if (found.kind === 'found') records.set(name, found.record);
+    }
+    for (const node of nodes) {
+      node.crash();
+      node.expectLostBodies();
+    }
+    for (const { damage } of objects) await damage();
 
-      const { bodies } = await exportCopy(scenario.sim, nodes, BUCKET, chunkBytes);
-      // Only a replica repairs, so the one member that is none can check an object while its repair is held up.
-      const hold = scenario.hold(
-        (message, from) =>
-          ['chunk-fetch', 'body-fetch', 'shard-fetch', 'body-chunk'].includes(message.kind) &&
-          objects.some(
-            ({ bodyId, outsider }) => 'bodyId' in message && message.bodyId === bodyId && from !== outsider.name,
-          ),
+    const { bodies } = await exportCopy(scenario.sim, nodes, BUCKET, chunkBytes);
+    // Only a replica repairs, so the one member that is none can check an object while its repair is held up.
+    const hold = scenario.hold(
+      (message, from) =>
+        message.kind === 'chunk-fetch' &&
+        objects.some(
+          ({ bodyId, outsider }) => 'bodyId' in message && message.bodyId === bodyId && from !== outsider.name,
+        ),
+    );
+    for (const node of nodes) node.start();
+    await scenario.sleep(5_000);
+    const statuses = new Map<string, string | undefined>();
+    for (const { name, outsider } of objects)
+      statuses.set(
+        name,
+        await createModel(scenario, outsider).judge(name, assertDefined(records.get(name), 'a record')),
       );
-      for (const node of nodes) node.start();
-      await scenario.sleep(5_000);
-      const statuses = new Map<string, string | undefined>();
-      for (const { name, outsider } of objects)
-        statuses.set(
-          name,
-          await createModel(scenario, outsider).judge(name, assertDefined(records.get(name), 'a record')),
-        );
-      hold.release();
-      const isDone = (): boolean => objects.every(({ key, isRestored }) => key === 'nowhere' || isRestored());
-      await scenario.sim.waitUntil(isDone, 120_000, 1_000);
-      await scenario.sleep(15_000);
-      for (const { key, name, outsider, isRestored } of objects)
-        results[key] = {
-          isExported: bodies.get(name)?.equals(BODY) === true,
-          fsck: statuses.get(name),
-          isRepaired: isRestored(),
-          fsckAfterRepair: (await createModel(scenario, outsider).fsck(name)) ?? 'intact',
-        };
-    });
+    hold.release();
+    const isDone = (): boolean => objects.every(({ key, isRestored }) => key === 'nowhere' || isRestored());
+    await scenario.sim.waitUntil(isDone, 120_000, 1_000);
+    await scenario.sleep(15_000);
+    for (const { key, name, outsider, isRestored } of objects)
+      results[key] = {
+        isExported: bodies.get(name)?.equals(BODY) === true,
+        fsck: statuses.get(name),
+        isRepaired: isRestored(),
+        fsckAfterRepair: (await createModel(scenario, outsider).fsck(name)) ?? 'intact',
+      };
+  });
 
-    expect(violations).toEqual([]);
-    const found = { isExported: true, fsck: 'under-replicated', isRepaired: true, fsckAfterRepair: 'intact' };
-    expect(results).toEqual({
-      ...Object.fromEntries(Object.keys(places).map((key) => [key, found])),
-      nowhere: { isExported: false, fsck: 'damaged', isRepaired: false, fsckAfterRepair: 'damaged' },
-    });
-  },
-);
+  expect(violations).toEqual([]);
+  const found = { isExported: true, fsck: 'under-replicated', isRepaired: true, fsckAfterRepair: 'intact' };
+  expect(results).toEqual({
+    ...Object.fromEntries(Object.keys(places).map((key) => [key, found])),
+    nowhere: { isExported: false, fsck: 'damaged', isRepaired: false, fsckAfterRepair: 'damaged' },
+  });
+});
 
 test.each([
   { checked: 'the whole body', length: BODY.length, wrong: [0], isRepaired: true },

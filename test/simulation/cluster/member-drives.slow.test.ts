@@ -1,6 +1,5 @@
 /** Every node knows the drive of every member, also of a dead one. */
 import { describe, expect, test } from '@jest/globals';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { Scenario } from '../../support/scenario.ts';
 import type { SimNode } from '../harness/sim-node.ts';
@@ -85,18 +84,4 @@ test('a member that has lost its file overrides its old record', async () => {
     await restart(scenario, c);
     expect(findDrive(scenario, a, c)).toMatchObject({ path: '/mnt/a' });
   }, createScenario());
-});
-
-test('an upgrade records the drives and leaves a rollback possible', async () => {
-  const old = createScenario();
-  for (const name of ['node:1', 'node:2', 'node:3']) old.protocolMax.set(name, PROTOCOL_VERSIONS.min);
-  await runOnThreeNodes(async (scenario, [a, b, c]) => {
-    for (const node of [a, b]) {
-      scenario.protocolMax.delete(node.name);
-      await restart(scenario, node);
-    }
-    expect(findDrive(scenario, a, b)).toMatchObject({ path: '/mnt/disk2' });
-    expect(findDrive(scenario, a, c)).toBeNull();
-    expect(scenario.cluster.newestLayout()?.minVersion).toBeUndefined();
-  }, old);
 });

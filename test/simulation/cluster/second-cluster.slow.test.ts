@@ -253,15 +253,14 @@ describe('a node keeps accepting writes', () => {
     expect(await write(await cluster.replaceFirstDisk())).toBe('stored');
   });
 
-  for (const max of [10, 11])
-    scenario(`if a node of another cluster joins it, with protocol version ${max}`, async (cluster) => {
-      await cluster.run('a');
-      await cluster.run('b', [], { versions: { min: 10, max } });
-      await cluster.sim.clock.sleep(1_000);
-      await cluster.node('b').join([toAddress('a')]);
-      await cluster.settle(['a', 'b']);
-      expect(await write(cluster.node('a'))).toBe('stored');
-    });
+  scenario('if a node of another cluster joins it', async (cluster) => {
+    await cluster.run('a');
+    await cluster.run('b');
+    await cluster.sim.clock.sleep(1_000);
+    await cluster.node('b').join([toAddress('a')]);
+    await cluster.settle(['a', 'b']);
+    expect(await write(cluster.node('a'))).toBe('stored');
+  });
 });
 
 scenario('with the same seeds everywhere, a wiped first node waits for the others', async (cluster) => {

@@ -1,6 +1,5 @@
 /** A cluster records whether it weights by size, and a joining drive follows it. */
 import { describe, expect, test } from '@jest/globals';
-import { PROTOCOL_VERSIONS, SIZE_WEIGHTS_VERSION } from '../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { WeightPolicy } from '../../../src/common/domain/topology.ts';
 import type { RingView } from '../../../src/node/status/node-service.ts';
@@ -14,10 +13,9 @@ const AUTO = Object.fromEntries(NAMES.map((name) => [name, 'auto' as const]));
 /** Of the simulator's volumes of 1 GiB. */
 const SIZE_WEIGHT = 0.92;
 
-function run(policy: WeightPolicy, steps: (scenario: Scenario) => Promise<void>, oldNode = ''): Promise<void> {
+function run(policy: WeightPolicy, steps: (scenario: Scenario) => Promise<void>): Promise<void> {
   const scenario = new Scenario(ALL_RULES, {}, { tokensPerNode: 8, candidatesPerToken: 4 });
   for (const name of NAMES) scenario.drives.set(name, { weight: policy });
-  scenario.protocolMax.set(oldNode, PROTOCOL_VERSIONS.min);
   return runOnNodes(NAMES.length, steps, scenario);
 }
 
@@ -76,18 +74,7 @@ describe('a cluster with equal weights', () => {
   test('weights by size after "auto" for all members', async () => {
     await run('default-equal', async (scenario) => {
       await getService(scenario).changeTopology({ weights: AUTO });
-      expect(scenario.cluster.newestLayout()?.minVersion).toBe(SIZE_WEIGHTS_VERSION);
       expect(await addDrive(scenario, 'default-equal')).toMatchObject({ weight: 2 * SIZE_WEIGHT });
     });
   });
-});
-
-test('an older member keeps the cluster from recording that it weights by size', async () => {
-  const steps = async (scenario: Scenario): Promise<void> => {
-    const { outcome, risks } = await getService(scenario).changeTopology({ weights: AUTO });
-    expect(outcome).toBe('applied');
-    expect(risks.join()).toContain('Upgrade node:3');
-    expect(scenario.cluster.newestLayout()?.minVersion).toBeUndefined();
-  };
-  await run('default-size', steps, 'node:3');
 });

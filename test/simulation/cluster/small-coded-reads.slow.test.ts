@@ -17,9 +17,8 @@ interface Cast {
   readonly write: (node: SimNode, text: string) => Promise<void>;
 }
 
-async function run(script: (cast: Cast) => Promise<void>, oldNodes: readonly string[] = []): Promise<void> {
+async function run(script: (cast: Cast) => Promise<void>): Promise<void> {
   const scenario = new CodedScenario('2+2', { tuning: { bodies: BODY_LIMITS } });
-  for (const name of oldNodes) scenario.protocolMax.set(name, 10);
   const read: Cast['read'] = async (node) => (await readText(scenario.getInstance(node).service.objects, 'x')).text;
   const write: Cast['write'] = async (node, text) => {
     const registers = scenario.getInstance(node).service.objects;
@@ -92,11 +91,3 @@ test('a replica whose shard is late still completes the quorum while another is 
     await scenario.sleep(500);
     expect(text).toBe(TEXT);
   }));
-
-test('replicas of release 0.4.0 supply their shards', () =>
-  run(
-    async ({ replicas, read }) => {
-      for (const node of replicas) expect(await read(node)).toBe(TEXT);
-    },
-    ['node:2', 'node:3', 'node:4'],
-  ));

@@ -71,9 +71,8 @@ test('a system record stays inline', () =>
     expect((await readRegister(registers, name)).record.body.where).toBe('inline');
   }));
 
-test('a replica gets a small shard with PREPARE, and one of release 0.4.0 before it', async () => {
+test('a replica gets a small shard with PREPARE', async () => {
   const scenario = new CodedScenario('2+1', { tuning: { bodies: BODY_LIMITS } });
-  scenario.protocolMax.set('node:3', 10);
   const violations = await scenario.runOnCluster(async ([coordinator]) => {
     const received: string[] = [];
     scenario.hold(({ kind }, _, to) => {
@@ -81,7 +80,7 @@ test('a replica gets a small shard with PREPARE, and one of release 0.4.0 before
       return false;
     });
     await write(scenario.getInstance(coordinator as SimNode).service.objects, 'x', TEXT);
-    expect(received.sort()).toEqual(['node:2 prepare-shard', 'node:3 prepare', 'node:3 shard-end', 'node:3 stage']);
+    expect(received.sort()).toEqual(['node:2 prepare-shard', 'node:3 prepare-shard']);
   });
   expect(violations).toEqual([]);
 });
@@ -244,32 +243,6 @@ test('stalled clients fail no other stripe, and free their share when they abort
     expect(findShardFile((nodes[1] as SimNode).disk, body.descriptor.bodyId)).toBeNull();
     registers.discardBody(body);
   }));
-
-test('a replica of release 0.4.0 gets its data or parity cell of a full stripe', async () => {
-  const scenario = new CodedScenario('2+2', { tuning: { bodies: BODY_LIMITS } });
-  for (const name of ['node:2', 'node:3', 'node:4']) scenario.protocolMax.set(name, 10);
-  const violations = await scenario.runOnCluster(async ([coordinator]) => {
-    const registers = scenario.getInstance(coordinator as SimNode).service.objects;
-    // The write needs a parity cell on another node.
-    const names = Array.from({ length: 100 }, (_, i) => `${i}`);
-    const name =
-      names.find((other) =>
-        scenario
-          .listReplicas(other)
-          .slice(0, 2)
-          .includes(coordinator as SimNode),
-      ) ?? '';
-    const text = generateText('a', 2 * CHUNK_BYTES);
-    const body = await stageStream(registers, name, text);
-    // Restaging would change the ID.
-    const { bodyId } = body.descriptor;
-    expect((await commitBody(registers, body)).kind).toBe('written');
-    await scenario.waitUntilComplete(name);
-    expect((await readRegister(registers, name)).record.body.bodyId).toBe(bodyId);
-    expect((await readText(registers, name)).text === text).toBe(true);
-  });
-  expect(violations).toEqual([]);
-});
 
 test('concurrent writes share the fsyncs of the directory and the log', () =>
   run('2+2', async ({ scenario, nodes, registers }) => {

@@ -17,14 +17,9 @@ const ROUND_MS = 12_000;
 test('an upload expires only when it has been idle by the true time', () =>
   runOnThreeNodes(async (scenario, nodes) => {
     const connect = (node: SimNode) => {
-      const {
-        objects: registers,
-        localReplica,
-        clusterTime,
-        versionGate,
-      } = scenario.getInstance(node).service as DhtNode;
+      const { objects: registers, localReplica, clusterTime } = scenario.getInstance(node).service as DhtNode;
       const clock = new ProcessClock(scenario.sim.clock, new ProcessGate(scenario.sim.clock), node.skew);
-      const deps = { registers, localReplica, clusterTime, versionGate, options: { staleUploadMs: EXPIRY_MS } };
+      const deps = { registers, localReplica, clusterTime, options: { staleUploadMs: EXPIRY_MS } };
       return createTestObjectStore(new MemoryObjects(), node.name, clock, deps);
     };
     const writer = connect(nodes[0]);

@@ -7,7 +7,6 @@ import { runAtScale } from '../scale/scale-cluster.ts';
 test('a trace shows the requests of every node, and names each node that it cannot trace', async () => {
   const readers = new Map<number, ChangeReader>();
   const readChanges = (port: number): ChangeReader => {
-    // Release 0.4.0 takes the feed for a bucket without changes.
     return (feed, cursor) => readers.get(port)?.(feed, cursor) ?? { cursor: 1, changes: [] };
   };
   const polls = await runAtScale(
@@ -32,5 +31,5 @@ test('a trace shows the requests of every node, and names each node that it cann
   const summaries = polls.map(({ requests, notices }) =>
     [...requests.map(({ node }) => node), ...notices.map(({ node, code }) => `${node} ${code}`)].sort(),
   );
-  expect(summaries).toEqual([['node:4 unsupported'], ['node:1', 'node:2', 'node:3'], ['node:3 unreachable']]);
+  expect(summaries).toEqual([['node:4 unreachable'], ['node:1', 'node:2', 'node:3'], ['node:3 unreachable']]);
 });

@@ -1,8 +1,7 @@
 /** A version is enabled only if every member supports it, and then keeps older nodes out. */
 import { describe, expect, test } from '@jest/globals';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS, UNGATED_VERSION } from '../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
-import type { VersionGate } from '../../../src/common/ports/version-gate.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { Scenario } from '../../support/scenario.ts';
 import type { SimNode } from '../harness/sim-node.ts';
@@ -11,7 +10,7 @@ import { runOnNodes, runOnThreeNodes } from './run-scenario.ts';
 const { min: OLD, max: NEW } = PROTOCOL_VERSIONS;
 
 const getNode = (scenario: Scenario, node: SimNode): DhtNode => scenario.getInstance(node).service as DhtNode;
-const getGate = (scenario: Scenario, node: SimNode): VersionGate => getNode(scenario, node).versionGate;
+const getGate = (scenario: Scenario, node: SimNode) => getNode(scenario, node).versionGate;
 
 describe('a version stays disabled', () => {
   test('until the last member is upgraded', async () => {
@@ -76,5 +75,59 @@ describe('an enabled version', () => {
       await scenario.restartAll([a]);
     }, scenario);
     await expect(run).rejects.toThrow(`requires peer protocol version ${NEW}; remove --protocol-max ${OLD}`);
+  });
+});
+
+test('a new cluster requires the oldest supported version from its first layout', async () => {
+  await runOnNodes(1, (scenario) => {
+    expect(scenario.cluster.newestLayout()).toMatchObject({ epoch: 1, minVersion: OLD });
+    return Promise.resolve();
+  });
+});
+
+describe('a cluster that release 0.5.0 left at version 10', () => {
+  const createUngated = (): Scenario => Object.assign(new Scenario(ALL_RULES), { protocolMin: UNGATED_VERSION });
+
+  async function restart(scenario: Scenario, node: SimNode, min: number, max: number): Promise<void> {
+    await node.stop();
+    scenario.protocolMin = min;
+    scenario.protocolMax.set(node.name, max);
+    node.start();
+    await scenario.sleep(12_000);
+  }
+
+  test.each([1, 3])('enables version 11 when one of its %d nodes is upgraded', async (count) => {
+    const steps = async (scenario: Scenario): Promise<void> => {
+      expect(scenario.cluster.newestLayout()?.minVersion).toBe(UNGATED_VERSION);
+      await restart(scenario, scenario.getNode('node:1'), OLD, NEW);
+      expect(scenario.cluster.newestLayout()?.minVersion).toBe(OLD);
+    };
+    await runOnNodes(count, steps, createUngated());
+  });
+
+  test('serves while a member is down, and enables the version when it returns', async () => {
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
+      c.crash();
+      await restart(scenario, a, OLD, NEW);
+      await scenario.put(a, 'x', 'text');
+      expect(await scenario.get(b, 'x')).toBe('text');
+      expect(scenario.cluster.newestLayout()?.minVersion).toBe(UNGATED_VERSION);
+      scenario.protocolMin = UNGATED_VERSION;
+      c.start();
+      await scenario.sleep(12_000);
+      expect(scenario.cluster.newestLayout()?.minVersion).toBe(OLD);
+    }, createUngated());
+  });
+
+  test('gets no write from an upgraded node while a member of version 10 runs', async () => {
+    await runOnThreeNodes(async (scenario, [a, , c]) => {
+      await restart(scenario, c, UNGATED_VERSION, UNGATED_VERSION);
+      await restart(scenario, a, OLD, NEW);
+      const node = getNode(scenario, a);
+      expect(node.readiness()).toEqual({ isOk: false, reason: expect.stringContaining('version 10 (node:3)') });
+      expect(await node.objects.stage('x', Buffer.from('text'), 'BLAKE3')).toMatchObject({ code: 'DHT_ERR_NOT_READY' });
+      await restart(scenario, c, UNGATED_VERSION, OLD);
+      expect([node.readiness().isOk, node.view().protocolMin]).toEqual([true, OLD]);
+    }, createUngated());
   });
 });

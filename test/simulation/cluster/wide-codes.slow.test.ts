@@ -1,68 +1,20 @@
-/** Codes wider than 9: the version gate, and a conversion and a rebuild with 12+4. */
-import { describe, expect, jest, test } from '@jest/globals';
+/** A conversion and a rebuild with 12+4. */
+import { expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { PROTOCOL_VERSIONS, WIDE_CODE_VERSION } from '../../../src/common/domain/protocol-versions.ts';
-import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { IS_LONG_RUN } from '../../support/long-run.ts';
-import { Scenario } from '../../support/scenario.ts';
 import { HOST_FAULTS } from '../harness/hosts/host-plan.ts';
 import { runHostSimulation } from '../harness/hosts/host-run.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { FAST_RECODER, SIM_BODIES } from '../harness/sim-tuning.ts';
-import { runOnNodes } from './run-scenario.ts';
 
 jest.setTimeout(300_000);
 
-const OLD = PROTOCOL_VERSIONS.min;
 /** A full stripe of 12+4, and a padded one. */
 const TEXT = generateText('wide', 13 * SIM_BODIES.chunkBytes + 7);
 
 const at = (nodes: readonly SimNode[], index: number): SimNode => assertDefined(nodes.at(index), 'a node');
-
-describe('with a member of release 0.4.0', () => {
-  const code = { dataShards: 8, parityShards: 2 };
-
-  test('a conversion is refused until it is upgraded, and then keeps that release out', async () => {
-    const scenario = new CodedScenario('2+1', { nodeCount: 10 });
-    scenario.protocolMax.set('node:10', OLD);
-    const violations = await scenario.runOnCluster(async (nodes) => {
-      const convert = (): Promise<unknown> =>
-        scenario.getInstance(at(nodes, 0)).service.changeTopology({ code: '8+2' });
-      await expect(convert()).rejects.toThrow('Upgrade node:10');
-      scenario.protocolMax.clear();
-      await scenario.restartAll([at(nodes, -1)]);
-      await convert();
-      expect(scenario.cluster.newestLayout()).toMatchObject({ code, minVersion: WIDE_CODE_VERSION });
-    });
-    expect(violations).toEqual([]);
-  });
-
-  if (IS_LONG_RUN)
-    test('a new cluster waits for its upgrade', async () => {
-      const scenario = new Scenario(ALL_RULES, {}, { code, tokensPerNode: 1 });
-      const names = Array.from({ length: 10 }, (_, i) => `node:${i + 1}`);
-      scenario.protocolMax.set('node:10', OLD);
-      const violations = await scenario.run(async () => {
-        const nodes = names.map((name) => scenario.addNode(name, names, names.length));
-        await scenario.sleep(3_000);
-        expect(scenario.cluster.newestLayout()).toBeNull();
-        scenario.protocolMax.clear();
-        await scenario.restartAll([at(nodes, -1)]);
-        expect(scenario.cluster.newestLayout()).toMatchObject({ code, minVersion: WIDE_CODE_VERSION });
-      });
-      expect(violations).toEqual([]);
-    });
-
-  test('a new cluster uses the fallback of a default code', async () => {
-    const fallbackCode = { dataShards: 2, parityShards: 2 };
-    const scenario = new Scenario(ALL_RULES, {}, { code, fallbackCode, tokensPerNode: 1 });
-    scenario.protocolMax.set('node:4', OLD);
-    await runOnNodes(4, () => Promise.resolve(), scenario);
-    expect(scenario.cluster.newestLayout()?.code).toEqual(fallbackCode);
-  });
-});
 
 test('12+4: a converted object is rebuilt on a replaced disk, and is then readable without four others', async () => {
   const scenario = new CodedScenario('5+4', { nodeCount: 16, tuning: FAST_RECODER });

@@ -17,8 +17,8 @@ import { ServerMachine, type ServerWorld } from './server-machine.ts';
 
 const SETTLE_TIMEOUT_MS = 90_000;
 const FAULT_STEPS = 12;
-/** The peer protocol of release 0.4.0, which does not weight by size. */
-const OLD_RELEASE = { DHT_PROTOCOL_MAX: '10' };
+/** Like a volume from before weights by size. */
+const UNWEIGHTED = { DHT_WEIGHT: '1' };
 
 export class ServerRun implements ServerWorld {
   readonly sim: Simulation;
@@ -175,7 +175,7 @@ export async function grow(run: ServerRun): Promise<void> {
   const [oldCount, driveCount] = [pick(random, [1, 1, 1, 4]), pick(random, [1, 2])];
   const old = run.addMachine(oldCount);
   const directories = old.drives.map((_, i) => `/data${i + 1}`);
-  old.start([`--address=:${pick(random, [9000, 9100])}`, ...directories], chance(random, 0.5) ? OLD_RELEASE : {});
+  old.start([`--address=:${pick(random, [9000, 9100])}`, ...directories], chance(random, 0.5) ? UNWEIGHTED : {});
   await run.populate([old]);
   const added = [run.addMachine(driveCount), run.addMachine(driveCount)];
   const extraDrives = run.createDrives(Math.max(0, driveCount - oldCount));

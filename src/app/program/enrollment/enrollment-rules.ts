@@ -22,7 +22,7 @@ export const replySchema = z.object({
   state: hostStateSchema,
   /** The digest of the host's drive arguments, code and KMS key fingerprint. */
   digest: z.string(),
-  /** Short hashes of the lines of the host's secret file, which tell clusters apart. Release 0.4.0 omits them. */
+  /** Short hashes of the lines of the host's secret file, which tell clusters apart. */
   secretIds: z.array(z.string()).optional(),
   /** That of the latest rename of the host's drives, which may still be pending. */
   renameId: z.string().optional(),
@@ -142,7 +142,9 @@ function findObstacle(local: LocalHost, contact: Contact): string | null {
   if (name !== contact.name) return `its address leads to ${name}`;
   if (isRevoked === true) return 'the cluster has revoked these root credentials; use the current ones';
   if (state === 'used') return 'it is starting, or its cluster has no quorum to confirm the root credentials';
-  return digest === local.digest ? null : 'it was started with other drive arguments, or another parity or KMS key';
+  return digest === local.digest
+    ? null
+    : 'it was started with other drive arguments, or another release, parity or KMS key';
 }
 
 /** Withholds the offer unless the cluster has confirmed that the root key is current. */

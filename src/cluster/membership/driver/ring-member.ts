@@ -129,7 +129,7 @@ export class RingMember {
         weight,
         weightRequest,
         getDrives,
-        ring,
+        ring: { ...ring, minVersion: versions.min },
         needsBootstrapAuthorization: authorizeBootstrap !== null,
         times: { ...tuning.membership, tickMs: tuning.tickMs, outAfterMs },
         rules,

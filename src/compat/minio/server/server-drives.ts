@@ -1,5 +1,5 @@
 /** Translates several drives or hosts into the settings of this host's drive supervisor. */
-import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
+import { formatCode, getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
 import { formatAddress, type NodeAddress } from '../../../common/domain/node-address.ts';
 import { identifyKey, type ExternalKeySetting } from '../../../model/encryption/external-key.ts';
 import type { ListenAddress } from './server-arguments.ts';
@@ -81,7 +81,7 @@ export function translateHost(
 export function planHosts(
   { scheme, hosts }: Deployment,
   self: ServerHost,
-  { code, enrollmentCode }: Redundancy,
+  { code }: Redundancy,
   kmsKey: ExternalKeySetting | null,
 ): DrivesPlan {
   const redundancy = code === null ? {} : code.dataShards === 1 ? { replicas: getCodeWidth(code) } : { code };
@@ -94,7 +94,7 @@ export function planHosts(
     enrollment: { host: host.host, port: host.peerPort - 1 },
   });
   const fingerprint = kmsKey === null ? '' : identifyKey(kmsKey).fingerprint;
-  const configuration = [...join.map(formatAddress), enrollmentCode, fingerprint].join();
+  const configuration = [...join.map(formatAddress), code === null ? '' : formatCode(code), fingerprint].join();
   return {
     defaults: { ...redundancy, join, bootstrapExpect: join.length },
     hostList: { hosts: hosts.map(toListed), self: toListed(self), configuration },

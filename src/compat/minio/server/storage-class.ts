@@ -5,12 +5,9 @@
  */
 import {
   formatCode,
-  getCodeWidth,
   MAX_CODE_WIDTH,
-  MAX_UNGATED_CODE_WIDTH,
   parseCode,
   survivesHostLoss,
-  toleratesHostOutage,
   type ErasureCode,
 } from '../../../common/domain/erasure-code.ts';
 import type { ServerEnvironment } from './server-environment.ts';
@@ -24,9 +21,6 @@ const toCode = (dataShards: number, parityShards: number): ErasureCode => ({ dat
 const MIN_CODED_DRIVES = 4;
 /** With two hosts, only a code that spends half of the space on parity could survive one. */
 const MIN_HOSTS_TO_ADAPT = 3;
-/** The defaults of release 0.4.0, in order of preference. */
-const LEGACY_CODES = [toCode(6, 2), toCode(6, 3), toCode(4, 2), toCode(3, 2), toCode(2, 2)];
-const MAX_LEGACY_DATA_SHARDS = 6;
 
 /** The least parity that the cluster must have. */
 export interface RequiredParity {
@@ -40,8 +34,6 @@ export interface Redundancy {
   /** Null to leave the choice to the DHT_* variables and their defaults. */
   readonly code: ErasureCode | null;
   readonly parity: RequiredParity | null;
-  /** The hosts of a new cluster compare this text, and then all adopt the code of the first. */
-  readonly enrollmentCode: string;
   /** Null unless a new cluster has several hosts, and would lose data with one of them. */
   readonly hostLossWarning: string | null;
 }
@@ -61,13 +53,7 @@ export function readRedundancy(environment: ServerEnvironment, deployment: Deplo
   const ownSetting = environment.findSetting('DHT_CODE', 'DHT_REPLICAS');
   if (ownSetting !== undefined && parity !== null) rejectSetting(`set either ${VARIABLE} or ${ownSetting}, not both`);
   const code = ownSetting === undefined ? chooseCode(deployment, storageClass) : null;
-  // Release 0.4.0 refuses a parity above 4, but hosts that differ in it must still be told apart.
-  const legacyCode = (code && chooseLegacyCode(deployment, storageClass)) ?? (parity === null ? null : code);
-  const choice = {
-    code,
-    enrollmentCode: legacyCode === null ? '' : formatCode(legacyCode),
-    hostLossWarning: describeHostLoss(code ?? readOwnCode(environment), deployment),
-  };
+  const choice = { code, hostLossWarning: describeHostLoss(code ?? readOwnCode(environment), deployment) };
   const standard = parity === null ? null : ({ variable: VARIABLE, shards: parity, ...(code && { code }) } as const);
   const drives = countDrives(deployment);
   // MinIO also ignores the variable on one drive.
@@ -145,17 +131,6 @@ function getDefaultParity(setSize: number): number {
   if (setSize <= 3) return 1;
   if (setSize <= 5) return 2;
   return setSize <= 7 ? 3 : 4;
-}
-
-/** Returns the code that release 0.4.0 chooses. Its hosts form a cluster only with those that report the same. */
-function chooseLegacyCode(deployment: Deployment, storageClass: StorageClass): ErasureCode | null {
-  const { parity } = storageClass;
-  const maxWidth = Math.min(getMaxWidth(deployment, storageClass), MAX_UNGATED_CODE_WIDTH);
-  const driveCounts = deployment.hosts.map(({ directories }) => directories.length);
-  const codes = (parity === null ? LEGACY_CODES : listCodes(parity, maxWidth)).filter(
-    (it) => getCodeWidth(it) <= maxWidth && it.dataShards <= MAX_LEGACY_DATA_SHARDS,
-  );
-  return codes.find((it) => toleratesHostOutage(it, driveCounts)) ?? codes[0] ?? (maxWidth === 2 ? toCode(1, 1) : null);
 }
 
 function countDrives({ hosts }: Deployment): number {

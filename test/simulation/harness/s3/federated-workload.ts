@@ -5,7 +5,6 @@
  */
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
-import { OPEN_VERSION_GATE } from '../../../../src/common/ports/version-gate.ts';
 import type { User } from '../../../../src/iam/access/principal.ts';
 import { Identities, type IdentitiesDeps } from '../../../../src/iam/identity/identities.ts';
 import { FederatedKeys } from '../../../../src/iam/oidc/federated-keys.ts';
@@ -67,7 +66,7 @@ export function createFederatedServices(deps: IdentitiesDeps, bug: string | unde
   }
   const findKey = (): Promise<null> => Promise.resolve(null);
   const sessions = new Sessions({ ...common, identities, findKey, trust: federation }, MIN_DURATION_SECONDS);
-  const keys = new FederatedKeys({ ...common, providers, ssoSessions, sessions, versionGate: OPEN_VERSION_GATE }, 3600);
+  const keys = new FederatedKeys({ ...common, providers, ssoSessions, sessions }, 3600);
   return { identities, federation, sessions };
 }
 

@@ -126,8 +126,4 @@ describe('replacing one of 1,000 drives with 12+4', () => {
   test('a truncated body is rejected', () => {
     expect(tryDecodeLayout(encodeLayouts(value).subarray(0, 1_000))).toBeNull();
   });
-
-  test('a peer with protocol version 10 is sent no compressed layout', () => {
-    expect(encodeMessage(accept, envelope, 10).kind).toBe('too-large');
-  });
 });

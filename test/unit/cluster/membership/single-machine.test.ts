@@ -478,15 +478,4 @@ describe('a leader that is asked to raise the minimum version', () => {
     const kinds = machine.effects.flatMap((effect) => (effect.kind === 'send' ? [effect.request.kind] : []));
     expect(kinds.includes('layout-prepare')).toBe(isProposed);
   });
-
-  test('checks the members for a code that needs the version', () => {
-    const machine = new MachineDriver(leader, { ...NEW_DISK, layout });
-    const update = { replicas: null, weights: [], locations: [], code: { dataShards: 12, parityShards: 4 } };
-    machine.request(peer, { kind: 'code-update', epoch: layout.epoch, ...update }, layout.epoch);
-    const kinds = machine.effects.flatMap((effect) => (effect.kind === 'send' ? [effect.request.kind] : []));
-    expect(kinds.filter((kind) => kind === 'version-check' || kind === 'layout-prepare')).toEqual([
-      'version-check',
-      'version-check',
-    ]);
-  });
 });

@@ -245,16 +245,10 @@ describe('several drives', () => {
   test.each<[string, Variables, string]>([
     ['http://m{1...2}/d', {}, '1+1'],
     ['http://m{1...3}/d', {}, ''],
-    ['http://m{1...2}/d{1...3}', {}, '4+2'],
-    ['http://m{1...3}/d{1...3}', {}, '6+3'],
-    ['http://m{1...2}:900{0...1}/d{1...3}', {}, '6+2'],
-    ['http://m{1...4}/d{1...5}', { MINIO_STORAGE_CLASS_STANDARD: 'EC:2' }, '6+2'],
-    ['http://m{1...4}/d{1...4}', {}, '6+2'],
-    ['http://m{1...4}/d{1...4}', { MINIO_STORAGE_CLASS_STANDARD: 'EC:4' }, '5+4'],
-    ['http://m{1...2}/d{1...8}', { MINIO_STORAGE_CLASS_STANDARD: 'EC:1' }, '6+1'],
+    ['http://m{1...4}/d{1...4}', {}, '12+4'],
     ['http://m{1...4}/d{1...4}', { MINIO_STORAGE_CLASS_STANDARD: 'EC:6' }, '10+6'],
     [URLS, { DHT_CODE: '4+4' }, ''],
-  ])('%s with %j enroll with the code of release 0.4.0, "%s"', async (commandLine, variables, code) => {
+  ])('%s with %j enroll with the code "%s"', async (commandLine, variables, code) => {
     const { drives } = await plan(commandLine, variables);
     expect(drives?.hostList?.configuration.split(',').slice(-2)).toEqual([code, '']);
   });

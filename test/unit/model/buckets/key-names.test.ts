@@ -11,18 +11,11 @@ import { BUCKET, buildPut, forEachInterleaving, PLAIN_OBJECT, StoreFixture } fro
 class Cluster {
   readonly fixture: StoreFixture;
   readonly server: ObjectModel;
-  isVersionSupported = true;
-  isVersionEnabled = false;
 
   constructor(fixture: StoreFixture) {
     this.fixture = fixture;
     this.server = createTestObjectStore(fixture.registers, 'server', fixture.clock, {
       bucketDefaults: { leadingSlash: 'dropped' },
-      versionGate: {
-        isEnabled: () => this.isVersionEnabled,
-        enable: () => Promise.resolve((this.isVersionEnabled ||= this.isVersionSupported)),
-        findBlockers: () => Promise.resolve([]),
-      },
     });
   }
 
@@ -35,14 +28,6 @@ class Cluster {
     await fill?.(cluster.fixture);
     await cluster.#store(undefined);
     return cluster;
-  }
-
-  /** Writes as release 0.4.0 does, which ignores the setting and preserves it. */
-  async putAsOldNode(key: string): Promise<void> {
-    const setting = await this.readSetting();
-    await this.#store('literal');
-    await this.fixture.put('old', {}, key);
-    await this.#store(setting);
   }
 
   async readSetting(name = BUCKET): Promise<LeadingSlash | undefined> {
@@ -76,14 +61,6 @@ describe('a new bucket', () => {
     const cluster = new Cluster(await StoreFixture.create());
     await cluster.migrate();
     expect(await cluster.normalize('/a')).toBe('/a');
-    expect(cluster.isVersionEnabled).toBe(false);
-  });
-
-  test('is pending while a member is older', async () => {
-    const cluster = await Cluster.upgrade();
-    cluster.isVersionSupported = false;
-    await cluster.server.buckets.createOnce('new', 'anna');
-    expect(await cluster.readSetting('new')).toBe('pending');
   });
 
   test('keeps the slash if it adopts a key with one', async () => {
@@ -162,49 +139,14 @@ describe('a bucket of release 0.4.0', () => {
   });
 });
 
-describe('during a rolling upgrade', () => {
-  async function startUpgrade(): Promise<Cluster> {
-    const cluster = await Cluster.upgrade();
-    cluster.isVersionSupported = false;
-    await cluster.migrate();
-    return cluster;
-  }
-
-  test('upgraded nodes drop the slash, and the setting is final once every member supports it', async () => {
-    const cluster = await startUpgrade();
-    expect(await cluster.normalize('/a')).toBe('a');
-    expect(await cluster.readSetting()).toBe('pending');
-    cluster.isVersionSupported = true;
-    await cluster.fixture.advance(6_000);
-    expect(await cluster.readSetting()).toBe('dropped');
-  });
-
-  test('an upgraded dht node drops the slash too', async () => {
-    const cluster = await startUpgrade();
-    expect(await cluster.normalize('/a', cluster.fixture.node)).toBe('a');
-  });
-
-  test('older nodes are told to apply a Deny to both spellings', async () => {
-    const { server } = await startUpgrade();
-    expect(await server.buckets.get(BUCKET)).toMatchObject({ hasDroppedSlash: true });
-  });
-
-  test('a key that an older node stores with its slash is reachable at once', async () => {
-    const cluster = await startUpgrade();
-    await cluster.normalize('/a');
-    await cluster.putAsOldNode('/a');
-    expect(await cluster.normalize('/a')).toBe('/a');
-  });
-
-  test('a scan that began before the last older node stopped is not final', async () => {
-    const cluster = await startUpgrade();
-    cluster.fixture.runBefore(
-      (_, name) => name === `${BUCKET}//`,
-      () => Promise.resolve((cluster.isVersionEnabled = true)),
-    );
-    await cluster.normalize('/a');
-    expect(await cluster.readSetting()).toBe('pending');
-  });
+test.each([
+  ['a', 'dropped'],
+  ['/a', 'retained'],
+])('any node finishes the migration of a pending bucket with the key %s', async (key, setting) => {
+  const cluster = await Cluster.upgrade({}, (fixture) => fixture.put('x', {}, key));
+  await cluster.fixture.configure({ leadingSlash: 'pending' });
+  expect(await cluster.normalize('/a', cluster.fixture.node)).toBe(key);
+  expect(await cluster.readSetting()).toBe(setting);
 });
 
 describe('a write of a key with a slash, by a node with a stale cache', () => {
@@ -220,7 +162,6 @@ describe('a write of a key with a slash, by a node with a stale cache', () => {
       await forEachInterleaving(async () => {
         const cluster = await Cluster.upgrade(VERSIONED);
         const { fixture } = cluster;
-        cluster.isVersionEnabled = true;
         await fixture.node.buckets.get(BUCKET);
         let outcome: unknown = 'stored';
         const tryWrite = (): Promise<unknown> =>
@@ -243,7 +184,6 @@ describe('a write of a key with a slash, by a node with a stale cache', () => {
         const upload = await fixture.startUpload('x', '/a');
         complete = () => fixture.complete(upload);
       });
-      cluster.isVersionEnabled = true;
       const check = async (): Promise<void> => expect(await cluster.readSetting()).toBe('retained');
       return { fixture: cluster.fixture, work: () => cluster.normalize('/a'), concurrent: complete, check };
     });

@@ -1,5 +1,4 @@
 import { expect, jest, test } from '@jest/globals';
-import { OPEN_VERSION_GATE } from '../../../../src/common/ports/version-gate.ts';
 import { DAY_MS, type LifecycleRule } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { createJobsOptions } from '../../../../src/model/jobs/jobs.ts';
 import type { ObjectModel, ObjectModelDeps } from '../../../../src/model/object-model.ts';
@@ -63,12 +62,6 @@ test('a node without an expiry keeps it', async () => {
   await fixture.advance(2 * EXPIRY_MS);
   await fixture.node.jobs.runScan();
   expect(await isOpen()).toBe(true);
-});
-
-test('keeps it while a member may run release 0.4.0', async () => {
-  const versionGate = { ...OPEN_VERSION_GATE, isEnabled: () => false, enable: () => Promise.resolve(false) };
-  const { survivesScan } = await setUp([], { versionGate });
-  expect(await survivesScan(2 * EXPIRY_MS)).toBe(true);
 });
 
 test.each([2, 17])('counts from part %i, even if its writer renews nothing', async (number) => {

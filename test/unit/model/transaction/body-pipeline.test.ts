@@ -47,7 +47,6 @@ async function stage(isEncrypted: boolean, input: Partial<BodyInput> = {}): Prom
     registers,
     random: new SimRandom('pipeline'),
     digestWorkers,
-    digestChoice: { choose: () => 'BLAKE3' as const },
   };
   return await stageBody(deps, 'n', { data: createSource(), checksumAlgorithm: null, ...input }, cipher, null);
 }

@@ -7,6 +7,8 @@ import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import { countAllocatedChunks, freeBody } from '../../../../src/common/domain/body-memory.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import { MAX_FRAME_BODY_BYTES, MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
+import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { ABSENT_REPLY, buildChunkFetch } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import type { CallOutcome } from '../../../../src/rpc/peer/peer-caller.ts';
 import { encodeMessage } from '../../../../src/rpc/protocol/codec.ts';
 import type { PeerReply, StageRequest } from '../../../../src/rpc/protocol/message.ts';
@@ -28,7 +30,7 @@ const stageRequest = (body: number, offset: number, bytes = 64): StageRequest =>
 });
 const stageReply = (length: number): PeerReply => ({ kind: 'stage-reply', state: 'ok', length });
 const fetchRequest = (offset: number, length: number) =>
-  ({ kind: 'body-fetch', bodyId: bodyId(1), name: 'x', offset, length }) as const;
+  buildChunkFetch({ key: objectKey('x', 32), bodyId: bodyId(1), offset, length });
 const READ = { kind: 'read', epoch: 1, name: 'x', wantBody: false } as const;
 const readReply: PeerReply = {
   kind: 'read-reply',
@@ -87,8 +89,8 @@ describe('large body transfer', () => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
       b.handle = () =>
         Promise.resolve({
-          kind: 'body-fetch-reply',
-          hasBody: true,
+          ...ABSENT_REPLY,
+          state: 'intact',
           size: 40 * CHUNK_BYTES,
           body: Buffer.alloc(CHUNK_BYTES, 7),
         });
@@ -197,11 +199,11 @@ describe('body fetch', () => {
       let inFlight = 0;
       let maxInFlight = 0;
       b.handle = async (_from, request) => {
-        if (request.kind !== 'body-fetch') throw new Error(request.kind);
+        if (request.kind !== 'chunk-fetch') throw new Error(request.kind);
         maxInFlight = Math.max(maxInFlight, ++inFlight);
         await sleep(1);
         inFlight--;
-        return { kind: 'body-fetch-reply', hasBody: true, size: 1, body: Buffer.alloc(request.length, request.offset) };
+        return { ...ABSENT_REPLY, state: 'intact', size: 1, body: Buffer.alloc(request.length, request.offset) };
       };
       expect(await a.client.call(B, fetchRequest(0, MAX_FRAME_BODY_BYTES), 1000)).toMatchObject({ kind: 'reply' });
       expect(await a.client.call(B, fetchRequest(1, MAX_FRAME_BODY_BYTES), 1000)).toMatchObject({ kind: 'reply' });
@@ -211,7 +213,7 @@ describe('body fetch', () => {
         Array.from({ length: 48 }, (_, offset) => a.client.call(B, fetchRequest(offset, MAX_FRAME_BODY_BYTES), 60_000)),
       );
       outcomes.forEach((outcome, offset) => {
-        if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply')
+        if (outcome.kind !== 'reply' || outcome.reply.kind !== 'chunk-fetch-reply')
           throw new Error(JSON.stringify(outcome));
         expect(outcome.reply.body?.equals(Buffer.alloc(MAX_FRAME_BODY_BYTES, offset))).toBe(true);
       });
@@ -225,8 +227,8 @@ describe('body fetch', () => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInFlightMax: 1 })];
       const bodies = [MAX_INLINE_BODY_BYTES, CHUNK_BYTES, CHUNK_BYTES, CHUNK_BYTES].map((size) => Buffer.alloc(size));
       b.handle = (_from, request) => {
-        const body = request.kind === 'body-fetch' ? (bodies[request.offset] ?? null) : null;
-        return Promise.resolve({ kind: 'body-fetch-reply', hasBody: true, size: 1, body });
+        const body = request.kind === 'chunk-fetch' ? (bodies[request.offset] ?? ABSENT_REPLY.body) : ABSENT_REPLY.body;
+        return Promise.resolve({ ...ABSENT_REPLY, state: 'intact', size: 1, body });
       };
       for (const offset of [0, 1]) await a.client.call(B, fetchRequest(offset, 1), 1000);
       await sleep(2000);
@@ -249,12 +251,7 @@ describe('body fetch', () => {
       let started = 0;
       b.handle = () => {
         started++;
-        return Promise.resolve({
-          kind: 'body-fetch-reply',
-          hasBody: true,
-          size: 1,
-          body: Buffer.alloc(MAX_FRAME_BODY_BYTES),
-        });
+        return Promise.resolve({ ...ABSENT_REPLY, state: 'intact', size: 1, body: Buffer.alloc(MAX_FRAME_BODY_BYTES) });
       };
       const stream = await network.endpoint('evil:1').dial({ host: 'b', port: 1 }, 1000);
       stream.start({ onBytes: () => {}, onDrain: () => {}, onClose: () => {} });
@@ -285,7 +282,7 @@ describe('body fetch', () => {
       const b = await node(B.advertise, '2', { acceptedConnectionsMax: 1 });
       b.handle = async () => {
         await sleep(300);
-        return { kind: 'body-fetch-reply', hasBody: false, size: 0, body: null };
+        return ABSENT_REPLY;
       };
       expect(await a.client.call(B, fetchRequest(0, 1), 1000)).toMatchObject({ kind: 'reply' });
       const first = a.client.call(B, fetchRequest(1, 1), 1000);

@@ -4,6 +4,8 @@ import type { BodyId, ClusterId, NodeId } from '../../../../src/common/domain/id
 import type { PeerTarget } from '../../../../src/common/domain/peer-identity.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { ABSENT_REPLY, buildChunkFetch } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import type { CallOutcome } from '../../../../src/rpc/peer/peer-caller.ts';
 import { decodeMessage, encodeMessage, FRAME_LIMITS } from '../../../../src/rpc/protocol/codec.ts';
 import { FrameDecoder } from '../../../../src/rpc/protocol/frame.ts';
@@ -314,16 +316,16 @@ describe('a failed call', () => {
           const [a, b] = [await node(A, '1'), await node(B, '2')];
           const deliveredOffsets = new Set<number>();
           b.handle = async (_from, request) => {
-            if (request.kind === 'body-fetch') deliveredOffsets.add(request.offset);
+            if (request.kind === 'chunk-fetch') deliveredOffsets.add(request.offset);
             await sim.clock.sleep(sim.random.float() * 40);
-            return { kind: 'body-fetch-reply', hasBody: false, size: 0, body: null };
+            return ABSENT_REPLY;
           };
-          const outcomes: CallOutcome<'body-fetch'>[] = [];
+          const outcomes: CallOutcome<'chunk-fetch'>[] = [];
           for (let offset = 0; offset < 60; offset++) {
             void a.client
               .call(
                 toTarget(B),
-                { kind: 'body-fetch', bodyId: '1'.repeat(32) as BodyId, name: 'x', offset, length: 1 },
+                buildChunkFetch({ key: objectKey('x', 32), bodyId: '1'.repeat(32) as BodyId, offset, length: 1 }),
                 300,
               )
               .then((outcome) => {

@@ -436,20 +436,6 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   'ballots-reply': fc.record({ kind: literal('ballots-reply'), epoch, accepted: list(orNull(ballot)) }),
   'stale-epoch': fc.record({ kind: literal('stale-epoch'), epoch, layout: orNull(layout) }),
   // The golden frames cover these requests without their appended flag.
-  'body-fetch': fc.record({
-    kind: literal('body-fetch'),
-    bodyId,
-    name,
-    offset: u64,
-    length: count,
-    reopensFile: fc.constant(true),
-  }),
-  'body-fetch-reply': fc.record({
-    kind: literal('body-fetch-reply'),
-    hasBody: fc.boolean(),
-    size: u64,
-    body: orNull(body),
-  }),
   page: fc.record({ kind: literal('page'), epoch, from: position, to: position, after: orNull(key), limit: count }),
   'page-reply': fc.record({
     kind: literal('page-reply'),
@@ -602,14 +588,6 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     freesSpace: fc.boolean(),
   }),
   'link-reply': fc.record({ kind: literal('link-reply'), isStored: fc.boolean() }),
-  'body-chunk': fc.record({ kind: literal('body-chunk'), key, bodyId, offset: u64, length: count }),
-  'body-chunk-reply': fc.record({
-    kind: literal('body-chunk-reply'),
-    state: fc.constantFrom('absent', 'damaged', 'intact'),
-    checksum: orNull(count),
-    recoveredChecksums: fc.array(count, { maxLength: 3 }),
-    body,
-  }),
   'chunk-fetch': fc.record({
     kind: literal('chunk-fetch'),
     key,
@@ -634,19 +612,8 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     accepted: orNull(ballot),
     body,
   }),
-  'shard-fetch': fc.record({
-    kind: literal('shard-fetch'),
-    key,
-    bodyId,
-    fileBytes: u64,
-    offset: u64,
-    length: count,
-    wantsDamaged: fc.boolean(),
-    preferredIndex: orNull(fc.nat(8)),
-    reopensFile: fc.constant(true),
-  }),
-  'shard-fetch-reply': fc.record({
-    kind: literal('shard-fetch-reply'),
+  'restore-shard-reply': fc.record({
+    kind: literal('restore-shard-reply'),
     state: fc.constantFrom('absent', 'damaged', 'intact'),
     shard: orNull(fc.record({ dataShards: fc.integer({ min: 2, max: 8 }), index: fc.nat(8) })),
     checksum: orNull(count),

@@ -3,6 +3,7 @@ import { fc } from '../../../support/property-testing.ts';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import { MAX_FRAME_BODY_BYTES, MAX_INLINE_BODY_BYTES, MAX_NAME_BYTES } from '../../../../src/common/domain/limits.ts';
+import { ABSENT_REPLY } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import { decodeMessage, encodeMessage, FRAME_LIMITS } from '../../../../src/rpc/protocol/codec.ts';
 import { FRAME_HEADER_BYTES, writeFrameHeader } from '../../../../src/rpc/protocol/frame.ts';
 import { MAX_LIST_REPLY_BYTES, measureListedEntry } from '../../../../src/rpc/protocol/list-messages.ts';
@@ -193,7 +194,7 @@ describe('message codec', () => {
         ENVELOPE,
       ).kind,
     ).toBe('too-large');
-    expect(encodeMessage({ kind: 'body-fetch-reply', hasBody: true, size: 5, body }, ENVELOPE).kind).toBe('encoded');
+    expect(encodeMessage({ ...ABSENT_REPLY, state: 'intact', size: 5, body }, ENVELOPE).kind).toBe('encoded');
   });
 
   test.each([1, 7, MAX_NAME_BYTES])(

@@ -2,6 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import { freeBody } from '../../../../src/common/domain/body-memory.ts';
 import { MAX_FRAME_METADATA_BYTES } from '../../../../src/common/domain/limits.ts';
+import { ABSENT_REPLY } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import { encodeMessage, FRAME_LIMITS, decodeMessage } from '../../../../src/rpc/protocol/codec.ts';
 import {
   FRAME_HEADER_BYTES,
@@ -55,7 +56,7 @@ describe('FrameDecoder', () => {
     const messages: PeerMessage[] = [
       { kind: 'probe-reply', isReachable: true },
       { kind: 'notify-reply' },
-      { kind: 'body-fetch-reply', hasBody: true, size: 100, body: Buffer.alloc(100, 7) },
+      { ...ABSENT_REPLY, state: 'intact', size: 100, body: Buffer.alloc(100, 7) },
       { kind: 'read', epoch: 4, name: 'a name', wantBody: false },
     ];
     const bytes = encodeAll(messages);
@@ -176,7 +177,7 @@ describe('FrameDecoder', () => {
 
   test('copies a small body so that it does not retain the socket buffer', () => {
     const chunk = Buffer.alloc(64 * 1024);
-    encodeAll([{ kind: 'body-fetch-reply', hasBody: true, size: 10, body: Buffer.alloc(10) }]).copy(chunk);
+    encodeAll([{ ...ABSENT_REPLY, state: 'intact', size: 10, body: Buffer.alloc(10) }]).copy(chunk);
     const decoder = new FrameDecoder(FRAME_LIMITS);
     decoder.push(chunk);
     const frame = decoder.next();
@@ -184,7 +185,7 @@ describe('FrameDecoder', () => {
   });
 
   test('gives a large body its own buffer, which the receiver can free', () => {
-    const reply = { kind: 'body-fetch-reply', hasBody: true, size: 60_000, body: Buffer.alloc(60_000, 7) } as const;
+    const reply = { ...ABSENT_REPLY, state: 'intact', size: 60_000, body: Buffer.alloc(60_000, 7) } as const;
     const bytes = Buffer.from(new Uint8Array(encodeAll([reply, reply])));
     const decoder = new FrameDecoder(FRAME_LIMITS);
     decoder.push(bytes);

@@ -1,0 +1,70 @@
+/**
+ * Release 0.5.0 enabled version 11 only on demand, so its layouts may still admit members of version 10. This release
+ * writes the formats of version 11 unconditionally. With such a layout, a node therefore serves no client until it has
+ * found no such member running, and then enables the version. Source: protocol#version-gate.
+ */
+import type { Layout } from '../../../common/domain/layout.ts';
+import { getMinVersion, UNGATED_VERSION } from '../../../common/domain/protocol-versions.ts';
+import type { VersionGate } from '../../../common/ports/version-gate.ts';
+import type { NodeContext } from '../node-context.ts';
+
+const CHECK_TIMEOUT_MS = 2_000;
+const RETRY_MS = 5_000;
+
+export class UngatedLayout {
+  readonly #node: NodeContext;
+  readonly #getGate: () => VersionGate;
+  #isRunning = false;
+  #obstacle: string | null = null;
+
+  constructor(node: NodeContext, getGate: () => VersionGate) {
+    this.#node = node;
+    this.#getGate = getGate;
+  }
+
+  /** Why the node may not serve clients yet, or null. */
+  get obstacle(): string | null {
+    return this.#obstacle;
+  }
+
+  onLayout(layout: Layout): void {
+    const version = this.#node.options.versions.min;
+    if (this.#isRunning || getMinVersion(layout) >= version) return;
+    this.#isRunning = true;
+    this.#obstacle = 'checking the protocol versions of the members';
+    void this.#enable(version);
+  }
+
+  async #enable(version: number): Promise<void> {
+    const { member, transfers } = this.#node.getComponents();
+    const gate = this.#getGate();
+    while (!transfers.sleeper.isStopped && !gate.isEnabled(version)) {
+      // The check is not repeated once it has passed, so that one outdated member that returns cannot stop the others.
+      if (this.#obstacle !== null) await this.#checkMembers();
+      const mayEnable = this.#obstacle === null && member.driver.current()?.unreachable.size === 0;
+      if (!mayEnable || !(await gate.enable(version))) await transfers.sleeper.wait(RETRY_MS);
+    }
+    this.#obstacle = null;
+    this.#isRunning = false;
+  }
+
+  /** A member that is down passes, because a dead drive must not prevent an upgrade. */
+  async #checkMembers(): Promise<void> {
+    const { store, caller } = this.#node.getComponents();
+    const checks = (store.layout()?.members ?? []).map(async (member) => {
+      const outcome = await caller.call<'version-check'>(member, { kind: 'version-check' }, CHECK_TIMEOUT_MS);
+      return outcome.kind === 'not-sent' && outcome.detail.includes('DHT_ERR_PEER_VERSION') ? [member.name] : [];
+    });
+    const outdated = (await Promise.all(checks)).flat();
+    const detail = outdated.length === 0 ? null : describeOutdated(outdated.sort());
+    if (detail !== null && detail !== this.#obstacle) this.#node.deps.log.error('The upgrade is blocked', { detail });
+    this.#obstacle = detail;
+  }
+}
+
+function describeOutdated(names: readonly string[]): string {
+  return (
+    `some members still use peer protocol version ${UNGATED_VERSION} (${names.join(', ')}). Return this node to ` +
+    'release 0.5.0, and run 0.5.0 without DHT_PROTOCOL_MAX on every member first. See docs/operations/upgrade.md'
+  );
+}
