@@ -306,9 +306,9 @@ export default defineConfig(
     files: ['src/common/domain/body-memory.ts'],
     rules: { 'no-restricted-globals': restrictedGlobals('FinalizationRegistry', 'WeakRef') },
   },
-  // The composition roots need `process`.
+  // The composition roots need `process`. The guarded disk writes to standard error, because commands have no log.
   {
-    files: ['src/app/main.ts', 'src/app/program/**/*.ts'],
+    files: ['src/app/main.ts', 'src/app/program/**/*.ts', 'src/host/guarded-disk.ts'],
     rules: { 'no-restricted-globals': restrictedGlobals('process') },
   },
   // The simulator uses setImmediate to drain microtasks between events.

@@ -29,8 +29,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/app/program/drives/supervisor.ts',
-    ['test/unit/app/program/startup.test.ts'],
+    'src/host/drives/supervisor.ts',
+    ['test/unit/host/startup.test.ts'],
     [
       ['two supervisors split the drives', '!this.#drives.some(({ isOpening }) => isOpening)', 'true'],
       ['a successor takes the drive of a restarting node', 'nodes.length / 2', 'nodes.length'],

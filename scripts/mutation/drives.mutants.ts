@@ -4,13 +4,13 @@
  */
 import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/unit/app/program/drives.test.ts'];
-const DIRECTORY_TESTS = ['test/unit/app/program/drive-directory.test.ts'];
+const TESTS = ['test/unit/host/drives/drives.test.ts'];
+const DIRECTORY_TESTS = ['test/unit/host/drives/drive-directory.test.ts'];
 const DIRECT_READ_TESTS = ['test/unit/kv/bodies/direct-reads.test.ts'];
 const SERVICE_TESTS = ['test/simulation/cluster/drive-service.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/app/program/drives/drive-plan.ts', TESTS, [
+  ...createMutants('src/host/drives/drive-plan.ts', TESTS, [
     ['a cluster is created beside an unreadable drive', 'isUnused && hiding !== undefined &&', 'false &&'],
     ['a replaced drive bootstraps', 'initialPorts.includes(port) ? initialCount : 0', 'nodes.length'],
     ['a bootstrap is repeated', '{ ...manifest, initialPorts: [] }', 'manifest'],

@@ -1,9 +1,9 @@
 /** Mutants of the checks that keep `dht server` from forming a second cluster or admitting the wrong host. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const ENROLLMENT = 'src/app/program/enrollment';
-const TESTS = ['test/unit/app/program/enrollment.test.ts'];
-const RENAME_TESTS = ['test/unit/app/program/host-rename.test.ts'];
+const ENROLLMENT = 'src/host/enrollment';
+const TESTS = ['test/unit/host/enrollment/enrollment.test.ts'];
+const RENAME_TESTS = ['test/unit/host/drives/host-rename.test.ts'];
 const SIMULATIONS = ['test/simulation/servers/servers.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -24,7 +24,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a host that is not renamed confirms a swap', 'reply.renameId === undefined || ', ''],
     ['a copy confirms a swap', ' || reply.renameId === previousId', ''],
   ]),
-  ...createMutants('src/app/program/drives/host-rename.ts', RENAME_TESTS, [
+  ...createMutants('src/host/drives/host-rename.ts', RENAME_TESTS, [
     ['misplaced drives outvote those of the host', 'node.host !== host || nodes.includes(node)', 'true'],
     ['the drives of two hosts are renamed', 'misplaced === undefined', 'true'],
     ['a part of a cluster takes any name', 'members.length <= joinedCount', 'true'],
@@ -43,14 +43,14 @@ export const MUTANTS: readonly Mutant[] = [
     ['one client fills the queue', 'queuedForClient >= MAX_QUEUED_PER_CLIENT', 'false'],
   ]),
   ...createMutants(
-    'src/app/program/drives/drive-plan.ts',
-    ['test/unit/app/program/drives.test.ts'],
+    'src/host/drives/drive-plan.ts',
+    ['test/unit/host/drives/drives.test.ts'],
     [['a host with no drive mounted rebuilds on the root file system', 'expectsDataDrive || ', '']],
   ),
-  ...createMutants('src/app/program/refusal.ts', TESTS, [
+  ...createMutants('src/host/refusal.ts', TESTS, [
     ['a host with another KMS key joins', 'own.fingerprint === actual.fingerprint', 'own.name === actual.name'],
   ]),
-  ...createMutants('src/app/program/drives/supervisor-link.ts', TESTS, [
+  ...createMutants('src/host/drives/supervisor-link.ts', TESTS, [
     ['a stale revocation list admits a host', 'await authRequirement.refresh();', ''],
     ['a key that was never stored admits a host', 'node?.state.isProvisioned !== true', 'node === null'],
   ]),

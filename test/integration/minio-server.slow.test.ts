@@ -7,7 +7,7 @@ import * as path from 'node:path';
 import { promisify } from 'node:util';
 import { expect, test } from '@jest/globals';
 import aws4 from 'aws4';
-import { lockStartupDirectory } from '../../src/app/program/startup-lock.ts';
+import { lockStartupDirectory } from '../../src/host/startup-lock.ts';
 import { directory, Program, waitUntil } from '../support/program.ts';
 import { buildSignedHeaders, type SigningKey } from '../support/sign-request.ts';
 import { reservePortRange } from '../support/real-cluster.ts';

@@ -65,7 +65,7 @@ export async function runCommand(): Promise<void> {
       },
       deleteMinioFiles: async (request) => {
         const { deleteMinioFiles } = await import('../../migration/conversion/deletion/delete-command.ts');
-        const { createGuardedDisk } = await import('./guarded-disk.ts');
+        const { createGuardedDisk } = await import('../../host/guarded-disk.ts');
         return await deleteMinioFiles(request, createGuardedDisk);
       },
       processes: new NodeChildProcesses(),

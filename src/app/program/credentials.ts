@@ -20,7 +20,7 @@ import { withReadTimeout } from '../../platform/runtime/read-timeout.ts';
 import { checkTls, type TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 import { NodeSecretFile } from '../../platform/runtime/secret-file.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
-import { generateStoredSecret, parseStoredSecret } from './stored-secret.ts';
+import { generateStoredSecret, parseStoredSecret } from '../../host/stored-secret.ts';
 
 const MAX_SECRET_FILE_BYTES = 4096;
 

@@ -17,10 +17,10 @@ import { withFileTimeout } from '../../platform/runtime/read-timeout.ts';
 import { hasIdentityFile } from '../../storage/volume/identity-file.ts';
 import { listDataDirectories } from '../../config/data-directories.ts';
 import type { NodeSettings } from '../../config/settings.ts';
-import { parseManifest } from './drives/drive-plan.ts';
-import { readMembers } from './drives/drive-platform.ts';
-import { DRIVE_TIMEOUT_MS } from './drives/drive.ts';
-import { rejectLoneDrive } from './drives/host-rename.ts';
+import { parseManifest } from '../../host/drives/drive-plan.ts';
+import { readMembers } from '../../host/drives/drive-platform.ts';
+import { DRIVE_TIMEOUT_MS } from '../../host/drives/drive.ts';
+import { rejectLoneDrive } from '../../host/drives/host-rename.ts';
 import { rejectTokenVolume } from './token-volume.ts';
 
 /**

@@ -6,7 +6,7 @@ import { needsClusterKey, type AuthModeTracker, type NodeAccess } from '../../ia
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { getBindInterfaces } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
-import { RefusalError } from './refusal.ts';
+import { RefusalError } from '../../host/refusal.ts';
 
 /** For a node that has no peers yet, until it knows the mode. Its reads are local. */
 const FAST_POLL_MS = 100;

@@ -21,10 +21,10 @@ import { deriveWrappingKey, parseClusterSecret } from '../../platform/runtime/cl
 import { checkExportDirectory, NodeExportDirectory } from '../../platform/runtime/export-directory.ts';
 import { isDirectoryLocked } from '../../platform/runtime/directory-lock.ts';
 import { NodeDisk } from '../../platform/runtime/node-disk.ts';
-import { createGuardedDisk } from './guarded-disk.ts';
+import { createGuardedDisk } from '../../host/guarded-disk.ts';
 import { findSecretCorrection, readLocalSecret, type SecretCorrection } from './secret-correction.ts';
 import { createServerFiles } from './server-files.ts';
-import { parseStoredSecret } from './stored-secret.ts';
+import { parseStoredSecret } from '../../host/stored-secret.ts';
 import { loadOfflineKeyService } from './vault.ts';
 
 export interface OfflineExportDeps {

@@ -7,7 +7,7 @@ import { findKeyServiceProblem } from '../../model/encryption/sse-key-admin.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { GatewayServices } from './gateway-services.ts';
 import { waitForEvent } from './node-access.ts';
-import { checkKmsKey } from './refusal.ts';
+import { checkKmsKey } from '../../host/refusal.ts';
 
 const KEY_CHECK_INTERVAL_MS = 2_000;
 /** A single node has nothing to do until another one joins. */

@@ -10,8 +10,8 @@ import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { onStopSignal } from '../../platform/runtime/process-signals.ts';
 import { showProgress } from './conversion-ports.ts';
 import { createSettingFiles, loadRootKey } from './credentials.ts';
-import { listFirstStartProblems } from './drives/drive-plan.ts';
-import { createGuardedDisk } from './guarded-disk.ts';
+import { listFirstStartProblems } from '../../host/drives/drive-plan.ts';
+import { createGuardedDisk } from '../../host/guarded-disk.ts';
 
 /** Returns and throws as `prepareMinioVolume` does. */
 export async function runConversion(setup: ServerSetup, log: Log): Promise<ServerOptions | null> {

@@ -10,10 +10,10 @@ import { createLogger } from '../../platform/runtime/logger.ts';
 import { createLogSink } from '../../platform/runtime/log-output.ts';
 import { getRuntimeWarning } from '../../platform/runtime/patched-runtime.ts';
 import { onHangUp } from '../../platform/runtime/process-signals.ts';
-import { needsSupervisor, supervise } from './drives/supervise.ts';
-import type { SupervisorLink } from './drives/supervisor-link.ts';
+import { needsSupervisor, supervise } from './supervise.ts';
+import type { SupervisorLink } from '../../host/drives/supervisor-link.ts';
 import { rejectForeignVolumes } from './foreign-volume.ts';
-import { RefusalError } from './refusal.ts';
+import { RefusalError } from '../../host/refusal.ts';
 import { serve } from './serve.ts';
 
 /** Runs a node or, for several drives, their supervisor. */

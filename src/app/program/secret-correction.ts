@@ -13,7 +13,7 @@ import { deriveWrappingKey } from '../../platform/runtime/cluster-secret.ts';
 import { SECRET_FILE } from '../../platform/runtime/drive-files.ts';
 import { withFile } from '../../storage/bodies/disk-errors.ts';
 import { correctBit, type Correction } from '../../storage/log/damaged-batch.ts';
-import { parseStoredSecret } from './stored-secret.ts';
+import { parseStoredSecret } from '../../host/stored-secret.ts';
 
 export interface SecretCorrection extends Correction {
   readonly file: string;

@@ -47,8 +47,8 @@ import {
   createSettingFiles,
   loadRootKey,
 } from './credentials.ts';
-import { DRIVE_PLATFORM } from './drives/drive-platform.ts';
-import type { SupervisorLink } from './drives/supervisor-link.ts';
+import { DRIVE_PLATFORM } from '../../host/drives/drive-platform.ts';
+import type { SupervisorLink } from '../../host/drives/supervisor-link.ts';
 import {
   loadInstallation,
   loadInstallationRootKey,
@@ -63,7 +63,7 @@ import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
 import { MissingRootKeyError, watchAuthMode } from './node-access.ts';
 import { configureOidc, provisionKeys, registerKmsKey, watchKeys, watchKeyService } from './provision-server.ts';
-import { checkInitialNodes, checkParity, createJoinCheck, getParity, RefusalError } from './refusal.ts';
+import { checkInitialNodes, checkParity, createJoinCheck, getParity, RefusalError } from '../../host/refusal.ts';
 import { announceServer } from './local-server.ts';
 import { toNodeOptions } from './node-options.ts';
 import { watchOidcProviders } from './oidc-providers.ts';
@@ -74,7 +74,7 @@ import { createServerFiles } from './server-files.ts';
 import { withPortAdvice, withPortHint, openServers, type ServerState, type Servers } from './servers.ts';
 import { GracefulShutdown } from './graceful-shutdown.ts';
 import { completeRestore } from './restore.ts';
-import { StartupLock } from './startup-lock.ts';
+import { StartupLock } from '../../host/startup-lock.ts';
 import { warnIfHostsUnresolved } from './unresolved-hosts.ts';
 import { loadKeyService } from './vault.ts';
 

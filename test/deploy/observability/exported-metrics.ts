@@ -4,7 +4,7 @@
  */
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
-import { registerDriveMetrics } from '../../../src/app/program/drives/drive-metrics.ts';
+import { registerDriveMetrics } from '../../../src/host/drives/drive-metrics.ts';
 import { PromMeter } from '../../../src/platform/metrics/prom-meter.ts';
 import { MockApi } from '../../support/mock-kubernetes-api.ts';
 import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';

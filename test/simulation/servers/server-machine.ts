@@ -4,10 +4,10 @@
  */
 import { parseSettings, getBindInterfaces, LOOPBACK } from '../../../src/config/parse-settings.ts';
 import type { NodeSettings } from '../../../src/config/settings.ts';
-import type { DrivePlatform, NodeProcess } from '../../../src/app/program/drives/drive-platform.ts';
-import { HEARTBEAT_MS, type NodeReport } from '../../../src/app/program/drives/drive-state.ts';
-import { Supervisor, type Enroll } from '../../../src/app/program/drives/supervisor.ts';
-import { Enrollment } from '../../../src/app/program/enrollment/enrollment.ts';
+import type { DrivePlatform, NodeProcess } from '../../../src/host/drives/drive-platform.ts';
+import { HEARTBEAT_MS, type NodeReport } from '../../../src/host/drives/drive-state.ts';
+import { Supervisor, type Enroll } from '../../../src/host/drives/supervisor.ts';
+import { Enrollment } from '../../../src/host/enrollment/enrollment.ts';
 import { toNodeOptions } from '../../../src/app/program/node-options.ts';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { DhtError } from '../../../src/common/domain/error-catalog.ts';

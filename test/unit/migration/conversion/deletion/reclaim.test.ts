@@ -19,7 +19,7 @@ import { markSystemRemoval } from '../../../../../src/migration/conversion/delet
 import { describeRefusal, type UncarriedEntry } from '../../../../../src/migration/conversion/uncarried-list.ts';
 import { importVolume } from '../../../../../src/migration/conversion/volume-import.ts';
 import { scanVolume } from '../../../../../src/migration/conversion/volume-scan.ts';
-import { createGuardedDisk } from '../../../../../src/app/program/guarded-disk.ts';
+import { createGuardedDisk } from '../../../../../src/host/guarded-disk.ts';
 import { Endpoint } from '../../../../../src/migration/copy/endpoint.ts';
 import type { RingJson } from '../../../../../src/common/domain/api-types.ts';
 import { findRisk, type MinioFilesReport } from '../../../../../src/migration/minio-files.ts';

@@ -1,52 +1,52 @@
 /** Runs the drive supervisor from startup to exit, and opens the ports that its nodes share. */
-import type { MetricsSource } from '../../../api/admin/metrics-handler.ts';
-import type { HealthChecks } from '../../../api/admin/health.ts';
-import { CheckLiveness, CheckReadiness, CheckStartup, GetMetrics } from '../../../common/operations/process.ts';
-import { createProbesApp } from '../../../api/admin/probes-app.ts';
-import { createSupervisorApp } from '../../../api/admin/supervisor-app.ts';
-import { encodeRawProblem } from '../../../api/http/problem.ts';
-import { RequestIds } from '../../../api/http/request-ids.ts';
-import { withRequestContext, getContext } from '../../../api/http/request-context.ts';
-import { MemoryBudget } from '../../../api/http/memory-budget.ts';
-import { EXIT } from '../../../common/domain/exit-codes.ts';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
-import type { Clock } from '../../../common/ports/clock.ts';
-import type { Log } from '../../../common/ports/log.ts';
-import type { ServerOptions } from '../../../compat/minio/server/server-options.ts';
-import { mergeExpositions } from '../../../platform/metrics/merge-expositions.ts';
-import { PromMeter } from '../../../platform/metrics/prom-meter.ts';
-import { readManifestText } from '../../../platform/runtime/drive-files.ts';
-import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
-import { exitProcess } from '../../../platform/runtime/exit-process.ts';
-import { HttpServer } from '../../../platform/runtime/http-server.ts';
-import { proxyToLoopback } from '../../../platform/runtime/loopback-proxy.ts';
-import { NodeClock } from '../../../platform/runtime/node-clock.ts';
-import { NodeHttpClient } from '../../../platform/runtime/node-http-client.ts';
-import { NodeLocalFiles } from '../../../platform/runtime/node-local-files.ts';
-import { NodeRandom } from '../../../platform/runtime/node-random.ts';
-import { onStopSignal } from '../../../platform/runtime/process-signals.ts';
-import { getBuildInfo } from '../../../platform/runtime/program-version.ts';
-import { withFileTimeout } from '../../../platform/runtime/read-timeout.ts';
-import { createSocketDirectory } from '../../../platform/runtime/sibling-sockets.ts';
-import { acceptConnections, type Connection } from '../../../platform/runtime/supervised-process.ts';
-import { notifySystemd } from '../../../platform/runtime/systemd.ts';
-import { listDataDirectories } from '../../../config/data-directories.ts';
+import type { MetricsSource } from '../../api/admin/metrics-handler.ts';
+import type { HealthChecks } from '../../api/admin/health.ts';
+import { CheckLiveness, CheckReadiness, CheckStartup, GetMetrics } from '../../common/operations/process.ts';
+import { createProbesApp } from '../../api/admin/probes-app.ts';
+import { createSupervisorApp } from '../../api/admin/supervisor-app.ts';
+import { encodeRawProblem } from '../../api/http/problem.ts';
+import { RequestIds } from '../../api/http/request-ids.ts';
+import { withRequestContext, getContext } from '../../api/http/request-context.ts';
+import { MemoryBudget } from '../../api/http/memory-budget.ts';
+import { EXIT } from '../../common/domain/exit-codes.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
+import { mergeExpositions } from '../../platform/metrics/merge-expositions.ts';
+import { PromMeter } from '../../platform/metrics/prom-meter.ts';
+import { readManifestText } from '../../platform/runtime/drive-files.ts';
+import { getErrnoCode } from '../../platform/runtime/error-code.ts';
+import { exitProcess } from '../../platform/runtime/exit-process.ts';
+import { HttpServer } from '../../platform/runtime/http-server.ts';
+import { proxyToLoopback } from '../../platform/runtime/loopback-proxy.ts';
+import { NodeClock } from '../../platform/runtime/node-clock.ts';
+import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
+import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
+import { NodeRandom } from '../../platform/runtime/node-random.ts';
+import { onStopSignal } from '../../platform/runtime/process-signals.ts';
+import { getBuildInfo } from '../../platform/runtime/program-version.ts';
+import { withFileTimeout } from '../../platform/runtime/read-timeout.ts';
+import { createSocketDirectory } from '../../platform/runtime/sibling-sockets.ts';
+import { acceptConnections, type Connection } from '../../platform/runtime/supervised-process.ts';
+import { notifySystemd } from '../../platform/runtime/systemd.ts';
+import { listDataDirectories } from '../../config/data-directories.ts';
 import {
   findMultiDriveConflict,
   getAdvertisedAddress,
   getBindInterfaces,
   LOOPBACK,
-} from '../../../config/parse-settings.ts';
-import type { NodeSettings } from '../../../config/settings.ts';
-import { getConfiguredConnectionLimits, HTTP_STALL_THRESHOLDS } from '../limits.ts';
-import { announceServer } from '../local-server.ts';
-import { bindConsolePort, withPortHint, type App } from '../servers.ts';
-import { startWaitingGateway, type WaitingGateway } from '../waiting-server.ts';
-import { DRIVE_TIMEOUT_MS } from './drive.ts';
-import { registerDriveMetrics } from './drive-metrics.ts';
-import { parseManifest } from './drive-plan.ts';
-import { assessHost, PROXY_TOKEN_HEADER } from './drive-state.ts';
-import { Supervisor, type SupervisorDeps } from './supervisor.ts';
+} from '../../config/parse-settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
+import { getConfiguredConnectionLimits, HTTP_STALL_THRESHOLDS } from './limits.ts';
+import { announceServer } from './local-server.ts';
+import { bindConsolePort, withPortHint, type App } from './servers.ts';
+import { startWaitingGateway, type WaitingGateway } from './waiting-server.ts';
+import { DRIVE_TIMEOUT_MS } from '../../host/drives/drive.ts';
+import { registerDriveMetrics } from '../../host/drives/drive-metrics.ts';
+import { parseManifest } from '../../host/drives/drive-plan.ts';
+import { assessHost, PROXY_TOKEN_HEADER } from '../../host/drives/drive-state.ts';
+import { Supervisor, type SupervisorDeps } from '../../host/drives/supervisor.ts';
 
 /** Below Prometheus's default scrape timeout, so that one hung node does not hide the metrics of the others. */
 const SCRAPE_TIMEOUT_MS = 5_000;

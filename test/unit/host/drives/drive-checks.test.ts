@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import { findOnlineProblem, findReplacementProblem } from '../../../../src/app/program/drives/drive-checks.ts';
-import type { Inspection } from '../../../../src/app/program/drives/drive-plan.ts';
+import { findOnlineProblem, findReplacementProblem } from '../../../../src/host/drives/drive-checks.ts';
+import type { Inspection } from '../../../../src/host/drives/drive-plan.ts';
 import type { DriveContents } from '../../../../src/platform/runtime/drive-files.ts';
 
 const NODE = 'a_7401';

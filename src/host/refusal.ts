@@ -1,11 +1,11 @@
-import { formatCode, getCodeWidth, getLayoutCode } from '../../common/domain/erasure-code.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { Log } from '../../common/ports/log.ts';
-import type { RequiredParity } from '../../compat/minio/server/storage-class.ts';
-import type { ExternalKeyId } from '../../model/encryption/object-cipher.ts';
-import type { NodeDeps } from '../../node/lifecycle/node-options.ts';
-import { formatConversion } from '../../node/status/code-offer.ts';
-import type { NodeSettings } from '../../config/settings.ts';
+import { formatCode, getCodeWidth, getLayoutCode } from '../common/domain/erasure-code.ts';
+import { DhtError } from '../common/domain/error-catalog.ts';
+import type { Log } from '../common/ports/log.ts';
+import type { RequiredParity } from '../compat/minio/server/storage-class.ts';
+import type { ExternalKeyId } from '../model/encryption/object-cipher.ts';
+import type { NodeDeps } from '../node/lifecycle/node-options.ts';
+import { formatConversion } from '../node/status/code-offer.ts';
+import type { NodeSettings } from '../config/settings.ts';
 
 /** The settings forbid the node to bootstrap or serve a cluster. Starting it again would not help. */
 export class RefusalError extends DhtError {

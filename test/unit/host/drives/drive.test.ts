@@ -1,8 +1,8 @@
 import { expect, test } from '@jest/globals';
 import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
-import { Drive } from '../../../../src/app/program/drives/drive.ts';
-import { DRIVE_PLATFORM } from '../../../../src/app/program/drives/drive-platform.ts';
-import type { NodeReport } from '../../../../src/app/program/drives/drive-state.ts';
+import { Drive } from '../../../../src/host/drives/drive.ts';
+import { DRIVE_PLATFORM } from '../../../../src/host/drives/drive-platform.ts';
+import type { NodeReport } from '../../../../src/host/drives/drive-state.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { createTestClock } from '../../storage/test-disk.ts';
 

@@ -5,11 +5,11 @@ import {
   renameNodeDirectory,
   setUpDrive,
   writeDrive,
-} from '../../../platform/runtime/drive-files.ts';
-import { isDirectoryLocked, revalidate } from '../../../platform/runtime/directory-lock.ts';
-import { NodeDisk } from '../../../platform/runtime/node-disk.ts';
-import { SupervisedProcess } from '../../../platform/runtime/supervised-process.ts';
-import { readIdentity } from '../../../storage/volume/identity-file.ts';
+} from '../../platform/runtime/drive-files.ts';
+import { isDirectoryLocked, revalidate } from '../../platform/runtime/directory-lock.ts';
+import { NodeDisk } from '../../platform/runtime/node-disk.ts';
+import { SupervisedProcess } from '../../platform/runtime/supervised-process.ts';
+import { readIdentity } from '../../storage/volume/identity-file.ts';
 import { lockStartupDirectory } from '../startup-lock.ts';
 import type { NodeCommand, NodeReport } from './drive-state.ts';
 

@@ -12,7 +12,7 @@ import {
   recordSeed,
   type Inspection,
   type Manifest,
-} from '../../../../src/app/program/drives/drive-plan.ts';
+} from '../../../../src/host/drives/drive-plan.ts';
 import {
   assessHost,
   assessNode,
@@ -20,7 +20,7 @@ import {
   listRoutable,
   selectPrimary,
   type DriveStatus,
-} from '../../../../src/app/program/drives/drive-state.ts';
+} from '../../../../src/host/drives/drive-state.ts';
 import { mergeExpositions } from '../../../../src/platform/metrics/merge-expositions.ts';
 import { lacksMount, type DriveContents } from '../../../../src/platform/runtime/drive-files.ts';
 

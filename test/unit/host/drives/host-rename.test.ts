@@ -1,8 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
 import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
-import { planDrives, type Inspection, type Manifest } from '../../../../src/app/program/drives/drive-plan.ts';
-import { findNamesake, planRename, rejectLoneDrive } from '../../../../src/app/program/drives/host-rename.ts';
-import { assessRename, type Contact } from '../../../../src/app/program/enrollment/enrollment-rules.ts';
+import { planDrives, type Inspection, type Manifest } from '../../../../src/host/drives/drive-plan.ts';
+import { findNamesake, planRename, rejectLoneDrive } from '../../../../src/host/drives/host-rename.ts';
+import { assessRename, type Contact } from '../../../../src/host/enrollment/enrollment-rules.ts';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 
 const toSettings = (host: string, port = 7400) => ({ ...DEFAULT_SETTINGS, host, port });

@@ -1,11 +1,11 @@
-import { EXIT } from '../../common/domain/exit-codes.ts';
-import type { Disk } from '../../common/ports/disk.ts';
-import type { LogFields } from '../../common/ports/log.ts';
-import { exitProcess } from '../../platform/runtime/exit-process.ts';
-import { NodeClock } from '../../platform/runtime/node-clock.ts';
-import { NodeDisk } from '../../platform/runtime/node-disk.ts';
-import { NodeRandom } from '../../platform/runtime/node-random.ts';
-import { DirectoryGuard } from '../../storage/volume/directory-guard.ts';
+import { EXIT } from '../common/domain/exit-codes.ts';
+import type { Disk } from '../common/ports/disk.ts';
+import type { LogFields } from '../common/ports/log.ts';
+import { exitProcess } from '../platform/runtime/exit-process.ts';
+import { NodeClock } from '../platform/runtime/node-clock.ts';
+import { NodeDisk } from '../platform/runtime/node-disk.ts';
+import { NodeRandom } from '../platform/runtime/node-random.ts';
+import { DirectoryGuard } from '../storage/volume/directory-guard.ts';
 
 /** Returns the disk with which a conversion or a command locks `directory`. The process exits if it loses the lock. */
 export function createGuardedDisk(directory: string, onWait: () => void = () => undefined): Disk {

@@ -5,12 +5,12 @@
  * In TLS 1.3 the client proves the key first, so connecting to a host yields nothing to test guesses against. Someone
  * who intercepts a handshake cannot precompute, because the salt is random.
  */
-import type { Argon2Parameters, DeriveArgon2Key } from '../../../common/ports/argon2.ts';
-import type { Log } from '../../../common/ports/log.ts';
-import { getClientKey } from '../../../common/pacing/fair-shares.ts';
-import type { TaskScope } from '../../../common/pacing/task-scope.ts';
-import { TokenBuckets } from '../../../common/pacing/token-buckets.ts';
-import type { Credential } from '../../../iam/identity/identities.ts';
+import type { Argon2Parameters, DeriveArgon2Key } from '../../common/ports/argon2.ts';
+import type { Log } from '../../common/ports/log.ts';
+import { getClientKey } from '../../common/pacing/fair-shares.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import { TokenBuckets } from '../../common/pacing/token-buckets.ts';
+import type { Credential } from '../../iam/identity/identities.ts';
 
 export const SALT_BYTES = 16;
 const SALT = /^[\da-f]{32}$/;

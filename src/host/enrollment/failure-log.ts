@@ -1,8 +1,8 @@
 /** Logs failed enrollments at a bounded rate, because anyone who reaches the port can cause them. */
-import { getClientKey } from '../../../common/pacing/fair-shares.ts';
-import { TokenBuckets } from '../../../common/pacing/token-buckets.ts';
-import type { Clock } from '../../../common/ports/clock.ts';
-import type { Log } from '../../../common/ports/log.ts';
+import { getClientKey } from '../../common/pacing/fair-shares.ts';
+import { TokenBuckets } from '../../common/pacing/token-buckets.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
 
 const PER_CLIENT = { burst: 1, intervalMs: 60_000 };
 const OVERALL = { burst: 20, intervalMs: 1_000 };

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import type { NodeReport } from '../../../../src/app/program/drives/drive-state.ts';
-import { SupervisorLink, type SupervisedNode } from '../../../../src/app/program/drives/supervisor-link.ts';
+import type { NodeReport } from '../../../../src/host/drives/drive-state.ts';
+import { SupervisorLink, type SupervisedNode } from '../../../../src/host/drives/supervisor-link.ts';
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { createTestClock } from '../../storage/test-disk.ts';

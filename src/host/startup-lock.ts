@@ -4,10 +4,10 @@
  *
  * Source: protocol#startup-lock.
  */
-import { isInUseError, LOCK_FILES, LOCK_WAIT_REASON } from '../../common/domain/lock-files.ts';
-import type { TaskScope } from '../../common/pacing/task-scope.ts';
-import type { DiskLock } from '../../common/ports/disk.ts';
-import type { Log } from '../../common/ports/log.ts';
+import { isInUseError, LOCK_FILES, LOCK_WAIT_REASON } from '../common/domain/lock-files.ts';
+import type { TaskScope } from '../common/pacing/task-scope.ts';
+import type { DiskLock } from '../common/ports/disk.ts';
+import type { Log } from '../common/ports/log.ts';
 import { createGuardedDisk } from './guarded-disk.ts';
 
 const RETRY_MS = 500;

@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { afterEach, describe, expect, test } from '@jest/globals';
 import { AuditLog } from '../../../../src/api/http/audit-log.ts';
-import { checkRootKey } from '../../../../src/app/program/drives/supervisor-link.ts';
+import { checkRootKey } from '../../../../src/host/drives/supervisor-link.ts';
 import {
   ABSENCE_VALID_MS,
   assessRound,
@@ -12,15 +12,11 @@ import {
   type EnrollmentReply,
   type Grant,
   type LocalHost,
-} from '../../../../src/app/program/enrollment/enrollment-rules.ts';
-import { Enrollment } from '../../../../src/app/program/enrollment/enrollment.ts';
-import { FailureLog } from '../../../../src/app/program/enrollment/failure-log.ts';
-import {
-  FAILURE_RATE,
-  MAX_FAILED_HANDSHAKES,
-  PasswordKeys,
-} from '../../../../src/app/program/enrollment/password-keys.ts';
-import { checkKmsKey, checkParity, getParity } from '../../../../src/app/program/refusal.ts';
+} from '../../../../src/host/enrollment/enrollment-rules.ts';
+import { Enrollment } from '../../../../src/host/enrollment/enrollment.ts';
+import { FailureLog } from '../../../../src/host/enrollment/failure-log.ts';
+import { FAILURE_RATE, MAX_FAILED_HANDSHAKES, PasswordKeys } from '../../../../src/host/enrollment/password-keys.ts';
+import { checkKmsKey, checkParity, getParity } from '../../../../src/host/refusal.ts';
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import type { DeriveArgon2Key } from '../../../../src/common/ports/argon2.ts';
 import type { Log, LogFields } from '../../../../src/common/ports/log.ts';
