@@ -13,6 +13,7 @@ import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
 import { fc } from '../support/property-testing.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
+import { PROGRAM_OPTIONS } from '../unit/cli/commands/fake-adapters.ts';
 import { createZip } from '../unit/compat/minio/admin/admin-fixture.ts';
 
 type Fields = Record<string, string>;
@@ -268,7 +269,7 @@ describe('dht import', () => {
     } as unknown as CommandDeps;
     const environment = { DHT_URL: `http://${target.host}`, DHT_TOKEN: token, DHT_IMPORT_KEY: ROOT };
     const argv = ['import', '--json', '--from', `http://${source.host}`, ...selection, ...flags];
-    const exitCode = await runCommandLine(argv, deps, { environment, program: [], version: '', nodeFlags: [] });
+    const exitCode = await runCommandLine(argv, deps, { ...PROGRAM_OPTIONS, environment });
     return { exitCode, ...(JSON.parse(output) as object) };
   }
   const failsWith = (...reasons: readonly string[]): Record<string, unknown> => ({

@@ -90,7 +90,7 @@ describe('NodeLocalFiles', () => {
     fs.writeFileSync('../outside', 'kept');
     fs.symlinkSync('../outside', 'link');
     await expect((await files.resolveTarget(['link'])).openPartial('1')).rejects.toThrow(
-      'link is a symlink to outside the current directory; use -o FILE',
+      'link is a symlink to outside the destination directory; use -o FILE',
     );
     expect(fs.readlinkSync('link')).toBe('../outside');
     fs.symlinkSync('../../outside', '.deep.1-a.dht-part');

@@ -9,7 +9,7 @@ import { toKeyParent } from '../../src/iam/sts/sessions.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
-import { FakeAdapters } from '../unit/cli/commands/fake-adapters.ts';
+import { FakeAdapters, PROGRAM_OPTIONS } from '../unit/cli/commands/fake-adapters.ts';
 
 const LARGE = 'x'.repeat(200_000);
 const CUSTOMER_KEY = Buffer.alloc(32, 7);
@@ -73,7 +73,7 @@ async function runCli(args: string, { id, secret } = ROOT_KEY): Promise<{ code: 
   const adapters = new FakeAdapters();
   const deps = { ...adapters.createDeps(), http: new NodeHttpClient({ bytesMax: 2 ** 20 }), clock: new NodeClock() };
   const environment = { DHT_URL: `http://${gateway.host}`, DHT_TOKEN: `${id}:${secret}` };
-  const options = { environment, program: [], version: '', nodeFlags: [] };
+  const options = { ...PROGRAM_OPTIONS, environment };
   const code = await runCommandLine(['rewind', ...args.split(' ')], deps, options);
   return { code, out: adapters.stdout, err: adapters.stderr };
 }

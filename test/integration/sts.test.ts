@@ -15,7 +15,7 @@ import { SimRandom } from '../simulation/harness/sim-random.ts';
 import { generateStsForm } from '../support/fuzz-requests.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 import { buildPresignedQuery, buildSignedHeaders } from '../support/sign-request.ts';
-import { FakeAdapters } from '../unit/cli/commands/fake-adapters.ts';
+import { FakeAdapters, PROGRAM_OPTIONS } from '../unit/cli/commands/fake-adapters.ts';
 
 type Key = Credential & { readonly token?: string };
 type Session = Required<Key>;
@@ -332,7 +332,7 @@ test('the CLI creates and uses a session, and the audit log names its parent', a
     const adapters = new FakeAdapters();
     const deps = { ...adapters.createDeps(), http: new NodeHttpClient({ bytesMax: 2 ** 20 }), clock: new NodeClock() };
     const environment = { DHT_URL: `http://${gateway.host}`, DHT_TOKEN: token };
-    await runCommandLine(args, deps, { environment, program: [], version: '', nodeFlags: [] });
+    await runCommandLine(args, deps, { ...PROGRAM_OPTIONS, environment });
     return adapters.stdout + adapters.stderr;
   };
   auditLines.length = 0;

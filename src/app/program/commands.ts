@@ -42,22 +42,16 @@ export async function runCommand(): Promise<void> {
     terminal.printToStderr(`dht: ${toCommandFailure(error).message}\n`);
     process.exit(EXIT.INTERNAL);
   });
-  const localServer = describeLocalServer(
-    process.env,
-    createServerFiles(),
-    new ServerRegistry(),
-    detectProcessManager(),
-  );
-  const { checkConnection, certsDirectory } = localServer;
-  // The server has logged any warnings.
-  if (certsDirectory !== undefined) trustAuthorities(await readAuthorities(createServerFiles(), certsDirectory, []));
+  const registry = new ServerRegistry();
+  const localServer = describeLocalServer(process.env, createServerFiles(), registry);
+  await trustContainerAuthorities(registry);
   process.exitCode = await runCommandLine(
     process.argv.slice(2),
     {
       terminal,
       files: new NodeLocalFiles(),
       input: () => process.stdin,
-      http: new NodeHttpClient({ bytesMax: MAX_RESPONSE_BYTES, usesGetaddrinfo: true, checkConnection }),
+      http: new NodeHttpClient({ bytesMax: MAX_RESPONSE_BYTES, usesGetaddrinfo: true, verifier: localServer }),
       loadOfflineExport: async () => {
         const { createOfflineExport } = await import('./offline-export.ts');
         const log = createLogger((line) => terminal.printToStderr(line), { level: 'info', format: 'text', fields: {} });
@@ -85,6 +79,14 @@ export async function runCommand(): Promise<void> {
       localServer,
     },
   );
+}
+
+/** In a server's container, a command such as `dht import` trusts the same authorities as the server. */
+async function trustContainerAuthorities(registry: ServerRegistry): Promise<void> {
+  const kind = detectProcessManager()?.kind;
+  const directory = kind === 'container' || kind === 'kubernetes' ? registry.list()[0]?.certsDirectory : undefined;
+  // The server has logged any warnings.
+  if (directory !== undefined) trustAuthorities(await readAuthorities(createServerFiles(), directory, []));
 }
 
 async function loadKmsKey(): Promise<StaticKey | null> {

@@ -1,15 +1,20 @@
-/** Connects the commands to the server whose container or environment they share. */
+/** Connects the commands to the server on their machine, or in their container. */
 import { resolve } from 'node:path';
-import type { LocalServer } from '../../cli/commands/command-context.ts';
-import type { ProcessManager } from '../../common/domain/deployment-style.ts';
+import type { LocalServer, ServerUrls } from '../../cli/commands/command-context.ts';
+import { CommandFailure, EXIT } from '../../cli/commands/exit-code.ts';
 import { formatAddress, isLoopback, isWildcardHost } from '../../common/domain/node-address.ts';
 import { readRootKey } from '../../compat/minio/server/root-credentials.ts';
 import { ServerEnvironment, type Environment } from '../../compat/minio/server/server-environment.ts';
 import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
-import type { ConnectionCheck } from '../../platform/runtime/node-http-client.ts';
+import type { ConnectionVerifier } from '../../platform/runtime/node-http-client.ts';
 import { ServerRegistry, type ServerEndpoints } from '../../platform/runtime/server-registry.ts';
 import { getBindInterfaces } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
+
+const PORTS = [
+  { field: 'gatewayUrl', variable: 'DHT_HTTP_PORT' },
+  { field: 'adminUrl', variable: 'DHT_ADMIN_PORT' },
+] as const;
 
 export function announceServer(
   command: ServerEndpoints['command'],
@@ -21,45 +26,110 @@ export function announceServer(
     formatAddress({ host: isWildcardHost(host) ? 'localhost' : host, port });
   new ServerRegistry().publish({
     command,
+    cluster: `${resolve(settings.dataDir)} ${formatAddress(settings.join[0] ?? settings)}`,
     gatewayUrl: `${settings.tlsCertFile === null ? 'http' : 'https'}://${toAddress(httpListen, ports.httpPort)}`,
     adminUrl: `http://${toAddress(adminListen, ports.adminPort)}`,
     certsDirectory: settings.certificates && resolve(settings.certificates.directory),
   });
 }
 
-/** The commands' HTTP client must apply the returned `checkConnection`, and trust what `certsDirectory` does. */
+/** The commands' HTTP client must use the result as its `verifier`. */
 export function describeLocalServer(
   variables: Environment,
   files: ServerFiles,
   registry: ServerRegistry,
-  manager: ProcessManager | null,
-): LocalServer & Pick<ServerEndpoints, 'certsDirectory'> & { readonly checkConnection: ConnectionCheck } {
-  const toUrl = (port = ''): string | undefined => (/^[1-9]\d*$/.test(port) ? `http://localhost:${port}` : undefined);
-  // A host may run any number of unrelated servers.
-  const servers = manager?.kind === 'container' || manager?.kind === 'kubernetes' ? registry.list() : [];
-  const own = servers.find(({ adminUrl }) => new URL(adminUrl).port === variables['DHT_ADMIN_PORT']) ?? servers[0];
+): LocalServer & ConnectionVerifier {
   const restricted = new Map<string, readonly ServerEndpoints['command'][]>();
+  let found: ReturnType<typeof selectServer> | undefined;
+  const isRecorded = (url: string): boolean => listOrigins(registry.list()).includes(new URL(url).origin);
   return {
-    gatewayUrl: own?.gatewayUrl ?? toUrl(variables['DHT_HTTP_PORT']),
-    adminUrl: own?.adminUrl ?? toUrl(variables['DHT_ADMIN_PORT']),
-    certsDirectory: own?.certsDirectory,
+    find: (given) => {
+      if (found !== undefined) return found;
+      found = selectServer(registry.list(), given, variables);
+      for (const origin of listOrigins(found)) restricted.set(origin, [found[0].command]);
+      return found;
+    },
     readRootKey: async () => await readRootKey(await ServerEnvironment.load(variables, files), files),
     restrictToServer: (urls, commands) => {
       const isUsable = (url: string): boolean => {
-        const { hostname, port, protocol } = new URL(url);
-        const isLocal =
-          isLoopback(hostname.replace(/^\[(.*)\]$/, '$1')) || [own?.gatewayUrl, own?.adminUrl].includes(url);
-        return isLocal && !registry.hasForeignListener(Number(port || (protocol === 'https:' ? 443 : 80)), commands);
+        const { host, port } = parseEndpoint(url);
+        const isLocal = isLoopback(host) || isRecorded(url);
+        return isLocal && !registry.hasForeignListener(port, commands);
       };
       if (!urls.every(isUsable)) return false;
       for (const url of urls) restricted.set(new URL(url).origin, commands);
       return true;
     },
+    // A certificate rarely covers localhost. The socket identifies the server, before and after the handshake.
+    replacesCertificate: (origin) => listOrigins(found ?? []).includes(origin) && isRecorded(origin),
     // A port can change hands while a command runs, for example during a restart.
     checkConnection: (origin, { remoteAddress = '', remotePort = 0 }) => {
       const commands = restricted.get(origin);
       if (commands === undefined || registry.isServerAt(remoteAddress, remotePort, commands)) return null;
-      return new Error('the listener is not a known server, so the root key was not sent; set DHT_TOKEN to trust it');
+      return new Error(
+        'the listener is not a known server, so nothing was sent; set its URL and DHT_TOKEN to trust it',
+      );
     },
+  };
+}
+
+/** Never falls back to a default port, which any program may have, or to a server that the user did not name. */
+function selectServer(
+  servers: readonly ServerEndpoints[],
+  given: Partial<ServerUrls>,
+  variables: Environment,
+): readonly [ServerEndpoints, ...ServerEndpoints[]] {
+  const givenUrl = given.gatewayUrl ?? given.adminUrl;
+  const [first, ...others] = (
+    givenUrl === undefined ? filterByPorts(servers, variables) : filterByUrls(servers, given)
+  ).toSorted((a, b) => parseEndpoint(a.gatewayUrl).port - parseEndpoint(b.gatewayUrl).port);
+  if (first === undefined) throw new CommandFailure(EXIT.UNAVAILABLE, describeMissingServer(given, variables));
+  if (others.every(({ cluster }) => cluster !== undefined && cluster === first.cluster)) return [first, ...others];
+  const urls = [first, ...others].map(({ gatewayUrl }) => gatewayUrl).join(', ');
+  throw new CommandFailure(EXIT.USAGE, `several servers are running; set --url or DHT_URL to one of ${urls}`);
+}
+
+function filterByUrls(servers: readonly ServerEndpoints[], given: Partial<ServerUrls>): readonly ServerEndpoints[] {
+  const toAddress = (url: string): string => formatAddress(parseEndpoint(url));
+  return servers.filter((server) =>
+    PORTS.every(({ field }) => toAddress(given[field] ?? server[field]) === toAddress(server[field])),
+  );
+}
+
+function filterByPorts(servers: readonly ServerEndpoints[], variables: Environment): readonly ServerEndpoints[] {
+  const selector = findPortVariable(variables);
+  if (selector === undefined) return servers;
+  return servers.filter(
+    (server) => parseEndpoint(server[selector.field]).port === Number(variables[selector.variable]),
+  );
+}
+
+/** Prefers DHT_ADMIN_PORT, because `dht server` overrides DHT_HTTP_PORT. */
+function findPortVariable(variables: Environment): (typeof PORTS)[number] | undefined {
+  return PORTS.findLast(({ variable }) => Number(variables[variable]) > 0);
+}
+
+function describeMissingServer({ gatewayUrl, adminUrl }: Partial<ServerUrls>, variables: Environment): string {
+  if (gatewayUrl !== undefined)
+    return `found no local server at ${gatewayUrl}; set --admin-url or DHT_ADMIN_URL to its admin port (usually 9464)`;
+  if (adminUrl !== undefined) return `found no local server at ${adminUrl}; set --url or DHT_URL to its S3 port`;
+  const selector = findPortVariable(variables);
+  return (
+    `found no local server${selector ? ` with the port in ${selector.variable}` : ''}. Start one with ` +
+    '"dht server DIRECTORY". For a server on another machine, in a container, of another user or on macOS, set ' +
+    'DHT_URL (such as http://localhost:9000) and, for cluster commands, DHT_ADMIN_URL (http://localhost:9464)'
+  );
+}
+
+function listOrigins(servers: readonly ServerUrls[]): readonly string[] {
+  return servers.flatMap((server) => PORTS.map(({ field }) => new URL(server[field]).origin));
+}
+
+/** Gives the addresses of localhost that name, so that results can be compared. */
+function parseEndpoint(url: string): { readonly host: string; readonly port: number } {
+  const { hostname, port, protocol } = new URL(url);
+  return {
+    host: ['127.0.0.1', '[::1]'].includes(hostname) ? 'localhost' : hostname.replace(/^\[(.*)\]$/, '$1'),
+    port: Number(port || (protocol === 'https:' ? 443 : 80)),
   };
 }

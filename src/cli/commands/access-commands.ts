@@ -27,6 +27,7 @@ import { collectValues } from './option-parsers.ts';
 import { printNotice, printResult } from './output.ts';
 import { change, readPolicyFile, registerSwitches } from './policy-commands.ts';
 import { registerTrustCommands } from './trust-commands.ts';
+import { parsePrefix } from './s3-uri.ts';
 
 const PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'];
 const MAX_KEY_FILE_BYTES = 4096;
@@ -73,12 +74,12 @@ export function registerUserCommands(program: Command, context: CommandContext):
     .command('grant <name> <resource> <permissions>')
     .description(`set permissions (${PERMISSIONS.join(',')}) on BUCKET, BUCKET/PREFIX or "*"`)
     .action((name: string, target: string, permissions: string) =>
-      grantPermissions(context, name, target, permissions.split(',')),
+      grantPermissions(context, name, parsePrefix(target), permissions.split(',')),
     );
   user
     .command('revoke <name> <resource>')
     .description('remove the grant on BUCKET, BUCKET/PREFIX or "*"')
-    .action((name: string, target: string) => replaceGrant(new NodeClient(context), name, target, null));
+    .action((name: string, target: string) => replaceGrant(new NodeClient(context), name, parsePrefix(target), null));
   registerSwitches(user, '<name>', 'a user, with all of its access keys and sessions', (targetUser, body) =>
     change(context, UpdateUser, { targetUser, body }),
   );

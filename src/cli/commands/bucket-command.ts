@@ -15,6 +15,7 @@ import type { CommandContext } from './command-context.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser, parseByteSize } from './option-parsers.ts';
 import { formatObjectCount, printNotice, printResult } from './output.ts';
+import { parseBucket } from './s3-uri.ts';
 
 interface BucketFlags {
   readonly exempt?: string;
@@ -24,7 +25,7 @@ interface BucketFlags {
 }
 
 export function registerBucketCommands(program: Command, context: CommandContext): void {
-  const list = (): Promise<void> => listBuckets(context);
+  const list = (): Promise<void> => printBuckets(context);
   const sendBucketRequest = async (method: 'PUT' | 'DELETE', name: string): Promise<void> => {
     await new NodeClient(context).callS3(method, `/${encodeURIComponent(name)}`);
   };
@@ -49,30 +50,36 @@ export function registerBucketCommands(program: Command, context: CommandContext
     .description('list the buckets that you can access, with their size and object count')
     .action(list);
   bucket
-    .command('add <name>')
+    .command('add')
+    .argument('<name>', 'BUCKET or s3://BUCKET', parseBucket)
     .description('create a bucket')
     .action((name: string) => sendBucketRequest('PUT', name));
   bucket
-    .command('remove <name>')
+    .command('remove')
+    .argument('<name>', 'BUCKET or s3://BUCKET', parseBucket)
     .description('delete an empty bucket')
     .action((name: string) => sendBucketRequest('DELETE', name));
   bucket
-    .command('quota <name>')
+    .command('quota')
+    .argument('<name>', 'BUCKET or s3://BUCKET', parseBucket)
     .description('show or replace the quota; omitting --size or --objects removes that limit')
     .action((name: string) => runQuota(context, name, bucket.opts<BucketFlags>()));
   bucket
-    .command('sandbox <name>')
+    .command('sandbox')
+    .argument('<name>', 'BUCKET or s3://BUCKET', parseBucket)
     .description('show or replace the hosts under which objects are served without a sandbox (requires the admin role)')
     .action((name: string) => runSandbox(context, name, bucket.opts<BucketFlags>()));
   bucket
-    .command('transfer <name> <user>')
+    .command('transfer')
+    .argument('<name>', 'BUCKET or s3://BUCKET', parseBucket)
+    .argument('<user>')
     .description('make another user the owner of a bucket (requires the admin role)')
     .action(async (name: string, user: string) => {
       await new NodeClient(context).call(PutBucketOwner, { bucket: name, body: { user } });
     });
 }
 
-async function listBuckets(context: CommandContext): Promise<void> {
+export async function printBuckets(context: CommandContext): Promise<void> {
   const { buckets } = await new NodeClient(context).call(ListBuckets);
   const width = buckets.reduce((max, { name }) => Math.max(max, name.length), 0);
   printResult(

@@ -19,12 +19,14 @@ import {
 } from '../../common/operations/cluster.ts';
 import { sleep } from '../../common/ports/clock.ts';
 import type { CommandContext } from './command-context.ts';
+import { requireSingleNode } from './connection-settings.ts';
 import { formatDriveTable } from './drive-table.ts';
 import { CommandFailure, createUsageError, EXIT, ReportedFailure } from './exit-code.ts';
 import { runFsck } from './fsck-command.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser } from './option-parsers.ts';
 import { formatObjectCount, formatRemainingWork, formatTable, printNotice, printResult } from './output.ts';
+import { parseObjectArgument } from './s3-uri.ts';
 
 // Only the displayed fields are required, so that the CLI also works with nodes of other versions.
 const nodeStateSchema = nodeSchema.pick({ host: true, port: true, state: true, epoch: true });
@@ -83,7 +85,8 @@ export function registerClusterCommands(program: Command, context: CommandContex
     )
     .action(({ wait, ring }: { wait?: number; ring?: boolean }) => showStatus(context, wait ?? null, ring === true));
   program
-    .command('explain <key>')
+    .command('explain')
+    .argument('<key>', '[s3://]BUCKET/KEY, or a bare name', parseObjectArgument)
     .description('show which replicas store an object and why')
     .action(async (name: string) => {
       const explanation = await new NodeClient(context).call(ExplainPlacement, { name });
@@ -93,6 +96,7 @@ export function registerClusterCommands(program: Command, context: CommandContex
     .command('join <seeds...>')
     .description('join the node to the cluster at the given HOST:PORT addresses')
     .action(async (seeds: string[]) => {
+      requireSingleNode(context);
       const node = await new NodeClient(context).callFor(nodeStateSchema, JoinCluster, { body: { seeds } });
       printResult(context, node, [`${formatAddress(node)} is ${node.state} in layout ${node.epoch}.`]);
     });
@@ -106,9 +110,10 @@ export function registerClusterCommands(program: Command, context: CommandContex
         'dryRun',
       ),
     )
-    .action((member: string | undefined, { dryRun, ...options }: LeaveOptions & { dryRun?: boolean }) =>
-      dryRun ? previewLeave(context, member) : leave(context, member, options),
-    );
+    .action((member: string | undefined, { dryRun, ...options }: LeaveOptions & { dryRun?: boolean }) => {
+      if (member === undefined) requireSingleNode(context);
+      return dryRun ? previewLeave(context, member) : leave(context, member, options);
+    });
   program
     .command('recover')
     .description('report the data at risk from removing permanently lost nodes')

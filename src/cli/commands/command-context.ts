@@ -37,13 +37,24 @@ export interface CommandOptions {
   readonly runtimeWarning?: string | null;
   /** The flags of `dht node` without the leading dashes, for shell completion. */
   readonly nodeFlags: readonly string[];
-  readonly localServer?: LocalServer;
+  readonly localServer: LocalServer;
 }
 
-/** The server whose container or environment the command shares. */
+export interface ServerUrls {
+  readonly gatewayUrl: string;
+  readonly adminUrl: string;
+}
+
+/** The server on this machine, or in this container. */
 export interface LocalServer {
-  readonly gatewayUrl: string | undefined;
-  readonly adminUrl: string | undefined;
+  /**
+   * Returns the URLs of the server, or of each running node of `dht dev`. From now on, connections to them fail unless
+   * they reach a local server. Later calls return the same result.
+   *
+   * @param given - The URL that the user has set for the server's other port, if any.
+   * @throws CommandFailure if no server matches, or several do.
+   */
+  readonly find: (given: Partial<ServerUrls>) => readonly [ServerUrls, ...ServerUrls[]];
   /** Reads MinIO's variables as `dht server` does. @throws DhtError if they are invalid. */
   readonly readRootKey: () => Promise<{ readonly id: string; readonly secret: string } | null>;
   /**

@@ -87,8 +87,8 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   const program = new Command('dht')
     .description('An S3-compatible, strongly consistent object store.')
     .option('--json', 'print results and errors as JSON')
-    .option('--url <url>', 'gateway URL (env: DHT_URL, default: http://localhost:8080)', collectValues)
-    .option('--admin-url <url>', 'admin URL (env: DHT_ADMIN_URL, default: http://localhost:9464)')
+    .option('--url <url>', 'gateway URL (env: DHT_URL, default: the local server)', collectValues)
+    .option('--admin-url <url>', 'admin URL (env: DHT_ADMIN_URL, default: the local server)')
     .option('--token-file <file>', 'file with ACCESS_KEY:SECRET_KEY (env: DHT_TOKEN_FILE)')
     .option('--token <token>', 'ACCESS_KEY:SECRET_KEY; visible to other local users, so prefer DHT_TOKEN')
     .option(

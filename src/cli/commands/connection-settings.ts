@@ -3,11 +3,9 @@
  * because values from Kubernetes Secrets often end with a newline.
  */
 import type { AccessKey } from '../../common/s3-client/signing.ts';
-import type { CommandContext } from './command-context.ts';
+import type { CommandContext, LocalServer } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
 
-const DEFAULT_GATEWAY_URL = 'http://localhost:8080';
-const DEFAULT_ADMIN_URL = 'http://localhost:9464';
 const MAX_FILE_BYTES = 1024 * 1024;
 /** Matches ACCESS_KEY:SECRET_KEY, whose secret may contain ":", or the operator token. */
 const TOKEN_PATTERN = /^[\x21-\x39\x3b-\x7e]+(?::[\x21-\x7e]+)?$/;
@@ -31,21 +29,41 @@ interface Setting {
 
 export function resolveGatewayUrl(context: CommandContext): string {
   const url = fromFlag('--url', context.flags.url?.at(-1)) ?? fromEnvironment(context, 'DHT_URL');
-  return url === null ? (context.options.localServer?.gatewayUrl ?? DEFAULT_GATEWAY_URL) : parseBaseUrl(url);
+  return url === null ? findLocalNodes(context)[0].gatewayUrl : parseBaseUrl(url);
 }
 
-/** Returns every `--url` value, or else the comma-separated entries of DHT_URL. */
-export function resolveGatewayUrls({ flags, options }: CommandContext): readonly string[] {
-  const source = flags.url === undefined ? 'DHT_URL' : '--url';
-  const urls = flags.url ?? (options.environment['DHT_URL'] ?? '').split(',').filter((url) => url.trim() !== '');
-  return urls.length === 0
-    ? [options.localServer?.gatewayUrl ?? DEFAULT_GATEWAY_URL]
-    : urls.map((value) => parseBaseUrl({ value, source }));
+/** Returns every `--url` value, or else the comma-separated entries of DHT_URL, or else the local server's URL. */
+export function resolveGatewayUrls(context: CommandContext): readonly string[] {
+  const urls = readGatewayUrls(context);
+  return urls.length === 0 ? [resolveGatewayUrl(context)] : urls;
 }
 
 export function resolveAdminUrl(context: CommandContext): string {
+  return readAdminUrl(context) ?? findLocalNodes(context)[0].adminUrl;
+}
+
+/** For a command that acts on the node that receives it. Any node of a cluster can serve the others. */
+export function requireSingleNode(context: CommandContext): void {
+  const urls = readAdminUrl(context) === undefined ? findLocalNodes(context).map(({ adminUrl }) => adminUrl) : [];
+  if (urls.length > 1)
+    throw createUsageError(`several nodes are running; set --admin-url to one of ${urls.join(', ')}`);
+}
+
+function findLocalNodes(context: CommandContext): ReturnType<LocalServer['find']> {
+  const gatewayUrl = readGatewayUrls(context).at(-1);
+  const adminUrl = readAdminUrl(context);
+  return context.options.localServer.find({ ...(gatewayUrl && { gatewayUrl }), ...(adminUrl && { adminUrl }) });
+}
+
+function readGatewayUrls({ flags, options }: CommandContext): readonly string[] {
+  const source = flags.url === undefined ? 'DHT_URL' : '--url';
+  const urls = flags.url ?? (options.environment['DHT_URL'] ?? '').split(',').filter((url) => url.trim() !== '');
+  return urls.map((value) => parseBaseUrl({ value, source }));
+}
+
+function readAdminUrl(context: CommandContext): string | undefined {
   const url = fromFlag('--admin-url', context.flags.adminUrl) ?? fromEnvironment(context, 'DHT_ADMIN_URL');
-  return url === null ? (context.options.localServer?.adminUrl ?? DEFAULT_ADMIN_URL) : parseBaseUrl(url);
+  return url === null ? undefined : parseBaseUrl(url);
 }
 
 /** Returns the bearer token for a long-running command, or null for anonymous requests. */
@@ -61,9 +79,7 @@ export async function resolveGatewayToken(context: CommandContext): Promise<stri
 export async function resolveDevKey(context: CommandContext): Promise<string | null> {
   const rootKey =
     findRootKey(context) ?? (await readSettingFile(context, fromEnvironment(context, 'DHT_ROOT_KEY_FILE')));
-  // Its nodes ignore MinIO's variables.
-  const { localServer: _, ...options } = context.options;
-  return rootKey?.value.trim() ?? (await resolveGatewayToken({ ...context, options }));
+  return (rootKey ?? (await readToken(context)))?.value.trim() || null;
 }
 
 /** Returns null for anonymous requests. */
@@ -71,12 +87,7 @@ export async function resolveGatewayCredentials(
   context: CommandContext,
   port: TargetPort = 'gateway',
 ): Promise<GatewayCredentials | null> {
-  const token =
-    fromFlag('--token', context.flags.token) ??
-    (await readSettingFile(context, fromFlag('--token-file', context.flags.tokenFile))) ??
-    fromEnvironment(context, 'DHT_TOKEN') ??
-    (await readSettingFile(context, fromEnvironment(context, 'DHT_TOKEN_FILE'))) ??
-    findRootKey(context);
+  const token = (await readToken(context)) ?? findRootKey(context);
   const text = token?.value.trim() ?? '';
   if (token === null) return await findLocalRootKey(context, port);
   if (text === '') return null;
@@ -125,6 +136,15 @@ export async function resolveCustomerKeys(context: CommandContext, file: string 
   });
 }
 
+async function readToken(context: CommandContext): Promise<Setting | null> {
+  return (
+    fromFlag('--token', context.flags.token) ??
+    (await readSettingFile(context, fromFlag('--token-file', context.flags.tokenFile))) ??
+    fromEnvironment(context, 'DHT_TOKEN') ??
+    (await readSettingFile(context, fromEnvironment(context, 'DHT_TOKEN_FILE')))
+  );
+}
+
 /** Reads the root access key from the environment variables that `dht node` also uses. */
 function findRootKey(context: CommandContext): Setting | null {
   const id = fromEnvironment(context, 'DHT_ROOT_ACCESS_KEY');
@@ -135,7 +155,6 @@ function findRootKey(context: CommandContext): Setting | null {
 /** These variables configure a server, so their key is sent to nothing else: any local user can bind a free port. */
 async function findLocalRootKey(context: CommandContext, port: TargetPort): Promise<GatewayCredentials | null> {
   const { localServer } = context.options;
-  if (localServer === undefined) return null;
   const file = await readSettingFile(context, fromEnvironment(context, 'DHT_ROOT_KEY_FILE'));
   const minioKey = file === null ? await localServer.readRootKey() : null;
   const token = minioKey === null ? file?.value.trim() : `${minioKey.id}:${minioKey.secret}`;

@@ -172,8 +172,8 @@ Or upload a file through one node and download it through another:
 ${requiresAuth ? '\n  export DHT_TOKEN=ACCESS_KEY:SECRET_KEY' : ''}
   ${dht} bucket add demo --url ${first.gateway}
   echo 'Hello, world' > hello.txt
-  ${dht} put hello.txt --name demo/hello.txt --url ${first.gateway}
-  ${dht} get demo/hello.txt -o - --url ${nodes.at(-1)?.gateway ?? ''}
+  ${dht} put hello.txt s3://demo/ --url ${first.gateway}
+  ${dht} get s3://demo/hello.txt - --url ${nodes.at(-1)?.gateway ?? ''}
 
 ${table.join('\n')}
 

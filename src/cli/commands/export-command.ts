@@ -13,6 +13,7 @@ import { parseNonEmpty } from './option-parsers.ts';
 import { formatObjectCount, formatShare, printNotice, printResult } from './output.ts';
 import { describeSkippedRange, throwConflictIfRunning } from './salvage-command.ts';
 import { TransferProgress } from './transfer-progress.ts';
+import { parsePrefix } from './s3-uri.ts';
 
 interface ExportFlags {
   readonly dataDir: readonly string[];
@@ -32,7 +33,7 @@ const PROGRESS_INTERVAL_MS = 10_000;
 export function registerExportCommand(program: Command, context: CommandContext): void {
   program
     .command('export')
-    .argument('[bucket[/prefix]]', 'export only these objects')
+    .argument('[bucket[/prefix]]', 'export only these objects', parsePrefix)
     .description('write the objects of a stopped cluster as plain files')
     .requiredOption('--data-dir <dir...>', 'data directories of stopped nodes; never modified')
     .requiredOption('-o, --output <dir>', 'a new or empty directory', parseNonEmpty)
@@ -43,7 +44,6 @@ export function registerExportCommand(program: Command, context: CommandContext)
 
 function toPrefix(selection: string | undefined): string {
   if (selection === undefined) return '';
-  if (selection === '') throw createUsageError('the bucket name must not be empty');
   return selection.includes('/') ? selection : `${selection}/`;
 }
 

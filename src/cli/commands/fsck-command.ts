@@ -18,7 +18,6 @@ import { sleep } from '../../common/ports/clock.ts';
 import type { CommandContext, CommandDeps } from './command-context.ts';
 import { CommandFailure, EXIT, ReportedFailure } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
-import { parseNonEmpty } from './option-parsers.ts';
 import {
   CLEAR_LINE,
   escapeControlCharacters,
@@ -28,6 +27,7 @@ import {
   printResult,
   ResultWriter,
 } from './output.ts';
+import { parsePrefix } from './s3-uri.ts';
 
 export interface FsckOptions {
   readonly prefix: string;
@@ -52,7 +52,7 @@ export function registerFsckCommand(program: Command, context: CommandContext): 
   program
     .command('fsck')
     .description('check every object version and name the damaged ones; changes no object')
-    .argument('[bucket[/prefix]]', 'check only these objects', parseNonEmpty)
+    .argument('[bucket[/prefix]]', 'check only these objects', parsePrefix)
     .option('--deep', 'also read every byte of every replica')
     .option('--last', 'show the stored results instead of checking')
     .action((target: string | undefined, { deep = false, last = false }: { deep?: boolean; last?: boolean }) => {

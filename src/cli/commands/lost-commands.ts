@@ -16,6 +16,7 @@ import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { parseNonEmpty } from './option-parsers.ts';
 import { printNotice, printResult, ResultWriter } from './output.ts';
+import { parseObjectArgument } from './s3-uri.ts';
 
 interface VersionFlags {
   readonly versionId?: string;
@@ -27,10 +28,12 @@ export function registerLostCommands(program: Command, context: CommandContext):
   const list = (): Promise<void> => listItems(context);
   const lost = program.command('lost').description('list, adopt or discard data that has no intact copy').action(list);
   lost.command('list').description('list the known lost items; "dht fsck --deep" searches for more').action(list);
-  addVersionOptions(lost.command('adopt <bucket/key> <file>'))
+  addVersionOptions(
+    lost.command('adopt').argument('<bucket/key>', '[s3://]BUCKET/KEY', parseObjectArgument).argument('<file>'),
+  )
     .description("restore a lost version from a copy that matches the version's checksums")
     .action((name: string, path: string, flags: VersionFlags) => adopt(context, name, path, flags));
-  addVersionOptions(lost.command('discard <bucket/key>'))
+  addVersionOptions(lost.command('discard').argument('<bucket/key>', '[s3://]BUCKET/KEY', parseObjectArgument))
     .description('permanently delete a lost version, but not its off-site copy')
     .action(async (name: string, flags: VersionFlags) => {
       const result = await new NodeClient(context).call(DiscardLostObject, { name, ...flags });

@@ -1,7 +1,6 @@
 import type { z } from 'zod';
 import { receiptSchema, type ListPageJson } from '../../common/domain/api-types.ts';
 import { IdempotencyKeyGenerator } from '../../common/domain/operation-key.ts';
-import { hasDotSegment } from '../../common/domain/url-path.ts';
 import { ApiClient } from '../../common/operations/client.ts';
 import { GetObject, ListObjects } from '../../common/operations/objects.ts';
 import {
@@ -34,6 +33,7 @@ import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-
 import { HttpStatusError, parseJsonResponse, toStatusError } from './node-response.ts';
 import { printNotice } from './output.ts';
 import { readWithRetries, writeWithRetries } from './retries.ts';
+import { rejectDotSegments } from './s3-uri.ts';
 
 /** Longer than the server's deadline for any operation (30 s). */
 const IDLE_TIMEOUT_MS = 45_000;
@@ -160,6 +160,15 @@ export class NodeClient extends ApiClient {
     } while (cursor !== undefined);
   }
 
+  /** Fails if the bucket is known not to exist. A /v1 listing would only be empty. */
+  async requireBucket(bucket: string): Promise<void> {
+    await this.callS3('GET', `/${encodeURIComponent(bucket)}?location`).catch((error: unknown) => {
+      if (!(error instanceof HttpStatusError)) throw error;
+      // A user may have access to objects but not to their bucket, so other errors are left to the actual requests.
+      if (error.exitCode === EXIT.ABSENT) throw new CommandFailure(EXIT.ABSENT, `${bucket}: ${error.message}`);
+    });
+  }
+
   /** Sends an S3 request without a body. Does not retry. */
   async callS3(method: Method, path: string): Promise<HttpResponse> {
     return await this.#send(method, this.#gatewayUrl + path, await this.#getUserAuth());
@@ -254,10 +263,7 @@ export class NodeClient extends ApiClient {
   }
 
   #toObjectUrl(name: string): string {
-    // The node also rejects dot segments, but a proxy may normalize them first, and `rm -r` would then delete the wrong
-    // object.
-    if (hasDotSegment(name))
-      throw new CommandFailure(EXIT.USAGE, 'keys with a "." or ".." segment require an S3 client or the console');
+    rejectDotSegments(name);
     return this.#gatewayUrl + encodeRequest(GetObject, { name }).target;
   }
 
@@ -324,10 +330,11 @@ export class NodeClient extends ApiClient {
    * @param isFullySent - A write whose body was not sent completely cannot have been applied.
    */
   async #execute<T extends HttpResponse | HttpDownload>(
-    { method, url }: Pick<HttpRequest, 'method' | 'url'>,
+    request: Pick<HttpRequest, 'method' | 'url' | 'headers'>,
     send: (onActivity: () => void) => Promise<T>,
     isFullySent = () => true,
   ): Promise<T> {
+    const { method, url } = request;
     const { origin } = new URL(url);
     const isWrite = method !== 'GET';
     const startTimer = () => this.#context.deps.clock.after(this.#slowResponseMs, () => this.#warnSlow(origin));
@@ -353,7 +360,8 @@ export class NodeClient extends ApiClient {
     }
     const { status, headers, body } = response;
     if (status >= 200 && status < 300) return response;
-    throw toStatusError({ status, headers, body: await readErrorBody(body) }, origin, isWrite && isFullySent());
+    const rejection = { status, headers, body: await readErrorBody(body) };
+    throw toStatusError(rejection, origin, isWrite && isFullySent(), !('authorization' in request.headers));
   }
 
   #warnSlow(origin: string): void {

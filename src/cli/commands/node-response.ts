@@ -5,9 +5,13 @@ import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { CommandFailure, EXIT, type ExitCode } from './exit-code.ts';
 
 const CREDENTIALS_HINT =
-  'Check DHT_TOKEN; a replaced root key stays revoked. Status and recovery also accept the cluster secret ' +
-  '(--cluster-secret-file), even without a quorum. If the cluster has no administrator, restart a node with ' +
-  'DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY set.';
+  'Check DHT_TOKEN or MINIO_ROOT_PASSWORD; a replaced root key stays revoked. Status and recovery also accept the ' +
+  'cluster secret (--cluster-secret-file), even without a quorum. If the cluster has no administrator, restart a ' +
+  'node with DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY set.';
+const ANONYMOUS_HINT =
+  'No credentials were sent. Export DHT_TOKEN=ACCESS_KEY:SECRET_KEY or, for a local "dht server", its ' +
+  'MINIO_ROOT_USER and MINIO_ROOT_PASSWORD.';
+const BUCKET_HINT = '"dht ls" lists the buckets, and "dht bucket add NAME" creates one.';
 
 export class HttpStatusError extends CommandFailure {
   /** The parsed application/problem+json body, or null if the body has another format. */
@@ -28,16 +32,32 @@ export class HttpStatusError extends CommandFailure {
 }
 
 /** @param mayHaveApplied - Whether the request was a write and was sent completely. */
-export function toStatusError(response: HttpResponse, origin: string, mayHaveApplied: boolean): HttpStatusError {
+export function toStatusError(
+  response: HttpResponse,
+  origin: string,
+  mayHaveApplied: boolean,
+  isAnonymous = false,
+): HttpStatusError {
   const problem = parseProblem(response.body);
-  if (problem === null) return parseS3Error(response) ?? toProxyError(response, origin, mayHaveApplied);
+  if (problem === null) return parseS3Error(response, isAnonymous) ?? toProxyError(response, origin, mayHaveApplied);
   const { code, title, detail, requestId, retryable } = problem;
   // A detail that S3 clients also get, or that was withheld, can already start with the title.
   const parts = detail.startsWith(title) ? [detail] : [title, detail];
   const summary = parts.filter((part) => part !== '').join(': ') || `HTTP status ${response.status}`;
-  const hint = code === 'DHT_ERR_UNAUTHORIZED' ? ` ${CREDENTIALS_HINT}` : '';
-  const message = `${summary}${hint} (${code}, request ${requestId || '?'})`;
+  const hint = findHint(detail.startsWith('NoSuchBucket') ? 'NoSuchBucket' : code, isAnonymous);
+  const message = `${appendHint(summary, hint)} (${code}, request ${requestId || '?'})`;
   return new HttpStatusError(toExitCode(response.status, problem), message, retryable, problem, response);
+}
+
+/** Returns the next step for a /v1 or S3 error code, if there is one. */
+function findHint(code: string, isAnonymous: boolean): string | null {
+  if (code === 'NoSuchBucket') return BUCKET_HINT;
+  if (isAnonymous && (code === 'DHT_ERR_UNAUTHORIZED' || code === 'AccessDenied')) return ANONYMOUS_HINT;
+  return code === 'DHT_ERR_UNAUTHORIZED' ? CREDENTIALS_HINT : null;
+}
+
+function appendHint(message: string, hint: string | null): string {
+  return hint === null ? message : `${message.replace(/\.$/, '')}. ${hint}`;
 }
 
 function toExitCode(status: number, { code, outcome }: ProblemDocument): ExitCode {
@@ -49,14 +69,20 @@ function toExitCode(status: number, { code, outcome }: ProblemDocument): ExitCod
 }
 
 /** Bucket and session commands use the S3 and STS APIs, whose errors are XML. Returns null for any other body. */
-function parseS3Error(response: HttpResponse): HttpStatusError | null {
+function parseS3Error(response: HttpResponse, isAnonymous: boolean): HttpStatusError | null {
   const [, code, message = ''] =
     /<Error\b[^>]*>(?:<Type>\w+<\/Type>)?<Code>(\w+)<\/Code><Message>([^<]*)/.exec(response.body.toString('utf8')) ??
     [];
   if (code === undefined) return null;
   const { status } = response;
   const exitCode = { 404: EXIT.ABSENT, 409: EXIT.CONFLICT, 503: EXIT.UNAVAILABLE }[status] ?? EXIT.ERROR;
-  return new HttpStatusError(exitCode, `${message} (${code})`, status === 503, null, response);
+  return new HttpStatusError(
+    exitCode,
+    `${appendHint(message, findHint(code, isAnonymous))} (${code})`,
+    status === 503,
+    null,
+    response,
+  );
 }
 
 /** Handles a response from a proxy or an unrelated server. After a 5xx, a forwarded write may have been applied. */

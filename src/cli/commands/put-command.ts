@@ -4,55 +4,50 @@
  * A failed upload does not stop the other uploads. The command reports each failure and then exits with an error.
  */
 import { createHash } from 'node:crypto';
-import { basename, extname, normalize } from 'node:path';
+import { extname } from 'node:path';
 import type { Command } from 'commander';
 import { lookup } from 'mime-types';
 import { formatBytes } from '../../common/domain/byte-text.ts';
 import type { LocalFiles, OpenFile, SkippedFile } from '../../common/ports/local-files.ts';
 import { runBatch } from './batch.ts';
 import type { CommandContext } from './command-context.ts';
-import { CommandFailure, createUsageError, EXIT, getErrorMessage, type ItemFailure } from './exit-code.ts';
+import { CommandFailure, EXIT, getErrorMessage, type ItemFailure } from './exit-code.ts';
 import { NodeClient, type PutResultJson } from './node-client.ts';
 import { parseNonEmpty } from './option-parsers.ts';
 import { printNotice, ResultWriter } from './output.ts';
+import { planUploads, STDIN_PATH, type PutFlags, type UploadPlan, type UploadSource } from './put-arguments.ts';
 import { ReplayableStdin } from './replayable-stdin.ts';
+import { S3_SCHEME } from './s3-uri.ts';
 import { TransferProgress } from './transfer-progress.ts';
 
-/** A file that is literally named "-" can be given as `./-`. */
-const STDIN_PATH = '-';
+const BUILT_IN_BUCKET_NOTICE =
+  'a name without a bucket is stored in the built-in bucket, which "dht ls -r" shows, but S3 and the console do not. ' +
+  'To upload into a bucket: dht put FILE s3://BUCKET/';
 
-interface PutFlags {
-  readonly name?: string;
-  readonly recursive?: boolean;
-}
-
-interface SourceFile {
-  readonly path: string;
-  /** The object key. */
-  readonly name: string;
-  /** Used only for the progress bar; 0 if unknown. */
-  readonly size: number;
-}
+type SourceFile = Omit<UploadSource, 'isDirectory'>;
 
 export function registerPutCommand(program: Command, context: CommandContext): void {
   program
     .command('put <files...>')
-    .description('upload files, using each base name as the key; "-" reads stdin')
-    .option('--name <key>', 'object key for a single file, or key prefix for a directory', parseNonEmpty)
+    .usage('[options] <files...> [s3://bucket[/key]]')
+    .description('upload files to s3://BUCKET/KEY or s3://BUCKET/PREFIX/; "-" reads stdin')
+    .option('--name <key>', 'the destination of one file or directory, as BUCKET/KEY or a bare name', parseNonEmpty)
     .option('-r, --recursive', 'upload directories recursively')
-    .action((paths: string[], flags: PutFlags) => {
-      validatePaths(paths, flags);
-      return uploadAll(context, deduplicatePaths(paths), flags);
-    });
+    .action(async (args: string[], flags: PutFlags) =>
+      uploadAll(context, await planUploads(context.deps.files, args, flags), flags),
+    );
 }
 
-async function uploadAll(context: CommandContext, paths: readonly string[], flags: PutFlags): Promise<void> {
+async function uploadAll(context: CommandContext, { sources, bucket }: UploadPlan, flags: PutFlags): Promise<void> {
   const { deps } = context;
   const client = new NodeClient(context);
+  const isBatch = sources.length > 1 || flags.recursive === true;
+  if (isBatch && bucket !== undefined) await client.requireBucket(bucket);
   const progress = new TransferProgress(deps);
-  const results = new ResultWriter(progress, context.flags.json, paths.length > 1 || flags.recursive === true);
+  const results = new ResultWriter(progress, context.flags.json, isBatch);
   const failures: ItemFailure[] = [];
   let fileCount = 0;
+  let builtInCount = 0;
   const onSkip = ({ path, skipReason, isError }: SkippedFile): void => {
     const message = `skipped ${path}: ${skipReason}`;
     printNotice(deps.terminal, message);
@@ -61,46 +56,24 @@ async function uploadAll(context: CommandContext, paths: readonly string[], flag
   try {
     // Computing the total takes an extra directory walk, so do it only for the progress bar.
     if (deps.terminal.isInteractive)
-      for await (const { size } of findFiles(context, paths, flags, () => undefined)) progress.addToTotal(size);
-    const items = findFiles(context, paths, flags, onSkip);
+      for await (const { size } of findFiles(deps.files, sources, () => undefined)) progress.addToTotal(size);
+    const items = findFiles(deps.files, sources, onSkip);
     await runBatch(deps.terminal, { items, getName: ({ path }) => path }, async (file) => {
       fileCount += 1;
       const result = await uploadFile(context, client, file, (bytes) => progress.advance(bytes, file.name));
       const durability = `${result.durableCopies} of ${result.replicationFactor} replicas durable`;
-      results.write(result, `${result.name}  ${formatBytes(result.size)}  ${durability}  owner ${result.owner}`);
+      const location = result.name.includes('/') ? S3_SCHEME + result.name : result.name;
+      if (location === result.name) builtInCount += 1;
+      results.write(result, `${location}  ${formatBytes(result.size)}  ${durability}  owner ${result.owner}`);
     });
   } finally {
     progress.stop();
     results.end();
+    if (builtInCount > 0) printNotice(deps.terminal, BUILT_IN_BUCKET_NOTICE);
   }
   if (failures.length > 0)
     throw new CommandFailure(EXIT.ERROR, `${failures.length} skipped, ${fileCount} uploaded`, null, false, failures);
-  if (fileCount === 0) printNotice(deps.terminal, `no files found in ${paths.join(', ')}`);
-}
-
-function validatePaths(paths: readonly string[], { name }: PutFlags): void {
-  if (name !== undefined) {
-    if (paths.length > 1) throw createUsageError(`--name requires exactly one file, got ${paths.length}`);
-    return;
-  }
-  if (paths.includes(STDIN_PATH)) throw createUsageError('reading from stdin requires --name');
-  const unnamed = paths.find((path) => ['..', ''].includes(basename(path)));
-  if (unnamed !== undefined) throw createUsageError(`cannot derive a key from "${unnamed}"; use --name`);
-}
-
-/** Drops repeated paths, and rejects different paths that would map to the same key. */
-function deduplicatePaths(paths: readonly string[]): readonly string[] {
-  const pathsByName = new Map<string, string>();
-  for (const path of paths) {
-    const name = basename(path);
-    const previous = pathsByName.get(name) ?? path;
-    if (normalize(`${previous}/`) !== normalize(`${path}/`))
-      throw createUsageError(`${previous} and ${path} both map to key "${name}"; upload them separately with --name`);
-    pathsByName.set(name, path);
-  }
-  if (pathsByName.has('.') && pathsByName.size > 1)
-    throw createUsageError('"." cannot be combined with other paths, because their keys could collide');
-  return [...pathsByName.values()];
+  if (fileCount === 0) printNotice(deps.terminal, `no files found in ${sources.map(({ path }) => path).join(', ')}`);
 }
 
 async function uploadFile(
@@ -130,34 +103,22 @@ async function uploadFile(
   return result;
 }
 
-/** Expands the path arguments into files and their object keys. */
+/** Expands directories into their files. */
 async function* findFiles(
-  { deps: { files, terminal } }: CommandContext,
-  paths: readonly string[],
-  flags: PutFlags,
+  files: LocalFiles,
+  sources: readonly UploadSource[],
   onSkip: (file: SkippedFile) => void,
 ): AsyncGenerator<SourceFile> {
-  for (const path of paths) {
-    const name = flags.name ?? basename(path);
-    if (path === STDIN_PATH) {
-      yield { path, name, size: 0 };
-    } else if (flags.recursive && (await files.isDirectory(path).catch(() => false))) {
-      const prefix = flags.name === undefined && name === '.' ? [] : [name];
-      for await (const file of files.walk(path)) {
-        if ('size' in file) yield { path: file.path, name: [...prefix, ...file.segments].join('/'), size: file.size };
-        else onSkip(file);
-      }
-    } else {
-      // An inaccessible path fails later, when it is opened, without stopping the other uploads.
-      yield { path, name, size: terminal.isInteractive ? await readFileSize(files, path).catch(() => 0) : 0 };
+  for (const source of sources) {
+    if (!source.isDirectory) {
+      yield source;
+      continue;
+    }
+    for await (const file of files.walk(source.path)) {
+      if ('size' in file) yield { path: file.path, name: source.name + file.segments.join('/'), size: file.size };
+      else onSkip(file);
     }
   }
-}
-
-async function readFileSize(files: LocalFiles, path: string): Promise<number> {
-  const file = await files.open(path);
-  await file.close();
-  return file.size ?? 0;
 }
 
 function throwOpenError(error: unknown): never {

@@ -15,6 +15,7 @@ import { NodeClient } from './node-client.ts';
 import { createIntegerParser } from './option-parsers.ts';
 import { formatObjectCount, printNotice, printResult } from './output.ts';
 import { BucketRestore, resumeBucket, type RestoreFlags } from './replication-restore.ts';
+import { parseBucket } from './s3-uri.ts';
 
 interface AddFlags {
   readonly keyFile: string;
@@ -50,12 +51,14 @@ export function registerReplicationCommands(program: Command, context: CommandCo
 
 function registerBucketSubcommands(replication: Command, context: CommandContext): void {
   replication
-    .command('verify <bucket>')
+    .command('verify')
+    .argument('<bucket>', 'BUCKET or s3://BUCKET', parseBucket)
     .description('compare a bucket with its copy at the target; exits with 1 if they differ')
     .option('--deep', 'also download the copy and compare every byte')
     .action((bucket: string, { deep = false }: { deep?: boolean }) => verifyBucket(context, bucket, deep));
   replication
-    .command('restore <bucket>')
+    .command('restore')
+    .argument('<bucket>', 'BUCKET or s3://BUCKET', parseBucket)
     .description('copy the objects that a bucket lacks back from the target; never overwrites')
     .option('--from <target/bucket>', "where the copy is (default: the destination of the bucket's rules)")
     .option(
@@ -67,7 +70,8 @@ function registerBucketSubcommands(replication: Command, context: CommandContext
     .option('--dry-run', 'only list the objects')
     .action((bucket: string, flags: RestoreFlags) => new BucketRestore(context, bucket, flags).run());
   replication
-    .command('resume <bucket>')
+    .command('resume')
+    .argument('<bucket>', 'BUCKET or s3://BUCKET', parseBucket)
     .description('after a restore, put the held replication and lifecycle rules into effect')
     .action((bucket: string) => resumeBucket(context, bucket));
 }

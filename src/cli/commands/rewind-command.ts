@@ -8,6 +8,7 @@ import { CommandFailure, createUsageError, EXIT, ReportedFailure } from './exit-
 import { NodeClient } from './node-client.ts';
 import { CLEAR_LINE, printNotice, printResult } from './output.ts';
 import { readWithRetries } from './retries.ts';
+import { parsePrefix } from './s3-uri.ts';
 
 interface RewindFlags {
   readonly to: { readonly utc: string; readonly isAge: boolean };
@@ -32,7 +33,8 @@ const EXPLANATIONS: Partial<Record<RewindOutcome, string>> = {
 
 export function registerRewindCommand(program: Command, context: CommandContext): void {
   program
-    .command('rewind <bucket[/prefix]>')
+    .command('rewind')
+    .argument('<bucket[/prefix]>', '[s3://]BUCKET[/PREFIX]', parsePrefix)
     .description('return a versioned bucket to an earlier state, by adding versions and delete markers')
     .requiredOption('--to <time>', 'a time such as 2026-12-30T14:00:00Z, or an age such as 90m, 6h or 2d', (text) =>
       parseTime(text, context.deps.clock.wallNow()),

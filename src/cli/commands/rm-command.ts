@@ -5,27 +5,47 @@ import type { CommandContext } from './command-context.ts';
 import { createUsageError } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { printResult } from './output.ts';
+import { parseObjectArgument, parseS3Uri, rejectDotSegments, toDirectoryPrefix } from './s3-uri.ts';
 
 export function registerRmCommand(program: Command, context: CommandContext): void {
   program
     .command('rm [keys...]')
-    .description('delete objects')
-    .option('-r, --recursive', 'treat the argument as a prefix, which must end with a slash')
-    .option('--all', 'with -r, allow any prefix; without a prefix, delete every object')
+    .description('delete objects, each named s3://BUCKET/KEY')
+    .option('-r, --recursive', 'delete all objects under s3://BUCKET[/PREFIX]')
+    .option('--all', 'with -r, allow any bare prefix; without a prefix, delete every object')
     .action(async (keys: string[], { recursive, all = false }: { recursive?: boolean; all?: boolean }) => {
-      if (recursive) return await removeByPrefix(context, parsePrefix(keys, all));
+      if (recursive) return await removeByPrefix(context, await resolvePrefix(context, keys, all));
       if (all) throw createUsageError('--all requires -r');
       if (keys.length === 0) throw createUsageError("missing required argument 'keys'");
-      const client = new NodeClient(context);
-      await runBatch(context.deps.terminal, { items: keys, getName: String, concurrency: 1 }, async (key) => {
-        await removeObject(context, client, key);
-      });
+      await removeObjects(context, keys);
     });
 }
 
-/** Requires a trailing slash by default, because "photos" would also match "photos-backup/". */
-function parsePrefix([prefix = '', ...extra]: readonly string[], allowAny: boolean): string {
+async function removeObjects(context: CommandContext, keys: readonly string[]): Promise<void> {
+  const client = new NodeClient(context);
+  const names = keys.map(parseObjectArgument);
+  for (const name of names) rejectDotSegments(name);
+  if (keys.length > 1)
+    for (const bucket of new Set(keys.flatMap((key) => parseS3Uri(key)?.bucket ?? [])))
+      await client.requireBucket(bucket);
+  await runBatch(context.deps.terminal, { items: names, getName: String, concurrency: 1 }, async (name) => {
+    await removeObject(context, client, name);
+  });
+}
+
+/** The result ends with a slash by default, because "photos" would also match "photos-backup/". */
+async function resolvePrefix(
+  context: CommandContext,
+  [prefix = '', ...extra]: readonly string[],
+  allowAny: boolean,
+): Promise<string> {
   if (extra.length > 0) throw createUsageError('-r accepts only one prefix');
+  const uri = parseS3Uri(prefix);
+  if (uri !== null) {
+    if (allowAny) throw createUsageError('--all cannot be combined with s3://');
+    await new NodeClient(context).requireBucket(uri.bucket);
+    return toDirectoryPrefix(uri.name);
+  }
   if (allowAny || prefix.endsWith('/')) return prefix;
   if (prefix === '') throw createUsageError('-r requires a prefix; use -r --all to delete every object');
   throw createUsageError(`prefix "${prefix}" does not end with a slash; use "${prefix}/" or add --all`);

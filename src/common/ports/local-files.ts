@@ -78,11 +78,11 @@ export interface LocalFiles {
   /** Follows symbolic links. Rejects if the path is a directory. */
   resolveDestination(path: string): Promise<Destination>;
   /**
-   * Resolves a download target under the current directory and creates its parent directories. Rejects if a segment or
-   * symbolic link escapes the current directory. The returned path is relative. If two targets resolve to the same
-   * file, only one of the downloads can succeed.
+   * Resolves a download target under `directory`, by default the current one. Missing directories are created with the
+   * partial file. Rejects if a segment or symbolic link escapes `directory`. If two targets resolve to the same file,
+   * only one of the downloads can succeed.
    */
-  resolveTarget(segments: readonly string[]): Promise<FileTarget>;
+  resolveTarget(segments: readonly string[], directory?: string): Promise<FileTarget>;
   /** Creates the directory and any missing parents. */
   makeDirectory(path: string): Promise<void>;
   /** Creates a file readable only by its owner. An existing file is left unchanged. */

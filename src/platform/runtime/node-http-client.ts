@@ -12,8 +12,12 @@ import {
 import { lookupForSocket } from './name-resolver.ts';
 import { getClientContext } from './trust-store.ts';
 
-/** Returns an error to close a new connection before any request is sent on it. */
-export type ConnectionCheck = (origin: string, peer: Pick<Socket, 'remoteAddress' | 'remotePort'>) => Error | null;
+export interface ConnectionVerifier {
+  /** Returns an error to close a new connection before any request is sent on it. */
+  readonly checkConnection: (origin: string, peer: Pick<Socket, 'remoteAddress' | 'remotePort'>) => Error | null;
+  /** Whether `checkConnection` authenticates the next connection to this origin, whatever its TLS certificate. */
+  readonly replacesCertificate: (origin: string) => boolean;
+}
 
 export interface NodeHttpClientOptions {
   /** Size limit for buffered response bodies. */
@@ -22,7 +26,7 @@ export interface NodeHttpClientOptions {
   readonly connect?: buildConnector.BuildOptions;
   /** Leaves all lookups to getaddrinfo, which follows a workstation's VPN settings. A server must not set this. */
   readonly usesGetaddrinfo?: boolean;
-  readonly checkConnection?: ConnectionCheck;
+  readonly verifier?: ConnectionVerifier;
 }
 
 const MAX_INFORMATIONAL_RESPONSES = 2;
@@ -107,17 +111,19 @@ export class NodeHttpClient implements HttpClient {
   /** Imports undici on first use, so that `dht node` loads it only for bucket replication. */
   async #createAgent(): Promise<Agent> {
     const undici = await import('undici');
-    const { connect, usesGetaddrinfo = false, checkConnection } = this.#options;
+    const { connect, usesGetaddrinfo = false, verifier } = this.#options;
     const options = { ...(!usesGetaddrinfo && { lookup: lookupForSocket }), ...connect };
     const baseConnector = undici.buildConnector(options);
     let trustingConnector: buildConnector.connector | undefined;
-    const getConnector = (protocol: string): buildConnector.connector =>
-      protocol === 'https:' && !('ca' in options)
-        ? (trustingConnector ??= undici.buildConnector({ ...options, secureContext: getClientContext() }))
-        : baseConnector;
+    const getConnector = ({ protocol, host }: buildConnector.Options): buildConnector.connector => {
+      if (protocol !== 'https:' || 'ca' in options) return baseConnector;
+      if (verifier?.replacesCertificate(`${protocol}//${host}`))
+        return undici.buildConnector({ ...options, rejectUnauthorized: false });
+      return (trustingConnector ??= undici.buildConnector({ ...options, secureContext: getClientContext() }));
+    };
     return new undici.Agent({
       connect: (target, callback) =>
-        getConnector(target.protocol)(target, (connectError, socket) => {
+        getConnector(target)(target, (connectError, socket) => {
           const fail = (error: Error): void => {
             this.#connectErrors.add(error);
             callback(error, null);
@@ -125,7 +131,7 @@ export class NodeHttpClient implements HttpClient {
           if (connectError !== null) return fail(connectError);
           // Preserve TLS alerts, which undici would otherwise replace with "other side closed".
           socket.once('error', (socketError: Error) => socket.destroy(socketError));
-          const rejection = checkConnection?.(`${target.protocol}//${target.host}`, socket) ?? null;
+          const rejection = verifier?.checkConnection(`${target.protocol}//${target.host}`, socket) ?? null;
           if (rejection === null) return callback(null, socket);
           socket.destroy();
           fail(rejection);

@@ -50,13 +50,18 @@ export class NodeLocalFiles implements LocalFiles {
     return resolveDestination(file);
   }
 
-  async resolveTarget(segments: readonly string[]): Promise<FileTarget> {
+  async resolveTarget(segments: readonly string[], directory = '.'): Promise<FileTarget> {
     for (const segment of segments) {
       if (segment === '' || segment === '.' || segment === '..' || path.basename(segment) !== segment)
         throw new Error(`"${segment}" is not a valid file name; use -o FILE`);
     }
-    const root = await fs.realpath('.');
-    return new NodeFileTarget(segments.join('/'), (mode) => resolveUnderRoot(root, segments, mode), this.#savedFiles);
+    const existingRoot = await fs.realpath(directory).catch(() => null);
+    const resolve = async (mode: 'lookup' | 'create'): Promise<string | null> => {
+      if (existingRoot === null && mode === 'lookup') return null;
+      if (existingRoot === null) await makeDirectory(directory);
+      return await resolveUnderRoot(existingRoot ?? (await fs.realpath(directory)), segments, mode);
+    };
+    return new NodeFileTarget(path.join(directory, ...segments), resolve, this.#savedFiles);
   }
 
   async makeDirectory(directory: string): Promise<void> {
@@ -109,13 +114,13 @@ async function resolveUnderRoot(
     });
     if (realPath === null) return null;
     if (!isWithinDirectory(realPath, root))
-      throw new Error(`${path.relative(root, next)} is a symlink to outside the current directory; use -o FILE`);
+      throw new Error(`${path.relative(root, next)} is a symlink to outside the destination directory; use -o FILE`);
     directory = realPath;
   }
   const file = await followLinks(path.join(directory, segments.at(-1) ?? ''));
   const displayPath = segments.join('/');
   if (!isWithinDirectory(file, root))
-    throw new Error(`${displayPath} is a symlink to outside the current directory; use -o FILE`);
+    throw new Error(`${displayPath} is a symlink to outside the destination directory; use -o FILE`);
   const stat = await fs.lstat(file).catch(() => null);
   if (stat?.isDirectory() === true) throw new Error(`${displayPath} is a directory; use -o FILE`);
   if (stat?.isFile() === false) throw new Error(`${displayPath} is not a regular file; use -o FILE`);

@@ -2,7 +2,7 @@
  * Records the ports of each running server, so that a command can find them, and can tell a server from any other
  * program that listens on its port. A record names sockets by inode, so it becomes invalid when they close.
  */
-import { existsSync, lstatSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, lstatSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { isIPv4 } from 'node:net';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -12,6 +12,8 @@ import { listListeningSockets, listOpenFiles, type ListeningSocket } from './lis
 
 const recordSchema = z.object({
   command: z.enum(['node', 'server']),
+  /** Equal for nodes that share their data directory and first seed, as those of `dht dev` do. Absent in 0.5.0. */
+  cluster: z.string().optional(),
   gatewayUrl: z.string(),
   adminUrl: z.string(),
   /** The absolute path of the certificate directory of `dht server`. */
@@ -19,6 +21,7 @@ const recordSchema = z.object({
   sockets: z.array(z.string()),
 });
 type ServerRecord = z.infer<typeof recordSchema>;
+type OwnedRecord = ServerRecord & { readonly uid: number };
 export type ServerEndpoints = Omit<ServerRecord, 'sockets'>;
 type Commands = readonly ServerEndpoints['command'][];
 
@@ -41,8 +44,8 @@ export class ServerRegistry {
       directory: '/dev/shm',
       namespace: attempt(() => statSync('/proc/self/ns/pid').ino) ?? 0,
       pid: process.pid,
-      // Root, this user, and the user of a container's main process.
-      trustedUids: [0, process.geteuid?.(), attempt(() => statSync('/proc/1').uid) ?? 0],
+      // Root, this user, the user of a container's main process, and the service account.
+      trustedUids: [0, process.geteuid?.(), attempt(() => statSync('/proc/1').uid) ?? 0, findServiceUid()],
       ...options,
     };
     this.#prefix = `dht-endpoints-${this.#options.namespace}-`;
@@ -56,13 +59,17 @@ export class ServerRegistry {
     const open = new Set(listOpenFiles('self'));
     const sockets = (listListeningSockets() ?? []).flatMap(({ id }) => (open.has(id) ? id : []));
     const text = JSON.stringify({ ...endpoints, sockets });
-    attempt(() => writeFileSync(this.#toPath(pid), text, { flag: 'wx', mode: 0o644 }));
+    attempt(() => {
+      writeFileSync(this.#toPath(pid), text, { flag: 'wx', mode: 0o644 });
+      // The umask of a service would hide the record from its operators.
+      chmodSync(this.#toPath(pid), 0o644);
+    });
   }
 
   /** Returns the servers that are listening, by ascending PID. */
   list(): readonly ServerEndpoints[] {
     const sockets = listListeningSockets() ?? [];
-    return this.#readRecords().filter((record) => sockets.some(({ id }) => record.sockets.includes(id)));
+    return this.#readRecords().filter((record) => sockets.some((socket) => ownsSocket(record, socket)));
   }
 
   /** Whether anything but a server with one of these commands listens on the port. True if that is unknown. */
@@ -82,11 +89,10 @@ export class ServerRegistry {
 
   #areRecorded(sockets: readonly ListeningSocket[], commands: Commands): boolean {
     const records = this.#readRecords().filter(({ command }) => commands.includes(command));
-    // Any user can make the kernel reuse the inode number in a stale record.
-    return sockets.every(({ id, uid }) => records.some((it) => it.uid === uid && it.sockets.includes(id)));
+    return sockets.every((socket) => records.some((record) => ownsSocket(record, socket)));
   }
 
-  #readRecords(): readonly (ServerRecord & { readonly uid: number })[] {
+  #readRecords(): readonly OwnedRecord[] {
     return this.#listPids().flatMap((pid) => {
       const path = this.#toPath(pid);
       const file = attempt(() => lstatSync(path));
@@ -105,4 +111,15 @@ export class ServerRegistry {
   #toPath(pid: number): string {
     return join(this.#options.directory, this.#prefix + pid);
   }
+}
+
+function ownsSocket(record: OwnedRecord, { id, uid }: ListeningSocket): boolean {
+  // Any user can make the kernel reuse the inode number in a stale record.
+  return record.uid === uid && record.sockets.includes(id);
+}
+
+/** Returns the user of packaging/systemd/dht.service, if that account exists. Only root can create it. */
+function findServiceUid(): number | undefined {
+  const [, uid] = /^dht:[^:]*:(\d+):/m.exec(attempt(() => readFileSync('/etc/passwd', 'utf8')) ?? '') ?? [];
+  return uid === undefined ? undefined : Number(uid);
 }

@@ -1,17 +1,19 @@
-/** Tests the commands inside a server's container, and the detection of what runs a server. */
+/** Tests how the commands find and verify the local server, and the detection of what runs a server. */
 import { once } from 'node:events';
-import { chownSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { createServer, type Server } from 'node:http';
+import { chownSync, mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
+import { createServer, type RequestListener, type Server } from 'node:http';
+import { createServer as createTlsServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { describeLocalServer } from '../../../../src/app/program/local-server.ts';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
-import type { ProcessManager } from '../../../../src/common/domain/deployment-style.ts';
+import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
 import { NodeHttpClient } from '../../../../src/platform/runtime/node-http-client.ts';
 import { detectProcessManager } from '../../../../src/platform/runtime/process-manager.ts';
 import { ServerRegistry, type ServerRegistryOptions } from '../../../../src/platform/runtime/server-registry.ts';
+import { CERTIFICATE_KEY, DOMAIN_CERTIFICATE } from '../../../support/gateway-certificate.ts';
 import { FakeAdapters, PROGRAM_OPTIONS } from '../../cli/commands/fake-adapters.ts';
 
 const ROOT = { MINIO_ROOT_USER: 'admin', MINIO_ROOT_PASSWORD: 'password' };
@@ -42,42 +44,55 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-async function listen(host = '127.0.0.1', requestedPort = 0): Promise<Listener> {
+async function listen(host = '127.0.0.1', requestedPort = 0, isTls = false): Promise<Listener> {
   const received: Listener['received'] = [];
-  const server = createServer((req, res) => {
+  const respond: RequestListener = (req, res) => {
     received.push(req.headers.authorization);
     res.writeHead(404).end();
-  });
+  };
+  const server = isTls
+    ? createTlsServer({ cert: DOMAIN_CERTIFICATE, key: CERTIFICATE_KEY }, respond)
+    : createServer(respond);
   await once(server.listen(requestedPort, host), 'listening');
   const { port } = server.address() as AddressInfo;
-  const listener = { server, port, url: `http://127.0.0.1:${port}`, received };
+  const listener = { server, port, url: `${isTls ? 'https' : 'http'}://127.0.0.1:${port}`, received };
   listeners.push(listener);
   return listener;
 }
 
+interface ServerOptions extends Partial<ServerRegistryOptions> {
+  readonly command?: 'node' | 'server';
+  readonly cluster?: string;
+  readonly host?: string;
+  readonly isTls?: boolean;
+}
+
 async function startServer({
   command = 'server',
+  cluster,
   host,
+  isTls,
   ...options
-}: Partial<ServerRegistryOptions> & { command?: 'node' | 'server'; host?: string } = {}): Promise<Listener> {
-  const listener = await listen(host);
-  new ServerRegistry({ directory, ...options }).publish({ command, gatewayUrl: listener.url, adminUrl: listener.url });
+}: ServerOptions = {}): Promise<Listener> {
+  const listener = await listen(host, 0, isTls);
+  const { url } = listener;
+  new ServerRegistry({ directory, ...options }).publish({ command, cluster, gatewayUrl: url, adminUrl: url });
   return listener;
 }
 
-function describeServer(
-  environment: Record<string, string> = {},
-  options: Partial<ServerRegistryOptions> = {},
-  manager: ProcessManager | null = { kind: 'container' },
-) {
-  return describeLocalServer(environment, FILES, new ServerRegistry({ directory, ...options }), manager);
+function describeServer(environment: Record<string, string> = {}, options: Partial<ServerRegistryOptions> = {}) {
+  return describeLocalServer(environment, FILES, new ServerRegistry({ directory, ...options }));
 }
+
+const countRequests = (): number[] => listeners.map(({ received }) => received.length);
 
 async function run(environment: Record<string, string>, args: string[], localServer = describeServer(environment)) {
   const adapters = new FakeAdapters();
   adapters.inputFiles.set('root.key', Buffer.from('root:secret'));
-  const http = new NodeHttpClient({ bytesMax: 1024, checkConnection: localServer.checkConnection });
-  await runCommandLine(args, { ...adapters.createDeps(), http }, { ...PROGRAM_OPTIONS, environment, localServer });
+  const http = new NodeHttpClient({ bytesMax: 1024, verifier: localServer });
+  const options = { ...PROGRAM_OPTIONS, environment, localServer };
+  const exitCode = await runCommandLine(args, { ...adapters.createDeps(), http }, options);
+  return { exitCode, stderr: adapters.stderr };
 }
 
 test.each<[Record<string, string>, string]>([
@@ -86,7 +101,7 @@ test.each<[Record<string, string>, string]>([
   [{ ...ROOT, MINIO_ROOT_PASSWORD: 'two words' }, `Basic ${btoa('admin:two words')}`],
   [{ ...ROOT, DHT_TOKEN: 'user:secret' }, 'Bearer user:secret'],
   [{ DHT_ROOT_KEY_FILE: 'root.key' }, 'Bearer root:secret'],
-])("with %j, a command sends %s to the container's server", async (environment, authorization) => {
+])('with %j, a command sends %s to the local server', async (environment, authorization) => {
   const { received } = await startServer();
   await run(environment, ['status']);
   expect(received).toEqual([authorization]);
@@ -95,9 +110,9 @@ test.each<[Record<string, string>, string]>([
 test.each([
   ['status', '--admin-url', '0.0.0.0'],
   ['ls', '--url', '127.0.0.1'],
-])('on a host, "%s %s" sends the root key to a server on %s', async (command, flag, host) => {
+])('"%s %s" sends the root key to a server on %s', async (command, flag, host) => {
   const { port, received } = await startServer({ host });
-  await run(ROOT, [command, flag, `http://localhost:${port}`], describeServer(ROOT, {}, null));
+  await run(ROOT, [command, flag, `http://localhost:${port}`]);
   expect(received).toEqual(['Bearer admin:password']);
 });
 
@@ -106,22 +121,23 @@ test.each<[Record<string, string>, string]>([
   [ROOT, 'ls'],
   [{ DHT_ROOT_KEY_FILE: 'root.key' }, 'status'],
 ])('with %j, "%s" is anonymous to a program that took the port of a stopped server', async (variables, command) => {
-  const { server, port } = await startServer();
+  const { server, port, url } = await startServer();
   await once(server.close(), 'close');
   const { received } = await listen('127.0.0.1', port);
-  await run({ ...variables, DHT_ADMIN_PORT: `${port}`, DHT_HTTP_PORT: `${port}` }, [command]);
+  await run({ ...variables, DHT_ADMIN_URL: url, DHT_URL: url }, [command]);
   expect(received).toEqual([undefined]);
 });
 
-test('a program that takes the port while a command runs receives no request', async () => {
+test.each(['found', 'given'])('a program that takes the port of a %s URL later receives no request', async (kind) => {
   const { server, port, url } = await startServer();
-  const { restrictToServer, checkConnection } = describeServer();
-  restrictToServer([url], ['server']);
+  const verifier = describeServer();
+  if (kind === 'found') verifier.find({});
+  else verifier.restrictToServer([url], ['server']);
   await once(server.close(), 'close');
   await listen('127.0.0.1', port);
   const request = { method: 'GET', url, headers: {}, body: null, idleTimeoutMs: 60_000 } as const;
-  await expect(new NodeHttpClient({ bytesMax: 1024, checkConnection }).send(request)).rejects.toMatchObject({
-    message: expect.stringContaining('the root key was not sent'),
+  await expect(new NodeHttpClient({ bytesMax: 1024, verifier }).send(request)).rejects.toMatchObject({
+    message: expect.stringContaining('nothing was sent'),
     mayHaveArrived: false,
   });
 });
@@ -162,12 +178,14 @@ if (process.geteuid?.() === 0)
 
 test('containers that share /dev/shm each find their own server', async () => {
   const servers = [await startServer({ namespace: 1, pid: 1 }), await startServer({ namespace: 2, pid: 1 })];
-  expect([1, 2].map((namespace) => describeServer({}, { namespace }).adminUrl)).toEqual(servers.map(({ url }) => url));
+  expect([1, 2].map((namespace) => describeServer({}, { namespace }).find({})[0].adminUrl)).toEqual(
+    servers.map(({ url }) => url),
+  );
 });
 
-test('DHT_ADMIN_PORT selects among the servers of one container', async () => {
+test('DHT_ADMIN_PORT selects among several servers', async () => {
   const servers = [await startServer({ pid: 1 }), await startServer()];
-  const found = servers.map(({ port }) => describeServer({ DHT_ADMIN_PORT: `${port}` }).gatewayUrl);
+  const found = servers.map(({ port }) => describeServer({ DHT_ADMIN_PORT: `${port}` }).find({})[0].gatewayUrl);
   expect(found).toEqual(servers.map(({ url }) => url));
 });
 
@@ -177,9 +195,55 @@ test('a server deletes the records of processes that have exited', async () => {
   expect(readdirSync(directory)).toEqual(['dht-endpoints-1-1']);
 });
 
-test('on a host, the default URL follows the variables and not the records', async () => {
-  await startServer();
-  expect(describeServer({ DHT_ADMIN_PORT: '1234' }, {}, null).adminUrl).toBe('http://localhost:1234');
+test.each(['ls', 'status'])('without a server, %s sends nothing to a program on its former port', async (command) => {
+  const { server, port } = await startServer();
+  await once(server.close(), 'close');
+  await listen('127.0.0.1', port);
+  const result = await run({ DHT_TOKEN: 'a:b', DHT_ADMIN_PORT: `${port}` }, [command]);
+  expect(result).toEqual({ exitCode: EXIT.UNAVAILABLE, stderr: expect.stringMatching(/dht server.*DHT_URL/) });
+  expect(countRequests()).toEqual([0, 0]);
+});
+
+test.each([
+  [{ cluster: 'a' }, { cluster: 'b' }],
+  [{}, {}],
+])('with the servers %j and %j, a command needs a URL, which selects both ports', async (a, b) => {
+  await startServer({ ...a, pid: 1 });
+  const { url, port } = await startServer(b);
+  expect(await run(ROOT, ['rm', 'a'])).toEqual({ exitCode: EXIT.USAGE, stderr: expect.stringContaining(url) });
+  await run({ DHT_URL: `http://localhost:${port}` }, ['status']);
+  await run({ DHT_ADMIN_URL: url }, ['ls']);
+  expect(countRequests()).toEqual([0, 2]);
+});
+
+test.each([
+  ['DHT_URL', 'leave', 'DHT_ADMIN_URL'],
+  ['DHT_ADMIN_URL', 'ls', 'DHT_URL'],
+])('if %s names another machine, %s asks for %s', async (variable, command, missing) => {
+  const { port } = await startServer();
+  expect((await run({ [variable]: `http://other:${port}` }, [command])).stderr).toContain(missing);
+  expect(countRequests()).toEqual([0]);
+});
+
+test('the nodes of one cluster count as one server, except for a command that acts on a node', async () => {
+  await startServer({ cluster: 'a', pid: 1 });
+  await startServer({ cluster: 'a' });
+  await run({}, ['status']);
+  for (const args of [['leave'], ['join', 'a:1']]) expect((await run({}, args)).exitCode).toBe(EXIT.USAGE);
+  expect(countRequests().toSorted()).toEqual([0, 1]);
+});
+
+test('the certificate is checked for a given URL, but not for the verified local server', async () => {
+  const { url, received } = await startServer({ isTls: true });
+  expect((await run({ DHT_TOKEN: 'a:b', DHT_URL: url }, ['ls'])).stderr).toContain('certificate');
+  await run(ROOT, ['ls']);
+  expect(received).toEqual(['Bearer admin:password']);
+});
+
+test("other users can read the record despite the server's umask", async () => {
+  const previous = process.umask(0o077);
+  await startServer().finally(() => process.umask(previous));
+  expect(readdirSync(directory).map((name) => statSync(join(directory, name)).mode & 0o777)).toEqual([0o644]);
 });
 
 test.each<[Record<string, string>, Record<string, string>, object | null]>([

@@ -2,7 +2,7 @@
 import { expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
-import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
+import { FakeAdapters, PROGRAM_OPTIONS, jsonResponse } from './fake-adapters.ts';
 
 const QUOTA = {
   bytes: 10 * 2 ** 30,
@@ -18,8 +18,7 @@ async function runBucket(
 ): Promise<{ code: number; stdout: string; stderr: string; request: unknown }> {
   const adapters = new FakeAdapters();
   adapters.responses = [jsonResponse(200, response)];
-  const options = { environment: {}, program: ['dht'], version: '1', nodeFlags: [] };
-  const code = await runCommandLine(['bucket', ...args], adapters.createDeps(), options);
+  const code = await runCommandLine(['bucket', ...args], adapters.createDeps(), PROGRAM_OPTIONS);
   const [request] = adapters.requests;
   const body = request?.body instanceof Uint8Array ? (JSON.parse(request.body.toString()) as unknown) : null;
   const { stdout, stderr } = adapters;

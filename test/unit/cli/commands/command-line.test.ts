@@ -8,7 +8,7 @@ import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
 import { escapeControlCharacters } from '../../../../src/cli/commands/output.ts';
 import { formatBytes } from '../../../../src/common/domain/byte-text.ts';
 import { NoResponseError, type HttpResponse } from '../../../../src/common/ports/http-client.ts';
-import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
+import { FakeAdapters, PROGRAM_OPTIONS, jsonResponse } from './fake-adapters.ts';
 
 let adapters: FakeAdapters;
 
@@ -22,6 +22,7 @@ const run = (args: readonly string[], environment: Record<string, string> = {}):
     program: ['node', './bin/dht.js'],
     version: '1.2.3',
     nodeFlags: ['host', 'port'],
+    localServer: PROGRAM_OPTIONS.localServer,
   });
 
 const PROGRAM = createProgram(new FakeAdapters().createDeps(), {
@@ -29,6 +30,7 @@ const PROGRAM = createProgram(new FakeAdapters().createDeps(), {
   program: [],
   version: '',
   nodeFlags: [],
+  localServer: PROGRAM_OPTIONS.localServer,
 });
 const COMMAND_NAMES = PROGRAM.commands.map((command) => command.name());
 
@@ -118,16 +120,16 @@ describe('dht', () => {
     [['rm', '-r', 'a'], 'prefix "a" does not end with a slash; use "a/"'],
     [['rm', '-r', 'a/', 'b/'], '-r accepts only one prefix'],
     [['rm', 'a', '--all'], '--all requires -r'],
-    [['put', '-'], 'reading from stdin requires --name'],
+    [['put', '-'], 'reading from stdin requires a key'],
     [['put', '-r', '..'], 'cannot derive a key from ".."'],
-    [['get', '-r', 'a', 'b'], "too many arguments for 'get'"],
+    [['get', '-r', 'a', 'b'], 'too many arguments'],
     [['get', '-r', 'a', '-o', 'b'], "cannot be used with option '-r, --recursive'"],
     [['ls', 'a', 'b'], "too many arguments for 'ls'"],
     [['ls', '--delimiter', ''], 'must not be empty'],
     [['get'], "missing required argument 'key'"],
     [['get', 'a', '-o'], 'argument missing'],
     [['get', 'a', '--version'], "unknown option '--version'"],
-    [['get', 'a/'], 'key "a/" ends with a slash'],
+    [['get', 'a/'], '"a/" ends with a slash'],
     [['rm'], "missing required argument 'keys'"],
     [['join'], "missing required argument 'seeds'"],
     [['status', 'x'], "too many arguments for 'status'"],
@@ -221,7 +223,7 @@ describe('dht put', () => {
 
   test('sends no request for a missing file', async () => {
     expect(await run(['put', 'none'])).toBe(EXIT.ERROR);
-    expect(adapters.stderr).toBe("dht: none: ENOENT: no such file or directory, open 'none'\n");
+    expect(adapters.stderr).toBe("dht: nothing was uploaded: ENOENT: no such file or directory, open 'none'\n");
     expect(adapters.requests).toEqual([]);
   });
 
@@ -229,7 +231,7 @@ describe('dht put', () => {
     adapters.inputFiles.set('a', Buffer.from('x'));
     adapters.responses = [jsonResponse(201, buildPutResult('a', 'x'))];
     await run(['put', 'a']);
-    expect(adapters.stderr).toBe('');
+    expect(adapters.stderr).not.toContain('%');
     adapters.isInteractive = true;
     await run(['put', 'a']);
     expect(adapters.stderr).toContain('100%');

@@ -4,9 +4,9 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
 import type { HttpResponse, HttpUpload } from '../../../../src/common/ports/http-client.ts';
-import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
+import { FakeAdapters, PROGRAM_OPTIONS, jsonResponse } from './fake-adapters.ts';
 
-const OPTIONS = { environment: {}, program: [], version: '1.2.3', nodeFlags: [] };
+const OPTIONS = { ...PROGRAM_OPTIONS, version: '1.2.3' };
 let adapters: FakeAdapters;
 
 beforeEach(() => {

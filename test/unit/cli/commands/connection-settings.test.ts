@@ -2,18 +2,18 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
-import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
+import { FakeAdapters, PROGRAM_OPTIONS, jsonResponse } from './fake-adapters.ts';
 
 const TOKEN = 'abcdefghijklmnopqrst';
 let adapters: FakeAdapters;
 
 beforeEach(() => {
   adapters = new FakeAdapters();
-  adapters.handler = ({ method }) => jsonResponse(method === 'DELETE' ? 204 : 200, { objects: [], commonPrefixes: [] });
+  adapters.handler = ({ method }) => jsonResponse(method === 'DELETE' ? 204 : 200, { buckets: [] });
 });
 
 const run = (args: readonly string[], environment: Record<string, string> = {}): Promise<number> =>
-  runCommandLine(args, adapters.createDeps(), { environment, program: ['dht'], version: '1', nodeFlags: [] });
+  runCommandLine(args, adapters.createDeps(), { ...PROGRAM_OPTIONS, environment });
 const getLastAuthorization = (): string | undefined => adapters.requests.at(-1)?.headers['authorization'];
 
 describe('token handling', () => {
@@ -73,7 +73,7 @@ test('status uses the cluster secret if DHT_TOKEN_FILE is missing, as in a pod w
 
 test('treats an empty variable as unset', async () => {
   expect(await run(['ls'], { DHT_TOKEN: '\n', DHT_URL: ' ', DHT_TOKEN_FILE: '' })).toBe(EXIT.OK);
-  expect([getLastAuthorization(), adapters.requests[0]?.url]).toEqual([undefined, 'http://localhost:8080/v1/objects']);
+  expect([getLastAuthorization(), adapters.requests[0]?.url]).toEqual([undefined, 'http://localhost:8080/v1/buckets']);
 });
 
 test.each([
@@ -104,6 +104,7 @@ test.each([
   'http://a b',
   '',
 ])('rejects the URL %j before sending a request', async (url) => {
+  adapters.inputFiles.set('a', Buffer.from('x'));
   for (const args of [
     ['ls', '--url', url],
     ['put', 'a', '--url', url],
@@ -115,5 +116,5 @@ test.each([
 
 test('ignores a trailing newline in a URL', async () => {
   expect(await run(['ls'], { DHT_URL: 'https://a:1/\n' })).toBe(EXIT.OK);
-  expect(adapters.requests[0]?.url).toBe('https://a:1/v1/objects');
+  expect(adapters.requests[0]?.url).toBe('https://a:1/v1/buckets');
 });

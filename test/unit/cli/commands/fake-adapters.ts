@@ -1,5 +1,6 @@
 /** In-memory CommandDeps that record all calls. */
-import type { CommandDeps } from '../../../../src/cli/commands/command-context.ts';
+import { join } from 'node:path';
+import type { CommandDeps, CommandOptions } from '../../../../src/cli/commands/command-context.ts';
 import type { MonotonicMs, WallMs } from '../../../../src/common/domain/instant.ts';
 import type { ChildExitStatus, ChildProcessOptions } from '../../../../src/common/ports/child-processes.ts';
 import type { HttpClient, HttpRequest, HttpResponse } from '../../../../src/common/ports/http-client.ts';
@@ -179,10 +180,10 @@ export class FakeAdapters {
               ? { kind: 'stream', open: () => Promise.resolve(this.#createStream(path)) }
               : { kind: 'file', target: this.#createFileTarget(path) },
           ),
-        resolveTarget: (segments) =>
+        resolveTarget: (segments, directory = '.') =>
           segments.some((segment) => ['', '.', '..'].includes(segment))
             ? Promise.reject(new Error(`"${segments.join('/')}" is not a valid path`))
-            : Promise.resolve(this.#createFileTarget(segments.join('/'))),
+            : Promise.resolve(this.#createFileTarget(join(directory, ...segments))),
         makeDirectory: () => Promise.resolve(),
         createSecret: (path, text) => Promise.resolve(void this.outputFiles.set(path, Buffer.from(text))),
       },
@@ -234,4 +235,14 @@ export function jsonResponse(status: number, value: unknown, headers: Record<str
   return { status, headers: new Map(Object.entries(headers)), body: Buffer.from(JSON.stringify(value)) };
 }
 
-export const PROGRAM_OPTIONS = { environment: {}, program: ['dht'], version: '1', nodeFlags: [] };
+export const PROGRAM_OPTIONS: CommandOptions = {
+  environment: {},
+  program: ['dht'],
+  version: '1',
+  nodeFlags: [],
+  localServer: {
+    find: () => [{ gatewayUrl: 'http://localhost:8080', adminUrl: 'http://localhost:9464' }],
+    readRootKey: () => Promise.resolve(null),
+    restrictToServer: () => false,
+  },
+};

@@ -112,7 +112,7 @@ describe('dht put', () => {
   });
 
   test.each([
-    [['a/x', 'b/x'], 'a/x and b/x both map to key "x"; upload them separately with --name'],
+    [['a/x', 'b/x'], 'a/x and b/x both map to key "x"'],
     [['-r', 'a/dir', 'b/dir'], 'a/dir and b/dir both map to key "dir"'],
     [['-r', 'a/dir', 'b/dir/'], 'a/dir and b/dir/ both map to key "dir"'],
     [['-r', 'a/.', 'b/.'], 'a/. and b/. both map to key "."'],
@@ -131,21 +131,21 @@ describe('dht put', () => {
     expect(adapters.requests).toHaveLength(1);
   });
 
-  test('-r uploads the other paths if one is missing', async () => {
+  test('-r uploads nothing if one path is missing', async () => {
     for (const path of ['a/x', 'c/x']) adapters.inputFiles.set(path, Buffer.from(path));
     expect(await run('put', '-r', 'a', 'b', 'c')).toBe(EXIT.ERROR);
-    expect(adapters.requests.map(getObjectKey).sort()).toEqual(['a/x', 'c/x']);
+    expect(adapters.requests).toEqual([]);
   });
 
   test('continues after a failed file and reports every failure', async () => {
-    for (const name of ['a', 'c']) adapters.inputFiles.set(name, Buffer.from(name));
+    for (const name of ['a', 'b', 'c']) adapters.inputFiles.set(name, Buffer.from(name));
     adapters.handler = (request) =>
-      getObjectKey(request) === 'c'
+      getObjectKey(request) !== 'a'
         ? jsonResponse(507, { code: 'DHT_ERR_DISK_FULL', title: 'Full', retryable: false })
         : acceptUpload(request);
     expect(await run('put', 'a', 'b', 'c', '--json')).toBe(EXIT.ERROR);
     expect(adapters.stdout).toMatch(/^\[\{"name":"a".*\}\]\n\{"error":\{"message":"2 of 3 failed".*\}\n$/);
-    expect(adapters.stderr).toContain("dht: b: ENOENT: no such file or directory, open 'b'\n");
+    expect(adapters.stderr).toContain('dht: b: Full');
     expect(adapters.stderr).toContain('dht: c: Full');
     const { error } = JSON.parse(adapters.stdout.split('\n')[1] ?? '') as { error: { failures: { name: string }[] } };
     expect(error.failures.map(({ name }) => name).sort()).toEqual(['b', 'c']);
@@ -226,7 +226,7 @@ describe('dht put', () => {
     };
     const deps = adapters.createDeps({ ...adapters.http, upload: slowUpload });
     expect(await runCommandLine(['put', 'a', 'b'], deps, PROGRAM_OPTIONS)).toBe(EXIT.OK);
-    expect(adapters.stderr).toMatch(/^dht: still waiting for http:\/\/localhost:8080 after 5 s; [^\n]+\n$/);
+    expect(adapters.stderr.match(/^dht: still waiting for http:\/\/localhost:8080 after 5 s; /gm)).toHaveLength(1);
   });
 });
 
@@ -478,7 +478,7 @@ describe('dht ls', () => {
 
   test('--json prints one array, even if it is empty', async () => {
     adapters.responses = [jsonResponse(200, firstPage), jsonResponse(200, secondPage)];
-    await run('ls', '--json');
+    await run('ls', '-r', '--json');
     expect(JSON.parse(adapters.stdout)).toEqual([
       firstPage.objects[0],
       { prefix: 'b/' },
@@ -487,13 +487,13 @@ describe('dht ls', () => {
     ]);
     adapters.stdout = '';
     adapters.responses = [jsonResponse(200, { objects: [], commonPrefixes: [] })];
-    expect(await run('ls', '--json')).toBe(EXIT.OK);
+    expect(await run('ls', '-r', '--json')).toBe(EXIT.OK);
     expect(adapters.stdout).toBe('[]\n');
   });
 
   test('--json prints a complete array even if a later page fails', async () => {
     adapters.responses = [jsonResponse(200, firstPage), NOT_FOUND];
-    expect(await run('ls', '--json')).toBe(EXIT.ABSENT);
+    expect(await run('ls', '-r', '--json')).toBe(EXIT.ABSENT);
     expect(adapters.stdout).toMatch(/^\[[^]*\]\n\{"error":/);
   });
 });

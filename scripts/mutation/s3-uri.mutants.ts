@@ -1,0 +1,12 @@
+/** Mutants of the checks that limit what `dht rm` deletes. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+export const MUTANTS: readonly Mutant[] = createMutants(
+  'src/cli/commands/rm-command.ts',
+  ['test/integration/s3-uri.test.ts'],
+  [
+    ['rm -r also deletes sibling prefixes', 'toDirectoryPrefix(uri.name)', 'uri.name'],
+    ['rm deletes before it has checked every key', 'rejectDotSegments(name);', 'void name;'],
+    ['rm deletes before it has checked every bucket', 'keys.length > 1', 'false'],
+  ],
+);
