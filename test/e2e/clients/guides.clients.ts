@@ -8,7 +8,7 @@ import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { RealCluster, type RealNode } from '../../support/real-cluster.ts';
+import type { RealNode } from '../../support/real-cluster.ts';
 import { startDhtServer, type DhtServer } from './background-server.ts';
 import { readExamples, type Example } from './examples.ts';
 import { requireProgram, run } from './installed.ts';
@@ -46,11 +46,8 @@ function toPattern(output: string): RegExp {
   return new RegExp(`^${literals.map((text) => text.replaceAll(/\W/g, '\\$&')).join('.*')}$`);
 }
 
-/**
- * Runs the examples and checks their output. The documented ports 8080, 9000 and 9464 are redirected to `node`, and
- * port 8084 to `otherNode`.
- */
-async function checkExamples(examples: readonly Example[], node: Endpoints, otherNode = node): Promise<void> {
+/** Runs the examples and checks their output. The documented ports 8080, 9000 and 9464 are redirected to `node`. */
+async function checkExamples(examples: readonly Example[], node: Endpoints): Promise<void> {
   // After each example, the shell prints its status between two NUL bytes.
   const script = [
     `exec 2>&1; set -o pipefail; trap 'status=failed' ERR`,
@@ -59,7 +56,6 @@ async function checkExamples(examples: readonly Example[], node: Endpoints, othe
     .join('\n')
     .replaceAll('http://localhost:8080', node.url)
     .replaceAll('http://localhost:9000', node.url)
-    .replaceAll('http://localhost:8084', otherNode.url)
     .replaceAll('http://localhost:9464', node.adminUrl);
   const cwd = await mkdtemp(path.join(directory, 'page-'));
   const env = {
@@ -90,18 +86,4 @@ test('finds the examples of the feature guides', () => {
 test.concurrent.each(pages)('the examples in %s produce the documented output', async (page) => {
   const endpoints = { url: `http://${server.host}`, adminUrl: server.adminUrl };
   await checkExamples([...(await readExamples(SETUP_PAGE)), ...(await readExamples(page))], endpoints);
-});
-
-test('the README quick start stores an object in a bucket that the console lists', async () => {
-  const cluster = await RealCluster.create({ usesCompiledBuild: true });
-  try {
-    await cluster.startStable(2);
-    const [first, second] = cluster.nodes as [RealNode, RealNode];
-    await checkExamples(await readExamples('README.md'), first, second);
-    // The console makes the same two requests.
-    expect(await (await fetch(`${first.url}/v1/buckets`)).json()).toMatchObject({ buckets: [{ name: 'demo' }] });
-    expect(await (await fetch(`${first.url}/demo?list-type=2`)).text()).toContain('<Key>hello.txt</Key>');
-  } finally {
-    await cluster.stop();
-  }
 });

@@ -1,0 +1,98 @@
+/**
+ * Runs the README's commands as written, in a copy of the checkout and on the default ports. No other dht server may
+ * run on the machine.
+ */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { listRunnableBlocks } from '../../deploy/kube/guide-coverage.ts';
+import { listCodeBlocks } from '../../deploy/kube/guide.ts';
+import { waitUntil } from '../../support/program.ts';
+import { run } from '../clients/installed.ts';
+
+const ROOT = path.resolve(import.meta.dirname, '../../..');
+const README = path.join(ROOT, 'README.md');
+/** Includes `npm ci` and the build. */
+const START_TIMEOUT_MS = 240_000;
+
+const blocks = listCodeBlocks(README).filter(({ language }) => language !== 'mermaid');
+const readBlocks = (section: string): string[] =>
+  blocks.flatMap(({ heading, text }) => (heading === section ? text : []));
+
+const cwd = fs.mkdtempSync(path.join(tmpdir(), 'dht-readme-'));
+const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(DHT|MINIO|NODE_ENV)/.test(name)));
+
+beforeAll(() => {
+  const ignored = ['.git', 'node_modules', 'dist', 'release', 'data', 'store'].map((name) => path.join(ROOT, name));
+  fs.cpSync(ROOT, cwd, { recursive: true, filter: (source) => !ignored.includes(source) });
+});
+afterAll(() => fs.rmSync(cwd, { recursive: true, force: true }));
+
+/** Runs a section's first block until it prints `readyText`, then its second in another shell, and then `check`. */
+async function runSection(
+  section: string,
+  readyText: string,
+  check: (stdout: string) => Promise<void> | void,
+): Promise<void> {
+  const [start = '', commands = ''] = readBlocks(section);
+  const terminal = spawn('bash', ['-ec', `exec 2>&1\n${start}`], { cwd, env, detached: true });
+  const closed = once(terminal, 'close');
+  let log = '';
+  terminal.stdout.on('data', (chunk: Buffer) => (log += chunk.toString()));
+  try {
+    await waitUntil(
+      () => log.includes(readyText) || terminal.exitCode !== null,
+      () => log,
+      START_TIMEOUT_MS,
+    );
+    expect(log).toContain(readyText);
+    await check(await run('bash', ['-ec', commands], { cwd, env }));
+  } finally {
+    // Ctrl-C signals the whole process group.
+    if (terminal.exitCode === null && terminal.pid !== undefined) process.kill(-terminal.pid, 'SIGINT');
+    await closed;
+  }
+}
+
+test('every code block is run here, by the test of the Kubernetes guide, or by CI itself', () => {
+  const twice = (section: string): string[] => [section, section];
+  expect(blocks.map(({ heading }) => heading)).toEqual([
+    ...twice('Quick start'),
+    'Kubernetes',
+    'Tests',
+    ...twice('A development cluster'),
+    ...twice('The Chord exercise'),
+  ]);
+  expect(listRunnableBlocks().map(({ text }) => text)).toContain(readBlocks('Kubernetes')[0]);
+  expect(readBlocks('Tests')).toEqual(['npm ci && npm test\n']);
+  const ciScript = ['run', 'lib.sh'].map((file) => fs.readFileSync(path.join(ROOT, '.ci', file), 'utf8')).join('');
+  for (const command of [/^ .*npm ci\b/m, /^ *npm test\b/m]) expect(ciScript).toMatch(command);
+});
+
+test('the quick start leads to an object in the console', () =>
+  runSection('Quick start', 'Ready', async (stdout) => {
+    expect(stdout).toMatch(/ hello\.txt\nHello, world\n$/);
+    const [, url = '', accessKey, secretKey] =
+      /console\*\* at <(.+?)>.*?access key `(.+?)`.*?secret key `(.+?)`/s.exec(fs.readFileSync(README, 'utf8')) ?? [];
+    expect(await (await fetch(url)).text()).toContain('<script');
+    const body = JSON.stringify({ accessKey, secretKey });
+    const session = await fetch(`${url}/session`, { method: 'POST', headers: { 'x-console': '1' }, body });
+    const headers = { 'x-console': '1', cookie: session.headers.get('set-cookie')?.split(';')[0] ?? '' };
+    const read = async (target: string): Promise<string> => await (await fetch(url + target, { headers })).text();
+    expect(JSON.parse(await read('/gateway/v1/buckets'))).toMatchObject({ buckets: [{ name: 'demo' }] });
+    expect(await read('/gateway/demo?list-type=2')).toContain('<Key>hello.txt</Key>');
+  }));
+
+test('the development cluster serves an object through another node', () =>
+  runSection('A development cluster', 'is ready', (stdout) => {
+    expect(stdout).toMatch(/^Hello, world$.*Reported by localhost:7400/ms);
+  }));
+
+test("the Chord exercise's ring stores a bare name", () =>
+  runSection('The Chord exercise', 'is ready', (stdout) => {
+    expect(stdout).toMatch(/^LICENSE .* owner localhost:740\d$/m);
+    expect(JSON.parse(stdout.slice(stdout.indexOf('{')))).toMatchObject({ M: 16, files: expect.anything() });
+  }));
