@@ -13,7 +13,7 @@ export function renderMcCommands(): string {
 
 <!-- Generated from src/compat/minio/admin/equivalents.ts by "npm run generate -- mc". -->
 
-For \`dht\`, [set \`DHT_URL\` and \`DHT_TOKEN\`](../operations/deployment.md#several-machines) instead of an alias.
+For \`dht\`, [set \`DHT_URL\` and \`DHT_TOKEN\`](cli.md#finding-the-server) instead of an alias.
 
 These [work unchanged](../guides/mc-admin.md):
 

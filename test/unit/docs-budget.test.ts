@@ -31,11 +31,8 @@ test.each(['journalctl', 'docker logs', 'kubectl'])('the shell with %s has every
   expect(new Set(shell.match(/^show_\w+(?=\(\))/gm))).toEqual(used);
 });
 
-// Runbooks run `dht webhook` and others through the gateway, which by default they expect at localhost:8080.
-test.each([
-  ['journalctl', /DHT_URL=http:\/\/localhost:9000/],
-  ['kubectl', /port-forward .*\b8080\b/],
-])('the shell with %s reaches the gateway', (tool, pattern) => {
+// The commands do not find a server behind a forwarded port.
+test('the shell with kubectl sets both URLs', () => {
   const blocks = read('docs/operations/alerts.md').match(/^```sh\n.*?^```/gms) ?? [];
-  expect(blocks.find((block) => block.includes(tool))).toMatch(pattern);
+  expect(blocks.find((block) => block.includes('kubectl'))).toMatch(/DHT_URL=.*DHT_ADMIN_URL=/);
 });
