@@ -28,7 +28,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/platform/runtime/node-http-client.ts',
     ['test/integration/certs-directory.test.ts'],
-    [['a client with its own authority trusts those in CAs', " && !('ca' in options)", '']],
+    [['a client with its own authority trusts those in CAs', " || 'ca' in options", '']],
   ),
   ...createMutants('src/model/jobs/stale-uploads.ts', STALE_TESTS, [
     ['a recent part is ignored', ': lastPartMs > cutoffMs', ': false'],
