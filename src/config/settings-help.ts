@@ -39,6 +39,15 @@ set \`enableServiceLinks: false\`; otherwise a Service named \`dht\` injects var
 
 \`dht node --help\` also shows the allowed values. For a list, repeat the flag or separate the values with commas.
 
+\`dht server\` takes the same flags and variables, which take precedence over MinIO's variables. The exceptions are:
+
+- Its arguments replace \`--data-dir\`, and \`--anonymous\` has no effect.
+- It ignores \`DHT_HTTP_PORT\` and \`DHT_CONSOLE_PORT\`, and a host in \`MINIO_ADDRESS\` overrides \`DHT_HTTP_LISTEN\`.
+  Their flags override MinIO's addresses.
+- With drive URLs, it rejects \`--host\`, \`--port\`, \`--advertise\`, \`--join\`, \`--bootstrap-expect\` and
+  \`--insecure-transport\`.
+- It rejects a root key, a code, OpenID providers or notification targets that are set in both ways.
+
 | Flag and variable | Default | Description |
 |---|---|---|
 ${rows.join('\n')}

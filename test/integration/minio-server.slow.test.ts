@@ -180,18 +180,18 @@ test('a host that waits for others sends an S3 error with the default CORS heade
     expect(await request(target, { origin })).toEqual([503, undefined, undefined, undefined]);
 }, 60_000);
 
-test.each(['--address', '--console-address'])('names %s if its port is in use', async (flag) => {
+test.each(['--http-port', '--console-port'])('names %s if its port is in use', async (flag) => {
   const occupant = createServer().listen(0, '127.0.0.1').unref();
   await once(occupant, 'listening');
-  const address = `127.0.0.1:${(occupant.address() as AddressInfo).port}`;
+  const port = String((occupant.address() as AddressInfo).port);
   const environment = { HOME: directory, MINIO_ROOT_USER: FIRST_KEY.id, MINIO_ROOT_PASSWORD: FIRST_KEY.secret };
-  const server = new Program(['server', '--address', '127.0.0.1:0', flag, address, 'data'], environment);
+  const server = new Program(['server', '--address', '127.0.0.1:0', flag, port, 'data'], environment);
   expect(await server.exit).toBe(1);
   occupant.close();
   expect(server.stderr).toContain(`use ${flag} to choose another port`);
 });
 
-test('names the variable of an internal port that is in use, while it can still be changed', async () => {
+test('names the flag of an internal port that is in use, while it can still be changed', async () => {
   const port = await reservePortRange(2);
   const occupant = createServer().listen(port, '127.0.0.1').unref();
   await once(occupant, 'listening');

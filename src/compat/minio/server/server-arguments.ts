@@ -25,7 +25,7 @@ See ${GUIDE}.
 
 The settings of "dht node" apply too. A flag takes precedence over its DHT_* variable, and that over a MINIO_* variable.
 DHT_HTTP_LISTEN is the exception: it yields to MINIO_ADDRESS. The flags --http-listen, --http-port and --console-port
-may replace the two addresses above. Drive URLs determine --host, --port, --advertise, --join and --bootstrap-expect.
+override the two addresses above. Drive URLs determine --host, --port, --advertise, --join and --bootstrap-expect.
 `;
 
 const VALUE_FLAGS = ['address', 'console-address', 'certs-dir', 'config-dir'];
@@ -48,8 +48,6 @@ const UNSUPPORTED_FLAGS = new Map([
 
 /** The flags of `dht node` that set the same thing as one of MinIO's. */
 const EQUIVALENT_FLAGS = new Map([
-  ['http-port', 'address'],
-  ['console-port', 'console-address'],
   ['log-level', 'quiet'],
   ['log-format', 'json'],
 ]);

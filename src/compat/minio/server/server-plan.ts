@@ -86,7 +86,8 @@ export async function planServer(
   const { volumes, identity, parity, drives } = await planStorage({ ...inputs, kmsKey }, deployment, gateway, locate);
   const rootKey = await requireRootKey(inputs);
   const webConsole = readConsoleAddress(inputs, gateway);
-  const httpListen = readHttpInterface(inputs, gateway);
+  const httpListen =
+    args.nodeFlags['DHT_HTTP_LISTEN'] ?? gateway.host ?? environment.variables['DHT_HTTP_LISTEN'] ?? ALL_INTERFACES;
   const { defaultPair, certificates } = await readCertificates(inputs);
   const translated = {
     ...identity,
@@ -208,12 +209,6 @@ function readAddress({ flags, environment }: Inputs, flag: string, portSetting: 
   const address = text === undefined ? null : parseListenAddress(text, flags.has(flag) ? `--${flag}` : variable);
   const port = environment.nodeFlags[portSetting];
   return port === undefined ? address : { host: address?.host ?? null, port: Number(port) };
-}
-
-function readHttpInterface({ flags, environment: { nodeFlags, variables } }: Inputs, { host }: ListenAddress): string {
-  if ('DHT_HTTP_LISTEN' in nodeFlags && flags.has('address') && host !== null)
-    rejectSetting('set either a host in --address or --http-listen, not both');
-  return nodeFlags['DHT_HTTP_LISTEN'] ?? host ?? variables['DHT_HTTP_LISTEN'] ?? ALL_INTERFACES;
 }
 
 /** Returns null if the console is off. Port 0 selects a free port. */

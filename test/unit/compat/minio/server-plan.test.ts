@@ -103,8 +103,6 @@ describe('the command line', () => {
     ['/data --zone=', 'invalid --zone'],
     ['--audit-reads false /data', 'write --audit-reads=false'],
     ['--data-dir /data', 'list the drives as arguments'],
-    ['/data --http-port 1 --address :2', 'either --address or --http-port'],
-    ['/data --http-listen :: --address 127.0.0.1:2', 'not both'],
     ['/data --quiet --log-level debug', 'either --quiet or --log-level'],
     ['http://minio{1...4}/data --join a:1', '--join cannot be combined with drive URLs'],
     ['http://minio{1...4}/data --insecure-transport', 'cannot be combined with drive URLs'],
@@ -145,6 +143,11 @@ describe('the flags of dht node', () => {
     expect((await plan('/data', variables)).settings).toMatchObject({ httpListen: '127.0.0.1', consolePort: 9001 });
     const { settings } = await plan('/data --http-port 9100 --console-port 9101 --http-listen ::1', variables);
     expect(settings).toMatchObject({ httpListen: '::1', httpPort: 9100, consolePort: 9101, port: 29_100 });
+  });
+
+  test('replace the port of --address, as the error for a port in use advises', async () => {
+    const { settings } = await plan('/data --address 127.0.0.1:9000 --http-port 9100');
+    expect(settings).toMatchObject({ httpListen: '127.0.0.1', httpPort: 9100 });
   });
 
   test('replace the derived code and the default certificate', async () => {
