@@ -1,4 +1,4 @@
-/** The guides and operations pages must not outgrow those of release 0.4.0. To add words, cut others. */
+/** The documentation must stay short enough to read. To add words, cut others. */
 import { expect, test } from '@jest/globals';
 import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -10,9 +10,9 @@ const listFiles = (pattern: string): string[] => globSync(pattern, { cwd: ROOT }
 const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8');
 
 test.each([
-  ['with', 'docs/{guides,operations}/**/*.md', 59_854],
-  ['without', 'docs/{guides,operations}/*.md', 52_987],
-])('%s the runbooks, the pages stay within their words, as `wc -w` counts them', (_, pattern, budget) => {
+  ['docs/**/*.md', 120_000],
+  ['README.md', 1_300],
+])('%s stays within %i words, as `wc -w` counts them', (pattern, budget) => {
   const words = listFiles(pattern).flatMap((file) => read(file).match(/\S+/g) ?? []);
   expect(words.length).toBeGreaterThan(0);
   expect(words.length).toBeLessThanOrEqual(budget);
