@@ -234,10 +234,9 @@ function translateIdentity(
     DHT_PORT: variables['DHT_PORT'] ?? String(node?.port ?? peerPort),
   };
   if (Number(name.DHT_PORT) === 0) rejectSetting('--port must not be 0, because it is part of the name of the node');
+  const setting = environment.findSetting('DHT_HOST', 'DHT_PORT') ?? '--host';
   if (node !== null && (name.DHT_HOST.replaceAll(':', '-') !== node.host || Number(name.DHT_PORT) !== node.port))
-    rejectSetting(
-      `the volume belongs to the node ${node.host}:${node.port}; remove ${environment.findSetting('DHT_HOST', 'DHT_PORT') ?? '--host'}`,
-    );
+    rejectSetting(`the volume belongs to the node ${node.host}:${node.port}; remove ${setting}`);
   return name;
 }
 
