@@ -18,7 +18,7 @@ import { compareBallots, equalBallots, type Ballot } from '../common/domain/ball
 import { getShardSize } from '../common/domain/erasure-code.ts';
 import { DhtError } from '../common/domain/error-catalog.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
-import type { Layout } from '../common/domain/layout.ts';
+import type { Layout, LayoutSlot } from '../common/domain/layout.ts';
 import {
   MAX_CONTENT_TYPE_BYTES,
   MAX_EPOCH,
@@ -55,7 +55,6 @@ import type {
   BodyIdentity,
   BodyWriter,
   DamagedChunk,
-  LayoutSlot,
   LinkOutcome,
   LoadedRecord,
   NamedPage,

@@ -6,11 +6,10 @@
  */
 import { compareBallots, getBallotWallMs, isZeroBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
 import type { ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
-import type { Layout } from '../common/domain/layout.ts';
+import { EMPTY_SLOT, type Layout, type LayoutSlot } from '../common/domain/layout.ts';
 import { countRestores } from '../common/domain/restore.ts';
 import type { Position } from '../common/domain/ring-position.ts';
 import type { LogRecord } from './log/log-record.ts';
-import type { LayoutSlot } from './register-store.ts';
 
 /** A peer's last known boot count and write-ahead log position. */
 export interface PeerPosition {
@@ -18,7 +17,6 @@ export interface PeerPosition {
   readonly position: number;
 }
 
-const EMPTY_SLOT: LayoutSlot = { promised: ZERO_BALLOT, accepted: null };
 /** Four times the maximum cluster size, so that only the IDs of long-gone nodes are evicted. */
 const MAX_TRACKED_PEERS = 4000;
 

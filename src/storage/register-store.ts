@@ -19,7 +19,7 @@ import type { ShardId } from '../common/domain/erasure-code.ts';
 import type { DhtError } from '../common/domain/error-catalog.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
 import type { MonotonicMs } from '../common/domain/instant.ts';
-import type { Layout } from '../common/domain/layout.ts';
+import type { Layout, LayoutSlot } from '../common/domain/layout.ts';
 import type { ObjectKey, Position, TokenRange } from '../common/domain/ring-position.ts';
 import type { ObjectRecord, RecordBody } from '../common/domain/stored-object.ts';
 
@@ -450,12 +450,6 @@ export interface RegisterStore {
 /** Returns whether a record with this body may be accepted (R6). An empty body needs no staging. */
 export function isBodyStored(store: Pick<RegisterStore, 'hasBody'>, key: ObjectKey, body: RecordBody): boolean {
   return body.size === 0 || store.hasBody(key, body.bodyId);
-}
-
-/** Paxos acceptor state for choosing the next layout (cluster membership and token assignment). */
-export interface LayoutSlot {
-  readonly promised: Ballot;
-  readonly accepted: { readonly ballot: Ballot; readonly value: Layout } | null;
 }
 
 /** Durable node state other than registers. Changes apply immediately and resolve when durable. */

@@ -2,7 +2,7 @@
  * Handling of media errors. A bad sector fails with EIO permanently, but a single EIO may be a transient cable or
  * controller fault. A read is therefore retried once after a delay, and a second EIO is treated as corruption.
  */
-import { getDiskErrorCode } from './bodies/disk-errors.ts';
+import { getErrnoCode } from '../common/domain/caught-errors.ts';
 
 /** ext4 and XFS report corrupt metadata as EBADMSG (74) or EUCLEAN (117), for which Node.js has no names. */
 const UNREADABLE_CODES: ReadonlySet<unknown> = new Set([
@@ -13,8 +13,8 @@ const UNREADABLE_CODES: ReadonlySet<unknown> = new Set([
 
 export function isUnreadable(error: unknown): boolean {
   return (
-    UNREADABLE_CODES.has(getDiskErrorCode(error)) ||
-    (error instanceof Error && UNREADABLE_CODES.has(getDiskErrorCode(error.cause)))
+    UNREADABLE_CODES.has(getErrnoCode(error)) ||
+    (error instanceof Error && UNREADABLE_CODES.has(getErrnoCode(error.cause)))
   );
 }
 

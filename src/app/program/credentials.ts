@@ -1,5 +1,6 @@
 /** Loads a node's cluster secret, root key and TLS certificate. The certificate is reloaded when its files change. */
 import { dirname } from 'node:path';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { ACCESS_KEY, SECRET_KEY } from '../../config/value-types.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
@@ -9,7 +10,6 @@ import { Installation } from '../../platform/kubernetes/installation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
-import { getErrnoCode } from '../../platform/runtime/error-code.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';

@@ -4,11 +4,11 @@ import type { LocalServer, ServerUrls } from '../../cli/commands/command-context
 import { CommandFailure, EXIT } from '../../cli/commands/exit-code.ts';
 import { formatAddress, isLoopback, isWildcardHost } from '../../common/domain/node-address.ts';
 import { readRootKey } from '../../compat/minio/server/root-credentials.ts';
-import { ServerEnvironment, type Environment } from '../../compat/minio/server/server-environment.ts';
+import { ServerEnvironment } from '../../compat/minio/server/server-environment.ts';
 import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
 import type { ConnectionVerifier } from '../../platform/runtime/node-http-client.ts';
 import { ServerRegistry, type ServerEndpoints } from '../../platform/runtime/server-registry.ts';
-import { getBindInterfaces } from '../../config/parse-settings.ts';
+import { getBindInterfaces, type Environment } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 
 const PORTS = [

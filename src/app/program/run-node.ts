@@ -1,4 +1,5 @@
 /** Sets up logging and process-level error handling, then runs the node. */
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { EXIT } from '../../common/domain/exit-codes.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
@@ -38,7 +39,7 @@ export async function runDriveNode(link: SupervisorLink): Promise<void> {
   const { settings } = link;
   await runProcess(settings, { node: formatAddress(settings), drive: settings.dataDir }, (log) =>
     serve(settings, log, link, link.minio ?? undefined).catch((error: unknown) => {
-      link.reportStartupFailure(error instanceof Error ? error.message : String(error), error instanceof RefusalError);
+      link.reportStartupFailure(getErrorMessage(error), error instanceof RefusalError);
       throw error;
     }),
   );

@@ -1,6 +1,6 @@
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
-import { getErrnoCode } from '../../platform/runtime/error-code.ts';
 import { NodeDisk } from '../../platform/runtime/node-disk.ts';
 import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
 import { withFileTimeout } from '../../platform/runtime/read-timeout.ts';

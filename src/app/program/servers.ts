@@ -1,5 +1,6 @@
 /** Starts the HTTP servers before the node itself, so that clients and probes get a "not ready" response. */
 import { assertDefined } from '../../common/domain/assert.ts';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { getWebsiteHosts } from '../../config/website-settings.ts';
 import { getAdvertisedAddress, getBindInterfaces, LOOPBACK } from '../../config/parse-settings.ts';
@@ -46,7 +47,6 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { capConcurrentRequests, type ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
 import { readConsolePage } from '../../platform/runtime/console-page.ts';
-import { getErrnoCode } from '../../platform/runtime/error-code.ts';
 import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-server.ts';
 import { NODE_HEAP } from '../../platform/runtime/node-heap.ts';
 import { getProgramCommand } from '../../platform/runtime/program-command.ts';

@@ -1,6 +1,7 @@
 /** Runs the drive supervisor from startup to exit, and opens the ports that its nodes share. */
 import type { MetricsSource } from '../../api/admin/metrics-handler.ts';
 import type { HealthChecks } from '../../api/admin/health.ts';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { CheckLiveness, CheckReadiness, CheckStartup, GetMetrics } from '../../common/operations/process.ts';
 import { createProbesApp } from '../../api/admin/probes-app.ts';
 import { createSupervisorApp } from '../../api/admin/supervisor-app.ts';
@@ -16,7 +17,6 @@ import type { ServerOptions } from '../../compat/minio/server/server-options.ts'
 import { mergeExpositions } from '../../platform/metrics/merge-expositions.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { readManifestText } from '../../platform/runtime/drive-files.ts';
-import { getErrnoCode } from '../../platform/runtime/error-code.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
 import { HttpServer } from '../../platform/runtime/http-server.ts';
 import { proxyToLoopback } from '../../platform/runtime/loopback-proxy.ts';

@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import { z } from 'zod';
 import type { GrantJson } from '../../common/domain/api-types.ts';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { ListBuckets } from '../../common/operations/buckets.ts';
 import {
@@ -20,7 +21,7 @@ import type { Input } from '../../common/operations/operation.ts';
 import { fetchBucketNames } from './bucket-command.ts';
 import type { CommandContext } from './command-context.ts';
 import { resolveGatewayCredentials } from './connection-settings.ts';
-import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
+import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
 import { printLostRecords } from './lost-commands.ts';
 import { NodeClient } from './node-client.ts';
 import { collectValues } from './option-parsers.ts';

@@ -6,11 +6,12 @@ import {
   type ConfigFileJson,
   type ConfigImportJson,
 } from '../../common/domain/api-types.ts';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { MAX_CONFIG_FILE_BYTES } from '../../common/domain/limits.ts';
 import { ExportConfig, ImportConfig } from '../../common/operations/configuration.ts';
 import type { Input } from '../../common/operations/operation.ts';
 import type { CommandContext } from './command-context.ts';
-import { CommandFailure, EXIT, getErrorMessage, ReportedFailure } from './exit-code.ts';
+import { CommandFailure, EXIT, ReportedFailure } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { printNotice, printResult } from './output.ts';
 import { readWithRetries } from './retries.ts';

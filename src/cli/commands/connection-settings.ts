@@ -2,9 +2,10 @@
  * Resolves endpoints and credentials from flags, environment variables and files. Surrounding whitespace is ignored,
  * because values from Kubernetes Secrets often end with a newline.
  */
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import type { AccessKey } from '../../common/s3-client/signing.ts';
 import type { CommandContext, LocalServer } from './command-context.ts';
-import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
+import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
 
 const MAX_FILE_BYTES = 1024 * 1024;
 /** Matches ACCESS_KEY:SECRET_KEY, whose secret may contain ":", or the operator token. */

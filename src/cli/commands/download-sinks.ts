@@ -1,6 +1,7 @@
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import type { FileTarget, OpenFile, PartialFile } from '../../common/ports/local-files.ts';
 import type { DownloadSink } from './download.ts';
-import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';
+import { CommandFailure, EXIT } from './exit-code.ts';
 
 /** Smaller partial files are deleted on failure, because downloading them again is cheap. */
 const MIN_RESUMABLE_BYTES = 1024 * 1024;

@@ -8,11 +8,12 @@
  * other download fails.
  */
 import { createHash, type Hash } from 'node:crypto';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { startBlake3 } from '../../common/encoding/blake3.ts';
 import { sleep, type Clock } from '../../common/ports/clock.ts';
 import type { HttpDownload } from '../../common/ports/http-client.ts';
 import type { OpenFile } from '../../common/ports/local-files.ts';
-import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';
+import { CommandFailure, EXIT } from './exit-code.ts';
 import { HttpStatusError } from './node-response.ts';
 import type { NodeClient } from './node-client.ts';
 

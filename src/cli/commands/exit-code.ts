@@ -38,7 +38,3 @@ export class ReportedFailure extends CommandFailure {}
 export function createUsageError(message: string): CommandFailure {
   return new CommandFailure(EXIT.USAGE, `${message} (see "dht help")`);
 }
-
-export function getErrorMessage(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
-}

@@ -1,5 +1,6 @@
 /** `dht import`: copies buckets with their history from another S3 server. See docs/internals/import.md. */
 import { Option, type Command } from 'commander';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { MAX_IAM_EXPORT_BYTES } from '../../common/domain/limits.ts';
 import { ImportIam } from '../../common/operations/identities.ts';
 import { importBuckets } from '../../migration/copy/bucket-import.ts';
@@ -18,7 +19,7 @@ import {
   resolveGatewayUrls,
   resolveSourceKey,
 } from './connection-settings.ts';
-import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
+import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
 import { ReportPrinter } from './import-printer.ts';
 import { NodeClient } from './node-client.ts';
 import { HttpStatusError } from './node-response.ts';

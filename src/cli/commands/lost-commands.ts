@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import type { DiscardJson } from '../../common/domain/api-types.ts';
 import { formatBytes } from '../../common/domain/byte-text.ts';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { formatLostItem, formatLostRecords } from '../../common/domain/lost-item-text.ts';
 import {
   AdoptLostObject,
@@ -12,7 +13,7 @@ import {
 import type { Output } from '../../common/operations/operation.ts';
 import type { OpenFile } from '../../common/ports/local-files.ts';
 import type { CommandContext } from './command-context.ts';
-import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';
+import { CommandFailure, EXIT } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { parseNonEmpty } from './option-parsers.ts';
 import { printNotice, printResult, ResultWriter } from './output.ts';

@@ -1,5 +1,6 @@
 import type { z } from 'zod';
 import { receiptSchema, type ListPageJson } from '../../common/domain/api-types.ts';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { IdempotencyKeyGenerator } from '../../common/domain/operation-key.ts';
 import { ApiClient } from '../../common/operations/client.ts';
 import { GetObject, ListObjects } from '../../common/operations/objects.ts';
@@ -29,7 +30,7 @@ import {
   type GatewayCredentials,
   type TargetPort,
 } from './connection-settings.ts';
-import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
+import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
 import { HttpStatusError, parseJsonResponse, toStatusError } from './node-response.ts';
 import { printNotice } from './output.ts';
 import { readWithRetries, writeWithRetries } from './retries.ts';

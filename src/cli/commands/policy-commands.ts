@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import { z } from 'zod';
 import { userSchema } from '../../common/domain/api-types.ts';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { describeEditableClaims } from '../../common/domain/jwt-claims.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import {
@@ -19,7 +20,7 @@ import {
 } from '../../common/operations/identities.ts';
 import type { Input, Operation } from '../../common/operations/operation.ts';
 import type { CommandContext } from './command-context.ts';
-import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
+import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
 import { printLostRecords } from './lost-commands.ts';
 import { NodeClient } from './node-client.ts';
 import { collectValues } from './option-parsers.ts';

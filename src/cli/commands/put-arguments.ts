@@ -1,7 +1,8 @@
 /** Maps the arguments of `dht put` to object names, and checks all of them before the first upload. */
 import { basename, normalize } from 'node:path';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
-import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
+import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
 import { parseS3Uri, rejectDotSegments, S3_SCHEME, toDirectoryPrefix } from './s3-uri.ts';
 
 /** A file that is literally named "-" can be given as `./-`. */

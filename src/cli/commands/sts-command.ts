@@ -1,8 +1,9 @@
 /** `dht sts`: create temporary credentials, and show whose credentials are in use. */
 import type { Command } from 'commander';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { getChildText, type XmlElement } from '../../common/s3-client/xml-response.ts';
 import type { CommandContext } from './command-context.ts';
-import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
+import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { collectValues, createIntegerParser, parseNonEmpty } from './option-parsers.ts';
 import { printResult } from './output.ts';

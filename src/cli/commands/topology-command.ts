@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import { z } from 'zod';
 import { ringSchema, type ConversionJson, type TopologyChangeJson } from '../../common/domain/api-types.ts';
 import { formatBytes } from '../../common/domain/byte-text.ts';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { formatCode, formatRecoveryNote } from '../../common/domain/erasure-code.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import {
@@ -16,7 +17,7 @@ import type { Input } from '../../common/operations/operation.ts';
 import { sleep } from '../../common/ports/clock.ts';
 import { formatMovement, formatPercent, formatUsableCapacity, MAX_WAIT_SECONDS } from './cluster-commands.ts';
 import type { CommandContext } from './command-context.ts';
-import { CommandFailure, createUsageError, EXIT, getErrorMessage, ReportedFailure } from './exit-code.ts';
+import { CommandFailure, createUsageError, EXIT, ReportedFailure } from './exit-code.ts';
 import { ProgressLine } from './fsck-command.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser, parseCodeOption } from './option-parsers.ts';

@@ -1,5 +1,6 @@
 /** `dht webhook`: manages the destinations of bucket notifications. */
 import type { Command } from 'commander';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { formatDuration } from '../../common/domain/duration-text.ts';
 import { describeTargetId } from '../../common/domain/notification-target.ts';
 import { MAX_WEBHOOK_CA_BYTES } from '../../common/domain/webhook.ts';
@@ -10,7 +11,6 @@ import { CommandFailure, EXIT } from './exit-code.ts';
 import { printLostRecords } from './lost-commands.ts';
 import { NodeClient } from './node-client.ts';
 import { printNotice, printResult } from './output.ts';
-import { getErrorMessage } from './exit-code.ts';
 
 interface AddFlags {
   readonly authTokenFile?: string;

@@ -8,22 +8,9 @@
  * sending the reply. Source: [PaxosSimple] "Choosing a Value"; protocol L1.
  */
 import { assert, assertNever } from '../../common/domain/assert.ts';
-import { compareBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { compareBallots, type Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-
-/** A voter's promise and accepted value for instance layout.epoch + 1. */
-export interface LayoutSlot {
-  readonly promised: Ballot;
-  readonly accepted: LayoutPaxosVote | null;
-}
-
-export interface LayoutPaxosVote {
-  readonly ballot: Ballot;
-  readonly value: Layout;
-}
-
-export const EMPTY_SLOT: LayoutSlot = { promised: ZERO_BALLOT, accepted: null };
+import type { Layout, LayoutPaxosVote, LayoutSlot } from '../../common/domain/layout.ts';
 
 /** In both requests, `layout` is the current layout, whose voters choose the next one. */
 export type LayoutPaxosRequest =

@@ -15,8 +15,8 @@
 import { assert, assertNever } from '../../common/domain/assert.ts';
 import { compareBallots, type Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { LayoutPaxosReply, LayoutPaxosRequest, LayoutPaxosVote } from './layout-paxos-acceptor.ts';
+import type { Layout, LayoutPaxosVote } from '../../common/domain/layout.ts';
+import type { LayoutPaxosReply, LayoutPaxosRequest } from './layout-paxos-acceptor.ts';
 
 export interface ProposerState {
   /** The current layout, whose voters choose the next one. */

@@ -11,9 +11,8 @@
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import { EMPTY_SLOT, type Layout, type LayoutSlot } from '../../common/domain/layout.ts';
 import { planAdoption, isNewerLayout } from '../layout/adoption.ts';
-import { EMPTY_SLOT, type LayoutSlot } from '../layout/layout-paxos-acceptor.ts';
 import { compareLineage } from '../layout/lineage.ts';
 import { findMember } from '../ring/placement.ts';
 import type { EffectTracker } from './effect-tracker.ts';

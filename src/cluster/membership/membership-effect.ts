@@ -4,12 +4,11 @@
  */
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout, LayoutSlot } from '../../common/domain/layout.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { TokenRange } from '../../common/domain/ring-position.ts';
 import type { LogFields } from '../../common/ports/log.ts';
 import type { PeerReply } from '../../rpc/protocol/message.ts';
-import type { LayoutSlot } from '../layout/layout-paxos-acceptor.ts';
 import type { OutgoingRequest } from './membership-event.ts';
 
 export type MembershipEffect =

@@ -355,3 +355,8 @@ export class DhtError extends Error {
     this.code = code;
   }
 }
+
+export function ignoreDhtError(error: unknown): null {
+  if (error instanceof DhtError) return null;
+  throw error;
+}

@@ -1,4 +1,4 @@
-/** Measures a JSON text before it is parsed. A parsed value takes up to 100 bytes, however short its text. */
+/** Inspects untrusted JSON. A parsed value takes up to 100 bytes, however short its text, so count them first. */
 const [QUOTE, BACKSLASH, COMMA, OPEN_BRACKET, OPEN_BRACE] = Buffer.from('"\\,[{');
 
 /** Returns an upper bound on the array elements and object members in a JSON text, without allocating them. */
@@ -12,4 +12,10 @@ export function countJsonValues(bytes: Buffer): number {
     else if (!isInString && (byte === COMMA || byte === OPEN_BRACKET || byte === OPEN_BRACE)) count++;
   }
   return count;
+}
+
+export type JsonObject = Readonly<Record<string, unknown>>;
+
+export function isJsonObject(value: unknown): value is JsonObject {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }

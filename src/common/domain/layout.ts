@@ -6,6 +6,7 @@
  * wraps around 0. Each range has two replica sets, `old` and `new`, which differ only during a rebalance.
  * Source: protocol#layouts.
  */
+import { ZERO_BALLOT, type Ballot } from './ballot.ts';
 import type { ErasureCode } from './erasure-code.ts';
 import type { ClusterId, Epoch, NodeId } from './ids.ts';
 import type { Position } from './ring-position.ts';
@@ -133,3 +134,16 @@ export function findLayoutRange({ ranges }: Layout, position: Position): LayoutR
   }
   return ranges[low] ?? ranges[0];
 }
+
+export interface LayoutPaxosVote {
+  readonly ballot: Ballot;
+  readonly value: Layout;
+}
+
+/** A voter's promise and accepted value for instance layout.epoch + 1. */
+export interface LayoutSlot {
+  readonly promised: Ballot;
+  readonly accepted: LayoutPaxosVote | null;
+}
+
+export const EMPTY_SLOT: LayoutSlot = { promised: ZERO_BALLOT, accepted: null };

@@ -60,3 +60,6 @@ export function parseHexDigits(text: string, from: number, to: number): number {
   }
   return value;
 }
+
+/** The size of an ObjectKey in binary form. */
+export const KEY_BYTES = 20;

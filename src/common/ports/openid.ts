@@ -1,7 +1,6 @@
 /** The cryptography and protocol messages of OpenID Connect. They need WebCrypto, which runs on the thread pool. */
+import type { JsonObject } from '../domain/json-values.ts';
 import type { HttpRequest, HttpResponse } from './http-client.ts';
-
-export type JsonObject = Readonly<Record<string, unknown>>;
 
 /** A client of a provider, and the secrets of one authorization code flow. */
 export interface CodeFlow {

@@ -184,3 +184,5 @@ export function formatCompletion(parts: readonly Fields[]): Buffer {
   });
   return Buffer.from(`<CompleteMultipartUpload>${elements.join('')}</CompleteMultipartUpload>`);
 }
+
+export const SSE_HEADER = 'x-amz-server-side-encryption';

@@ -1,5 +1,6 @@
 /** One drive of the supervisor: its files, its node process and its restart backoff. */
 import { dirname, resolve as resolvePath } from 'node:path';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import type { DriveRequest, SupervisedDrive } from '../../common/domain/drive-control.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
@@ -10,7 +11,6 @@ import type { ServerOptions } from '../../compat/minio/server/server-options.ts'
 import { encryptSecret } from '../../iam/identity/secret-encryption.ts';
 import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
 import type { DriveContents } from '../../platform/runtime/drive-files.ts';
-import { getErrnoCode } from '../../platform/runtime/error-code.ts';
 import { withFileTimeout } from '../../platform/runtime/read-timeout.ts';
 import type { Connection, ProcessExit } from '../../platform/runtime/supervised-process.ts';
 import { releaseIfConfirmed, type Grant } from '../enrollment/enrollment-rules.ts';

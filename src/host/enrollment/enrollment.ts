@@ -6,6 +6,7 @@
  */
 import { hash } from 'node:crypto';
 import type { AuditLog } from '../../api/http/audit-log.ts';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ByteNetwork, ByteStream, RejectedConnection } from '../../common/ports/byte-network.ts';
@@ -13,7 +14,6 @@ import type { Random } from '../../common/ports/random.ts';
 import type { HostList, ListedHost } from '../../compat/minio/server/server-drives.ts';
 import type { Credential } from '../../iam/identity/identities.ts';
 import { parseClusterSecret, type TransportKeys } from '../../platform/runtime/cluster-secret.ts';
-import { getErrnoCode } from '../../platform/runtime/error-code.ts';
 import { RefusalError } from '../refusal.ts';
 import { generateStoredSecret, parseStoredSecret, type SecretOptions } from '../stored-secret.ts';
 import {

@@ -6,6 +6,7 @@
  *
  * Source: [IAM] "Identity-based policies and resource-based policies".
  */
+import type { JsonObject } from '../../common/domain/json-values.ts';
 import { KNOWN_ACTIONS, MINIO_ACTIONS, toEnforcedAction } from './actions.ts';
 import {
   ARN_PREFIX,
@@ -22,7 +23,6 @@ import {
   requireObject,
   STATEMENT_ELEMENTS,
   type ActionExpander,
-  type JsonObject,
   type Policy,
   type Statement,
 } from './policy-parser.ts';

@@ -3,6 +3,7 @@
  * policy protects less than its author expects.
  * Source: [IAM] "IAM JSON policy element reference".
  */
+import { isJsonObject, type JsonObject } from '../../common/domain/json-values.ts';
 import { KNOWN_ACTIONS, MINIO_ACTIONS, getResourceType, toEnforcedAction, type Action } from './actions.ts';
 import { appliesTo, canonicalizeConditionKey, REQUEST_TAG_KEYS } from './condition-keys.ts';
 import { createLikeCondition, parseCondition, type Condition } from './policy-condition.ts';
@@ -45,8 +46,6 @@ interface Context {
 
 /** Returns the known actions that an action pattern matches. `name` identifies the pattern. */
 export type ActionExpander = (name: string, pattern: Pattern) => readonly string[];
-
-export type JsonObject = Readonly<Record<string, unknown>>;
 
 export class InvalidPolicyError extends Error {}
 
@@ -153,7 +152,7 @@ export function parseStatements(
 
 /** MinIO ignores an empty list of actions or resources, and returns `"Resource": []` next to a NotResource. */
 export function omitEmptyLists<T>(statement: T): T {
-  if (!isObject(statement)) return statement;
+  if (!isJsonObject(statement)) return statement;
   const isEmptyList = (name: string, value: unknown): boolean =>
     /^(?:Not)?(?:Action|Resource)$/.test(name) && toList(value ?? []).length === 0;
   return Object.fromEntries(Object.entries(statement).filter(([name, value]) => !isEmptyList(name, value))) as T;
@@ -217,7 +216,7 @@ export function parseEffect({ Effect: effect }: JsonObject): boolean {
 }
 
 function parsePrincipals(value: unknown, isDeny: boolean, { isStored }: Context): readonly string[] {
-  const { AWS: aws, CanonicalUser: canonical, ...otherTypes } = isObject(value) ? value : { AWS: value };
+  const { AWS: aws, CanonicalUser: canonical, ...otherTypes } = isJsonObject(value) ? value : { AWS: value };
   const [otherType] = Object.keys(otherTypes);
   if (otherType !== undefined && !isStored) fail(`Unsupported Principal type "${otherType}".`);
   const rawValues = [aws, canonical].flatMap((list) => toStrings(list) ?? fail('Invalid Principal.'));
@@ -327,12 +326,8 @@ export function fail(message: string): never {
   throw new InvalidPolicyError(message);
 }
 
-function isObject(value: unknown): value is JsonObject {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
-
 export function requireObject(value: unknown, label: string, allowedKeys?: readonly string[]): JsonObject {
-  if (!isObject(value)) fail(`${label} is not a JSON object.`);
+  if (!isJsonObject(value)) fail(`${label} is not a JSON object.`);
   const unsupported = Object.keys(value).find((key) => allowedKeys?.includes(key) === false);
   if (unsupported !== undefined) fail(`${label} has the unsupported element "${unsupported}".`);
   return value;

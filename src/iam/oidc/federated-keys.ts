@@ -64,7 +64,7 @@ export class FederatedKeys implements FederatedOwners {
     const expiresMs = this.#checkExpiry(key);
     const mayExist = (entry: Pick<StoredKey, 'id' | 'createdMs'>): boolean =>
       entry.createdMs > createdMs - CREATION_GRACE_MS ||
-      stored.items.some((it) => it.id === entry.id && it.createdMs === entry.createdMs) ||
+      stored.items.some((item) => isEntryOf(item)(entry)) ||
       stored.lost?.includes(entry.id) === true;
     const isRegistered = await this.#deps.ssoSessions.update(creator, (record) => {
       if (isRevoked(creator, record)) throw supersededError();

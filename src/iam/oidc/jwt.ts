@@ -3,8 +3,8 @@
  *
  * @see [RFC 7519] "Registered Claim Names"; [RFC 8725] "Best Practices"
  */
-import type { JsonObject } from '../../common/ports/openid.ts';
 import { SUBJECT } from '../../common/domain/identity-names.ts';
+import { isJsonObject, type JsonObject } from '../../common/domain/json-values.ts';
 import { JWT_CLAIMS } from '../../common/domain/jwt-claims.ts';
 import type { Claims } from '../access/web-identity.ts';
 import { OidcError } from './oidc-error.ts';
@@ -144,10 +144,6 @@ export function parseJsonObject(bytes: Buffer): JsonObject | null {
   } catch {
     return null;
   }
-}
-
-export function isJsonObject(value: unknown): value is JsonObject {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 /** Formats an untrusted string or list of strings for an error message, in printable ASCII. */

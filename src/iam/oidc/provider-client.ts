@@ -1,8 +1,9 @@
 /** Sends requests to one provider, with limits on their time and size. Redirects are not followed. */
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
+import type { JsonObject } from '../../common/domain/json-values.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { HttpClient, HttpDownload, HttpRequest, HttpResponse } from '../../common/ports/http-client.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
-import type { JsonObject } from '../../common/ports/openid.ts';
 import { parseJsonObject, quote } from './jwt.ts';
 import { OutageError } from './oidc-error.ts';
 import { isAllowedUrl, type ProviderConfig } from './provider-config.ts';
@@ -89,5 +90,5 @@ async function readResponse(url: string, { body, ...head }: HttpDownload): Promi
 }
 
 function rethrowAsOutage(error: unknown): never {
-  throw new OutageError(error instanceof Error ? error.message : String(error));
+  throw new OutageError(getErrorMessage(error));
 }

@@ -4,18 +4,19 @@
  * @see [OpenID Connect Core 1.0] "ID Token Validation"; [OpenID Connect Discovery 1.0]
  */
 import { createHmac } from 'node:crypto';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { SUBJECT } from '../../common/domain/identity-names.ts';
+import { isJsonObject, type JsonObject } from '../../common/domain/json-values.ts';
 import { FairShares } from '../../common/pacing/fair-shares.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Counter } from '../../common/ports/meter.ts';
-import type { CodeFlow, JsonObject, OpenIdProtocol } from '../../common/ports/openid.ts';
+import type { CodeFlow, OpenIdProtocol } from '../../common/ports/openid.ts';
 import type { Claims, WebIdentity } from '../access/web-identity.ts';
 import {
   checkAudience,
   checkValidityPeriod,
   decodeJwt,
   findClaim,
-  isJsonObject,
   quote,
   readGroupsClaim,
   readNameClaim,
@@ -142,7 +143,7 @@ export class Provider {
       return await this.#redeemCode(client, await this.#createFlow(client, secret, caller), query, caller);
     } catch (error) {
       if (error instanceof OidcError) throw error;
-      throw new OidcError('denied', `Sign-in with provider "${this.config.name}" failed: ${describe(error)}`);
+      throw new OidcError('denied', `Sign-in with provider "${this.config.name}" failed: ${getErrorMessage(error)}`);
     } finally {
       this.#signIns.release(caller);
     }
@@ -157,7 +158,7 @@ export class Provider {
       if (client !== undefined && metadata !== null) await this.#checkClient(client, metadata);
       return null;
     } catch (error) {
-      return error instanceof RateLimitError ? null : `Provider "${name}": ${describe(error)}`;
+      return error instanceof RateLimitError ? null : `Provider "${name}": ${getErrorMessage(error)}`;
     }
   }
 
@@ -210,7 +211,7 @@ export class Provider {
     const url = String((await this.#metadata.get(caller))['userinfo_endpoint']);
     const userInfo = await this.#client.fetchJson(url, accessToken).catch((error: unknown) => {
       if (error instanceof OutageError) throw this.#toUnavailableError(error);
-      throw new OidcError('denied', `Cannot fetch the UserInfo of the access token: ${describe(error)}`);
+      throw new OidcError('denied', `Cannot fetch the UserInfo of the access token: ${getErrorMessage(error)}`);
     });
     if (userInfo['sub'] !== subject) throw new OidcError('claims', 'The access token belongs to another subject.');
     return userInfo;
@@ -348,7 +349,7 @@ export class Provider {
   }
 
   #toUnavailableError(error: unknown): OidcError {
-    const [provider, detail] = [this.config.name, describe(error)];
+    const [provider, detail] = [this.config.name, getErrorMessage(error)];
     this.#deps.log.warn('OIDC provider is unavailable', { provider, detail });
     // The caller is anonymous, and the detail may name an internal host.
     const message = `Provider "${provider}" is unavailable. See the node log for details.`;
@@ -360,8 +361,4 @@ function listSupportedScopes({ scopes_supported: scopes }: JsonObject): readonly
   if (!Array.isArray(scopes)) return DEFAULT_SCOPES;
   // Keycloak advertises this scope, but rejects a sign-in with it unless the client has a service account.
   return [...new Set(['openid', ...scopes.map(String)])].filter((scope) => scope !== 'service_account');
-}
-
-function describe(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

@@ -3,13 +3,14 @@ import { compareLineage, isRecoveryLayout } from '../../cluster/layout/lineage.t
 import { findReplicaSets, getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { getRangeShare } from '../../cluster/ring/shares.ts';
 import { compareBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { RingCoverage } from '../../common/ports/offline-export.ts';
-import { formatDiskError, getDiskErrorCode } from '../../storage/bodies/disk-errors.ts';
+import { formatDiskError } from '../../storage/bodies/disk-errors.ts';
 import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
 import { describeUnmigrated, hasIdentityFile, listLogs } from '../../storage/volume/identity-file.ts';
 import { majoritySize } from '../../common/domain/quorum.ts';
@@ -159,7 +160,7 @@ export async function findDirectories(disk: Disk, path: string): Promise<readonl
     (await hasIdentityFile(disk, directory)) || (await listLogs(disk, directory)).length > 0;
   const isNodeDirectory = (directory: string): Promise<boolean> =>
     hasNodeFiles(directory).catch((error: unknown) => {
-      if (getDiskErrorCode(error) === 'ENOTDIR') return false;
+      if (getErrnoCode(error) === 'ENOTDIR') return false;
       throw createInvalidError(`cannot read ${directory}: ${formatDiskError(error)}`);
     });
   if (await isNodeDirectory(path)) return [path];

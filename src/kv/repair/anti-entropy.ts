@@ -25,7 +25,7 @@ import { MAX_DIGEST_PAGES } from '../../rpc/protocol/repair-messages.ts';
 import { findReplicaPeers, findSharedRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { findMember, getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { BUCKETS_PER_PAGE } from '../../storage/index/hash-tree.ts';
-import { majoritySize } from '../../common/domain/quorum.ts';
+import { isMajority, majoritySize } from '../../common/domain/quorum.ts';
 import { RangeSync, type RangeSyncDeps, type RangeSyncOptions, type RangeSyncTask } from './range-sync.ts';
 import type { SyncOutcome } from './range-sync.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
@@ -202,11 +202,11 @@ export class AntiEntropy {
   #checkQuorum(): void {
     const view = this.#deps.views.current();
     if (this.#hasQuorum || (this.#isPrecaution && this.#movingRanges.length > 0)) return;
-    const hasQuorum = ({ old, isMoving }: ReplicaSets): boolean =>
+    const isCompared = ({ old, isMoving }: ReplicaSets): boolean =>
       isMoving ||
       !old.some((nodeId) => nodeId === view?.self) ||
-      old.filter((nodeId) => !this.#pendingPeers.has(nodeId)).length >= majoritySize(old.length);
-    if (view !== null && !getAllReplicaSets(view.layout).every(hasQuorum)) return;
+      isMajority(old, (nodeId) => !this.#pendingPeers.has(nodeId));
+    if (view !== null && !getAllReplicaSets(view.layout).every(isCompared)) return;
     if (this.#pendingPeers.size > 0 && !(this.#deps.rules.syncWithQuorum && this.#isCurrent(this.#epoch))) return;
     this.#hasQuorum = true;
     this.#isPrecaution = false;

@@ -10,7 +10,7 @@ import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts
 import { findReplicaSets, findReplicasOf } from '../../cluster/ring/placement.ts';
 import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { getCodeWidth } from '../../common/domain/erasure-code.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError, ignoreDhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { LostItems } from '../../common/domain/lost-items.ts';
@@ -313,9 +313,4 @@ async function replaceBody(
 /** Equal for the registers of one object key that have the same bytes. */
 function getContentId(name: string, { digest }: RecordBody): string {
   return digest + (findPartitionKey(name) ?? name);
-}
-
-function ignoreDhtError(error: unknown): null {
-  if (error instanceof DhtError) return null;
-  throw error;
 }

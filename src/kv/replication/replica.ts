@@ -14,7 +14,7 @@ import { createHash } from 'node:crypto';
 import { assertNever } from '../../common/domain/assert.ts';
 import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { getShardSize } from '../../common/domain/erasure-code.ts';
-import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId, Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -24,27 +24,28 @@ import type { Rules } from '../../common/domain/rules.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import { buildChunkFetch, type ChunkFetchReply, type ChunkFetchRequest } from '../../rpc/peer/chunk-fetches.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
-import type {
-  AcceptReply,
-  AcceptRequest,
-  BallotsReply,
-  BallotsRequest,
-  FaultReply,
-  HistoryReply,
-  HistoryRequest,
-  InspectReply,
-  InspectRequest,
-  PrepareReply,
-  PrepareRequest,
-  ReadReply,
-  ReadRequest,
-  ReplyOf,
-  RequestOf,
-  StaleEpochReply,
-  TurnReleaseReply,
-  TurnReleaseRequest,
-  TurnReply,
-  TurnRequest,
+import {
+  buildFault,
+  type AcceptReply,
+  type AcceptRequest,
+  type BallotsReply,
+  type BallotsRequest,
+  type FaultReply,
+  type HistoryReply,
+  type HistoryRequest,
+  type InspectReply,
+  type InspectRequest,
+  type PrepareReply,
+  type PrepareRequest,
+  type ReadReply,
+  type ReadRequest,
+  type ReplyOf,
+  type RequestOf,
+  type StaleEpochReply,
+  type TurnReleaseReply,
+  type TurnReleaseRequest,
+  type TurnReply,
+  type TurnRequest,
 } from '../../rpc/protocol/message.ts';
 import { getBallotToExceed, decideAccept, decidePrepare, type AcceptorState } from '../register/acceptor.ts';
 import type { AcceptedValue } from '../register/read-decision.ts';
@@ -585,10 +586,6 @@ function getAcceptOrigin({ freesSpace }: AcceptRequest): WriteOrigin {
 
 function buildAcceptReply(epoch: Epoch, state: AcceptReply['state'], promised: Ballot): AcceptReply {
   return { kind: 'accept-reply', epoch, state, downloadedBytes: 0, promised };
-}
-
-function buildFault(code: ErrorCode, detail: string): FaultReply {
-  return { kind: 'fault', code, detail };
 }
 
 /** The caller has already timed out, so this reply is normally discarded. */

@@ -2,6 +2,7 @@
  * Enumerates and opens every object through reads alone. Unlike a listing, it continues after a damaged key, and it
  * includes the objects of a bucket whose record is lost.
  */
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { decodeHeaderText } from '../../common/domain/header-text.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
@@ -178,8 +179,7 @@ function createCheckedReader(open: () => Promise<BodyReader>, size: number): Bod
 
 /** Replaces the messages that presume a running cluster. */
 function toReadError(error: unknown): DhtError {
-  if (!(error instanceof DhtError))
-    return new DhtError('DHT_ERR_DATA_DAMAGED', error instanceof Error ? error.message : String(error));
+  if (!(error instanceof DhtError)) return new DhtError('DHT_ERR_DATA_DAMAGED', getErrorMessage(error));
   if (error instanceof RecordLostError)
     return new DhtError('DHT_ERR_DATA_DAMAGED', 'its record is corrupt in every directory that has it');
   if (error.code === 'DHT_ERR_SECRET_NEEDED')

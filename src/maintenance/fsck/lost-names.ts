@@ -1,7 +1,7 @@
 /** Translates lost registers to the buckets, keys and versions that users know. */
 import pMap from 'p-map';
 import type { LostItemJson } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ignoreDhtError } from '../../common/domain/error-catalog.ts';
 import type { LostItem } from '../../common/domain/lost-items.ts';
 import { SYSTEM_PREFIX } from '../../common/domain/partition.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
@@ -37,11 +37,11 @@ async function findSubject(registers: Registers, name: string): Promise<Subject>
   const upload = findRowUpload(name);
   const key = new KeyRegisters(registers, upload?.name ?? row?.partitionKey ?? name);
   const subject = { ...UNKNOWN, ...(splitName(key.name) ?? { bucket: null, key: key.name }) };
-  const head = await key.readHead().then((snapshot) => snapshot.head, ignoreUnreadable);
+  const head = await key.readHead().then((snapshot) => snapshot.head, ignoreDhtError);
   if (row === null) return { ...subject, kind: 'object', versionId: head?.current?.id ?? null };
   if (row.table === 'version') {
     const seq: Seq = invertSeq(row.id);
-    const version = head?.current?.seq === seq ? head.current : await key.readVersion(seq).catch(ignoreUnreadable);
+    const version = head?.current?.seq === seq ? head.current : await key.readVersion(seq).catch(ignoreDhtError);
     const versionId = version?.id ?? (head?.nullSeq === seq ? NULL_VERSION_ID : formatVersionId(seq));
     return { ...subject, kind: 'object', versionId };
   }
@@ -56,12 +56,7 @@ async function findSubject(registers: Registers, name: string): Promise<Subject>
     }
     return null;
   };
-  const versionId = (await findVersion().catch(ignoreUnreadable))?.id ?? null;
+  const versionId = (await findVersion().catch(ignoreDhtError))?.id ?? null;
   const partNumber = row.table === 'part' ? parsePartName(name).number : null;
   return { ...subject, kind: versionId === null ? 'upload' : 'object', versionId, uploadId: upload.id, partNumber };
-}
-
-function ignoreUnreadable(error: unknown): null {
-  if (error instanceof DhtError) return null;
-  throw error;
 }

@@ -2,13 +2,13 @@
 import { posix } from 'node:path';
 import { coalesce } from '../../api/admin/coalesce.ts';
 import type { RingJson } from '../../common/domain/api-types.ts';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { isInUseError } from '../../common/domain/lock-files.ts';
 import { sleep, type Clock } from '../../common/ports/clock.ts';
 import type { DiskLock, Disk } from '../../common/ports/disk.ts';
 import { CONVERSION_FILE, DATA_DIRECTORY, MINIO_DIRECTORY } from '../../compat/minio/server/server-volume.ts';
 import { replaceFile } from '../../platform/runtime/conversion-files.ts';
 import { listNodeDirectories } from '../../platform/runtime/drive-files.ts';
-import { getErrnoCode } from '../../platform/runtime/error-code.ts';
 import { NodeDisk } from '../../platform/runtime/node-disk.ts';
 import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
 import { withFileTimeout, withReadTimeout } from '../../platform/runtime/read-timeout.ts';

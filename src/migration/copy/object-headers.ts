@@ -1,11 +1,10 @@
 /** Converts between the attributes of a version and HTTP headers. */
 import { normalizeHeaderValue } from '../../common/domain/import-state.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
-import type { Fields } from '../../common/s3-client/s3-client.ts';
+import { SSE_HEADER, type Fields } from '../../common/s3-client/s3-client.ts';
 import { encodeComponent } from '../../common/s3-client/signing.ts';
 import type { Protection } from './source.ts';
 
-export const SSE_HEADER = 'x-amz-server-side-encryption';
 const METADATA_HEADER =
   /^(?:x-amz-(?:meta|website)-|(?:content-(?:type|encoding|disposition|language)|cache-control|expires)$)/;
 

@@ -1,9 +1,8 @@
 /** Reports what an import cannot carry over although every listed version was copied. */
-import type { Message } from '../../common/s3-client/s3-client.ts';
+import { SSE_HEADER, type Message } from '../../common/s3-client/s3-client.ts';
 import { ignoreStatus } from '../../common/s3-client/s3-error.ts';
 import { findElements, parseXml } from '../../common/s3-client/xml-response.ts';
 import type { Endpoint } from './endpoint.ts';
-import { SSE_HEADER } from './object-headers.ts';
 import type { Subject } from './report.ts';
 import { isReportable, retry, type ImportRun } from './run.ts';
 import type { SourceObject } from './source.ts';

@@ -3,10 +3,10 @@ import { createHash, hash } from 'node:crypto';
 import pMap from 'p-map';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { unquote } from '../../common/s3-client/listing.ts';
-import { formatCompletion, type Fields, type Message } from '../../common/s3-client/s3-client.ts';
+import { formatCompletion, SSE_HEADER, type Fields, type Message } from '../../common/s3-client/s3-client.ts';
 import { ignoreStatus } from '../../common/s3-client/s3-error.ts';
 import { getChildText } from '../../common/s3-client/xml-response.ts';
-import { isEncrypted, pickMetadata, SSE_HEADER, toProtectionHeaders } from './object-headers.ts';
+import { isEncrypted, pickMetadata, toProtectionHeaders } from './object-headers.ts';
 import { ensureKmsKey, ImportError, PartLayoutError, retry, type ImportRun } from './run.ts';
 import type { DataSelector, SourceData, SourceObject } from './source.ts';
 

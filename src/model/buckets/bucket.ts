@@ -307,3 +307,7 @@ export function splitName(name: string): { readonly bucket: string; readonly key
   const bucket = name.slice(0, at);
   return isBucketName(bucket) ? { bucket, key: name.slice(at + 1) } : null;
 }
+
+export function getBucketName(name: string): string {
+  return splitName(name)?.bucket ?? '';
+}

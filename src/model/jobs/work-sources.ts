@@ -5,7 +5,7 @@
 import { getPrefixUpperBound } from '../../common/domain/name-order.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
-import { splitName } from '../buckets/bucket.ts';
+import { getBucketName } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { decodeHead, decodeRow } from '../records/record-codec.ts';
 import { getEventTimeMs, hasUndeliveredChanges, type EventSegment, type Head } from '../records/records.ts';
@@ -120,8 +120,4 @@ async function recoverHead({ registers, buckets, transactions }: KeyWorkDeps, na
 
 function getTableRange(table: Table): readonly [string, string | null] {
   return [getTablePrefix(table), getPrefixUpperBound(getTablePrefix(table))];
-}
-
-function getBucketName(name: string): string {
-  return splitName(name)?.bucket ?? '';
 }

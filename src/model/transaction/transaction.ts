@@ -26,7 +26,7 @@ import {
 } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
-import { BUILT_IN_BUCKET, splitName, type Bucket } from '../buckets/bucket.ts';
+import { BUILT_IN_BUCKET, getBucketName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Ciphers } from '../encryption/object-cipher.ts';
 import { describeLostHead, isLostVersion } from '../records/lost-versions.ts';
@@ -618,8 +618,4 @@ async function settle(key: KeyRegisters, { pending }: Change, version: Ballot): 
 /** A retry must not find an attempt that was committed to an earlier bucket of the same name. */
 function scopeOperationId(opId: OpId, bucket: Bucket): OpId {
   return isBuiltIn(bucket) ? opId : (hash('sha256', bucket.id + opId, 'hex').slice(0, ID_HEX_LENGTH) as OpId);
-}
-
-function getBucketName(name: string): string {
-  return splitName(name)?.bucket ?? '';
 }

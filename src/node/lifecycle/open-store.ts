@@ -4,6 +4,7 @@
  * corrupt-log-startup.ts.
  */
 import { getBallotWallMs } from '../../common/domain/ballot.ts';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { formatAddress, type NodeAddress } from '../../common/domain/node-address.ts';
@@ -16,7 +17,7 @@ import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import { getDiskErrorCode, formatDiskError, isOutOfSpace } from '../../storage/bodies/disk-errors.ts';
+import { formatDiskError, isOutOfSpace } from '../../storage/bodies/disk-errors.ts';
 import { CEILING_LEAD_MS } from '../../storage/promise-ceiling.ts';
 import { describeUnmigrated } from '../../storage/volume/identity-file.ts';
 import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
@@ -201,7 +202,7 @@ function open({
 
 /** Wraps a filesystem error in a DhtError that names the directory. */
 function toStartupError(directory: string, error: unknown): unknown {
-  if (error instanceof DhtError || getDiskErrorCode(error) === undefined) return error;
+  if (error instanceof DhtError || getErrnoCode(error) === undefined) return error;
   const code = isOutOfSpace(error) ? 'DHT_ERR_DISK_FULL' : 'DHT_ERR_DISK_FAILED';
   return new DhtError(code, `data directory ${directory} is not usable: ${formatDiskError(error)}`, { cause: error });
 }

@@ -2,11 +2,11 @@
  * Stops a node whose host name has changed from bootstrapping an empty cluster beside its own data. The node directory
  * is named `<host>_<port>`, so under a new host name the node would otherwise appear to be new.
  */
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { formatAddress, isSameAddress, parseAddress } from '../../common/domain/node-address.ts';
 import { isSystemEntry } from '../../common/domain/system-entries.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import { getDiskErrorCode } from '../../storage/bodies/disk-errors.ts';
 import { hasIdentityFile, readIdentity } from '../../storage/volume/identity-file.ts';
 import type { NodeOptions } from './node-options.ts';
 import { getNodeDirectory } from './node-storage.ts';
@@ -71,7 +71,7 @@ function isOtherSeed(name: string, options: BootstrapOptions): boolean {
 
 /** A directory that cannot be listed counts as a node's, since it may hold data. */
 function isNodeDirectory(disk: Disk, directory: string): Promise<boolean> {
-  return hasIdentityFile(disk, directory).catch((error: unknown) => getDiskErrorCode(error) !== 'ENOTDIR');
+  return hasIdentityFile(disk, directory).catch((error: unknown) => getErrnoCode(error) !== 'ENOTDIR');
 }
 
 /** Returns null if the identity file is unreadable. The directory name is lossy for IPv6 hosts. */

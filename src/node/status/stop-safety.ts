@@ -1,8 +1,8 @@
 /** Describes which members can stop now, for an orchestrator's maintenance. Source: protocol#disruptions. */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import { parseAddress } from '../../common/domain/node-address.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
+import { getHostName } from './drive-names.ts';
 import { findBehindMembers } from './health-verdict.ts';
 import { computeTolerance, isAvailableWithout, isFull } from './tolerance.ts';
 
@@ -45,7 +45,7 @@ export function assessStopSafety(layout: Layout, self: NodeId, reports: Readonly
     members: layout.members
       .filter(({ name, state }) => state === 'joining' || !joining.has(name))
       .map((member) => ({
-        podName: getPodName(member),
+        podName: getHostName(member),
         machine: member.machine,
         condition: getCondition(member),
         isReachable: reports.get(self)?.unreachable.includes(member.nodeId) !== true,
@@ -54,11 +54,7 @@ export function assessStopSafety(layout: Layout, self: NodeId, reports: Readonly
     canSpare: (podNames) =>
       isAvailableWithout(
         evidence,
-        new Set(layout.members.flatMap((it) => (podNames.includes(getPodName(it)) ? it.nodeId : []))),
+        new Set(layout.members.flatMap((it) => (podNames.includes(getHostName(it)) ? it.nodeId : []))),
       ),
   };
-}
-
-function getPodName({ name }: LayoutMember): string {
-  return parseAddress(name)?.host ?? name;
 }

@@ -3,6 +3,7 @@
  * disk) and therefore imported lazily.
  */
 import type { ApiException, AppsV1Api, CoreV1Api, KubeConfig, PolicyV1Api } from '@kubernetes/client-node';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { declareLabels, type Counter, type Gauge, type Meter } from '../../common/ports/meter.ts';
 
@@ -139,7 +140,7 @@ function toFailure(resource: Resource, verb: Verb, error: unknown): ApiResult<ne
     return { kind: 'http-error', code, detail: `the Kubernetes API returned ${code} for ${verb} ${resource}` };
   return {
     kind: 'no-response',
-    detail: `the Kubernetes API is unreachable: ${error instanceof Error ? error.message : String(error)}`,
+    detail: `the Kubernetes API is unreachable: ${getErrorMessage(error)}`,
   };
 }
 

@@ -4,7 +4,7 @@
  */
 import { closeSync, fstatSync, openSync, statSync, writeSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { getErrnoCode } from './error-code.ts';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { openWithoutBlocking } from './log-output.ts';
 
 export interface AuditOutputEvents {

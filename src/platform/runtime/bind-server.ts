@@ -5,7 +5,7 @@
  * its addresses that is local. IPv4 is tried first, because peers prefer it when connecting (name-resolver.ts).
  */
 import { createServer, type Server } from 'node:net';
-import { getErrnoCode } from './error-code.ts';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { resolveAllAddresses } from './name-resolver.ts';
 
 /** The address family is unsupported, or the address is not local. */

@@ -3,10 +3,10 @@ import { appendFileSync, createReadStream, type Dirent } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import { createInterface } from 'node:readline';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { isLockFile } from '../../common/domain/lock-files.ts';
 import { isSystemEntry } from '../../common/domain/system-entries.ts';
 import { listNodeDirectories } from './drive-files.ts';
-import { getErrnoCode } from './error-code.ts';
 
 const MODE = 0o640;
 

@@ -9,6 +9,7 @@ import { constants, fstatSync, type Stats } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import {
   createInUseError,
@@ -18,7 +19,6 @@ import {
   parseLeaseName,
 } from '../../common/domain/lock-files.ts';
 import type { DiskLock, SharedVolume } from '../../common/ports/disk.ts';
-import { getErrnoCode } from './error-code.ts';
 import { classifyFileSystem } from './file-system-kind.ts';
 import { LockSocket } from './lock-socket.ts';
 import { mayHaveRemoteWriter } from './remote-writer.ts';

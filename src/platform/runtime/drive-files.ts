@@ -1,10 +1,10 @@
 /** Reads and writes the files that the drive supervisor keeps at the top of each data directory. */
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { CONFIRMATION_FILE } from '../../common/domain/drive-confirmation.ts';
 import { LOCK_FILES } from '../../common/domain/lock-files.ts';
 import { isSystemEntry } from '../../common/domain/system-entries.ts';
-import { getErrnoCode } from './error-code.ts';
 import { isNodeDirectory, isWithinDirectory } from './file-walk.ts';
 import { isDirectoryLocked } from './directory-lock.ts';
 import { NodeDisk } from './node-disk.ts';

@@ -5,10 +5,10 @@
 import { appendFileSync, lstatSync, renameSync } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isWellKnownSystemEntry } from '../../common/domain/system-entries.ts';
 import { EXPORT_RESERVED_NAME, type ExportDirectory, type ExportFile } from '../../common/ports/offline-export.ts';
-import { getErrnoCode } from './error-code.ts';
 import { isWithinDirectory } from './file-walk.ts';
 import { makeDirectory } from './make-directory.ts';
 

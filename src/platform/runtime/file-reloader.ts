@@ -6,6 +6,7 @@
  * updated. Each distinct error is logged once.
  */
 import { isDeepStrictEqual } from 'node:util';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -48,7 +49,7 @@ export async function watchFiles(deps: FileReloaderDeps, watched: WatchedFiles):
       lastLoggedError = null;
       deps.log.info('Reloaded files', { what: description });
     } catch (error) {
-      const detail = error instanceof Error ? error.message : String(error);
+      const detail = getErrorMessage(error);
       if (detail !== lastLoggedError)
         deps.log.warn('Cannot reload files; keeping the previous contents', { what: description, detail });
       lastLoggedError = detail;

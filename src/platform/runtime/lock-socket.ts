@@ -3,9 +3,9 @@ import { once } from 'node:events';
 import * as fs from 'node:fs/promises';
 import * as net from 'node:net';
 import * as path from 'node:path';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { createInUseError, LOCK_FILES } from '../../common/domain/lock-files.ts';
-import { getErrnoCode } from './error-code.ts';
 
 /** A socket path length that all platforms support. */
 const MAX_SOCKET_PATH_BYTES = 100;

@@ -6,7 +6,7 @@
  * MAX_BUFFER_BYTES and then dropped. The number of dropped lines is reported once the output recovers.
  */
 import { constants, fstatSync, openSync, writeSync } from 'node:fs';
-import { getErrnoCode } from './error-code.ts';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 
 export interface LineWriterDeps {
   /** Returns the number of bytes written. Throws if none could be written. */

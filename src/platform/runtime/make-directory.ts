@@ -4,7 +4,7 @@
  */
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
-import { getErrnoCode } from './error-code.ts';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 
 /**
  * @returns The topmost directory created, or null if the path already existed.

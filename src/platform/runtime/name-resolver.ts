@@ -8,10 +8,10 @@
 import { lookup, Resolver } from 'node:dns/promises';
 import { readFileSync, statSync } from 'node:fs';
 import { isIP, type LookupFunction } from 'node:net';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { isLoopback, isSameAddress, isWildcardHost } from '../../common/domain/node-address.ts';
 import { createLookupError } from '../../common/ports/byte-network.ts';
 import { declareLabels, type Meter } from '../../common/ports/meter.ts';
-import { getErrnoCode } from './error-code.ts';
 import { POOL_THREADS } from './read-limit.ts';
 
 export type LookupResult = 'ok' | 'nxdomain' | 'timeout' | 'error';

@@ -1,8 +1,8 @@
 import { constants, existsSync } from 'node:fs';
 import { open, realpath, rmdir, unlink, type FileHandle } from 'node:fs/promises';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import type { FileRemover } from '../../common/ports/file-remover.ts';
 import { RealRoots, toBytes } from './byte-paths.ts';
-import { getErrnoCode } from './error-code.ts';
 
 const OPEN_FLAGS = constants.O_RDONLY | constants.O_DIRECTORY;
 const STAYING_CODES = ['ENOTEMPTY', 'EEXIST', 'ENOTDIR', 'EBUSY'];

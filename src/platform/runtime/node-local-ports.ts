@@ -3,9 +3,9 @@
  * on a port: /proc/net/tcp maps the port to a socket inode, and the links in /proc/PID/fd map the inode to a process.
  */
 import * as fs from 'node:fs/promises';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import type { BusyPort, LocalPorts } from '../../common/ports/local-ports.ts';
 import { checkPortIsFree } from './bind-server.ts';
-import { getErrnoCode } from './error-code.ts';
 import { listListeningSockets, listOpenFiles } from './listening-sockets.ts';
 
 export class NodeLocalPorts implements LocalPorts {

@@ -1,5 +1,6 @@
 import { constants, type BigIntStats, type Dirent } from 'node:fs';
 import { lstat, open, readdir, realpath, type FileHandle } from 'node:fs/promises';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import {
   UnreadableFileError,
   type FileKind,
@@ -8,7 +9,6 @@ import {
   type ReadOnlyFiles,
 } from '../../common/ports/read-only-files.ts';
 import { RealRoots, toBytes } from './byte-paths.ts';
-import { getErrnoCode } from './error-code.ts';
 
 const ABSENT_CODES = ['ENOENT', 'ENOTDIR'];
 const SHORTAGE_CODES = ['EMFILE', 'ENFILE', 'ENOMEM', 'EAGAIN', 'EINTR'];

@@ -1,5 +1,6 @@
 /** Reads the files that settings refer to, such as TLS keys. Error messages include the setting's command-line flag. */
 import { stat } from 'node:fs/promises';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -32,7 +33,7 @@ export class SettingFiles {
       return bytes;
     } catch (cause) {
       const flag = this.#entries.find((entry) => entry.file === file)?.flag ?? file;
-      const reason = cause instanceof Error ? cause.message : String(cause);
+      const reason = getErrorMessage(cause);
       throw new DhtError('DHT_ERR_SETTING_INVALID', `cannot read ${flag}: ${reason}`, { cause });
     }
   }

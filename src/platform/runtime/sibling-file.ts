@@ -1,7 +1,7 @@
 /** Opens the body files of other nodes. An error needs no retry, because the caller then asks the file's node. */
 import { constants } from 'node:fs';
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import type { SiblingFile } from '../../common/ports/sibling-drives.ts';
-import { getErrnoCode } from './error-code.ts';
 import { FileDescriptor } from './file-descriptor.ts';
 import { limitRead } from './read-limit.ts';
 

@@ -1,6 +1,7 @@
 /** Validates a server's TLS certificates and private keys, and selects one by name. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContext } from 'node:tls';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 
 /** A certificate chain and its private key, both in PEM format. */
@@ -36,7 +37,7 @@ export function checkTls(tls: TlsIdentity): void {
     createSecureContext(tls);
     if (new X509Certificate(tls.cert).checkPrivateKey(createPrivateKey(tls.key))) return;
   } catch (cause) {
-    throw createTlsError(diagnose(tls) ?? (cause instanceof Error ? cause.message : String(cause)), cause);
+    throw createTlsError(diagnose(tls) ?? getErrorMessage(cause), cause);
   }
   throw createTlsError('the key does not match the certificate');
 }

@@ -1,5 +1,6 @@
 /** KeyService on the transit engine of Vault or OpenBao. */
 import { z } from 'zod';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { HttpClient } from '../../common/ports/http-client.ts';
@@ -205,7 +206,7 @@ export class VaultTransit implements KeyService {
       return await Promise.race([operation, timeout]);
     } catch (error) {
       if (error instanceof KeyServiceUnavailableError) throw error;
-      throw new KeyServiceUnavailableError(`Vault: ${error instanceof Error ? error.message : String(error)}`);
+      throw new KeyServiceUnavailableError(`Vault: ${getErrorMessage(error)}`);
     } finally {
       timer.cancel();
     }

@@ -2,6 +2,7 @@
  * An outbound connection to a peer. Multiplexes requests and matches replies by request ID. A call completes when its
  * reply arrives, its deadline passes, or the connection closes.
  */
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { isSameAddress, type NodeAddress } from '../../common/domain/node-address.ts';
@@ -133,7 +134,7 @@ export class ClientConnection {
   }
 
   #failDial(error: unknown): void {
-    const detail = error instanceof Error ? error.message : String(error);
+    const detail = getErrorMessage(error);
     const isAuthFailure = error instanceof DhtError && error.code === 'DHT_ERR_PEER_UNAUTHENTICATED';
     if (isAuthFailure) this.#deps.meters.handshakeFailures.add('auth', 1);
     this.#deps.meters.connectionFailures.add(classifyDialError(error, isAuthFailure), 1);

@@ -9,12 +9,12 @@ import type { ByteNetwork, ByteStream, Listener } from '../../common/ports/byte-
 import type { Timer } from '../../common/ports/clock.ts';
 import type { Log, LogFields } from '../../common/ports/log.ts';
 import { encodeDialBack } from '../protocol/hello.ts';
-import type { ReplyOf } from '../protocol/message.ts';
+import { buildFault, type ReplyOf } from '../protocol/message.ts';
 import type { Dialer } from './dialer.ts';
 import type { FailedDials } from './failed-dials.ts';
 import type { CloseReason } from './frame-stream.ts';
 import type { PeerOptions } from './peer-options.ts';
-import { buildFault, ServerConnection, type ServerConnectionDeps } from './server-connection.ts';
+import { ServerConnection, type ServerConnectionDeps } from './server-connection.ts';
 
 export interface PeerServerDeps extends ServerConnectionDeps {
   readonly network: ByteNetwork;

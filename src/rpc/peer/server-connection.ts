@@ -7,7 +7,6 @@
  *
  * Source: protocol#overload.
  */
-import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ByteStream } from '../../common/ports/byte-network.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -19,7 +18,7 @@ import {
   getChannel,
   canFreeBody,
   isRequest,
-  type FaultReply,
+  buildFault,
   type PeerReply,
   type PeerRequest,
   type RequestKind,
@@ -205,8 +204,4 @@ export class ServerConnection {
   #resumeIfBelowLimits(): void {
     if (!this.#isFull()) this.#frames.resume();
   }
-}
-
-export function buildFault(code: ErrorCode, detail: string): FaultReply {
-  return { kind: 'fault', code, detail };
 }

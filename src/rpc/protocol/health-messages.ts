@@ -4,7 +4,7 @@
  */
 import { MAX_FRAME_BODY_BYTES, MAX_LAYOUT_MEMBERS } from '../../common/domain/limits.ts';
 import { MAX_DRIVE_PATH_BYTES } from '../../common/domain/member-drive.ts';
-import type { Position } from '../../common/domain/ring-position.ts';
+import { KEY_BYTES, type Position } from '../../common/domain/ring-position.ts';
 import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
@@ -290,7 +290,7 @@ export const HEALTH_MESSAGES = defineMessages({
     type: 0xf6,
     channel: 'data',
     replies: ['lost-items-reply'],
-    fields: { after: field.text(2 * field.KEY_BYTES), limit: field.u16 },
+    fields: { after: field.text(2 * KEY_BYTES), limit: field.u16 },
   },
   'lost-items-reply': { type: 0xf7, fields: { body: field.bodyList(lostItem, MAX_LOST_PAGE_SIZE, 31) } },
   report: {

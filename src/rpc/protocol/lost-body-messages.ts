@@ -1,4 +1,5 @@
 /** Messages with which replicas establish that a body is lost, and copy its remains. Source: protocol#lost-bodies. */
+import { KEY_BYTES } from '../../common/domain/ring-position.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 import { MAX_PAGE_ENTRIES } from './transfer-messages.ts';
@@ -25,7 +26,7 @@ export const LOST_BODY_MESSAGES = defineMessages({
     type: 0xf2,
     channel: 'data',
     replies: ['body-states-reply'],
-    fields: { entries: field.bodyList(bodyRef, MAX_PAGE_ENTRIES, field.KEY_BYTES + 16) },
+    fields: { entries: field.bodyList(bodyRef, MAX_PAGE_ENTRIES, KEY_BYTES + 16) },
   },
   'body-states-reply': {
     type: 0xf3,
@@ -56,11 +57,11 @@ export const LOST_BODY_MESSAGES = defineMessages({
     type: 0xea,
     channel: 'data',
     replies: ['corrupt-keys-reply'],
-    fields: { after: field.text(2 * field.KEY_BYTES) },
+    fields: { after: field.text(2 * KEY_BYTES) },
   },
   'corrupt-keys-reply': {
     type: 0xeb,
-    fields: { keys: field.bodyList(field.key, MAX_CORRUPT_KEYS, field.KEY_BYTES) },
+    fields: { keys: field.bodyList(field.key, MAX_CORRUPT_KEYS, KEY_BYTES) },
   },
   /** Supplies an intact copy of a record that the receiver has reported as corrupt. Source: protocol#lost-records. */
   'record-handover': {

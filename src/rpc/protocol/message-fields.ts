@@ -9,7 +9,7 @@ import type { Ballot } from '../../common/domain/ballot.ts';
 import type { BodyId, ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { MAX_FRAME_BODY_BYTES, MAX_MEMBERS, MAX_NAME_BYTES } from '../../common/domain/limits.ts';
-import { MAX_KEY_BITS, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
+import { MAX_KEY_BITS, KEY_BYTES, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
@@ -32,7 +32,6 @@ export type Fields = Readonly<Record<string, Codec<never, unknown> | BodyCodec<n
 export const NO_BODY: Uint8Array = new Uint8Array(0);
 
 /** Encoded sizes. */
-export const KEY_BYTES = 20;
 export const BALLOT_BYTES = 32;
 export const COUNT_BYTES = 4;
 

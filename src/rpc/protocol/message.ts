@@ -4,6 +4,7 @@
  * To add a message, add an entry to one of the `*-messages.ts` files and a case to `lifecycle/request-router.ts`. The
  * types are derived from the entry, and the compiler reports a missing case.
  */
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { ACTIVITY_MESSAGES } from './activity-messages.ts';
 import { CHANGE_MESSAGES } from './change-messages.ts';
@@ -184,4 +185,8 @@ export function findFreeableBody(reply: PeerReply): Buffer | null {
 /** Returns the request's ordering key. Requests with the same key use the same connection; null allows any. */
 export function getOrderingKey(message: PeerRequest): string | null {
   return getRequestEntry(message.kind).orderingKey?.(message as never) ?? null;
+}
+
+export function buildFault(code: ErrorCode, detail: string): FaultReply {
+  return { kind: 'fault', code, detail };
 }

@@ -7,6 +7,7 @@
  */
 import type { BodyId, Epoch, NodeId } from '../../common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { KEY_BYTES } from '../../common/domain/ring-position.ts';
 import { DecodeError } from '../../common/encoding/binary-reader.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
 import { defineMessages } from './message-entry.ts';
@@ -250,7 +251,7 @@ export const REGISTER_MESSAGES = defineMessages({
     type: 0x47,
     channel: 'data',
     replies: ['ballots-reply', 'stale-epoch'],
-    fields: { epoch: field.u64, keys: field.list(field.key, MAX_BALLOT_KEYS, field.KEY_BYTES) },
+    fields: { epoch: field.u64, keys: field.list(field.key, MAX_BALLOT_KEYS, KEY_BYTES) },
   },
   'ballots-reply': {
     type: 0x48,

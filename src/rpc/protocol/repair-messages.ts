@@ -3,6 +3,7 @@
  * children, called pages, and each page has 256 leaves.
  */
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
+import { KEY_BYTES } from '../../common/domain/ring-position.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 
@@ -52,7 +53,7 @@ export const REPAIR_MESSAGES = defineMessages({
     fields: {
       /** `write`: the receiver did not acknowledge the write. `read`: a read found the receiver to be stale. */
       cause: field.oneOf(['write', 'read']),
-      entries: field.bodyList(hint, MAX_HINTS_PER_MESSAGE, field.KEY_BYTES + field.BALLOT_BYTES),
+      entries: field.bodyList(hint, MAX_HINTS_PER_MESSAGE, KEY_BYTES + field.BALLOT_BYTES),
     },
   },
   'missed-reply': {

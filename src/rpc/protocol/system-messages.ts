@@ -2,6 +2,7 @@
  * Messages that refresh each node's non-voting copy of the system records, and that restore the records after they have
  * lost their quorum.
  */
+import { KEY_BYTES } from '../../common/domain/ring-position.ts';
 import {
   MAX_SLICE_RECORDS,
   SLICE_COUNT,
@@ -64,7 +65,7 @@ export const SYSTEM_MESSAGES = defineMessages({
     type: 0xe4,
     channel: 'data',
     replies: ['system-records-reply', 'stale-epoch'],
-    fields: { epoch: field.u64, origin, keys: field.list(field.key, MAX_SYSTEM_RECORD_KEYS, field.KEY_BYTES) },
+    fields: { epoch: field.u64, origin, keys: field.list(field.key, MAX_SYSTEM_RECORD_KEYS, KEY_BYTES) },
   },
   'system-records-reply': {
     type: 0xe5,

@@ -1,4 +1,5 @@
 /** Messages for tombstone GC. The lists of tombstones can be long, so they go in the frame body. */
+import { KEY_BYTES } from '../../common/domain/ring-position.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 
@@ -6,7 +7,7 @@ import * as field from './message-fields.ts';
 const MAX_ENTRIES = 16_384;
 
 const tombstone = field.struct({ key: field.key, ballot: field.ballot });
-const entries = field.bodyList(tombstone, MAX_ENTRIES, field.KEY_BYTES + field.BALLOT_BYTES);
+const entries = field.bodyList(tombstone, MAX_ENTRIES, KEY_BYTES + field.BALLOT_BYTES);
 
 export const TOMBSTONE_GC_MESSAGES = defineMessages({
   /** Checks whether the receiver has exactly these tombstones. A tombstone is purged only if all replicas do (R13). */

@@ -4,6 +4,7 @@
  */
 import { ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { MAX_FRAME_METADATA_BYTES } from '../../common/domain/limits.ts';
+import { KEY_BYTES } from '../../common/domain/ring-position.ts';
 import { type BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
@@ -49,8 +50,8 @@ const truncatedDetail: field.Codec<string> = {
   read: (reader) => reader.text(field.MAX_DETAIL_BYTES),
 };
 
-const PAGE_ENTRY_BYTES = field.KEY_BYTES + 2 * field.BALLOT_BYTES + 8;
-const RECEIPT_ENTRY_BYTES = field.KEY_BYTES + field.BALLOT_BYTES;
+const PAGE_ENTRY_BYTES = KEY_BYTES + 2 * field.BALLOT_BYTES + 8;
+const RECEIPT_ENTRY_BYTES = KEY_BYTES + field.BALLOT_BYTES;
 /** Maximum entries per `page-reply`, `records` and `receipts` message, chosen to fit in a frame body. */
 export const MAX_PAGE_ENTRIES = 8192;
 export const MAX_RECORD_KEYS = 8192;
@@ -144,7 +145,7 @@ export const TRANSFER_MESSAGES = defineMessages({
     type: 0x54,
     channel: 'data',
     replies: ['records-reply', 'stale-epoch'],
-    fields: { epoch: field.u64, keys: field.bodyList(field.key, MAX_RECORD_KEYS, field.KEY_BYTES) },
+    fields: { epoch: field.u64, keys: field.bodyList(field.key, MAX_RECORD_KEYS, KEY_BYTES) },
   },
   'records-reply': {
     type: 0x55,
@@ -152,7 +153,7 @@ export const TRANSFER_MESSAGES = defineMessages({
       epoch: field.u64,
       /** Number of leading request keys that this reply covers, including keys without a record. */
       coveredKeys: field.u32,
-      records: field.list(transferredRecord, MAX_RECORD_KEYS, field.KEY_BYTES + 100),
+      records: field.list(transferredRecord, MAX_RECORD_KEYS, KEY_BYTES + 100),
       body: field.optionalBody,
     },
     validate: ({ records, body }: { records: readonly TransferredRecord[]; body: Buffer | null }) => {
@@ -165,7 +166,7 @@ export const TRANSFER_MESSAGES = defineMessages({
     type: 0x7c,
     channel: 'data',
     replies: ['key-names-reply'],
-    fields: { keys: field.list(field.key, MAX_KEY_NAMES, field.KEY_BYTES) },
+    fields: { keys: field.list(field.key, MAX_KEY_NAMES, KEY_BYTES) },
   },
   /** One entry per key, which is null if the replica has neither a record nor a pinned shard. */
   'key-names-reply': {

@@ -5,7 +5,7 @@ import { getBallotWallMs, parseBallot } from '../../common/domain/ballot.ts';
 import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
 import { hasDotSegment } from '../../common/domain/url-path.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
-import type { Fields } from '../../common/s3-client/s3-client.ts';
+import { SSE_HEADER, type Fields } from '../../common/s3-client/s3-client.ts';
 import { encodeComponent, isSignableHeader } from '../../common/s3-client/signing.ts';
 import { wasRestored, type Bucket } from '../../model/buckets/bucket.ts';
 import type { ManagedKey } from '../../model/encryption/object-cipher.ts';
@@ -13,7 +13,6 @@ import type { ObjectMetadata, ObjectVersion, Tags } from '../../model/records/ob
 import { parseSeq, toSeq } from '../../model/records/seq.ts';
 import { isGapReportKey } from './gap-report.ts';
 
-export const SSE_HEADER = 'x-amz-server-side-encryption';
 /** ETags cannot identify a copy, because they depend on part sizes and on encryption. */
 const SOURCE_HEADER = 'x-amz-meta-dht-source';
 /** Lets a restore use the same KMS key again. */

@@ -7,12 +7,11 @@ import type { ByteRange } from '../../common/domain/object-operation.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
-import type { Fields } from '../../common/s3-client/s3-client.ts';
+import { SSE_HEADER, type Fields } from '../../common/s3-client/s3-client.ts';
 import { S3Error } from '../../common/s3-client/s3-error.ts';
 import { REPLICATION_LEASE_PREFIX } from '../../documents/reserved-names.ts';
 import type { FoundObject } from '../../model/objects/object-reader.ts';
 import { Lease, type LeaseDeps } from './lease.ts';
-import { SSE_HEADER } from './object-copy.ts';
 import type { TargetClient } from './target-client.ts';
 
 export interface Transfer {

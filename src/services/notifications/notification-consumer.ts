@@ -1,5 +1,6 @@
 /** Sends the outbox's events to webhooks and brokers, one at a time for each key. Source: protocol#outbox. */
 import { LRUCache } from 'lru-cache';
+import { getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { describeTargetId, getTargetType, NOTIFICATION_TARGET_TYPES } from '../../common/domain/notification-target.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
@@ -110,7 +111,7 @@ export class NotificationConsumer {
   #recordFailure(target: string, bucket: string, error: unknown): void {
     this.#requests.add(1, { result: 'failed', type: getTargetType(target) });
     const now = this.#deps.scope.clock.monotonicNow();
-    const detail = error instanceof Error ? error.message : String(error);
+    const detail = getErrorMessage(error);
     this.#lastErrors.set(target, { detail, at: now });
     if (now - (this.#warnedAt.get(target) ?? -Infinity) < WARNING_INTERVAL_MS) return;
     this.#warnedAt.set(target, now);

@@ -3,8 +3,8 @@
  *
  * Source: protocol#body-files.
  */
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import { getDiskErrorCode } from './disk-errors.ts';
 
 /** Resolves when a directory change is durable. Disk errors propagate. */
 export type DirectorySync = () => Promise<void>;
@@ -32,7 +32,7 @@ export class BodyDirectories {
     try {
       return await addEntry();
     } catch (error) {
-      if (getDiskErrorCode(error) !== 'ENOENT') throw error;
+      if (getErrnoCode(error) !== 'ENOENT') throw error;
     }
     await this.#create(directory);
     return addEntry();

@@ -14,6 +14,7 @@
  *
  * Source: protocol#body-files, R6, R7.
  */
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import type { ShardId } from '../../common/domain/erasure-code.ts';
@@ -25,7 +26,6 @@ import type { Disk, DiskSpace } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import {
   toBodyWriteError,
-  getDiskErrorCode,
   isLinkUnsupported,
   isOutOfSpace,
   isTransientDiskError,
@@ -253,7 +253,7 @@ export class BodyFiles {
         await disk.link(getBodyPath(directory, sourceId), getBodyPath(directory, bodyId));
       } catch (error) {
         this.#orphans.delete(bodyId);
-        if (getDiskErrorCode(error) === 'ENOENT') return 'missing';
+        if (getErrnoCode(error) === 'ENOENT') return 'missing';
         if (isLinkUnsupported(error)) return 'unsupported';
         throw error;
       }
@@ -389,7 +389,7 @@ export class BodyFiles {
       try {
         await this.#deps.disk.syncDirectory(directory);
       } catch (error) {
-        if (getDiskErrorCode(error) === 'ENOENT') continue;
+        if (getErrnoCode(error) === 'ENOENT') continue;
         this.#unsyncedDirectories.add(directory);
         throw error;
       }

@@ -18,6 +18,7 @@
  *
  * Source: protocol#large-bodies, protocol#body-files, R6.
  */
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { crc32 } from '../../common/encoding/crc32.ts';
 import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -28,14 +29,7 @@ import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import { checksum, getRunningChecksums } from '../../common/encoding/checksum.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { BodyDirectories, DirectorySync } from './body-directories.ts';
-import {
-  getDiskErrorCode,
-  toBodyWriteError,
-  isOutOfSpace,
-  isTransientDiskError,
-  openIfExists,
-  removeIfExists,
-} from './disk-errors.ts';
+import { toBodyWriteError, isOutOfSpace, isTransientDiskError, openIfExists, removeIfExists } from './disk-errors.ts';
 import {
   computeUnverifiedChecksum,
   getBodyDirectory,
@@ -139,7 +133,7 @@ export class BodyFileWriter implements BodyWriter {
       writer.#writesDurably = writesDurably;
       return writer;
     } catch (error) {
-      if (getDiskErrorCode(error) === 'EEXIST') return null;
+      if (getErrnoCode(error) === 'EEXIST') return null;
       throw error;
     }
   }

@@ -1,4 +1,5 @@
 /** Classifies file system errors and maps them to DhtError codes. */
+import { getErrnoCode, getErrorMessage } from '../../common/domain/caught-errors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 
@@ -24,27 +25,23 @@ const LINK_UNSUPPORTED_CODES: ReadonlySet<unknown> = new Set(['EMLINK', 'EPERM',
 
 /** Formats a disk error as a description followed by the original system message. */
 export function formatDiskError(error: unknown): string {
-  const description = OUT_OF_SPACE_CODES.get(getDiskErrorCode(error)) ?? OTHER_CODES.get(getDiskErrorCode(error));
-  const text = error instanceof Error ? error.message : String(error);
+  const description = OUT_OF_SPACE_CODES.get(getErrnoCode(error)) ?? OTHER_CODES.get(getErrnoCode(error));
+  const text = getErrorMessage(error);
   return description === undefined ? text : `${description} (${text})`;
 }
 
-export function getDiskErrorCode(error: unknown): unknown {
-  return typeof error === 'object' && error !== null && 'code' in error ? error.code : undefined;
-}
-
 export function isOutOfSpace(error: unknown): boolean {
-  return OUT_OF_SPACE_CODES.has(getDiskErrorCode(error)) || getDiskErrorCode(error) === 'DHT_ERR_DISK_FULL';
+  return OUT_OF_SPACE_CODES.has(getErrnoCode(error)) || getErrnoCode(error) === 'DHT_ERR_DISK_FULL';
 }
 
 /** Returns whether a hard link failed because the file system has none, or the file has reached its link limit. */
 export function isLinkUnsupported(error: unknown): boolean {
-  return LINK_UNSUPPORTED_CODES.has(getDiskErrorCode(error));
+  return LINK_UNSUPPORTED_CODES.has(getErrnoCode(error));
 }
 
 /** Returns whether the process ran out of file descriptors or memory. */
 export function isResourceExhausted(error: unknown): boolean {
-  return getDiskErrorCode(error) === 'DHT_ERR_OVERLOADED';
+  return getErrnoCode(error) === 'DHT_ERR_OVERLOADED';
 }
 
 /** Returns whether the error is transient: the disk is healthy and a retry may succeed. */
@@ -57,7 +54,7 @@ export function toDiskFullError(cause: unknown): DhtError {
   if (cause instanceof DhtError) return cause;
   return new DhtError(
     'DHT_ERR_DISK_FULL',
-    OUT_OF_SPACE_CODES.get(getDiskErrorCode(cause)) ?? 'the volume is out of space',
+    OUT_OF_SPACE_CODES.get(getErrnoCode(cause)) ?? 'the volume is out of space',
     {
       cause,
     },
@@ -77,7 +74,7 @@ export async function openIfExists(disk: Disk, path: string, mode: 'read' | 'upd
   try {
     return await disk.open(path, mode);
   } catch (error) {
-    if (getDiskErrorCode(error) === 'ENOENT') return null;
+    if (getErrnoCode(error) === 'ENOENT') return null;
     throw error;
   }
 }
@@ -86,7 +83,7 @@ export async function removeIfExists(disk: Disk, path: string): Promise<void> {
   try {
     await disk.remove(path);
   } catch (error) {
-    if (getDiskErrorCode(error) !== 'ENOENT') throw error;
+    if (getErrnoCode(error) !== 'ENOENT') throw error;
   }
 }
 

@@ -8,7 +8,7 @@ import type { Ballot } from '../../common/domain/ballot.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { KEY_BYTES, type ObjectKey } from '../../common/domain/ring-position.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import type { Disk } from '../../common/ports/disk.ts';
@@ -23,7 +23,6 @@ import {
 import { openIfExists } from '../bodies/disk-errors.ts';
 import { WindowedReader } from '../log/windowed-reader.ts';
 import { COMPACT_FORMAT, FULL_FORMAT } from '../index/entry-format.ts';
-import { KEY_BYTES } from '../index/name-block.ts';
 import type { LogBoundary } from '../log/write-ahead-log.ts';
 import { decodeBodyPosition } from '../log/log-format.ts';
 import { readLogRecord } from '../log/log-record.ts';

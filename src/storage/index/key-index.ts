@@ -13,7 +13,7 @@
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { getShardSize, MAX_CODE_WIDTH, type ShardId } from '../../common/domain/erasure-code.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
-import { MAX_KEY_BITS, type ObjectKey } from '../../common/domain/ring-position.ts';
+import { MAX_KEY_BITS, KEY_BYTES, type ObjectKey } from '../../common/domain/ring-position.ts';
 import { getU16, getU32, setHex } from '../../common/encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import { BUCKET_COUNT, positionToBucket, type Span } from './bucket-table.ts';
@@ -53,7 +53,6 @@ export interface ReplacedEntry {
 
 const NOTHING_REPLACED: ReplacedEntry = { wasAccepted: false, hadWork: false, fileBodyId: null };
 
-const KEY_BYTES = 20;
 /** A page holds 2^2 entries. Pages are small because every non-empty bucket needs one (16 MiB for all buckets). */
 const PAGE_SHIFT = 2;
 

@@ -8,8 +8,8 @@
  * it differs from the hash of the name.
  */
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
+import { KEY_BYTES } from '../../common/domain/ring-position.ts';
 
-export const KEY_BYTES = 20;
 const MAX_HEADER_BYTES = 4;
 /** Maximum size of an encoded entry. */
 export const MAX_NAME_ENTRY_BYTES = MAX_HEADER_BYTES + MAX_NAME_BYTES + KEY_BYTES;

@@ -15,13 +15,12 @@
  * ten times the memory and sorts in UTF-16 order.
  */
 import { assertDefined } from '../../common/domain/assert.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { KEY_BYTES, type ObjectKey } from '../../common/domain/ring-position.ts';
 import {
   compareFirstName,
   copyUnpooled,
   MAX_NAME_ENTRY_BYTES,
   findName,
-  KEY_BYTES,
   NameBlockBuilder,
   NameReader,
   encodeInsertion,

@@ -9,7 +9,7 @@
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { ShardId } from '../../common/domain/erasure-code.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout, LayoutSlot } from '../../common/domain/layout.ts';
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 import type { ObjectKey, Position, TokenRange } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
@@ -31,7 +31,7 @@ import {
 } from '../../common/encoding/field-codecs.ts';
 import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
-import type { LayoutSlot, PinRelease } from '../register-store.ts';
+import type { PinRelease } from '../register-store.ts';
 import { decodeBodyPosition, encodeBodyPosition } from './log-format.ts';
 
 /** Maximum length of any list in a record. */

@@ -24,11 +24,12 @@
  *
  * Source: protocol#overload.
  */
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { SlotMap } from '../../common/domain/slot-map.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints } from '../../common/ports/disk.ts';
-import { getDiskErrorCode, isTransientDiskError, openIfExists } from '../bodies/disk-errors.ts';
+import { isTransientDiskError, openIfExists } from '../bodies/disk-errors.ts';
 import { assertDirectoryPresent } from './identity-file.ts';
 
 export interface DiskMonitorDeps {
@@ -156,7 +157,7 @@ export class DiskMonitor {
   async #verifyPresence(): Promise<void> {
     if (this.#probe === null) return;
     await assertDirectoryPresent(this.disk, this.#probe.directory).catch((error: unknown) => {
-      if (getDiskErrorCode(error) === 'DHT_ERR_DISK_FAILED') this.#fail(error);
+      if (getErrnoCode(error) === 'DHT_ERR_DISK_FAILED') this.#fail(error);
       throw error;
     });
   }
@@ -340,7 +341,7 @@ class TimedDisk implements Disk {
     try {
       return new TimedFile(path, await opening, this.#hooks);
     } catch (error) {
-      if (mode === 'read' && getDiskErrorCode(error) === 'ENOENT') await this.#hooks.verifyPresence();
+      if (mode === 'read' && getErrnoCode(error) === 'ENOENT') await this.#hooks.verifyPresence();
       throw error;
     }
   }
@@ -354,7 +355,7 @@ class TimedDisk implements Disk {
     try {
       await this.#hooks.track(to, () => this.#disk.link(from, to));
     } catch (error) {
-      if (getDiskErrorCode(error) === 'ENOENT') await this.#hooks.verifyPresence();
+      if (getErrnoCode(error) === 'ENOENT') await this.#hooks.verifyPresence();
       throw error;
     }
   }

@@ -8,6 +8,7 @@
  *
  * Source: protocol#directory-lock.
  */
+import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs, type WallMs } from '../../common/domain/instant.ts';
 import {
@@ -21,7 +22,7 @@ import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { formatDiskError, getDiskErrorCode, isOutOfSpace, removeIfExists } from '../bodies/disk-errors.ts';
+import { formatDiskError, isOutOfSpace, removeIfExists } from '../bodies/disk-errors.ts';
 
 /** How long after the start of a renewal the holder may begin to modify the directory. */
 const VALIDITY_MS = 10_000;
@@ -215,7 +216,7 @@ async function isFound(operation: Promise<void>): Promise<boolean> {
     await operation;
     return true;
   } catch (error) {
-    if (getDiskErrorCode(error) === 'ENOENT' || getDiskErrorCode(error) === 'ESTALE') return false;
+    if (getErrnoCode(error) === 'ENOENT' || getErrnoCode(error) === 'ESTALE') return false;
     throw error;
   }
 }

@@ -5,10 +5,11 @@
  * The translation follows MinIO wherever that denies more. It allows more only for `IMPLIED_PATTERNS`: a session for a
  * bucket's objects could otherwise publish the bucket, and that would outlast the session.
  */
+import type { JsonObject } from '../../../common/domain/json-values.ts';
 import { getResourceType, KNOWN_ACTIONS, RESOURCE_ACTIONS } from '../../../iam/access/actions.ts';
 import { parseIdentityPolicy } from '../../../iam/access/identity-policy.ts';
 import { createActionMatcher } from '../../../iam/access/implied-actions.ts';
-import { ARN_PREFIX, parseStatements, type JsonObject } from '../../../iam/access/policy-parser.ts';
+import { ARN_PREFIX, parseStatements } from '../../../iam/access/policy-parser.ts';
 
 const BUCKET_ACTIONS = [...KNOWN_ACTIONS, 's3:HeadBucket'].filter((action) => getResourceType(action) !== 'object');
 /** The bucket-level actions that an Allow of "BUCKET/*" covers. Wildcards keep session tokens small. */

@@ -1,6 +1,7 @@
 /** Reads MinIO's certificate directory: the default key pair, further pairs in subdirectories, and CAs. */
 import { X509Certificate } from 'node:crypto';
 import { posix } from 'node:path';
+import { getErrorMessage } from '../../../common/domain/caught-errors.ts';
 import type { CertificateSettings, KeyPairFiles } from '../../../common/domain/certificate-settings.ts';
 import { isSystemEntry } from '../../../common/domain/system-entries.ts';
 import { rejectSetting } from './server-error.ts';
@@ -57,7 +58,7 @@ export async function readAuthorities(files: ServerFiles, directory: string, war
     if (valid.length < blocks.length) warnings.push(`${path} has an invalid certificate, which is not trusted`);
   };
   const warn = (path: string, error: unknown): [] => {
-    warnings.push(`${path} is not trusted: ${error instanceof Error ? error.message : String(error)}`);
+    warnings.push(`${path} is not trusted: ${getErrorMessage(error)}`);
     return [];
   };
   const parent = posix.join(directory, AUTHORITIES);

@@ -10,7 +10,8 @@ import {
   type NotificationTargetType,
 } from '../../../common/domain/notification-target.ts';
 import { webhookDefinitionSchema } from '../../../common/domain/webhook.ts';
-import type { Environment, ServerEnvironment } from './server-environment.ts';
+import type { Environment } from '../../../config/parse-settings.ts';
+import type { ServerEnvironment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
 import { readText, type ServerFiles } from './server-files.ts';
 

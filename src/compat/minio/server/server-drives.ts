@@ -1,9 +1,10 @@
 /** Translates several drives or hosts into the settings of this host's drive supervisor. */
 import { formatCode, getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
 import { formatAddress, type NodeAddress } from '../../../common/domain/node-address.ts';
+import type { Environment } from '../../../config/parse-settings.ts';
 import { identifyKey, type ExternalKeySetting } from '../../../model/encryption/external-key.ts';
 import type { ListenAddress } from './server-arguments.ts';
-import type { Environment, ServerEnvironment } from './server-environment.ts';
+import type { ServerEnvironment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
 import { getMachine, type Deployment, type ServerHost } from './server-hosts.ts';
 import type { Redundancy } from './storage-class.ts';

@@ -1,9 +1,8 @@
 /** Reads MinIO's environment variables, and accounts for every one that `dht server` does not use. */
+import type { Environment } from '../../../config/parse-settings.ts';
 import { SETTINGS } from '../../../config/settings.ts';
 import { GUIDE, rejectSetting } from './server-error.ts';
 import { hasEntry, readText, type ServerFiles } from './server-files.ts';
-
-export type Environment = Readonly<Record<string, string | undefined>>;
 
 /** Kubernetes and Docker links define these for each service, such as one that is named "minio" or "minio-kms". */
 const SERVICE_LINK_NAME = /_SERVICE_(?:HOST|PORT(?:_\w+)?)$|_PORT_\d+_(?:TCP|UDP|SCTP)(?:_(?:PROTO|PORT|ADDR))?$/;

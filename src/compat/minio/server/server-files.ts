@@ -1,5 +1,6 @@
 /** Read-only file access for `dht server`, which decides whether to start before it writes anything. */
 import { posix } from 'node:path';
+import { getErrorMessage } from '../../../common/domain/caught-errors.ts';
 import { rejectSetting } from './server-error.ts';
 
 export interface ServerFiles {
@@ -23,7 +24,7 @@ export async function readText(files: ServerFiles, path: string, source: string)
   try {
     return (await files.read(path, MAX_FILE_BYTES)).toString('utf8');
   } catch (error) {
-    return rejectSetting(`cannot read ${source}: ${error instanceof Error ? error.message : String(error)}`);
+    return rejectSetting(`cannot read ${source}: ${getErrorMessage(error)}`);
   }
 }
 

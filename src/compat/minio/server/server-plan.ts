@@ -1,6 +1,7 @@
 /** Translates the command line and variables of `minio server` into the settings of one host. Writes nothing. */
 import { posix } from 'node:path';
 import type { CertificateSettings } from '../../../common/domain/certificate-settings.ts';
+import type { Environment } from '../../../config/parse-settings.ts';
 import type { CorsRule } from '../../../model/buckets/bucket.ts';
 import type { Credential } from '../../../iam/identity/identities.ts';
 import { readCertsDirectory } from './certs-directory.ts';
@@ -9,7 +10,7 @@ import { translateOpenId } from './openid-variables.ts';
 import { hasOwnRootKey, readRootKey } from './root-credentials.ts';
 import { parseListenAddress, type ListenAddress, type ServerArguments } from './server-arguments.ts';
 import { planHosts, selectHost, translateHost, type DrivesPlan, type LocateHost } from './server-drives.ts';
-import { ServerEnvironment, type Environment } from './server-environment.ts';
+import { ServerEnvironment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
 import type { ServerFiles } from './server-files.ts';
 import { DEFAULT_PEER_PORT, DEFAULT_PORT, parseDeployment, type Deployment } from './server-hosts.ts';

@@ -1,9 +1,9 @@
 /** MinIO's listing extension, which adds the tags, lock and metadata of each version. */
 import { digestMetadata, digestProtection } from '../../../common/domain/import-state.ts';
+import { SSE_HEADER } from '../../../common/s3-client/s3-client.ts';
 import { isResponse } from '../../../common/s3-client/s3-error.ts';
 import { findElements, getChildText, parseXml, type XmlElement } from '../../../common/s3-client/xml-response.ts';
 import { ignoreRejection, LISTING_ROOT, type ListingExtension } from '../../copy/listing-details.ts';
-import { SSE_HEADER } from '../../copy/object-headers.ts';
 import { isReportable, retry, type RetryScope } from '../../copy/run.ts';
 import type { DetailedVersion, ListedDetails } from '../../copy/source.ts';
 import { addressVersion, readProtection, type S3Bucket } from './s3-object.ts';

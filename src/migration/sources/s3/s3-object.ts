@@ -2,11 +2,11 @@
 import { hash } from 'node:crypto';
 import type { HttpResponse } from '../../../common/ports/http-client.ts';
 import { unquote, type ListedVersion } from '../../../common/s3-client/listing.ts';
-import type { Fields, Message } from '../../../common/s3-client/s3-client.ts';
+import { SSE_HEADER, type Fields, type Message } from '../../../common/s3-client/s3-client.ts';
 import { isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
 import { getChildText, type XmlElement } from '../../../common/s3-client/xml-response.ts';
 import type { Endpoint } from '../../copy/endpoint.ts';
-import { isEncrypted, SSE_HEADER } from '../../copy/object-headers.ts';
+import { isEncrypted } from '../../copy/object-headers.ts';
 import { countGrants } from '../../copy/omissions.ts';
 import { ImportError, isTransient, PartLayoutError } from '../../copy/run.ts';
 import type { DataSelector, Protection, SourceData, SourceObject } from '../../copy/source.ts';

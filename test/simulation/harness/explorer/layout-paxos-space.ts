@@ -12,14 +12,12 @@
 import { AssertionFailure, assertDefined } from '../../../../src/common/domain/assert.ts';
 import { equalBallots } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { EMPTY_SLOT, type Layout, type LayoutSlot } from '../../../../src/common/domain/layout.ts';
 import { isNewerLayout } from '../../../../src/cluster/layout/adoption.ts';
 import {
   stepLayoutAcceptor,
-  EMPTY_SLOT,
   type LayoutPaxosReply,
   type LayoutPaxosRequest,
-  type LayoutSlot,
 } from '../../../../src/cluster/layout/layout-paxos-acceptor.ts';
 import {
   createLayoutBallot,

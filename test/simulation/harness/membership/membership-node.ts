@@ -5,11 +5,10 @@
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { EMPTY_SLOT, type Layout, type LayoutSlot } from '../../../../src/common/domain/layout.ts';
 import type { PeerIdentity } from '../../../../src/common/domain/peer-identity.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import { EMPTY_SLOT, type LayoutSlot } from '../../../../src/cluster/layout/layout-paxos-acceptor.ts';
 import { Membership } from '../../../../src/cluster/membership/membership.ts';
 import type { MembershipEffect } from '../../../../src/cluster/membership/membership-effect.ts';
 import type { MembershipTimes } from '../../../../src/cluster/membership/membership-options.ts';

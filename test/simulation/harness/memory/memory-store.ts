@@ -12,7 +12,7 @@ import type { BodyLimits } from '../../../../src/common/domain/body-limits.ts';
 import { getShardSize } from '../../../../src/common/domain/erasure-code.ts';
 import type { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout, LayoutSlot } from '../../../../src/common/domain/layout.ts';
 import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/ring-position.ts';
 import type { SpaceLevel } from '../../../../src/common/domain/space-level.ts';
 import { type RecordBody, type ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
@@ -25,7 +25,6 @@ import type {
   BodyBytes,
   BodyContent,
   BodyWriter,
-  LayoutSlot,
   LinkOutcome,
   LoadedRecord,
   NamedPage,

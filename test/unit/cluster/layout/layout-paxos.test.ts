@@ -1,10 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { EMPTY_SLOT, type Layout } from '../../../../src/common/domain/layout.ts';
 import {
   stepLayoutAcceptor,
-  EMPTY_SLOT,
   type AcceptorState,
   type LayoutPaxosReply,
   type LayoutPaxosRequest,
