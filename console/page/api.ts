@@ -1,7 +1,7 @@
 /** HTTP client for the gateway and admin APIs, which the node serves on the console port. Uses the session cookie. */
 import { ApiClient } from '../../src/common/operations/client.ts';
 import { ConsoleSignIn, ConsoleSignInByOidc } from '../../src/common/operations/console.ts';
-import type { EncodedRequest, Endpoint, Port } from '../../src/common/operations/operation.ts';
+import type { EncodedRequest, OperationRoute, Port } from '../../src/common/operations/operation.ts';
 
 export class ApiError extends Error {
   readonly status: number;
@@ -57,7 +57,7 @@ export async function apiFetch(path: string, init: RequestInit = {}): Promise<Re
 }
 
 class ConsoleClient extends ApiClient {
-  protected async send({ port }: Endpoint, { method, target, body }: EncodedRequest): Promise<unknown> {
+  protected async send({ port }: OperationRoute, { method, target, body }: EncodedRequest): Promise<unknown> {
     const json = body !== undefined && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } };
     const response = await apiFetch(PORT_PREFIXES[port] + target, { method, ...json });
     return response.status === 204 ? undefined : await response.json();

@@ -216,8 +216,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/s3/object-version.ts', API_TESTS, [
     [
       's3: a request is not reauthorized after its body is read',
-      'key, parseVersionId(request)); }',
-      'key, parseVersionId(request), { conditionValues: () => undefined, isProvisional: true }); }',
+      'key, parseRequestedVersionId(request)); }',
+      'key, parseRequestedVersionId(request), { conditionValues: () => undefined, isProvisional: true }); }',
     ],
   ]),
   ...createMutants('src/api/s3/operations/object-acl.ts', API_TESTS, [
@@ -226,7 +226,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/s3/operations/object-retention.ts', API_TESTS, [
     [
       's3: shortening retention needs no bypass permission',
-      "requestWithRetention.authorize('s3:BypassGovernanceRetention'",
+      "requestWithRetention.authorize( 's3:BypassGovernanceRetention'",
       "requestWithRetention.authorize('s3:PutObjectRetention'",
     ],
   ]),

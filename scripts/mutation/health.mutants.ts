@@ -36,8 +36,8 @@ export const MUTANTS: readonly Mutant[] = [
     [
       [
         'an unmounted drive seems to have lost its files',
-        "mode === 'read' && getDiskErrorCode",
-        'false && getDiskErrorCode',
+        "mode === 'read' && getErrnoCode",
+        'false && getErrnoCode',
       ],
     ],
   ),

@@ -68,7 +68,7 @@ export const MUTANTS: readonly Mutant[] = [
     'src/iam/identity/stored-keyring.ts',
     ['test/unit/iam/identity/keyring.test.ts'],
     [
-      ['rotation: a revoked cluster secret returns', '!isRevoked(stored, key)', 'true'],
+      ['rotation: a revoked cluster secret returns', '!isWrappingKeyRevoked(stored, key)', 'true'],
       [
         'rotation: an outdated node removes the new cluster secret',
         'added.length === 0)',

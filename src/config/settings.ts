@@ -24,7 +24,7 @@ import {
   IP_RANGES,
   KUBERNETES_NAME,
   matching,
-  oneOf,
+  defineEnum,
   ORIGIN,
   PORT,
   seconds,
@@ -154,7 +154,7 @@ export const settingsSchema = z.object({
       'It can stay set. See docs/reference/minio-conversion.md.',
     isEnvironmentOnly: true,
   }),
-  minioFiles: setting(oneOf('MODE', ['keep', 'delete']), 'keep', {
+  minioFiles: setting(defineEnum('MODE', ['keep', 'delete']), 'keep', {
     help:
       'For "dht server" on a volume of MinIO: "delete" deletes the files of each key once it is converted, so that a ' +
       'nearly full volume fits. There is then no way back to MinIO. See docs/reference/minio-conversion.md.',
@@ -353,7 +353,7 @@ export const settingsSchema = z.object({
       'If --zone is empty, read it from the topology.kubernetes.io/zone label of the Kubernetes node that --machine ' +
       'names. Requires permission to get nodes.',
   }),
-  leavePolicy: setting(oneOf('POLICY', ['auto', 'never', 'always']), 'never', {
+  leavePolicy: setting(defineEnum('POLICY', ['auto', 'never', 'always']), 'never', {
     help:
       'Whether the node leaves the cluster on a stop signal. "never" keeps its membership for a restart. "auto" ' +
       'leaves only if a StatefulSet scale-down removed its pod. "always" leaves whenever that is safe.',
@@ -411,7 +411,7 @@ export const settingsSchema = z.object({
       'Export the suspicion level and time since last contact for each peer. In a cluster of n nodes, each of ' +
       'these metrics has n^2 series.',
   }),
-  logLevel: setting(oneOf('LEVEL', ['debug', 'info', 'warn', 'error']), 'info', { help: 'Minimum log level.' }),
+  logLevel: setting(defineEnum('LEVEL', ['debug', 'info', 'warn', 'error']), 'info', { help: 'Minimum log level.' }),
   auditLog: setting({ ...FILE, allowedValues: 'a path or "-"' }, null, {
     help:
       'Audit log file, or "-" for standard output. Records one JSON line for every write, denied request, console ' +
@@ -420,7 +420,7 @@ export const settingsSchema = z.object({
   auditReads: setting(BOOLEAN, false, {
     help: 'Also record authorized reads and listings in the audit log. Has no effect without --audit-log.',
   }),
-  logFormat: setting(oneOf('FORMAT', ['auto', 'json', 'text']), 'auto', {
+  logFormat: setting(defineEnum('FORMAT', ['auto', 'json', 'text']), 'auto', {
     help: 'Log format. "auto" selects text on a terminal and JSON lines otherwise.',
   }),
 });

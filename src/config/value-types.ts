@@ -51,7 +51,7 @@ export function seconds(min: number, max: number): ValueType<number> {
   return integer(min, max, 'SECONDS');
 }
 
-export function oneOf<const T extends string>(placeholder: string, values: readonly T[]): ValueType<T> {
+export function defineEnum<const T extends string>(placeholder: string, values: readonly T[]): ValueType<T> {
   return { schema: z.enum(values), placeholder, allowedValues: `one of ${values.join(', ')}` };
 }
 

@@ -12,7 +12,7 @@ import type { ObjectRecord, RecordBody } from '../common/domain/stored-object.ts
 import type { Clock } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
-import type { SkippedRange } from '../common/ports/offline-salvage.ts';
+import type { SkippedLogRange } from '../common/ports/offline-salvage.ts';
 import { getRepairDirectory, getWholeSize, listLinkIds, type BodyFileMetadata } from './bodies/body-format.ts';
 import { BodyVerifier } from './bodies/body-verifier.ts';
 import { openIfExists } from './bodies/disk-errors.ts';
@@ -84,7 +84,7 @@ export class ReadOnlyStore {
   readonly corrections: Corrections;
   /** Whether the log or the identity file is unusable even with the corrections. */
   readonly isLossy: boolean;
-  readonly skipped: readonly SkippedRange[];
+  readonly skipped: readonly SkippedLogRange[];
   readonly overwrittenKeys: SalvagedLog['overwrittenKeys'];
   /** The log position up to which a record may have been superseded in a gap. 0 if there is no gap. */
   readonly gapEnd: number;

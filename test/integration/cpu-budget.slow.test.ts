@@ -14,7 +14,7 @@ import pMap from 'p-map';
 import { z } from 'zod';
 import { MAX_REJECTED_ITEMS } from '../../src/api/http/audit-log.ts';
 import { MAX_FORM_PARTS } from '../../src/api/http/form-reader.ts';
-import { OPERATIONS as S3_OPERATIONS } from '../../src/api/s3/s3-operations.ts';
+import { S3_OPERATIONS } from '../../src/api/s3/s3-operations.ts';
 import { STS_ACTIONS } from '../../src/api/sts/sts-actions.ts';
 import type { Port } from '../../src/common/operations/operation.ts';
 import { OPERATIONS } from '../../src/common/operations/table.ts';

@@ -1,7 +1,7 @@
 /** The import operations, and `dht import` between two gateways. migration.clients.ts imports from a real MinIO. */
 import { createCipheriv } from 'node:crypto';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
-import { OPERATIONS } from '../../src/api/s3/s3-operations.ts';
+import { S3_OPERATIONS } from '../../src/api/s3/s3-operations.ts';
 import type { CommandDeps } from '../../src/cli/commands/command-context.ts';
 import { runCommandLine } from '../../src/cli/commands/command-line.ts';
 import { CommandFailure, EXIT } from '../../src/cli/commands/exit-code.ts';
@@ -86,7 +86,7 @@ describe('operations', () => {
     await target.send('PUT', '/owned', { credential });
     const policy = JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
     expect((await target.send('PUT', '/owned?policy', { credential, body: policy })).code).toBeNull();
-    const routes = OPERATIONS.map(({ route }) => route).filter((route) => route.includes('?dht-import'));
+    const routes = S3_OPERATIONS.map(({ route }) => route).filter((route) => route.includes('?dht-import'));
     expect(routes).toHaveLength(8);
     for (const route of routes) {
       const [method = '', path = ''] = route.replace('BUCKET/KEY', 'owned/a').split(' ');
@@ -129,7 +129,7 @@ describe('operations', () => {
   });
 
   test('random inputs cause no server error, and leave the key listable', async () => {
-    const routes = OPERATIONS.map(({ route }) => route).filter((route) => route.includes('?dht-import'));
+    const routes = S3_OPERATIONS.map(({ route }) => route).filter((route) => route.includes('?dht-import'));
     const value = (...valid: string[]) => fc.oneof({ arbitrary: fc.constantFrom(...valid), weight: 6 }, fc.string());
     const input = fc.record({
       route: fc.constantFrom(...routes),

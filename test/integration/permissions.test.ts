@@ -10,7 +10,7 @@ import type { Grant, User } from '../../src/iam/access/principal.ts';
 import { KEY_PREFIX } from '../../src/documents/reserved-names.ts';
 import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
 import { isReservedName } from '../../src/common/domain/reserved-name.ts';
-import { OPERATIONS } from '../../src/api/s3/s3-operations.ts';
+import { S3_OPERATIONS } from '../../src/api/s3/s3-operations.ts';
 import { ROOT_KEY, S3Gateway, type BearerRequestInit } from '../support/s3-gateway.ts';
 import { listOperations, toPath } from '../support/operations.ts';
 
@@ -102,7 +102,7 @@ interface Case {
 }
 
 /** Copy operations need two permissions, and replication needs the admin role. Both are tested separately. */
-const OPERATION_CASES = OPERATIONS.flatMap(({ name, route, handler }): (readonly [string, Case])[] => {
+const OPERATION_CASES = S3_OPERATIONS.flatMap(({ name, route, handler }): (readonly [string, Case])[] => {
   if (handler.scope !== 'resource' || route.endsWith('x-amz-copy-source')) return [];
   if (handler.action === 's3:PutReplicationConfiguration') return [];
   // These need the admin role too. See import.slow.test.ts.

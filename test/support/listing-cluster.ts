@@ -8,12 +8,7 @@ import type { GetOutcome, ListOutcome, ListRequest } from '../../src/common/doma
 import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import type { CallOutcome, PeerCaller } from '../../src/rpc/peer/peer-caller.ts';
-import type {
-  ListedEntry,
-  ListRequest as ListMessage,
-  PeerReply,
-  RequestKind,
-} from '../../src/rpc/protocol/message.ts';
+import type { ListedEntry, PeerListRequest, PeerReply, RequestKind } from '../../src/rpc/protocol/message.ts';
 import { HybridClock } from '../../src/kv/register/hybrid-clock.ts';
 import { Lister } from '../../src/kv/replication/list-run.ts';
 import { ListSource, type ListSourceOptions } from '../../src/kv/replication/list-source.ts';
@@ -93,13 +88,13 @@ export interface ListingNode {
  * Fault injection hook, called before each `list` request to a peer. It may change the nodes' state. It returns `lose`
  * to drop the request, `hang` to time it out, a reply to substitute, or undefined to deliver the request.
  */
-export type ListFaultHook = (to: NodeId, request: ListMessage) => 'lose' | 'hang' | PeerReply | undefined;
+export type ListFaultHook = (to: NodeId, request: PeerListRequest) => 'lose' | 'hang' | PeerReply | undefined;
 
 /** Runs the real listing code on several nodes, connected by direct function calls. */
 export class ListingCluster {
   readonly clock = new ManualClock();
   readonly nodes: readonly ListingNode[];
-  readonly listCalls: ListMessage[] = [];
+  readonly listCalls: PeerListRequest[] = [];
   readonly #keyBits: number;
   injectFault: ListFaultHook = () => undefined;
   /** The keys that were read, in order. */
@@ -193,8 +188,8 @@ export class ListingCluster {
     ): Promise<CallOutcome<RequestKind>> => {
       const to = this.nodes.find((node) => node.id === target.nodeId);
       if (to === undefined) return { kind: 'not-sent', detail: 'unknown node' };
-      const fault = request.kind === 'list' ? this.injectFault(to.id, request as ListMessage) : undefined;
-      if (request.kind === 'list') this.listCalls.push(request as ListMessage);
+      const fault = request.kind === 'list' ? this.injectFault(to.id, request as PeerListRequest) : undefined;
+      if (request.kind === 'list') this.listCalls.push(request as PeerListRequest);
       if (fault === 'lose') return { kind: 'not-sent', detail: 'disconnected' };
       if (fault === 'hang')
         return await new Promise((resolve) => {
@@ -214,7 +209,7 @@ export class ListingCluster {
 
 async function dispatch(
   node: ListingNode,
-  request: ListMessage | { readonly kind: 'layout-announce'; readonly layout: Layout },
+  request: PeerListRequest | { readonly kind: 'layout-announce'; readonly layout: Layout },
 ): Promise<PeerReply> {
   if (request.kind === 'list') return await node.source.list(request);
   await node.views.adopt(request.layout);

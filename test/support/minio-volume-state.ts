@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { brotliDecompressSync } from 'node:zlib';
 import { canonicalizePolicy } from '../../src/common/domain/canonical-policy.ts';
-import { formatXml, parseXml } from '../../src/common/s3-client/xml-response.ts';
+import { formatXml, parseXmlResponse } from '../../src/common/s3-client/xml-response.ts';
 import { readIamExport } from '../../src/migration/iam/iam-export.ts';
 import type { MinioVersion, MinioVolume } from '../../src/migration/sources/minio-volume/minio-volume.ts';
 
@@ -85,7 +85,7 @@ async function describeObject(version: MinioVersion): Promise<VersionState['obje
 export function describeSetting(name: string, document: Buffer): unknown {
   if (name === 'policy') return canonicalizePolicy(document.toString());
   if (name === 'quota') return (JSON.parse(document.toString()) as { quota?: number }).quota ?? 0;
-  const root = parseXml(document);
+  const root = parseXmlResponse(document);
   // MinIO keeps this extension to itself.
   return root && formatXml({ ...root, children: root.children.filter((child) => child.name !== 'ExpiryUpdatedAt') });
 }

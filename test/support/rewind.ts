@@ -1,5 +1,5 @@
 import type { ObjectModel } from '../../src/model/object-model.ts';
-import type { KeyResult, RewindCursor, RewindRequest } from '../../src/model/objects/rewind.ts';
+import type { RewindResult, RewindCursor, RewindRequest } from '../../src/model/objects/rewind.ts';
 import { authorizeOwner } from './object-model-factory.ts';
 import { BUCKET } from './store-fixture.ts';
 
@@ -7,9 +7,9 @@ export type RewindOptions = Pick<RewindRequest, 'toMs' | 'start'> &
   Partial<RewindRequest> & { readonly onPage?: () => void };
 
 /** Runs every page of a rewind of the test bucket, with full permissions. */
-export async function runRewind({ rewinds }: ObjectModel, options: RewindOptions): Promise<KeyResult[]> {
+export async function runRewind({ rewinds }: ObjectModel, options: RewindOptions): Promise<RewindResult[]> {
   const authorize: RewindRequest['authorize'] = (_, key) => Promise.resolve(authorizeOwner(BUCKET, key));
-  const results: KeyResult[] = [];
+  const results: RewindResult[] = [];
   let cursor: RewindCursor | null = null;
   do {
     const request: RewindRequest = { prefix: '', deletesNewer: false, authorize, ...options, cursor };

@@ -8,7 +8,7 @@ import { assertDefined } from '../../src/common/domain/assert.ts';
 import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
 import type { BucketSettings } from '../../src/model/buckets/bucket.ts';
 import type { LifecycleRule } from '../../src/model/buckets/lifecycle-rules.ts';
-import type { PutObject } from '../../src/model/objects/objects.ts';
+import type { PutObjectInput } from '../../src/model/objects/objects.ts';
 import { NO_PROTECTION, type ObjectProtection, type ObjectVersion } from '../../src/model/records/object-version.ts';
 import type { ObjectModel } from '../../src/model/object-model.ts';
 import { readAllBytes } from '../../src/model/uploads/upload-data.ts';
@@ -208,13 +208,13 @@ export async function forEachInterleaving(setUp: () => Promise<Race>): Promise<v
   }
 }
 
-export function buildPut(body: string | Buffer, protection: Partial<ObjectProtection> = {}): PutObject {
+export function buildPut(body: string | Buffer, protection: Partial<ObjectProtection> = {}): PutObjectInput {
   const data = Buffer.from(body);
   return { ...PLAIN_OBJECT, protection: { ...NO_PROTECTION, ...protection }, body: { data, checksumAlgorithm: null } };
 }
 
 /** Returns a PUT of unknown length that runs `whileUploading` before its body arrives. */
-export function buildStreamedPut(body: string, whileUploading?: () => Promise<unknown>): PutObject {
+export function buildStreamedPut(body: string, whileUploading?: () => Promise<unknown>): PutObjectInput {
   const chunks = [Buffer.from(body)];
   const next = async (): Promise<Buffer | null> => {
     if (chunks.length > 0) await whileUploading?.();

@@ -47,8 +47,8 @@ export type RejectReason = (typeof REJECT_REASONS)[number];
 const QUORUM_OPS = ['put', 'get', 'delete', 'list'] as const;
 const UPLOAD_METHODS: readonly string[] = ['PUT', 'POST'];
 const DOWNLOAD_METHOD = 'GET';
-export type Transfer = 'upload' | 'download';
-const TRANSFERS: readonly Transfer[] = ['upload', 'download'];
+export type TransferDirection = 'upload' | 'download';
+const TRANSFERS: readonly TransferDirection[] = ['upload', 'download'];
 
 export class GatewayMetrics {
   readonly #requests: Counter;
@@ -156,7 +156,7 @@ export class GatewayMetrics {
     this.#sentBytes.add(byteCount);
   }
 
-  recordAbort(transfer: Transfer): void {
+  recordAbort(transfer: TransferDirection): void {
     this.#abortedTransfers.add(1, { transfer });
   }
 

@@ -12,7 +12,7 @@ import { parseKey, splitCopySource, type S3Request } from './s3-request.ts';
 /** Enough for the framing of an empty aws-chunked body. */
 const MAX_CHUNKED_BODY_BYTES = 1024;
 
-export interface CopySource {
+export interface CopySourceObject {
   readonly object: FoundObject;
   readonly bucket: Bucket;
   readonly key: string;
@@ -57,7 +57,7 @@ export async function rejectCopyPayload(request: S3Request): Promise<void> {
  *
  * @throws S3Error NoSuchBucket, NoSuchKey, NoSuchVersion, AccessDenied or PreconditionFailed.
  */
-export async function openCopySource(request: S3Request): Promise<CopySource> {
+export async function openCopySource(request: S3Request): Promise<CopySourceObject> {
   const { bucketName, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
   const bucket = await request.store.buckets.get(bucketName);
   request.checkExpectedOwner('x-amz-source-expected-bucket-owner', bucket);
@@ -85,6 +85,6 @@ export async function openCopySource(request: S3Request): Promise<CopySource> {
   return { object: found, bucket, key, versionId };
 }
 
-export function buildSourceVersionHeader({ bucket, object }: CopySource): string[] {
+export function buildSourceVersionHeader({ bucket, object }: CopySourceObject): string[] {
   return buildVersionHeader(bucket, object.version.id, 'x-amz-copy-source-version-id');
 }

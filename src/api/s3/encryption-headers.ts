@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { DEFAULT_KMS_KEY_ID } from '../../model/encryption/kms-keys.ts';
 import {
-  KEY_BYTES,
+  CIPHER_KEY_BYTES,
   type CustomerKey,
   type Encryption,
   type EncryptionRequest,
@@ -52,7 +52,7 @@ export function parseCustomerKey(request: S3Request, target: 'object' | 'copy-so
   if (algorithm !== ALGORITHM)
     throw new S3Error('InvalidEncryptionAlgorithmError', 'The encryption request you specified is not valid.');
   const key = Buffer.from(encodedKey ?? '', 'base64');
-  if (encodedKey === null || key.length !== KEY_BYTES)
+  if (encodedKey === null || key.length !== CIPHER_KEY_BYTES)
     throw new S3Error(
       'InvalidArgument',
       'Requests specifying Server Side Encryption with Customer provided keys must provide an appropriate secret key.',

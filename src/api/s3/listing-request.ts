@@ -10,7 +10,7 @@ import { isPrivateAcl } from '../../iam/access/acl.ts';
 import { toVersionedAction, type Action } from '../../iam/access/actions.ts';
 import { retainPolicy, type Bucket } from '../../model/buckets/bucket.ts';
 import { getObjectOwner } from '../../model/objects/authorizer.ts';
-import type { PageRequest } from '../../model/objects/listings.ts';
+import type { ListPageRequest } from '../../model/objects/listings.ts';
 import { getImportOrigin, type ObjectMetadata, type Version } from '../../model/records/object-version.ts';
 import { estimateListingBytes, estimatePolicyBytes } from '../http/request-memory.ts';
 import { S3Error } from '../http/s3-error.ts';
@@ -27,7 +27,7 @@ const METADATA_SIZE_FACTOR = 5;
 /** Limits policy evaluation for the metadata of a page to about 50 ms. The remaining entries get none. */
 const MAX_METADATA_POLICY_STEPS = 20_000_000;
 
-export interface ListingRequest extends PageRequest {
+export interface ListingRequest extends ListPageRequest {
   readonly encode: (text: string) => string;
   readonly isEncoded: boolean;
   /** Returns the memory to reserve for that many pages. */

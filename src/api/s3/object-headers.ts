@@ -42,7 +42,7 @@ const STORAGE_CLASSES: readonly string[] = [
   'EXPRESS_ONEZONE',
 ];
 
-export type HeaderSource = Pick<S3Request, 'header' | 'headers'>;
+export type ObjectHeaderSource = Pick<S3Request, 'header' | 'headers'>;
 export type ObjectHeaders = Pick<ObjectDraft, 'metadata' | 'protection'>;
 
 /**
@@ -69,14 +69,14 @@ export async function parseObjectHeaders(
 }
 
 /** Validates what a new object's headers say apart from its ACL and lock. Does no I/O. @throws S3Error */
-export function parseMetadataAndTags(request: HeaderSource): { metadata: ObjectMetadata; tags: Tags } {
+export function parseMetadataAndTags(request: ObjectHeaderSource): { metadata: ObjectMetadata; tags: Tags } {
   const tags = parseTagQuery(request.header(TAGS_HEADER) ?? '');
   checkTags(tags);
   const contentType = request.header('content-type') ?? DEFAULT_TYPE;
   return { metadata: { contentType, user: parseUserMetadata(request), headers: parseStoredHeaders(request) }, tags };
 }
 
-function parseStoredHeaders(request: HeaderSource): ObjectMetadata['headers'] {
+function parseStoredHeaders(request: ObjectHeaderSource): ObjectMetadata['headers'] {
   const headers: { [Name in StoredHeaderName]?: string } = {};
   const add = (name: StoredHeaderName, value: string | null): void => {
     if (value !== null) headers[name] = value;
@@ -89,7 +89,7 @@ function parseStoredHeaders(request: HeaderSource): ObjectMetadata['headers'] {
 }
 
 /** @throws S3Error MetadataTooLarge. */
-function parseUserMetadata({ headers }: HeaderSource): Meta {
+function parseUserMetadata({ headers }: ObjectHeaderSource): Meta {
   const meta: [string, string][] = [];
   let byteCount = 0;
   for (const name in headers) {
@@ -109,7 +109,7 @@ function parseUserMetadata({ headers }: HeaderSource): Meta {
 }
 
 /** Strips "aws-chunked", which describes the request framing and not the stored object. */
-function parseContentEncoding(request: HeaderSource): string | null {
+function parseContentEncoding(request: ObjectHeaderSource): string | null {
   const text = request.header('content-encoding');
   if (text === null) return null;
   const codings = text
@@ -119,7 +119,7 @@ function parseContentEncoding(request: HeaderSource): string | null {
   return codings.length === 0 ? null : codings.join(', ');
 }
 
-function parseStorageClass(request: HeaderSource): string | null {
+function parseStorageClass(request: ObjectHeaderSource): string | null {
   const requested = request.header('x-amz-storage-class');
   if (requested === null || requested === 'STANDARD') return null;
   if (!STORAGE_CLASSES.includes(requested))

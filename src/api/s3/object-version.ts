@@ -15,7 +15,7 @@ import { parseXml, type XmlElement } from './xml.ts';
 export const MAX_SUBRESOURCE_BODY_BYTES = 256 * 1024;
 
 /** Parses the versionId parameter. Returns null if it is absent, which selects the current version. */
-export function parseVersionId({ query }: S3Request): string | null {
+export function parseRequestedVersionId({ query }: S3Request): string | null {
   return checkVersionId(query.get('versionId') ?? null);
 }
 
@@ -47,8 +47,8 @@ export function notFoundError({ key }: S3Request, marker: DeleteMarker | null, v
 }
 
 /** Returns the requested version. Does not require the SSE-C key. */
-export async function findVersion(request: S3Request, authz: Authorization): Promise<ObjectVersion> {
-  const versionId = parseVersionId(request);
+export async function findRequestedVersion(request: S3Request, authz: Authorization): Promise<ObjectVersion> {
+  const versionId = parseRequestedVersionId(request);
   const found = await request.store.reader.find(authz, versionId);
   if (found.kind === 'absent') throw notFoundError(request, found.marker, versionId);
   return found.version;
@@ -56,7 +56,7 @@ export async function findVersion(request: S3Request, authz: Authorization): Pro
 
 /** Opens the requested version with the request's SSE-C key. */
 export async function openVersion(request: S3Request, authz: Authorization, wantBody: boolean): Promise<FoundObject> {
-  const versionId = parseVersionId(request);
+  const versionId = parseRequestedVersionId(request);
   const customerKey = parseCustomerKey(request);
   const found = await request.store.reader.get(authz, {
     wantBody,
@@ -91,11 +91,11 @@ export async function updateProtection(
   update: ProtectionUpdate,
   status = 200,
 ): Promise<void> {
-  const versionId = parseVersionId(request);
+  const versionId = parseRequestedVersionId(request);
   const updatedId = await request.store.objects.updateProtection(authz, versionId, update);
   if (updatedId === null) {
     // Throws the specific error for a delete marker or a missing version.
-    await findVersion(request, authz);
+    await findRequestedVersion(request, authz);
     throw notFoundError(request, null, versionId);
   }
   request.respond(status, buildVersionHeader(bucket, updatedId));
@@ -114,7 +114,7 @@ export function reauthorize(
   { action, key }: Authorization,
   bucket: Bucket,
 ): Promise<Authorization> {
-  return request.authorize(action, bucket, key, parseVersionId(request));
+  return request.authorize(action, bucket, key, parseRequestedVersionId(request));
 }
 
 export function requireObjectLock({ objectLock }: Bucket): void {

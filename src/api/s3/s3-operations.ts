@@ -84,7 +84,7 @@ import { UNIMPLEMENTED_CONFIGURATION } from './operations/unimplemented-configur
 import { uploadPartCopy } from './operations/upload-part-copy.ts';
 import { uploadPart } from './operations/upload-part.ts';
 
-export type Handler =
+export type S3Handler =
   /** Needs no existing bucket. */
   | { readonly scope: 'service'; readonly action: Action; readonly handle: (request: S3Request) => Promise<void> }
   /** Runs after the action is authorized on the bucket or object that the URL identifies. */
@@ -92,7 +92,7 @@ export type Handler =
   /** Performs its own authorization, because the keys or the credentials are in the body. */
   | { readonly scope: 'body'; readonly handle: (request: S3Request, bucket: Bucket) => Promise<void> | void };
 
-export interface Operation {
+export interface S3Operation {
   /** As in the S3 API Reference. */
   readonly name: string;
   /**
@@ -101,7 +101,7 @@ export interface Operation {
    */
   readonly route: string;
   readonly isWrite: boolean;
-  readonly handler: Handler;
+  readonly handler: S3Handler;
   readonly inputs: InputSet;
 }
 
@@ -176,28 +176,31 @@ const POST_FIELDS = new InputSet([
   'x-amz-expected-bucket-owner',
 ]);
 
-const onResource = (action: Action, handle: ResourceHandler): Handler => ({ scope: 'resource', action, handle });
-const onService = (action: Action, handle: (request: S3Request) => Promise<void>): Handler => ({
+const onResource = (action: Action, handle: ResourceHandler): S3Handler => ({ scope: 'resource', action, handle });
+const onService = (action: Action, handle: (request: S3Request) => Promise<void>): S3Handler => ({
   scope: 'service',
   action,
   handle,
 });
 /** @param effects - The actions of the ordinary operations that have the same effect, so that their Deny applies. */
-const onImport = (effects: readonly [Action, ...Action[]], handle: ResourceHandler): Handler => ({
+const onImport = (effects: readonly [Action, ...Action[]], handle: ResourceHandler): S3Handler => ({
   scope: 'resource',
   action: 's3:ImportObject',
   effects,
   handle,
 });
-const selfAuthorized = (handle: Extract<Handler, { scope: 'body' }>['handle']): Handler => ({ scope: 'body', handle });
+const selfAuthorized = (handle: Extract<S3Handler, { scope: 'body' }>['handle']): S3Handler => ({
+  scope: 'body',
+  handle,
+});
 
-function define(name: string, route: string, handler: Handler, inputs: readonly string[] = []): Operation {
+function define(name: string, route: string, handler: S3Handler, inputs: readonly string[] = []): S3Operation {
   const subresource = /\?\S+/.exec(route)?.[0];
   const allInputs = [...COMMON_INPUTS, ...inputs, ...(subresource === undefined ? [] : [subresource])];
   return { name, route, isWrite: /^(?:PUT|POST|DELETE)/.test(route), handler, inputs: new InputSet(allInputs) };
 }
 
-export const OPERATIONS: readonly Operation[] = [
+export const S3_OPERATIONS: readonly S3Operation[] = [
   // Buckets.
   define('ListBuckets', 'GET /', onService('s3:ListAllMyBuckets', listBuckets), [
     '?max-buckets',
@@ -566,16 +569,16 @@ const UNIMPLEMENTED_SUBRESOURCES = {
   '/BUCKET/KEY': ['annotation', 'encryption', 'part', 'renameObject', 'restore', 'select', 'torrent'],
 };
 
-export const OPERATION_NAMES: readonly string[] = [...new Set(OPERATIONS.map(({ name }) => name))];
+export const OPERATION_NAMES: readonly string[] = [...new Set(S3_OPERATIONS.map(({ name }) => name))];
 
-const OPERATIONS_BY_ROUTE = new Map(OPERATIONS.map((operation) => [operation.route, operation]));
+const OPERATIONS_BY_ROUTE = new Map(S3_OPERATIONS.map((operation) => [operation.route, operation]));
 const UNIMPLEMENTED_PATHS = new Set(
   Object.entries(UNIMPLEMENTED_SUBRESOURCES).flatMap(([path, names]) => names.map((name) => `${path}?${name}`)),
 );
 /** "/BUCKET?acl", "/BUCKET/KEY?tagging" and so on. */
 const SUBRESOURCE_PATHS = new Set([
   ...UNIMPLEMENTED_PATHS,
-  ...OPERATIONS.flatMap(({ route }) => /\/\S+\?\S+/.exec(route) ?? []),
+  ...S3_OPERATIONS.flatMap(({ route }) => /\/\S+\?\S+/.exec(route) ?? []),
 ]);
 const SUBRESOURCES = new Set([...SUBRESOURCE_PATHS].map((path) => path.slice(path.indexOf('?') + 1)));
 /** Matches names that could be a subresource. Excludes the headers that presigned URLs carry as query parameters. */
@@ -587,7 +590,7 @@ const SUBRESOURCE_NAME = /^(?!x-|content-|cache-control$|versionId$)[a-z][a-z-]*
  *
  * @throws S3Error InvalidArgument for conflicting subresources, NotImplemented, or MethodNotAllowed.
  */
-export function findOperation(method: string, address: Address, { headers, query }: RequestInputs): Operation {
+export function findOperation(method: string, address: Address, { headers, query }: RequestInputs): S3Operation {
   const path = address.bucket === null ? '/' : address.key === null && method !== 'OPTIONS' ? '/BUCKET' : '/BUCKET/KEY';
   const subresources = findSubresources(method, path, query);
   if (subresources.length > 1)

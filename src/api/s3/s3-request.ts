@@ -418,7 +418,7 @@ export function accessDenied(): S3Error {
  * @param hostBucket - The bucket of a virtual-hosted-style request; "" for path style.
  * @throws S3Error InvalidURI or KeyTooLongError.
  */
-export function parseAddress(path: string, hostBucket: string): Address {
+export function parseBucketAndKey(path: string, hostBucket: string): Address {
   if (hostBucket === '' && path.startsWith('//')) throw new S3Error('InvalidURI', "Couldn't parse the specified URI.");
   const separatorIndex = path.indexOf('/', 1);
   const bucket =

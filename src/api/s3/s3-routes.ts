@@ -22,7 +22,7 @@ import { CorsLookup } from './cors-lookup.ts';
 import { buildCorsHeaders, evaluatePreflight, handlePreflight, selectCorsRules, VARY_WITHOUT_ORIGIN } from './cors.ts';
 import { toS3Error } from './error-mapping.ts';
 import { findOperation } from './s3-operations.ts';
-import { accessDenied, decodeText, parseAddress, parseQuery, S3Request, type S3Service } from './s3-request.ts';
+import { accessDenied, decodeText, parseBucketAndKey, parseQuery, S3Request, type S3Service } from './s3-request.ts';
 import { XML_TYPE, serializeXml } from './xml.ts';
 
 /** Error texts may quote client input, so they are truncated to this length, which exceeds that of any object key. */
@@ -65,7 +65,7 @@ export class S3Routes {
     const describe = (): AuditFields =>
       describeS3Request(
         req.method ?? '',
-        () => parseAddress(path, hostBucket),
+        () => parseBucketAndKey(path, hostBucket),
         () => ({ headers: req.headers, query: parseQuery(query) }),
       );
     const fail = (context: RequestContext, error: unknown): Promise<void> =>
@@ -92,7 +92,7 @@ export class S3Routes {
 
   async #serve(context: RequestContext, path: string, encodedQuery: string, hostBucket: string): Promise<void> {
     const { service } = this.#deps;
-    const address = parseAddress(path, hostBucket);
+    const address = parseBucketAndKey(path, hostBucket);
     const rawRequest = new S3Request(context, address, parseQuery(encodedQuery), service);
     // A presigned URL can carry headers in its query, so the audit fields are recomputed.
     context.audit?.set(

@@ -101,7 +101,7 @@ export async function issueSession(
     targetAccessKeyId: id,
     expiration,
   });
-  const { arn, userId } = describeCaller({ user, key: session });
+  const { arn, userId } = describeCallerIdentity({ user, key: session });
   const credentials: XmlNode[] = [
     ['AccessKeyId', id],
     ['SecretAccessKey', secret],
@@ -119,7 +119,7 @@ export async function issueSession(
 }
 
 /** The role in the ARN of a session is the user whose permissions it has. */
-export function describeCaller({ user, key }: Caller): { readonly arn: string; readonly userId: string } {
+export function describeCallerIdentity({ user, key }: Caller): { readonly arn: string; readonly userId: string } {
   const { name, id = name } = user;
   if (key === null || !('claims' in key)) return { arn: `arn:aws:iam::${ACCOUNT_ID}:user/${name}`, userId: id };
   const sessionName = key.claims.name;

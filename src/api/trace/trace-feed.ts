@@ -28,7 +28,7 @@ interface StoredEntry {
 }
 
 const FEED_NAME = /^\/trace\/([01])\/(\d+)\/(\d+)$/;
-export const LEASE_MS = 10_000;
+export const TRACE_LEASE_MS = 10_000;
 /** Lengths are in UTF-16 code units, which take up to three bytes on the wire. */
 const MAX_RETAINED_LENGTH = 4 * 2 ** 20;
 export const MAX_PAGE_LENGTH = 256 * 1024;
@@ -85,7 +85,7 @@ export class TraceFeed implements TraceRecorder {
     const [, errorsOnly, minDurationMs, pageLength] = FEED_NAME.exec(feed)?.map(Number) ?? [];
     if (minDurationMs === undefined || pageLength === undefined) return null;
     if (!this.isRecording()) this.#start = ++this.#position;
-    this.#expiresAt = this.#clock.monotonicNow() + LEASE_MS;
+    this.#expiresAt = this.#clock.monotonicNow() + TRACE_LEASE_MS;
     const requested = cursor === 0 ? this.#position : cursor;
     const isInterrupted = requested < this.#start || requested > this.#position;
     const evictedThrough = this.#position - this.#entries.length;

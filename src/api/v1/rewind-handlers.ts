@@ -19,7 +19,7 @@ import type { ObjectModel } from '../../model/object-model.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import {
   REWIND_PAGE_VERSIONS,
-  type KeyResult,
+  type RewindResult,
   type RewindCursor,
   type RewindStart,
 } from '../../model/objects/rewind.ts';
@@ -77,7 +77,7 @@ async function rewindPage(
     cursor: cursor === null ? null : parseCursor(cursor, prefix),
     authorize: (latest, key, source) => authorizeKey(store, context, latest, key, source),
     pace: () => context.pace().then(() => context.accessChecks.recheckIfDue()),
-    ...(start !== null && { onResult: (result: KeyResult) => auditKey(context, result) }),
+    ...(start !== null && { onResult: (result: RewindResult) => auditKey(context, result) }),
     isClientWaiting: context.isClientWaiting,
   });
   const keys = results.flatMap(({ key, outcome, versionId, error }) => {
@@ -163,7 +163,7 @@ function describeCopy(name: string, { content, metadata, protection }: ObjectVer
   return createS3ConditionValues({ header: (header) => headers[header] ?? null, query: new Map() }, () => 0);
 }
 
-function auditKey({ audit, requestId }: RequestContext, result: KeyResult): void {
+function auditKey({ audit, requestId }: RequestContext, result: RewindResult): void {
   const { key, outcome, versionId: sourceVersionId, createdVersionId, error } = result;
   if (outcome === 'denied') return audit?.finishItem({ key, action: null }, false, { requestId, status: 403 });
   if (error !== undefined) {

@@ -79,7 +79,7 @@ export async function loadClusterSecret(
     const read =
       installation === null
         ? files.read(clusterSecretFile, MAX_SECRET_FILE_BYTES)
-        : readIfPresent(files, clusterSecretFile, MAX_SECRET_FILE_BYTES);
+        : readIfPopulated(files, clusterSecretFile, MAX_SECRET_FILE_BYTES);
     const bytes = await read;
     if (bytes !== null) return parse(bytes.toString('utf8'));
   }
@@ -109,7 +109,7 @@ export function createSecretFile(settings: NodeSettings, { command }: ServerOpti
 }
 
 /** Returns null if the file is missing or empty, as a mounted Secret is until the first node populates it. */
-export async function readIfPresent(
+export async function readIfPopulated(
   files: Pick<NodeLocalFiles, 'read'>,
   path: string,
   bytesMax: number,

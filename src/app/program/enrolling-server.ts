@@ -6,7 +6,7 @@ import type { Log } from '../../common/ports/log.ts';
 import type { HostList, LocateHost } from '../../compat/minio/server/server-drives.ts';
 import { rejectSetting } from '../../compat/minio/server/server-error.ts';
 import { findOwnHosts } from '../../compat/minio/server/server-hosts.ts';
-import { getHostName, isLocalAddress } from '../../platform/runtime/machine-identity.ts';
+import { getLocalHostName, isLocalAddress } from '../../platform/runtime/machine-identity.ts';
 import { resolveHost } from '../../platform/runtime/name-resolver.ts';
 import { deriveArgon2Key } from '../../platform/runtime/node-argon2.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
@@ -30,7 +30,7 @@ export const locateHost: LocateHost = async (candidates, gateway) => {
   for (let polls = 0; ; polls++) {
     const bound = gateway.host === null || isWildcardHost(gateway.host) ? null : await resolve(gateway.host);
     const isOwnAddress = (address: string): boolean => (bound === null ? isLocalAddress(address) : address === bound);
-    const matches = await findOwnHosts(candidates, { hostName: getHostName(), isOwnAddress, resolve });
+    const matches = await findOwnHosts(candidates, { hostName: getLocalHostName(), isOwnAddress, resolve });
     const [self] = matches;
     if (matches.length > 1)
       rejectSetting(
@@ -41,7 +41,7 @@ export const locateHost: LocateHost = async (candidates, gateway) => {
     if (polls % POLLS_PER_REPORT === 0)
       process.stderr.write(
         `dht server: waiting until one of ${candidates.map(({ host }) => host).join(', ')} resolves to ` +
-          `${bound ?? 'an address of this machine'}. None matches its host name, ${getHostName()}\n`,
+          `${bound ?? 'an address of this machine'}. None matches its host name, ${getLocalHostName()}\n`,
       );
     await new Sleeper(new NodeClock()).wait(DNS_POLL_MS);
   }

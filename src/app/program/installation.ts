@@ -23,7 +23,7 @@ import { lookupForSocket } from '../../platform/runtime/name-resolver.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
 import { isChartPod } from '../../platform/runtime/process-manager.ts';
 import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
-import { createSettingFiles, readIfPresent, withRootKey } from './credentials.ts';
+import { createSettingFiles, readIfPopulated, withRootKey } from './credentials.ts';
 
 /** Short enough for three API calls to finish during the shutdown delay (--drain-delay). */
 const KUBERNETES_CALL_TIMEOUT_MS = 3_000;
@@ -74,7 +74,7 @@ async function readSuppliedEntries(
   if (kubernetesSecretDir === null) return entries;
   for (const name of SUPPLIED_ENTRIES) {
     const file = path.join(`${kubernetesSecretDir}-supplied`, name);
-    const value = (await readIfPresent(files, file, MAX_ENTRY_BYTES))?.toString('utf8').trim();
+    const value = (await readIfPopulated(files, file, MAX_ENTRY_BYTES))?.toString('utf8').trim();
     if (value) entries[name] = value;
   }
   return entries;
@@ -93,7 +93,7 @@ export async function loadInstallationRootKey(
   const { anonymous, rootAccessKey, kubernetesSecretDir: directory } = settings;
   if (installation === null || anonymous || rootAccessKey !== null) return settings;
   const mounted =
-    directory === null ? null : await readIfPresent(files, path.join(directory, 'rootKey'), MAX_ENTRY_BYTES);
+    directory === null ? null : await readIfPopulated(files, path.join(directory, 'rootKey'), MAX_ENTRY_BYTES);
   const rootKey = mounted?.toString('utf8').trim() || (await installation.ensureRootKey());
   return withRootKey(settings, rootKey, 'The "rootKey" entry of the Kubernetes Secret');
 }

@@ -5,7 +5,7 @@ import type { Log } from '../../common/ports/log.ts';
 import { reconcileSnapshots } from '../../maintenance/restore/reconciliation.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 
-export interface RestoreDeps {
+export interface SnapshotRestoreDeps {
   /** Called with the reason why the node must reject clients, and with null once it may serve them. */
   readonly onMaintenance: (reason: string | null) => void;
   readonly scope: TaskScope;
@@ -13,7 +13,10 @@ export interface RestoreDeps {
 }
 
 /** Sets the maintenance reason before it first yields. Never rejects. */
-export async function completeRestore(node: DhtNode, { onMaintenance, scope, log }: RestoreDeps): Promise<void> {
+export async function completeRestore(
+  node: DhtNode,
+  { onMaintenance, scope, log }: SnapshotRestoreDeps,
+): Promise<void> {
   const restore = node.unfinishedRestore;
   if (restore === null) return;
   const onProgress = (detail: string): void => onMaintenance(`${restore.by}: ${detail}`);

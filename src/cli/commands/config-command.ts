@@ -63,7 +63,7 @@ async function exportConfig(context: CommandContext, path: string): Promise<void
 
 async function importConfig(context: CommandContext, path: string, flags: ImportFlags): Promise<void> {
   const { secretFile, dryRun = false } = flags;
-  const file = parseFile(path, await readText(context, path, MAX_CONFIG_FILE_BYTES));
+  const file = parseFile(path, await readInputFile(context, path, MAX_CONFIG_FILE_BYTES));
   const secrets = secretFile === undefined ? [] : await readSecrets(context, secretFile);
   const entries = await sendPages(context, { file, secrets, dryRun });
   const count = (outcome: Entry['outcome']): number => entries.filter((entry) => entry.outcome === outcome).length;
@@ -117,7 +117,7 @@ function parseFile(path: string, text: string): ConfigFileJson {
 }
 
 async function readSecrets(context: CommandContext, path: string): Promise<string[]> {
-  const text = await context.deps.decryptSecret(await readText(context, path, MAX_SECRET_FILE_BYTES));
+  const text = await context.deps.decryptSecret(await readInputFile(context, path, MAX_SECRET_FILE_BYTES));
   const lines = text.split('\n').map((line) => line.trim());
   const secrets = lines.filter((line) => line !== '');
   if (secrets.length === 0 || secrets.length > 2)
@@ -125,7 +125,7 @@ async function readSecrets(context: CommandContext, path: string): Promise<strin
   return secrets;
 }
 
-export async function readText({ deps }: CommandContext, path: string, maxBytes: number): Promise<string> {
+export async function readInputFile({ deps }: CommandContext, path: string, maxBytes: number): Promise<string> {
   const bytes = await deps.files.read(path, maxBytes).catch((error: unknown) => {
     throw new CommandFailure(EXIT.USAGE, `cannot read ${path}: ${getErrorMessage(error)}`);
   });

@@ -4,7 +4,7 @@ import type { DeclarationPlanJson, DeclarationStatusJson } from '../../common/do
 import { MAX_DECLARATION_BYTES } from '../../common/domain/limits.ts';
 import { GetDeclarationStatus, ValidateDeclaration } from '../../common/operations/configuration.ts';
 import type { CommandContext } from './command-context.ts';
-import { readText } from './config-command.ts';
+import { readInputFile } from './config-command.ts';
 import { EXIT, ReportedFailure } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { printResult } from './output.ts';
@@ -45,7 +45,7 @@ function describeCluster(cluster: DeclarationStatusJson['cluster']): string[] {
 }
 
 async function validateFile(context: CommandContext, path: string): Promise<void> {
-  const text = await readText(context, path, MAX_DECLARATION_BYTES);
+  const text = await readInputFile(context, path, MAX_DECLARATION_BYTES);
   const plan = await new NodeClient(context).call(ValidateDeclaration, { body: { text } });
   const conflicts = plan.entries.filter(({ action }) => action === 'conflict').length;
   printResult(context, plan, [

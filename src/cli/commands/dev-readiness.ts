@@ -2,7 +2,7 @@ import { z } from 'zod';
 import { ringSchema, signInLinkSchema } from '../../common/domain/api-types.ts';
 import { CreateSignInLink, GetCluster } from '../../common/operations/cluster.ts';
 import { CheckReadiness } from '../../common/operations/process.ts';
-import type { Endpoint } from '../../common/operations/operation.ts';
+import type { OperationRoute } from '../../common/operations/operation.ts';
 import { sleep } from '../../common/ports/clock.ts';
 import { resolveDevKey } from './connection-settings.ts';
 import { getSecretPath, type DevContext, type DevNode } from './dev-plan.ts';
@@ -71,7 +71,7 @@ async function queryAdmin<T>(
   context: DevContext,
   node: DevNode,
   schema: z.ZodType<T>,
-  { method, path }: Endpoint,
+  { method, path }: OperationRoute,
   key?: string | null,
 ): Promise<T | null> {
   const { files, http, adminToken } = context.deps;

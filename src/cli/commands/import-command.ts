@@ -6,7 +6,7 @@ import { ImportIam } from '../../common/operations/identities.ts';
 import { importBuckets } from '../../migration/copy/bucket-import.ts';
 import { describeCredential, Endpoint } from '../../migration/copy/endpoint.ts';
 import { estimateOutage, readIndexCapacity } from '../../migration/copy/estimates.ts';
-import { importIam, reportBucketDenials, type IamExport } from '../../migration/copy/iam-upload.ts';
+import { importIam, reportBucketDenials, type IamUpload } from '../../migration/copy/iam-upload.ts';
 import type { ImportReport } from '../../migration/copy/report.ts';
 import { createRun, type ImportOptions, type ImportRun } from '../../migration/copy/run.ts';
 import { S3Source } from '../../migration/sources/s3/s3-source.ts';
@@ -88,7 +88,7 @@ async function runImport(context: CommandContext, flags: ImportFlags): Promise<v
   });
 }
 
-async function readIamExport(context: CommandContext, path: string): Promise<IamExport> {
+async function readIamExport(context: CommandContext, path: string): Promise<IamUpload> {
   const { files, clock } = context.deps;
   const zip = await files.read(path, MAX_IAM_EXPORT_BYTES).catch((error: unknown) => {
     throw new CommandFailure(EXIT.USAGE, `cannot read ${path}: ${getErrorMessage(error)}`);

@@ -6,7 +6,7 @@ import { ASSUMED_BYTES_PER_SECOND, type Outage } from '../../migration/copy/esti
 import {
   formatSubject,
   ImportReport,
-  type Problem,
+  type ImportProblem,
   type ReportListener,
   type Subject,
 } from '../../migration/copy/report.ts';
@@ -22,7 +22,7 @@ export class ReportPrinter implements ReportListener {
   readonly report: ImportReport = new ImportReport(this);
   readonly #context: CommandContext;
   readonly #isDryRun: boolean;
-  readonly #problems: Problem[] = [];
+  readonly #problems: ImportProblem[] = [];
   #index: { readonly neededObjects: number; readonly capacity: IndexCapacityJson['index'] } | undefined;
   #outage: Outage | undefined;
 
@@ -31,7 +31,7 @@ export class ReportPrinter implements ReportListener {
     this.#isDryRun = isDryRun;
   }
 
-  onProblem(problem: Problem): void {
+  onProblem(problem: ImportProblem): void {
     if (this.#problems.length < MAX_LISTED_PROBLEMS) this.#problems.push(problem);
     printNotice(this.#context.deps.terminal, `not imported: ${formatSubject(problem)}: ${problem.reason}`);
   }

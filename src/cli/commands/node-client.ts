@@ -19,7 +19,7 @@ import {
 } from '../../common/ports/http-client.ts';
 import { FileChangedError, type OpenFile } from '../../common/ports/local-files.ts';
 import { signWithAccessKey } from '../../common/s3-client/signing.ts';
-import { parseXml, type XmlElement } from '../../common/s3-client/xml-response.ts';
+import { parseXmlResponse, type ResponseElement } from '../../common/s3-client/xml-response.ts';
 import type { CommandContext } from './command-context.ts';
 import {
   formatAuthorization,
@@ -176,7 +176,7 @@ export class NodeClient extends ApiClient {
   }
 
   /** Sends a signed STS request, with retries, and returns its Result element. */
-  async callSts(action: string, parameters: Readonly<Record<string, string>>): Promise<XmlElement> {
+  async callSts(action: string, parameters: Readonly<Record<string, string>>): Promise<ResponseElement> {
     const credentials = await this.#getCredentials();
     const [, id = '', secret] = /^([^:]*):(.*)$/.exec(credentials?.token ?? '') ?? [];
     if (credentials === null || secret === undefined)
@@ -191,7 +191,7 @@ export class NodeClient extends ApiClient {
       this.#context.deps.clock.wallNow(),
       'sts',
     );
-    const result = parseXml((await this.#read(url, headers)).body)?.children.find(
+    const result = parseXmlResponse((await this.#read(url, headers)).body)?.children.find(
       ({ name }) => name === `${action}Result`,
     );
     if (result !== undefined) return result;

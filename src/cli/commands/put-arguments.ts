@@ -24,14 +24,14 @@ export interface UploadSource {
 
 type LocalSource = Omit<UploadSource, 'name'>;
 
-export interface UploadPlan {
+export interface PutPlan {
   readonly sources: readonly UploadSource[];
   /** The bucket of an s3:// destination. */
   readonly bucket: string | undefined;
 }
 
 /** @throws CommandFailure if an argument is invalid, or names a file that cannot be read. */
-export async function planUploads(files: LocalFiles, args: readonly string[], flags: PutFlags): Promise<UploadPlan> {
+export async function planUploads(files: LocalFiles, args: readonly string[], flags: PutFlags): Promise<PutPlan> {
   const uri = parseS3Uri(flags.name ?? args.at(-1) ?? '');
   const paths = uri === null || flags.name !== undefined ? args : args.slice(0, -1);
   const destination = uri?.name ?? flags.name;

@@ -16,7 +16,7 @@ import { CommandFailure, EXIT, type ItemFailure } from './exit-code.ts';
 import { NodeClient, type PutResultJson } from './node-client.ts';
 import { parseNonEmpty } from './option-parsers.ts';
 import { printNotice, ResultWriter } from './output.ts';
-import { planUploads, STDIN_PATH, type PutFlags, type UploadPlan, type UploadSource } from './put-arguments.ts';
+import { planUploads, STDIN_PATH, type PutFlags, type PutPlan, type UploadSource } from './put-arguments.ts';
 import { ReplayableStdin } from './replayable-stdin.ts';
 import { S3_SCHEME } from './s3-uri.ts';
 import { TransferProgress } from './transfer-progress.ts';
@@ -39,7 +39,7 @@ export function registerPutCommand(program: Command, context: CommandContext): v
     );
 }
 
-async function uploadAll(context: CommandContext, { sources, bucket }: UploadPlan, flags: PutFlags): Promise<void> {
+async function uploadAll(context: CommandContext, { sources, bucket }: PutPlan, flags: PutFlags): Promise<void> {
   const { deps } = context;
   const client = new NodeClient(context);
   const isBatch = sources.length > 1 || flags.recursive === true;

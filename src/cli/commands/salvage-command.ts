@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import { formatBytes } from '../../common/domain/byte-text.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { findPartitionKey, isSystemName, SYSTEM_PREFIX } from '../../common/domain/partition.ts';
-import type { SalvageFinding, SalvageResult, SkippedRange } from '../../common/ports/offline-salvage.ts';
+import type { SalvageFinding, SalvageResult, SkippedLogRange } from '../../common/ports/offline-salvage.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, EXIT } from './exit-code.ts';
 import { parseNonEmpty } from './option-parsers.ts';
@@ -34,7 +34,7 @@ export function registerSalvageCommand(program: Command, context: CommandContext
     .action((flags: SalvageFlags) => runSalvage(context, flags).catch(throwConflictIfRunning));
 }
 
-export function describeSkippedRange({ file, position, bytes, isGap }: SkippedRange): string {
+export function describeSkippedRange({ file, position, bytes, isGap }: SkippedLogRange): string {
   const extent = bytes === null ? 'the end of the log' : formatBytes(bytes);
   const effect = isGap ? '; keys that were created there are missing, and earlier keys may be outdated' : '';
   return `${file}: skipped ${extent} at log position ${position}${effect}`;

@@ -1,7 +1,7 @@
 /** `dht sts`: create temporary credentials, and show whose credentials are in use. */
 import type { Command } from 'commander';
 import { getErrorMessage } from '../../common/domain/caught-errors.ts';
-import { getChildText, type XmlElement } from '../../common/s3-client/xml-response.ts';
+import { getChildText, type ResponseElement } from '../../common/s3-client/xml-response.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
@@ -68,7 +68,7 @@ async function assumeRole(context: CommandContext, flags: AssumeRoleFlags): Prom
   ]);
 }
 
-function getCredentialField(result: XmlElement, field: string): string {
+function getCredentialField(result: ResponseElement, field: string): string {
   const credentials = result.children.find(({ name }) => name === 'Credentials');
   const text = credentials === undefined ? '' : getChildText(credentials, field);
   if (!SHELL_WORD.test(text)) throw new CommandFailure(EXIT.ERROR, `the response has no valid ${field}`);

@@ -25,7 +25,7 @@ export type LayoutPaxosReply =
   /** Returns the local layout, which is newer than the request's or does not list this node as a voter. */
   | { readonly kind: 'layout'; readonly layout: Layout };
 
-export interface AcceptorState {
+export interface LayoutAcceptorState {
   readonly self: NodeId;
   /** The newest locally persisted layout, if any. */
   readonly layout: Layout | null;
@@ -40,7 +40,7 @@ export type AcceptorStep =
   /** No state change. Send the reply once earlier votes are durable. */
   | { readonly kind: 'reply'; readonly reply: LayoutPaxosReply };
 
-export function stepLayoutAcceptor(state: AcceptorState, request: LayoutPaxosRequest): AcceptorStep {
+export function stepLayoutAcceptor(state: LayoutAcceptorState, request: LayoutPaxosRequest): AcceptorStep {
   const { layout, slot } = state;
   if (layout === null || request.layout.epoch > layout.epoch) return { kind: 'adopt', layout: request.layout };
   if (request.layout.epoch < layout.epoch || !layout.voters.includes(state.self))

@@ -1,4 +1,4 @@
-/** Inspects untrusted JSON. A parsed value takes up to 100 bytes, however short its text, so count them first. */
+/** Inspects untrusted JSON. Measure a text before parsing it: a value takes up to 100 bytes, even a short one. */
 const [QUOTE, BACKSLASH, COMMA, OPEN_BRACKET, OPEN_BRACE] = Buffer.from('"\\,[{');
 
 /** Returns an upper bound on the array elements and object members in a JSON text, without allocating them. */

@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import * as api from '../domain/api-types.ts';
 import { MAX_OBJECT_KEY_BYTES, MAX_OBJECT_NAME_BYTES } from '../domain/limits.ts';
-import { keyText, responseField, text } from './inputs.ts';
+import { keyText, responseField, boundedText } from './inputs.ts';
 import { ADMIN_READ, ADMIN_WRITE, AUTHENTICATED, defineOperation } from './operation.ts';
 
 const quotaLimit = z.int().min(0).nullable().default(null).describe('Null for no limit.');
@@ -35,7 +35,7 @@ export const GetBucketPermissions = defineOperation({
   port: 'gateway',
   permission: 'none',
   credentials: AUTHENTICATED,
-  query: z.object({ prefix: text(MAX_OBJECT_NAME_BYTES).default('').describe('The key prefix to evaluate.') }),
+  query: z.object({ prefix: boundedText(MAX_OBJECT_NAME_BYTES).default('').describe('The key prefix to evaluate.') }),
   output: api.permissionsSchema,
 });
 

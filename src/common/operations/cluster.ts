@@ -5,7 +5,7 @@ import { CODE_SYNTAX, parseCode } from '../domain/erasure-code.ts';
 import { MAX_FILES_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../domain/limits.ts';
 import { parseAddress } from '../domain/node-address.ts';
 import { MAX_REPLICATION_FACTOR, MAX_WEIGHT, MIN_WEIGHT } from '../domain/topology.ts';
-import { dryRunQuery, flag, pageSize, text } from './inputs.ts';
+import { dryRunQuery, flag, pageSize, boundedText } from './inputs.ts';
 import { AUTHENTICATED, defineOperation, DIRECT, PERMANENT_DIRECT } from './operation.ts';
 
 const MAX_LOST_ITEMS_PER_PAGE = 200;
@@ -87,8 +87,8 @@ export const PreviewMembershipChange = defineOperation({
   credentials: AUTHENTICATED,
   query: z
     .object({
-      add: text(MAX_MEMBER_BYTES).optional().describe('The host of the new node. May be empty.'),
-      remove: text(MAX_MEMBER_BYTES).optional().describe('The member to remove, as host:port.'),
+      add: boundedText(MAX_MEMBER_BYTES).optional().describe('The host of the new node. May be empty.'),
+      remove: boundedText(MAX_MEMBER_BYTES).optional().describe('The member to remove, as host:port.'),
     })
     .refine(
       ({ add, remove }) => (add === undefined) !== (remove === undefined),
@@ -221,7 +221,7 @@ export const CheckObjects = defineOperation({
   ...ADMIN_STATUS,
   effects: LIST_VERSIONS,
   query: z.object({
-    prefix: text(MAX_OBJECT_NAME_BYTES).default('').describe('BUCKET/, BUCKET/PREFIX, or "" for all objects.'),
+    prefix: boundedText(MAX_OBJECT_NAME_BYTES).default('').describe('BUCKET/, BUCKET/PREFIX, or "" for all objects.'),
     deep: flag.describe('Also read every byte of every replica.'),
     cursor: z
       .string()
@@ -285,8 +285,8 @@ const LOST_VERSION = {
   permission: 'admin',
   credentials: PERMANENT_DIRECT,
   query: z.object({
-    name: text(MAX_OBJECT_NAME_BYTES).describe('BUCKET/KEY'),
-    versionId: text(MAX_VERSION_ID_BYTES)
+    name: boundedText(MAX_OBJECT_NAME_BYTES).describe('BUCKET/KEY'),
+    versionId: boundedText(MAX_VERSION_ID_BYTES)
       .optional()
       .describe('Required unless the version is the current null version, or its ID is unknown.'),
     assumeLost: flag.describe('Treat data as lost although a replica that may have it does not reply.'),
@@ -331,7 +331,7 @@ export const DiscardLostRecord = defineOperation({
   credentials: PERMANENT_DIRECT,
   effects: ['s3:PutBucketPolicy', 's3:PutBucketVersioning', 's3:PutBucketObjectLockConfiguration'],
   query: z.object({
-    record: text(MAX_OBJECT_NAME_BYTES).describe('The key that ListLostItems reports, such as bucket/photos.'),
+    record: boundedText(MAX_OBJECT_NAME_BYTES).describe('The key that ListLostItems reports, such as bucket/photos.'),
     ...dryRunQuery.shape,
   }),
   output: api.recordDiscardSchema,

@@ -1,12 +1,12 @@
 /** Servicing the drives of a supervisor, through any node of the cluster. */
 import { z } from 'zod';
 import { driveServiceSchema } from '../domain/api-types.ts';
-import { text } from './inputs.ts';
+import { boundedText } from './inputs.ts';
 import { AUTHENTICATED, defineOperation } from './operation.ts';
 
 const MAX_DRIVE_BYTES = 4096;
 
-const drive = text(MAX_DRIVE_BYTES).describe('HOST:/path, or a member as host:port.');
+const drive = boundedText(MAX_DRIVE_BYTES).describe('HOST:/path, or a member as host:port.');
 const force = z.boolean().default(false).describe('Proceed even if data may become unavailable or be lost.');
 const DRIVE_SERVICE = {
   port: 'admin',

@@ -9,7 +9,7 @@ import {
 } from '../domain/limits.ts';
 import { PROVIDER_NAME, RECORD_NAME, SUBJECT } from '../domain/identity-names.ts';
 import { ROLES, USER_PERMISSIONS } from '../domain/permissions.ts';
-import { dryRunQuery, MAX_CURSOR_BYTES, pageQuery, responseField, text } from './inputs.ts';
+import { dryRunQuery, MAX_CURSOR_BYTES, pageQuery, responseField, boundedText } from './inputs.ts';
 import { ADMIN_READ, ADMIN_WRITE, defineOperation, PERMANENT_DIRECT } from './operation.ts';
 
 const MAX_GRANTS = 1000;
@@ -153,7 +153,7 @@ export const ListAccessKeys = defineOperation({
   ...IDENTITY_READ,
   isSelfService: true,
   query: pageQuery.extend({
-    user: text(MAX_CURSOR_BYTES)
+    user: boundedText(MAX_CURSOR_BYTES)
       .optional()
       .describe(`Returns only this user's keys, in a single page. "*:*" selects all single sign-on users.`),
   }),

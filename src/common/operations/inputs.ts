@@ -12,12 +12,12 @@ export const flag = z
   .pipe(z.boolean())
   .default(false);
 
-export const text = (maxBytes: number) =>
+export const boundedText = (maxBytes: number) =>
   z.string().refine((value) => Buffer.byteLength(value) <= maxBytes, `Expected at most ${maxBytes} bytes`);
 
 /** An object key or a prefix of one. */
 export const keyText = (maxBytes: number) =>
-  text(maxBytes).refine((value) => value.isWellFormed() && !value.includes('\0'), 'Expected UTF-8 without NUL');
+  boundedText(maxBytes).refine((value) => value.isWellFormed() && !value.includes('\0'), 'Expected UTF-8 without NUL');
 
 export const pageSize = (max: number) =>
   z
@@ -28,7 +28,7 @@ export const pageSize = (max: number) =>
 
 export const pageQuery = z.object({
   limit: pageSize(MAX_LIST_PAGE_SIZE).optional().describe('Maximum number of entries. If omitted, all are returned.'),
-  cursor: text(MAX_CURSOR_BYTES).optional().describe('The cursor of the previous page.'),
+  cursor: boundedText(MAX_CURSOR_BYTES).optional().describe('The cursor of the previous page.'),
 });
 
 export const dryRunQuery = z.object({ dryRun: flag.describe('Only check that the request would succeed.') });

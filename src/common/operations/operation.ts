@@ -16,7 +16,7 @@ export type Method = 'GET' | 'HEAD' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
  * What the caller must be allowed: a role, an S3 action on the resource that the request names, or nothing. A `public`
  * operation also ignores credentials and skips the cross-site check.
  */
-export type Permission = Role | `s3:${string}` | 'none' | 'public';
+export type RequiredPermission = Role | `s3:${string}` | 'none' | 'public';
 
 /**
  * A request can be of several kinds, such as a URL that is presigned with temporary credentials. The operation must
@@ -49,7 +49,7 @@ export const ADMIN_WRITE = { port: 'gateway', permission: 'admin', credentials: 
 /** What the gate needs to know about a route. */
 export interface AccessRule {
   readonly port: Port;
-  readonly permission: Permission;
+  readonly permission: RequiredPermission;
   readonly credentials: readonly CredentialKind[];
   /**
    * The S3 actions whose effect the operation has. It fails if a policy of the caller denies one of them within the
@@ -78,9 +78,9 @@ export interface AccessRule {
 
 /** The admin role bypasses the authorization of S3 actions, so a route that requires it must state its effects. */
 export type StatedEffects =
-  { readonly permission: Exclude<Permission, 'admin'> } | Required<Pick<AccessRule, 'effects'>>;
+  { readonly permission: Exclude<RequiredPermission, 'admin'> } | Required<Pick<AccessRule, 'effects'>>;
 
-export interface Declaration extends AccessRule {
+export interface OperationDeclaration extends AccessRule {
   /** The `operation` field of the audit log, and the OpenAPI operation ID. */
   readonly name: string;
   /** Each `:parameter` of the path is an input, and a field of the audit log. `*parameter` may contain slashes. */
@@ -108,19 +108,19 @@ export interface Declaration extends AccessRule {
 }
 
 /** All that a client needs at run time. In the console's bundle, an operation has only these properties. */
-export interface Endpoint {
+export interface OperationRoute {
   readonly port: Port;
   readonly method: Method;
   readonly path: string;
 }
 
-export type Operation = Declaration & Endpoint;
+export type Operation = OperationDeclaration & OperationRoute;
 
 type PathOf<Route> = Route extends `${Method} ${infer Path}` ? Path : never;
 
-export function defineOperation<const D extends Declaration>(
+export function defineOperation<const D extends OperationDeclaration>(
   declaration: D & StatedEffects,
-): D & Endpoint & { readonly path: PathOf<D['route']> } {
+): D & OperationRoute & { readonly path: PathOf<D['route']> } {
   const [method, path] = declaration.route.split(' ') as [Method, PathOf<D['route']>];
   return { ...declaration, method, path };
 }

@@ -1,7 +1,7 @@
 /** Interfaces of `dht export`: the data directories of stopped nodes, and the directory that receives the files. */
 import type { BodyReader, Meta } from '../domain/object-operation.ts';
 import type { KeyServiceSetting } from './key-service.ts';
-import type { Salvage, SkippedRange } from './offline-salvage.ts';
+import type { Salvage, SkippedLogRange } from './offline-salvage.ts';
 
 export interface OfflineClusterOptions {
   /** Each is the directory of one node, or contains such directories. */
@@ -63,7 +63,7 @@ export interface OfflineCluster {
   /** The names of the nodes whose directories are read. */
   readonly nodes: readonly string[];
   readonly coverage: RingCoverage;
-  readonly skipped: readonly SkippedRange[];
+  readonly skipped: readonly SkippedLogRange[];
   /** Whether a skipped part of a log may have held a later change of the key. */
   mayBeOutdated(name: string): boolean;
   /** Rejects if a node has been started since its directory was opened. */

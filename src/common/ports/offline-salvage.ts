@@ -4,7 +4,7 @@
 export type SalvageFinding =
   /** The original byte was restored, so nothing was lost. */
   | { readonly status: 'corrected'; readonly file: string; readonly offset: number }
-  | ({ readonly status: 'skipped' } & SkippedRange)
+  | ({ readonly status: 'skipped' } & SkippedLogRange)
   /**
    * `lost`: the latest change is unreadable, and reads will fail. `body-lost`: only its data is. `may-be-outdated`: it
    * was last written before a gap. `may-lack-versions`: it was written before and after one. `restored`: it was
@@ -17,7 +17,7 @@ export type SalvageFinding =
   | { readonly status: 'set-aside'; readonly bodyId: string };
 
 /** A range of log positions that cannot be read. */
-export interface SkippedRange {
+export interface SkippedLogRange {
   /** The segment in or before which the range lies. */
   readonly file: string;
   readonly position: number;

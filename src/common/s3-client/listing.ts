@@ -1,7 +1,7 @@
-/** Paginated S3 listings. They tolerate the deviations of other servers, and throw S3Error instead of looping. */
+/** Paginated S3 listings. They tolerate the deviations of other servers, and throw S3ClientError instead of looping. */
 import type { Fields, Message, S3Client } from './s3-client.ts';
-import { S3Error } from './s3-error.ts';
-import { getChildText, type XmlElement } from './xml-response.ts';
+import { S3ClientError } from './s3-error.ts';
+import { getChildText, type ResponseElement } from './xml-response.ts';
 
 export interface Listing {
   readonly client: S3Client;
@@ -10,9 +10,9 @@ export interface Listing {
   /** Query parameters, such as `prefix`. */
   readonly filter?: Fields;
   /** The caller's retry policy for the request of one page. */
-  readonly retry?: (step: () => Promise<XmlElement>) => Promise<XmlElement>;
+  readonly retry?: (step: () => Promise<ResponseElement>) => Promise<ResponseElement>;
   /** Requests a page with a server's extension. If it returns null, the page is requested without. */
-  readonly sendExtended?: (message: Message) => Promise<XmlElement | null>;
+  readonly sendExtended?: (message: Message) => Promise<ResponseElement | null>;
 }
 
 export interface ListedVersion {
@@ -40,7 +40,7 @@ const MAX_BUCKET_PAGES = 10_000;
  */
 export async function* listVersionPages<T extends object = object>(
   listing: Listing,
-  parseExtension?: (entry: XmlElement) => T,
+  parseExtension?: (entry: ResponseElement) => T,
 ): AsyncGenerator<(ListedVersion & Partial<T>)[]> {
   for await (const page of listPages(listing, 'ListVersionsResult', { versions: '' }, getVersionMarkers))
     yield findEntries(page).map((entry) => {
@@ -58,7 +58,7 @@ export async function* listObjectPages(listing: Listing): AsyncGenerator<ListedV
 }
 
 /** Yields the incomplete multipart uploads. */
-export async function* listUploads(listing: Listing): AsyncGenerator<{ key: string; id: string }> {
+export async function* listRemoteUploads(listing: Listing): AsyncGenerator<{ key: string; id: string }> {
   const pages = listPages(listing, 'ListMultipartUploadsResult', { uploads: '' }, (page) => ({
     'key-marker': decodeKey(page, getChildText(page, 'NextKeyMarker')),
     'upload-id-marker': getChildText(page, 'NextUploadIdMarker'),
@@ -68,7 +68,7 @@ export async function* listUploads(listing: Listing): AsyncGenerator<{ key: stri
       yield { key: decodeKey(page, getChildText(upload, 'Key')), id: getChildText(upload, 'UploadId') };
 }
 
-export async function listBuckets(client: S3Client): Promise<string[]> {
+export async function listRemoteBuckets(client: S3Client): Promise<string[]> {
   const names = new Set<string>();
   const tokens = new Set<string>();
   for (let token = ''; !tokens.has(token) && tokens.size <= MAX_BUCKET_PAGES;) {
@@ -81,7 +81,7 @@ export async function listBuckets(client: S3Client): Promise<string[]> {
     token = getChildText(root, 'ContinuationToken');
     if (token === '') return [...names];
   }
-  throw new S3Error('the list of buckets does not advance');
+  throw new S3ClientError('the list of buckets does not advance');
 }
 
 export function unquote(etag: string): string {
@@ -92,8 +92,8 @@ async function* listPages(
   { client, bucket, filter, retry = (step) => step(), sendExtended }: Listing,
   rootName: string,
   operation: Fields,
-  getMarkers: (page: XmlElement) => Fields,
-): AsyncGenerator<XmlElement> {
+  getMarkers: (page: ResponseElement) => Fields,
+): AsyncGenerator<ResponseElement> {
   let markers: Fields = {};
   let checkpoint = '';
   for (let count = 1, emptyPages = 0; ; count++) {
@@ -108,7 +108,7 @@ async function* listPages(
     const next = getMarkers(page);
     emptyPages = page.children.some((entry) => getChildText(entry, 'Key') !== '') ? 0 : emptyPages + 1;
     const isStuck = Object.values(next)[0] === '' || JSON.stringify(next) === checkpoint;
-    if (isStuck || emptyPages > MAX_EMPTY_PAGES) throw new S3Error('the listing does not advance');
+    if (isStuck || emptyPages > MAX_EMPTY_PAGES) throw new S3ClientError('the listing does not advance');
     // Brent's algorithm, which finds a cycle of any length in constant memory.
     if (Number.isInteger(Math.log2(count))) checkpoint = JSON.stringify(next);
     markers = next;
@@ -116,7 +116,7 @@ async function* listPages(
 }
 
 /** A wrong marker would silently skip versions. */
-function getVersionMarkers(page: XmlElement): Fields {
+function getVersionMarkers(page: ResponseElement): Fields {
   const last = page.children.findLast(({ name }) => name === 'Version' || name === 'DeleteMarker');
   const lastKey = last && decodeKey(page, getChildText(last, 'Key'));
   const lastId = last === undefined ? '' : getChildText(last, 'VersionId').replace(/^null$/, '');
@@ -127,27 +127,27 @@ function getVersionMarkers(page: XmlElement): Fields {
   return { 'key-marker': key, 'version-id-marker': versionId };
 }
 
-function findEntries(page: XmlElement): XmlElement[] {
+function findEntries(page: ResponseElement): ResponseElement[] {
   return page.children.filter(({ name }) => ['Version', 'DeleteMarker', 'Contents'].includes(name));
 }
 
-function parseEntry(bucket: string, page: XmlElement, entry: XmlElement): ListedVersion {
+function parseEntry(bucket: string, page: ResponseElement, entry: ResponseElement): ListedVersion {
   const key = decodeKey(page, getChildText(entry, 'Key'));
   const modifiedMs = Date.parse(getChildText(entry, 'LastModified'));
   const size = Number(getChildText(entry, 'Size'));
   if (key === '' || Number.isNaN(modifiedMs) || !Number.isSafeInteger(size))
-    throw new S3Error('the listing has an entry without a key, time or size');
+    throw new S3ClientError('the listing has an entry without a key, time or size');
   const versionId = getChildText(entry, 'VersionId') || 'null';
   const etag = unquote(getChildText(entry, 'ETag'));
   const isLatest = getChildText(entry, 'IsLatest') === 'true';
   return { bucket, key, versionId, isMarker: entry.name === 'DeleteMarker', isLatest, modifiedMs, size, etag };
 }
 
-function decodeKey(page: XmlElement, key: string): string {
+function decodeKey(page: ResponseElement, key: string): string {
   if (getChildText(page, 'EncodingType') !== 'url') return key;
   try {
     return decodeURIComponent(key.replaceAll('+', ' '));
   } catch {
-    throw new S3Error(`the listing has a key that is not UTF-8: ${key}`);
+    throw new S3ClientError(`the listing has a key that is not UTF-8: ${key}`);
   }
 }

@@ -6,9 +6,11 @@
 import { hash } from 'node:crypto';
 import type { Clock } from '../ports/clock.ts';
 import { NoResponseError, type HttpClient, type HttpRequest, type HttpResponse } from '../ports/http-client.ts';
-import { NO_RESPONSE, parseErrorResponse, S3Error } from './s3-error.ts';
-import { encodeComponent, signWithAccessKey, type AccessKey, type S3Request } from './signing.ts';
-import { getChildText, parseXml, type XmlElement } from './xml-response.ts';
+import { NO_RESPONSE, parseErrorResponse, S3ClientError } from './s3-error.ts';
+import { encodeComponent, signWithAccessKey, type AccessKey, type SignableRequest } from './signing.ts';
+import { getChildText, parseXmlResponse, type ResponseElement } from './xml-response.ts';
+
+export const SSE_HEADER = 'x-amz-server-side-encryption';
 
 export type Fields = Readonly<Record<string, string>>;
 
@@ -46,7 +48,7 @@ export interface S3ClientOptions {
 const ERROR_DOCUMENT = /^\s*(?:<\?xml[^>]*>\s*)?<Error[\s>]/;
 const ERROR_DOCUMENT_SCAN_BYTES = 300;
 
-/** Every method throws S3Error. */
+/** Every method throws S3ClientError. */
 export class S3Client {
   readonly #deps: S3ClientDeps;
   readonly #options: S3ClientOptions;
@@ -64,9 +66,9 @@ export class S3Client {
   }
 
   /** Returns the root element of the response, which must be named `rootName`. */
-  async sendForXml(rootName: string, method: HttpRequest['method'], message: Message): Promise<XmlElement> {
+  async sendForXml(rootName: string, method: HttpRequest['method'], message: Message): Promise<ResponseElement> {
     const response = await this.#transmit(method, message);
-    const root = response.status < 300 ? parseXml(response.body) : null;
+    const root = response.status < 300 ? parseXmlResponse(response.body) : null;
     if (root?.name !== rootName) throw this.#toError(response);
     return root;
   }
@@ -141,7 +143,7 @@ export class S3Client {
     return (error) => {
       if (!(error instanceof NoResponseError)) throw error;
       const message = `${this.#options.errorPrefix ?? ''}${error.message}`;
-      throw new S3Error(message, { code: NO_RESPONSE });
+      throw new S3ClientError(message, { code: NO_RESPONSE });
     };
   }
 
@@ -150,7 +152,7 @@ export class S3Client {
     return this.#deps.http.send(request).catch(this.rethrowNoResponse(request));
   }
 
-  #authenticate(request: S3Request): S3Request {
+  #authenticate(request: SignableRequest): SignableRequest {
     const { credential } = this.#options;
     if (credential === null) return request;
     if ('bearer' in credential)
@@ -166,7 +168,7 @@ export class S3Client {
     return response.headers;
   }
 
-  #toError(response: HttpResponse): S3Error {
+  #toError(response: HttpResponse): S3ClientError {
     const { errorPrefix, denialPrefix = errorPrefix } = this.#options;
     const error = parseErrorResponse(response, [401, 403].includes(response.status) ? denialPrefix : errorPrefix);
     const serverMs = Date.parse(response.headers.get('date') ?? '');
@@ -184,5 +186,3 @@ export function formatCompletion(parts: readonly Fields[]): Buffer {
   });
   return Buffer.from(`<CompleteMultipartUpload>${elements.join('')}</CompleteMultipartUpload>`);
 }
-
-export const SSE_HEADER = 'x-amz-server-side-encryption';

@@ -1,24 +1,24 @@
 /** The failures of outgoing S3 requests. */
 import type { HttpResponse } from '../ports/http-client.ts';
-import { getChildText, parseXml } from './xml-response.ts';
+import { getChildText, parseXmlResponse } from './xml-response.ts';
 
-/** The code of an S3Error for a network error or a timeout. */
+/** The code of an S3ClientError for a network error or a timeout. */
 export const NO_RESPONSE = 'NoResponse';
 
 const MAX_MESSAGE_LENGTH = 300;
 
-type S3ErrorDetails = Partial<Pick<S3Error, 'status' | 'code' | 'headers'>>;
+type ErrorDetails = Partial<Pick<S3ClientError, 'status' | 'code' | 'headers'>>;
 
 /** An S3 server rejected a request, did not respond, or returned something unusable. The message has no secret. */
-export class S3Error extends Error {
-  override readonly name = 'S3Error';
+export class S3ClientError extends Error {
+  override readonly name = 'S3ClientError';
   /** Null unless the error describes a response. */
   readonly status: number | null;
   /** The S3 error code, NO_RESPONSE, or "". */
   readonly code: string;
   readonly headers: HttpResponse['headers'];
 
-  constructor(message: string, { status, code, headers }: S3ErrorDetails = {}) {
+  constructor(message: string, { status, code, headers }: ErrorDetails = {}) {
     super(message);
     this.status = status ?? null;
     this.code = code ?? '';
@@ -32,16 +32,16 @@ export class S3Error extends Error {
 }
 
 /** Describes an error response, or a 2xx response that lacks the expected result, such as a proxy's page. */
-export function parseErrorResponse({ status, headers, body }: HttpResponse, messagePrefix = ''): S3Error {
-  const root = parseXml(body);
+export function parseErrorResponse({ status, headers, body }: HttpResponse, messagePrefix = ''): S3ClientError {
+  const root = parseXmlResponse(body);
   const code = root?.name === 'Error' ? getChildText(root, 'Code') : '';
   const detail = root === null || code === '' ? 'without an S3 result' : `${code}: ${getChildText(root, 'Message')}`;
   const message = `${messagePrefix}status ${status} ${detail}`.slice(0, MAX_MESSAGE_LENGTH);
-  return new S3Error(message, { status, code, headers });
+  return new S3ClientError(message, { status, code, headers });
 }
 
-export function isResponse(error: unknown, ...statuses: readonly number[]): error is S3Error {
-  return error instanceof S3Error && statuses.includes(error.status ?? 0);
+export function isResponse(error: unknown, ...statuses: readonly number[]): error is S3ClientError {
+  return error instanceof S3ClientError && statuses.includes(error.status ?? 0);
 }
 
 /** Returns a rejection handler that yields null for these statuses. */
@@ -55,7 +55,7 @@ export function ignoreStatus(...statuses: readonly number[]): (error: unknown) =
 /** Returns a rejection handler that yields null for this S3 error code. */
 export function ignoreCode(code: string): (error: unknown) => null {
   return (error) => {
-    if (error instanceof S3Error && error.code === code) return null;
+    if (error instanceof S3ClientError && error.code === code) return null;
     throw error;
   };
 }

@@ -7,7 +7,7 @@ export interface AccessKey {
   readonly secret: string;
 }
 
-export type S3Request = Omit<HttpRequest, 'idleTimeoutMs'>;
+export type SignableRequest = Omit<HttpRequest, 'idleTimeoutMs'>;
 
 /**
  * Adds the authentication headers. The signature covers the body.
@@ -17,12 +17,12 @@ export type S3Request = Omit<HttpRequest, 'idleTimeoutMs'>;
  * @param nowMs - Unix time in milliseconds.
  */
 export function signWithAccessKey(
-  request: S3Request,
+  request: SignableRequest,
   key: AccessKey,
   region: string,
   nowMs: number,
   service: 's3' | 'sts' = 's3',
-): S3Request {
+): SignableRequest {
   const { method, url, body } = request;
   const { host } = new URL(url);
   // URL would remove dot segments, which are part of an object key.
@@ -39,7 +39,10 @@ export function signWithAccessKey(
     { accessKeyId: key.id, secretAccessKey: key.secret },
   );
   const entries = Object.entries(signed.headers ?? {}).map(([name, value]) => [name.toLowerCase(), String(value)]);
-  return { ...request, headers: { ...(Object.fromEntries(entries) as S3Request['headers']), ...request.headers } };
+  return {
+    ...request,
+    headers: { ...(Object.fromEntries(entries) as SignableRequest['headers']), ...request.headers },
+  };
 }
 
 /** Whether `signWithAccessKey` can sign the value. aws4 would collapse Unicode spaces, which servers do not. */

@@ -4,30 +4,30 @@ import sax from 'sax';
 /** Far more than any S3 document has, and few enough for recursive functions. */
 const MAX_DEPTH = 64;
 
-export interface XmlElement {
+export interface ResponseElement {
   readonly name: string;
-  readonly children: XmlElement[];
+  readonly children: ResponseElement[];
   text: string;
 }
 
-export function getChildText(element: XmlElement, childName: string): string {
+export function getChildText(element: ResponseElement, childName: string): string {
   return element.children.find(({ name }) => name === childName)?.text ?? '';
 }
 
 /** Returns the elements with this name at any depth, in document order. */
-export function findElements(root: XmlElement | null, name: string): XmlElement[] {
+export function findElements(root: ResponseElement | null, name: string): ResponseElement[] {
   return (root?.children ?? []).flatMap((child) => (child.name === name ? [child] : findElements(child, name)));
 }
 
-/** The inverse of `parseXml`, without attributes. */
-export function formatXml({ name, children, text }: XmlElement): string {
+/** The inverse of `parseXmlResponse`, without attributes. */
+export function formatXml({ name, children, text }: ResponseElement): string {
   const escaped = text.replace(/[&<>]/g, (character) => `&#${character.charCodeAt(0)};`);
   return `<${name}>${children.length === 0 ? escaped : children.map(formatXml).join('')}</${name}>`;
 }
 
 /** Returns the root element, or null if the body is not XML or is nested too deeply. */
-export function parseXml(body: Buffer): XmlElement | null {
-  const document: XmlElement = { name: '', children: [], text: '' };
+export function parseXmlResponse(body: Buffer): ResponseElement | null {
+  const document: ResponseElement = { name: '', children: [], text: '' };
   const openElements = [document];
   const parser = sax.parser(true);
   parser.onopentag = ({ name }) => {

@@ -49,7 +49,7 @@ const manifestSchema = z.object({
   /** The latest rename of the host. Copies from before its generation have other ports. */
   rename: z.object({ id: z.string(), generation: z.number() }).optional(),
 });
-export type Manifest = z.infer<typeof manifestSchema>;
+export type DriveManifest = z.infer<typeof manifestSchema>;
 
 export type Inspection = { readonly directory: string } & (
   ({ readonly kind: 'readable' } & DriveContents) | { readonly kind: 'unreadable'; readonly detail: string }
@@ -64,7 +64,7 @@ export interface DrivePlan {
   /** In the order of the inspections. */
   readonly decisions: readonly DriveDecision[];
   /** Must be durable on a drive before its node starts. Null while no drive has ever been used. */
-  readonly manifest: Manifest | null;
+  readonly manifest: DriveManifest | null;
 }
 
 interface NodeFinding {
@@ -78,7 +78,7 @@ type Finding =
   NodeFinding | { readonly kind: 'empty' } | { readonly kind: 'unknown' | 'unusable'; readonly reason: string };
 
 /** Returns null if the text is absent or malformed. */
-export function parseManifest(text: string | null): Manifest | null {
+export function parseManifest(text: string | null): DriveManifest | null {
   try {
     return manifestSchema.parse(JSON.parse(text ?? ''));
   } catch {
@@ -87,7 +87,11 @@ export function parseManifest(text: string | null): Manifest | null {
 }
 
 /** @param current - The manifest of the previous plan, if any. */
-export function planDrives(settings: NodeSettings, drives: readonly Inspection[], current: Manifest | null): DrivePlan {
+export function planDrives(
+  settings: NodeSettings,
+  drives: readonly Inspection[],
+  current: DriveManifest | null,
+): DrivePlan {
   const copies = drives.map((drive) => (drive.kind === 'readable' ? parseManifest(drive.manifestText) : null));
   const known = mergeManifests([current, ...copies]);
   const expectsDataDrive = hasDataDrive(drives);
@@ -144,17 +148,17 @@ export function listFirstStartProblems(
 }
 
 /** Records that the cluster exists, after which no node of this host bootstraps one. */
-export function markBootstrapped(manifest: Manifest): Manifest {
+export function markBootstrapped(manifest: DriveManifest): DriveManifest {
   return reviseManifest(manifest, { ...manifest, initialPorts: [] });
 }
 
 /** Records a member to join, because a host that restarts with its secret does not enroll again. */
-export function recordSeed(manifest: Manifest, seed: string): Manifest {
+export function recordSeed(manifest: DriveManifest, seed: string): DriveManifest {
   return reviseManifest(manifest, { ...manifest, seed });
 }
 
 /** Records the drives that are out of service. Their own copies are not updated, so the others must remember. */
-export function recordOffline(manifest: Manifest, offline: readonly string[]): Manifest {
+export function recordOffline(manifest: DriveManifest, offline: readonly string[]): DriveManifest {
   return reviseManifest(manifest, { ...manifest, offline });
 }
 
@@ -169,9 +173,9 @@ export function listOfflineDirectories(drives: readonly Inspection[]): readonly 
 }
 
 function reviseManifest(
-  previous: Manifest | null,
-  { basePort, initialPorts, nodes, seed, offline = [], rename }: Omit<Manifest, 'generation'>,
-): Manifest {
+  previous: DriveManifest | null,
+  { basePort, initialPorts, nodes, seed, offline = [], rename }: Omit<DriveManifest, 'generation'>,
+): DriveManifest {
   const generation = previous?.generation ?? 0;
   const sorted = nodes.toSorted((a, b) => a.port - b.port);
   const next = {
@@ -187,7 +191,7 @@ function reviseManifest(
 }
 
 /** The newest copy wins, but a port from any copy stays reserved. */
-export function mergeManifests(copies: readonly (Manifest | null)[]): Manifest | null {
+export function mergeManifests(copies: readonly (DriveManifest | null)[]): DriveManifest | null {
   const sorted = copies.filter((copy) => copy !== null).sort((a, b) => a.generation - b.generation);
   const newest = sorted.at(-1);
   if (newest === undefined) return null;
@@ -216,7 +220,7 @@ function decideExistingNode(
   drive: Inspection,
   finding: NodeFinding,
   holders: NodeRecord[],
-  known: Manifest | null,
+  known: DriveManifest | null,
 ): DriveDecision {
   const { port } = finding;
   const rival = findRival({ port, directory: drive.directory }, holders, known);
@@ -226,7 +230,7 @@ function decideExistingNode(
 }
 
 /** Of several drives that hold the same node, only the one in the manifest may run. */
-function findRival(holder: NodeRecord, holders: NodeRecord[], known: Manifest | null): NodeRecord | undefined {
+function findRival(holder: NodeRecord, holders: NodeRecord[], known: DriveManifest | null): NodeRecord | undefined {
   if (known?.nodes.some(({ port, directory }) => port === holder.port && directory === holder.directory)) return;
   return holders.find(({ port, directory }) => port === holder.port && directory !== holder.directory);
 }
@@ -235,7 +239,7 @@ function examineDrive(
   settings: NodeSettings,
   drive: Inspection,
   expectsDataDrive: boolean,
-  known: Manifest | null,
+  known: DriveManifest | null,
 ): Finding {
   if (drive.kind === 'unreadable') return { kind: 'unknown', reason: drive.detail };
   const record = known?.nodes.find(({ directory }) => directory === drive.directory);
@@ -259,7 +263,7 @@ function findRenamedNode(
   host: string,
   { nodeDirectories: [name, ...others] }: DriveContents,
   record: NodeRecord | undefined,
-  known: Manifest | null,
+  known: DriveManifest | null,
 ): NodeFinding | null {
   if (name === undefined || others.length > 0) return null;
   const isRenamed = ({ port }: NodeRecord): boolean => formatNodeDirectory({ host, port }) === name;
@@ -343,7 +347,7 @@ export function findSharedDevices(drives: readonly Inspection[]): readonly (read
 export interface DriveAssignment {
   readonly directory: string;
   readonly port: number;
-  readonly manifest: Manifest;
+  readonly manifest: DriveManifest;
   readonly driveCount: number;
   /** The index memory budget of the whole host. */
   readonly indexBytes: number;

@@ -13,7 +13,7 @@ import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
 import type { DriveContents } from '../../platform/runtime/drive-files.ts';
 import { withFileTimeout } from '../../platform/runtime/read-timeout.ts';
 import type { Connection, ProcessExit } from '../../platform/runtime/supervised-process.ts';
-import { releaseIfConfirmed, type Grant } from '../enrollment/enrollment-rules.ts';
+import { releaseIfConfirmed, type EnrollmentGrant } from '../enrollment/enrollment-rules.ts';
 import type { Inspection } from './drive-plan.ts';
 import { DRIVE_PLATFORM, type DrivePlatform, type NodeProcess } from './drive-platform.ts';
 import {
@@ -217,7 +217,7 @@ export class Drive {
   }
 
   /** Returns the node's cluster secret only if a quorum confirms now that the node's root key is the current one. */
-  async requestGrant(): Promise<Grant> {
+  async requestGrant(): Promise<EnrollmentGrant> {
     const [id, secret] = [this.#nextCheckId++, this.#secret];
     const { promise, resolve } = Promise.withResolvers<NodeReport>();
     this.#rootKeyChecks.set(id, resolve);

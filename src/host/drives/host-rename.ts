@@ -18,7 +18,7 @@ import {
   mergeManifests,
   parseManifest,
   type Inspection,
-  type Manifest,
+  type DriveManifest,
   type NodeRecord,
 } from './drive-plan.ts';
 
@@ -31,11 +31,11 @@ export interface StoredNode extends NodeAddress {
   /** The drive's data directory. */
   readonly directory: string;
   readonly name: string;
-  readonly manifest: Manifest | null;
+  readonly manifest: DriveManifest | null;
 }
 
 export interface HostRename {
-  readonly manifest: Manifest;
+  readonly manifest: DriveManifest;
   readonly previousHost: string;
   readonly previousPort: number;
   /** The ID of the rename that the drives had before, if any. */
@@ -46,7 +46,7 @@ export interface HostRename {
 /** The nodes that belong to one previous host, according to its manifest. */
 interface Owner {
   readonly host: string;
-  readonly known: Manifest | null;
+  readonly known: DriveManifest | null;
   readonly records: readonly Required<NodeRecord>[];
   readonly nodes: readonly StoredNode[];
 }
@@ -91,7 +91,7 @@ export function findRenameId(drives: readonly Inspection[]): string | undefined 
   return mergeManifests(listManifests(drives))?.rename?.id;
 }
 
-function listManifests(drives: readonly Inspection[]): readonly Manifest[] {
+function listManifests(drives: readonly Inspection[]): readonly DriveManifest[] {
   return drives.flatMap((drive) => (drive.kind === 'readable' ? (parseManifest(drive.manifestText) ?? []) : []));
 }
 

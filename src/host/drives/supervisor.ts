@@ -20,7 +20,7 @@ import { decryptSecret, type StaticKey } from '../../iam/identity/secret-encrypt
 import { identifyKey } from '../../model/encryption/external-key.ts';
 import { getIndexMemoryBudget } from '../../platform/runtime/memory-limit.ts';
 import type { Connection } from '../../platform/runtime/supervised-process.ts';
-import type { Admission, Grant } from '../enrollment/enrollment-rules.ts';
+import type { GrantedSecret, EnrollmentGrant } from '../enrollment/enrollment-rules.ts';
 import type { EnrollingDrives, EnrollmentOptions } from '../enrollment/enrollment.ts';
 import { checkKmsKey, checkParity } from '../refusal.ts';
 import { StartupLock } from '../startup-lock.ts';
@@ -42,7 +42,7 @@ import {
   recordSeed,
   type DriveDecision,
   type Inspection,
-  type Manifest,
+  type DriveManifest,
   type NodeRecord,
 } from './drive-plan.ts';
 import { DRIVE_PLATFORM, type DrivePlatform } from './drive-platform.ts';
@@ -100,14 +100,14 @@ export type Enroll = (
   scope: TaskScope,
   drives: EnrollingDrives,
   found: Pick<EnrollmentOptions, 'storedSecret' | 'isUnused' | 'renameId' | 'pendingRename' | 'kmsKey'>,
-) => Promise<Admission | null>;
+) => Promise<GrantedSecret | null>;
 
 export class Supervisor implements EnrollingDrives {
   readonly proxyToken: string;
   readonly #settings: NodeSettings;
   readonly #deps: SupervisorDeps;
   readonly #drives: readonly Drive[];
-  #manifest: Manifest | null = null;
+  #manifest: DriveManifest | null = null;
   #secret: string | null = null;
   #seed: string | null = null;
   #primary: string | null = null;
@@ -166,7 +166,7 @@ export class Supervisor implements EnrollingDrives {
     return this.#drives.every(({ isEmpty }) => isEmpty);
   }
 
-  async requestGrant(): Promise<Grant> {
+  async requestGrant(): Promise<EnrollmentGrant> {
     const drive = this.#selectNext();
     return drive?.state === 'ready' ? { ...(await drive.requestGrant()), hasDataDrive: this.#hasDataDrive } : {};
   }
@@ -358,7 +358,7 @@ export class Supervisor implements EnrollingDrives {
   }
 
   /** @throws DhtError if the cluster has too little parity or needs another KMS key. The drives stay untouched. */
-  #acceptAdmission({ secret, seed, parity, kmsKey }: Admission): void {
+  #acceptAdmission({ secret, seed, parity, kmsKey }: GrantedSecret): void {
     const { minio, log } = this.#deps;
     const required = minio?.parity ?? null;
     const refusal =

@@ -39,9 +39,12 @@ export const replySchema = z.object({
   kmsKey: z.object({ name: z.string(), fingerprint: z.string() }).optional(),
 });
 export type EnrollmentReply = z.infer<typeof replySchema>;
-export type Grant = Pick<EnrollmentReply, 'secret' | 'isRevoked' | 'seed' | 'hasDataDrive' | 'parity' | 'kmsKey'>;
+export type EnrollmentGrant = Pick<
+  EnrollmentReply,
+  'secret' | 'isRevoked' | 'seed' | 'hasDataDrive' | 'parity' | 'kmsKey'
+>;
 /** The cluster secret, and what the host that sent it has reported. */
-export type Admission = Grant & { readonly secret: string };
+export type GrantedSecret = EnrollmentGrant & { readonly secret: string };
 
 /** The result of asking the listed host `name`. */
 export type Contact = { readonly name: string } & (
@@ -131,7 +134,7 @@ function getReply(contact: Contact): EnrollmentReply | null {
   return 'reply' in contact && contact.reply.name === contact.name ? contact.reply : null;
 }
 
-export function findAdmission(contact: Contact): Admission | null {
+export function findAdmission(contact: Contact): GrantedSecret | null {
   const reply = getReply(contact);
   return reply?.secret === undefined ? null : { ...reply, secret: reply.secret };
 }
@@ -148,7 +151,7 @@ function findObstacle(local: LocalHost, contact: Contact): string | null {
 }
 
 /** Withholds the offer unless the cluster has confirmed that the root key is current. */
-export function releaseIfConfirmed(verdict: RootKeyVerdict, offer: Grant): Grant {
+export function releaseIfConfirmed(verdict: RootKeyVerdict, offer: EnrollmentGrant): EnrollmentGrant {
   return verdict === 'current' && offer.secret !== undefined ? offer : { isRevoked: verdict === 'revoked' };
 }
 

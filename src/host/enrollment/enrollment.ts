@@ -23,17 +23,17 @@ import {
   isForming,
   replySchema,
   requestSchema,
-  type Admission,
+  type GrantedSecret,
   type Contact,
   type EnrollmentReply,
   type EnrollmentRequest,
-  type Grant,
+  type EnrollmentGrant,
   type HostState,
   type PendingRename,
   type RenameVerdict,
 } from './enrollment-rules.ts';
 import { FailureLog } from './failure-log.ts';
-import { PasswordKeys, SALT_BYTES, type PasswordKeysDeps } from './password-keys.ts';
+import { PasswordKeys, PASSWORD_SALT_BYTES, type PasswordKeysDeps } from './password-keys.ts';
 
 const DIAL_TIMEOUT_MS = 2_000;
 const MESSAGE_TIMEOUT_MS = 10_000;
@@ -61,7 +61,7 @@ export interface EnrollingDrives {
   /** Whether every drive's node is running, and has no cluster. */
   readonly areNodesEmpty: boolean;
   /** Asks the cluster if this host's root key is current. If so, returns the secret of the node that asked. */
-  requestGrant(): Promise<Grant>;
+  requestGrant(): Promise<EnrollmentGrant>;
 }
 
 export interface EnrollmentDeps extends PasswordKeysDeps {
@@ -93,7 +93,7 @@ export class Enrollment {
   readonly #digest: string;
   /** The hosts whose last verdict was that the credentials differ. */
   readonly #mismatches = new Set<string>();
-  #admission: Admission | null;
+  #admission: GrantedSecret | null;
   /** Null until the first round of a pending rename. */
   #renameVerdict: RenameVerdict | null;
   readonly #startedAtMs: number;
@@ -106,7 +106,7 @@ export class Enrollment {
     this.#options = options;
     this.#keys = new PasswordKeys(deps, options.rootKey);
     this.#failureLog = new FailureLog(deps.scope.clock, deps.log);
-    this.#salt = deps.random.hex(SALT_BYTES);
+    this.#salt = deps.random.hex(PASSWORD_SALT_BYTES);
     this.#digest = hash('sha256', options.configuration);
     this.#admission = options.storedSecret === null ? null : { secret: options.storedSecret };
     this.#renameVerdict = options.pendingRename === undefined ? { kind: 'proceed' } : null;
@@ -120,7 +120,7 @@ export class Enrollment {
    * @returns The cluster secret once this host has it and may rename its drives, or null if the scope stops first.
    * @throws RefusalError if the drives belong to another host, or a system error if the port cannot be bound.
    */
-  async start(): Promise<Admission | null> {
+  async start(): Promise<GrantedSecret | null> {
     const { scope, log, drives, createNetwork } = this.#deps;
     const { listenHost, self, hosts } = this.#options;
     const network = createNetwork({
@@ -260,11 +260,11 @@ export class Enrollment {
     }
   }
 
-  async #decideGrant({ name }: EnrollmentRequest, remote: string): Promise<Grant> {
+  async #decideGrant({ name }: EnrollmentRequest, remote: string): Promise<EnrollmentGrant> {
     const { scope, log, drives, audit } = this.#deps;
     if (this.#admission === null) return {};
     const absenceAgeMs = scope.clock.monotonicNow() - this.#absentAtMs;
-    const grant: Grant = isForming(drives.hasSeenCluster, absenceAgeMs)
+    const grant: EnrollmentGrant = isForming(drives.hasSeenCluster, absenceAgeMs)
       ? { secret: this.#admission.secret }
       : await drives.requestGrant();
     if (grant.isRevoked === true) this.#failureLog.record(stripPort(remote), 'were revoked');
@@ -276,7 +276,7 @@ export class Enrollment {
 }
 
 /** Empty if the secret is missing or damaged. The hashes are short, so that they cannot confirm a guess. */
-function listSecretIds(admission: Admission | null, { kmsKey }: SecretOptions): string[] {
+function listSecretIds(admission: GrantedSecret | null, { kmsKey }: SecretOptions): string[] {
   try {
     return parseStoredSecret(admission?.secret ?? '', kmsKey).accepted.map((secret) =>
       hash('sha256', `dht secret ID ${secret.toString('hex')}`).slice(0, SECRET_ID_LENGTH),

@@ -12,7 +12,7 @@ import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { TokenBuckets } from '../../common/pacing/token-buckets.ts';
 import type { Credential } from '../../iam/identity/identities.ts';
 
-export const SALT_BYTES = 16;
+export const PASSWORD_SALT_BYTES = 16;
 const SALT = /^[\da-f]{32}$/;
 /** The second recommended option of RFC 9106. Hosts must agree on these. */
 const COST = { memoryKiB: 64 * 1024, passes: 3, lanes: 4, keyBytes: 32 } satisfies Partial<Argon2Parameters>;

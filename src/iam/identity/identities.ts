@@ -104,7 +104,7 @@ export interface NewKey extends KeyAttributeChange {
   readonly selfServiceUser?: User | null;
 }
 
-export interface KeyChange extends KeyAttributeChange {
+export interface AccessKeyChange extends KeyAttributeChange {
   /** Null for no expiry. */
   readonly expiresMs?: number | null | undefined;
 }
@@ -593,7 +593,7 @@ export class Identities {
    * @param owner - See `checkOwner`.
    * @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_REQUEST_INVALID for an invalid value or the root key.
    */
-  async updateKey(id: string, change: KeyChange, owner: User | null = null): Promise<KeyView> {
+  async updateKey(id: string, change: AccessKeyChange, owner: User | null = null): Promise<KeyView> {
     validateAttributes(change);
     const apply = (key: StoredKey): StoredKey => {
       checkOwner(key, owner);

@@ -24,7 +24,7 @@ import {
   identifyMasterKey,
   isAbandoned,
   isActiveKeyRevoked,
-  isRevoked,
+  isWrappingKeyRevoked,
   planFirstWrap,
   planKeyReplacement,
   planReset,
@@ -111,7 +111,7 @@ export class Keyring {
   }
 
   isRevoked(wrappingKey: Buffer): boolean {
-    return this.#loaded !== null && isRevoked(this.#loaded.stored, wrappingKey);
+    return this.#loaded !== null && isWrappingKeyRevoked(this.#loaded.stored, wrappingKey);
   }
 
   /** Wraps the master key with the configured secrets, and revokes an older one that is no longer configured. */
@@ -166,7 +166,7 @@ export class Keyring {
           'drive. Nothing was changed.',
       );
     const stored = document.value as StoredKeyring;
-    if (keys.some((key) => isRevoked(stored, key)))
+    if (keys.some((key) => isWrappingKeyRevoked(stored, key)))
       throw new DhtError('DHT_ERR_CONFLICT', 'This cluster secret has been revoked. Use its successor, or a new one.');
     if (!(await this.#enableVersion())) return false;
     const keyring = buildKeyring(planReset(stored, this.#generateKey(), keys), random);

@@ -125,7 +125,7 @@ export function planRotation(
   configured: readonly Buffer[],
 ): KeyringPlan | null {
   const state = getState(stored);
-  const keys = configured.filter((key) => !isRevoked(stored, key));
+  const keys = configured.filter((key) => !isWrappingKeyRevoked(stored, key));
   const [older, newer] = findWrappingKeys(stored, keys);
   const kept = [...new Set([older, newer])].filter((key) => key !== undefined);
   const added = keys.filter((key) => !kept.some((other) => other.equals(key)));
@@ -190,10 +190,10 @@ export function isAbandoned({ abandoned = [] }: StoredKeyring, keyId: string): b
 }
 
 export function isActiveKeyRevoked(stored: StoredKeyring, [active]: readonly Buffer[]): boolean {
-  return active !== undefined && isRevoked(stored, active);
+  return active !== undefined && isWrappingKeyRevoked(stored, active);
 }
 
-export function isRevoked({ revoked = [] }: StoredKeyring, wrappingKey: Buffer): boolean {
+export function isWrappingKeyRevoked({ revoked = [] }: StoredKeyring, wrappingKey: Buffer): boolean {
   return revoked.includes(computeFingerprint(wrappingKey));
 }
 

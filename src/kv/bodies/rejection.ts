@@ -15,13 +15,13 @@ export function toFaultReply({ code, message }: DhtError): FaultReply {
   return { kind: 'fault', code, detail: message };
 }
 
-export function isOutOfSpace({ code }: WriteRejection): boolean {
+export function isOutOfSpaceRejection({ code }: WriteRejection): boolean {
   return ERRORS[code].status === INSUFFICIENT_STORAGE_STATUS;
 }
 
 /** Returns the out-of-space rejection in a replica's reply, or null for any other reply. */
 export function parseOutOfSpace(reply: PeerReply | null): WriteRejection | null {
-  if (reply?.kind === 'fault' && isOutOfSpace(reply)) return { code: reply.code, detail: reply.detail };
+  if (reply?.kind === 'fault' && isOutOfSpaceRejection(reply)) return { code: reply.code, detail: reply.detail };
   return null;
 }
 

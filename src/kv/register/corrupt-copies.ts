@@ -15,7 +15,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { isCorruptCopy, isLostRecord, toLostRecord } from '../../common/domain/lost-record.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { UNKNOWN_DIGEST, type LiveRecord, type ObjectRecord } from '../../common/domain/stored-object.ts';
-import { listAllReplicas, type ReplicaSets } from './joint-quorum.ts';
+import { listAllReplicas, type VotingSets } from './joint-quorum.ts';
 import type { AcceptedValue } from './read-decision.ts';
 
 export interface CopyReport {
@@ -40,7 +40,7 @@ export class CorruptCopies {
   #unavailable: LiveRecord | null = null;
 
   /** @param isRemoved - Whether the node was removed while down. Its copies are gone, so it need not reply. */
-  constructor(sets: ReplicaSets, rules: Rules, isRemoved: (nodeId: NodeId) => boolean) {
+  constructor(sets: VotingSets, rules: Rules, isRemoved: (nodeId: NodeId) => boolean) {
     this.#replicas = listAllReplicas(sets);
     this.#rules = rules;
     this.#isRemoved = isRemoved;

@@ -12,19 +12,19 @@ import type { Rules } from '../../common/domain/rules.ts';
 import { majoritySize } from '../../common/domain/quorum.ts';
 
 /** A key's replicas before (`old`) and after (`new`) a rebalance. Unless `isMoving` is true, only `old` votes. */
-export interface ReplicaSets {
+export interface VotingSets {
   readonly old: readonly NodeId[];
   readonly new: readonly NodeId[];
   readonly isMoving: boolean;
 }
 
 /** Returns the replicas that vote, with the members of `old` first. */
-export function listAllReplicas(sets: ReplicaSets): readonly NodeId[] {
+export function listAllReplicas(sets: VotingSets): readonly NodeId[] {
   return sets.isMoving ? listReplicas(sets) : sets.old;
 }
 
 /** Returns `sets` unchanged in production. A test can disable a protocol rule so that only one set votes. */
-export function getVotingSets(sets: ReplicaSets, rules: Rules): ReplicaSets {
+export function getVotingSets(sets: VotingSets, rules: Rules): VotingSets {
   if ((rules.jointQuorum && rules.requiresNewSetQuorum) || !sets.isMoving) return sets;
   return { old: rules.jointQuorum ? sets.old : sets.new, new: sets.new, isMoving: false };
 }
@@ -38,14 +38,14 @@ export interface DomainSpread {
 const NO_SPREAD: DomainSpread = { domains: [], dataShards: 1 };
 
 export class JointQuorum {
-  readonly #sets: ReplicaSets;
+  readonly #sets: VotingSets;
   readonly #minVotes: number;
   readonly #spread: DomainSpread;
   readonly #voters: NodeId[] = [];
   readonly #failedNodes: NodeId[] = [];
 
   /** @param minVotes - The votes needed in each set, if that is more than its majority. */
-  constructor(sets: ReplicaSets, minVotes = 0, spread = NO_SPREAD) {
+  constructor(sets: VotingSets, minVotes = 0, spread = NO_SPREAD) {
     this.#sets = sets;
     this.#minVotes = minVotes;
     this.#spread = spread;

@@ -10,7 +10,7 @@ import { compareBallots, equalBallots, ZERO_BALLOT, type Ballot } from '../../co
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
-import { JointQuorum, getVotingSets, type ReplicaSets } from './joint-quorum.ts';
+import { JointQuorum, getVotingSets, type VotingSets } from './joint-quorum.ts';
 
 export interface AcceptedValue {
   readonly ballot: Ballot;
@@ -24,13 +24,13 @@ export interface AcceptedValue {
 export type ReadDecision = 'wait' | 'agreed' | 'split' | 'impossible';
 
 export class ReadTally {
-  readonly #sets: ReplicaSets;
+  readonly #sets: VotingSets;
   readonly #rules: Rules;
   readonly #responders: JointQuorum;
   #highestValueQuorum: JointQuorum;
   #highest: AcceptedValue | null = null;
 
-  constructor(sets: ReplicaSets, rules: Rules) {
+  constructor(sets: VotingSets, rules: Rules) {
     this.#sets = getVotingSets(sets, rules);
     this.#rules = rules;
     this.#responders = new JointQuorum(this.#sets);

@@ -3,7 +3,7 @@ import type { FailureDomain } from '../../common/domain/domain-survival.ts';
 import type { ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { JointQuorum, type ReplicaSets } from './joint-quorum.ts';
+import { JointQuorum, type VotingSets } from './joint-quorum.ts';
 
 /**
  * Returns the k of a new body. Each unusable replica lowers it by one, so that the others still store all the parity
@@ -11,7 +11,7 @@ import { JointQuorum, type ReplicaSets } from './joint-quorum.ts';
  */
 export function chooseDataShards(
   code: ErasureCode,
-  sets: ReplicaSets,
+  sets: VotingSets,
   isUsable: (nodeId: NodeId) => boolean,
   domains: readonly FailureDomain[] = [],
 ): number {
@@ -31,7 +31,7 @@ export function getRequiredShards(dataShards: number, rules: Rules): number {
  * because their slots are (C5).
  */
 export function createShardQuorum(
-  sets: ReplicaSets,
+  sets: VotingSets,
   dataShards: number,
   rules: Rules,
   domains: readonly FailureDomain[] = [],

@@ -22,7 +22,7 @@ import {
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { AcceptorState } from './acceptor.ts';
-import { JointQuorum, type ReplicaSets } from './joint-quorum.ts';
+import { JointQuorum, type VotingSets } from './joint-quorum.ts';
 
 /** `equal`: the replica holds exactly this tombstone or has purged it. `differs`: any other value or promise. */
 export type TombstoneComparison = 'equal' | 'differs';
@@ -48,14 +48,14 @@ export function decidePurge(state: AcceptorState, ballot: Ballot): 'purge' | 'ke
 
 /** Tallies the replicas' replies about one tombstone within one epoch. */
 export class PurgeTally {
-  readonly #replicaSets: ReplicaSets;
+  readonly #replicaSets: VotingSets;
   readonly #rules: Rules;
   readonly #matchingQuorum: JointQuorum;
   readonly #responders = new Set<NodeId>();
   #hasMismatch = false;
   #isFailed = false;
 
-  constructor(sets: ReplicaSets, rules: Rules) {
+  constructor(sets: VotingSets, rules: Rules) {
     this.#replicaSets = sets;
     this.#rules = rules;
     this.#matchingQuorum = new JointQuorum(sets);

@@ -25,7 +25,7 @@ import { KEEP, type NotApplied, type RegisterState } from '../../common/domain/r
 import type { Rules } from '../../common/domain/rules.ts';
 import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/stored-object.ts';
 import { decideDomainWait, listExposedDomains, type DomainWaitInput } from './domain-wait.ts';
-import { JointQuorum, getVotingSets, type ReplicaSets } from './joint-quorum.ts';
+import { JointQuorum, getVotingSets, type VotingSets } from './joint-quorum.ts';
 import {
   buildNoOpTombstone,
   buildRecord,
@@ -132,7 +132,7 @@ export class WriteOperation {
   #promises!: JointQuorum;
   #accepts!: JointQuorum;
   #highestValueQuorum!: JointQuorum;
-  #replicaSets!: ReplicaSets;
+  #replicaSets!: VotingSets;
   #corruptCopies!: CorruptCopies;
   #highestAccepted: AcceptedValue | null = null;
   #watermark: Ballot = ZERO_BALLOT;
@@ -188,7 +188,7 @@ export class WriteOperation {
    */
   begin(
     ballot: Ballot,
-    sets: ReplicaSets,
+    sets: VotingSets,
     suspected: ReadonlySet<NodeId>,
     firstSent: FirstAttemptTime | null = null,
     isRemoved: (nodeId: NodeId) => boolean = () => false,

@@ -3,7 +3,7 @@
  * MAX_KEY_BITS.
  */
 import { MAX_KEY_BITS, getRingSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
-import { toSpans, type Span } from '../../storage/index/bucket-table.ts';
+import { toSpans, type InclusiveSpan } from '../../storage/index/bucket-table.ts';
 
 const BUCKET_SPAN = 2 ** 32;
 
@@ -39,7 +39,7 @@ export function mapBucketsToRanges(
  * Converts a span of scaled positions to a token range, or null if the span contains no token. Token ranges exclude
  * `from`, so a span that starts at token 0 uses the ring's last token as `from`.
  */
-function toTokenRange({ first, last }: Span, keyBits: number): TokenRange | null {
+function toTokenRange({ first, last }: InclusiveSpan, keyBits: number): TokenRange | null {
   const step = 2 ** (MAX_KEY_BITS - keyBits);
   const from = Math.ceil(first / step);
   const to = Math.floor(last / step);

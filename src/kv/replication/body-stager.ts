@@ -38,7 +38,7 @@ import {
   rankReplicas,
   type OperationContext,
 } from './operation-context.ts';
-import { stageAgain, StagedFile, type StagedFileDeps, type Upload, type UploadPlan } from './staged-file.ts';
+import { stageAgain, StagedFile, type StagedFileDeps, type StagedUpload, type UploadPlan } from './staged-file.ts';
 
 export interface BodyStagerOptions {
   /** Maximum concurrent uploads. Further ones are rejected with DHT_ERR_OVERLOADED. */
@@ -52,7 +52,7 @@ export interface BodyStagerOptions {
 }
 
 /** The `location` of a StagedBody. */
-export type BodyLocation =
+export type StagedLocation =
   /** `isSent` is true once a PREPARE may have staged the bytes on the replicas. */
   { readonly kind: 'inline'; readonly bytes: Buffer; isSent: boolean } | StagedFile;
 
@@ -94,8 +94,8 @@ export function getUploadWeight(dataShards: number, replicaCount: number): numbe
   return dataShards === 1 ? 1 : Math.ceil(replicaCount / MIN_CHUNKS_PER_UPLOAD);
 }
 
-export function getBodyLocation({ location }: StagedBody): BodyLocation {
-  return location as BodyLocation;
+export function getBodyLocation({ location }: StagedBody): StagedLocation {
+  return location as StagedLocation;
 }
 
 export class BodyStager {
@@ -299,7 +299,7 @@ export class BodyStager {
   #stageInline(name: string, bytes: Buffer, digest: string): StageOutcome {
     const bodyId = this.#context.random.hex(16) as BodyId;
     const descriptor = { bodyId, size: bytes.length, digest, where: 'inline', chunkCrcs: [] } as const;
-    const location: BodyLocation = { kind: 'inline', bytes, isSent: false };
+    const location: StagedLocation = { kind: 'inline', bytes, isSent: false };
     return { kind: 'staged', body: { name, descriptor, location } };
   }
 
@@ -333,7 +333,7 @@ export class BodyStager {
     plan: UploadPlan,
     data: Buffer | BodySource,
     algorithm: BodyAlgorithm,
-  ): Promise<Upload | WriteRejection> {
+  ): Promise<StagedUpload | WriteRejection> {
     const { views, caller, largeBodies, random, rules, options } = this.#context;
     // A small body needs no buffers beyond its own size, so it does not count toward `fanOutsMax`.
     const isSmall = Buffer.isBuffer(data) && data.length <= options.bodies.inlineBytesMax;

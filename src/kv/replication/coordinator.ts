@@ -53,7 +53,7 @@ import {
   type WriteResultLabel,
 } from './operation-context.ts';
 import { OperationTimers } from './operation-timers.ts';
-import { QuorumRead, type ReadOptions } from './quorum-read.ts';
+import { QuorumRead, type QuorumReadOptions } from './quorum-read.ts';
 import { RegisterWriter, type RegisterWriterOptions } from './register-writer.ts';
 import { RetryBudget } from './retry-budget.ts';
 import type { QuorumWriteResult } from './quorum-write.ts';
@@ -247,7 +247,7 @@ export class Coordinator implements Registers {
     });
   }
 
-  #read(name: string, options: ReadOptions, deadline: MonotonicMs, done: (outcome: GetOutcome) => void): void {
+  #read(name: string, options: QuorumReadOptions, deadline: MonotonicMs, done: (outcome: GetOutcome) => void): void {
     const writeBack = (onDone: (outcome: QuorumWriteResult) => void): void => {
       this.#writer.runWriteBack(name, ZERO_BALLOT, deadline, onDone);
     };

@@ -11,7 +11,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { SkippedRange } from '../../common/domain/object-operation.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
-import { JointQuorum, getVotingSets, listAllReplicas, type ReplicaSets } from '../register/joint-quorum.ts';
+import { JointQuorum, getVotingSets, listAllReplicas, type VotingSets } from '../register/joint-quorum.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findPartitionPosition } from '../../common/domain/hasher.ts';
 import {
@@ -48,7 +48,7 @@ export class KeyMerger {
   readonly skippedRanges: ReadonlyMap<number, SkippedRange>;
   readonly #context: OperationContext;
   readonly #view: ClusterView;
-  readonly #ranges: readonly ReplicaSets[];
+  readonly #ranges: readonly VotingSets[];
   readonly #quorum: RingQuorum;
   /** Streams of the nodes that still take part in the merge. */
   #streams: readonly NameStream[];
@@ -161,7 +161,7 @@ export class KeyMerger {
    * Returns whether a quorum has accepted the record. A record written before the current rebalance needs only a
    * majority of the old replica set, because the new replicas copy the record before they take over (R10).
    */
-  #isResolved(replicaSets: ReplicaSets, acceptedBallot: Ballot, holders: readonly NodeId[]): boolean {
+  #isResolved(replicaSets: VotingSets, acceptedBallot: Ballot, holders: readonly NodeId[]): boolean {
     const { layout } = this.#view;
     const { old: oldReplicas, new: newReplicas, isMoving } = getVotingSets(replicaSets, this.#context.rules);
     return (

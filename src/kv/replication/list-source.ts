@@ -25,7 +25,7 @@ import type {
   DescribeRequest,
   ListedEntry,
   ListReply,
-  ListRequest,
+  PeerListRequest,
   StaleEpochReply,
 } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
@@ -67,7 +67,7 @@ export class ListSource {
   }
 
   /** Returns the next keys, or `stale-epoch` if the epochs differ. */
-  async list(request: ListRequest): Promise<ListReply | StaleEpochReply> {
+  async list(request: PeerListRequest): Promise<ListReply | StaleEpochReply> {
     const { store, views, operations } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const view = views.current();
@@ -109,7 +109,7 @@ export class ListSource {
   }
 
   #collectPage(
-    { prefix, from, limit, delimiter, includesHidden }: ListRequest,
+    { prefix, from, limit, delimiter, includesHidden }: PeerListRequest,
     isReplicatedHere: (entry: NamedEntry) => boolean,
   ): Pick<ListReply, 'entries' | 'isLast'> {
     const entries: ListedEntry[] = [];

@@ -7,7 +7,7 @@
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { isVisibleEntry } from '../../rpc/protocol/list-messages.ts';
-import type { ListedEntry, ListReply, ListRequest } from '../../rpc/protocol/message.ts';
+import type { ListedEntry, ListReply, PeerListRequest } from '../../rpc/protocol/message.ts';
 import { getResumeBound, findCommonPrefix, type ListLowerBound } from '../../common/domain/list-cursor.ts';
 
 export interface NameSelection {
@@ -52,7 +52,7 @@ export class NameStream {
   }
 
   /** Builds a request sized for this node's share of the next `keyCount` visible keys. */
-  buildRequest(epoch: number, keyCount: number): ListRequest {
+  buildRequest(epoch: number, keyCount: number): PeerListRequest {
     // If the sampled keys did not prove that the prefix exists, read it without sampling.
     this.#isSampling = this.#selection.delimiter !== null && !this.#isPrefixTruncated;
     const { prefix, includesHidden } = this.#selection;

@@ -45,7 +45,7 @@ import {
 import type { QuorumWriteResult } from './quorum-write.ts';
 import { ShardPrefetch } from './small-coded-read.ts';
 
-export interface ReadOptions {
+export interface QuorumReadOptions {
   readonly wantBody: boolean;
   /** See `GetRequest`. */
   readonly readsWhole?: boolean | undefined;
@@ -115,7 +115,7 @@ export class QuorumRead {
   constructor(
     context: OperationContext,
     name: string,
-    { wantBody, readsWhole = false, predictRange, copiesBody = false, stopsAtCorruption = false }: ReadOptions,
+    { wantBody, readsWhole = false, predictRange, copiesBody = false, stopsAtCorruption = false }: QuorumReadOptions,
     deadline: MonotonicMs,
     writeBack: (done: (outcome: QuorumWriteResult) => void) => void,
     done: (outcome: GetOutcome) => void,

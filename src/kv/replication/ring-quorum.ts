@@ -5,12 +5,12 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { hasQuorum } from '../../common/domain/quorum.ts';
-import { getVotingSets, type ReplicaSets } from '../register/joint-quorum.ts';
+import { getVotingSets, type VotingSets } from '../register/joint-quorum.ts';
 
 export class RingQuorum {
-  readonly #ranges: readonly ReplicaSets[];
+  readonly #ranges: readonly VotingSets[];
 
-  constructor(ranges: readonly ReplicaSets[], rules: Rules) {
+  constructor(ranges: readonly VotingSets[], rules: Rules) {
     this.#ranges = ranges.map((sets) => getVotingSets(sets, rules));
   }
 

@@ -14,7 +14,7 @@ import { getDigestAlgorithm } from '../../common/encoding/body-digest.ts';
 import type { BodyReport } from '../../rpc/protocol/lost-body-messages.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';
 import type { BodyHolds } from '../bodies/body-holds.ts';
-import { isOutOfSpace, type WriteRejection } from '../bodies/rejection.ts';
+import { isOutOfSpaceRejection, type WriteRejection } from '../bodies/rejection.ts';
 import type { SmallShards } from '../bodies/small-shards.ts';
 import { createReplicaBodyOpener } from './large-body.ts';
 import type { OperationContext } from './operation-context.ts';
@@ -27,7 +27,7 @@ export interface StoredBody {
   readonly holders: readonly NodeId[];
 }
 
-export interface Upload extends StoredBody {
+export interface StagedUpload extends StoredBody {
   /** See `FanOutResult`. */
   readonly hasSpareShard: boolean;
   readonly discard: () => void;
@@ -53,7 +53,7 @@ export interface StagedFileDeps {
     plan: UploadPlan,
     data: Buffer | BodySource,
     algorithm: BodyAlgorithm,
-  ) => Promise<Upload | WriteRejection>;
+  ) => Promise<StagedUpload | WriteRejection>;
 }
 
 export interface StagedFileOrigin {
@@ -68,12 +68,12 @@ export class StagedFile {
   readonly kind = 'replicas';
   readonly #deps: StagedFileDeps;
   readonly #origin: StagedFileOrigin;
-  #upload: Upload;
+  #upload: StagedUpload;
   #isRestaged = false;
   #skipsShardCount: boolean;
   #skipsDomains = false;
 
-  constructor(deps: StagedFileDeps, upload: Upload, origin: StagedFileOrigin = {}) {
+  constructor(deps: StagedFileDeps, upload: StagedUpload, origin: StagedFileOrigin = {}) {
     this.#deps = deps;
     this.#upload = upload;
     this.#origin = origin;
@@ -137,7 +137,7 @@ export class StagedFile {
       return { code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas confirmed the recoded data' };
     // The first attempt may keep k, which suffices after a layout change. Later ones lower it, so they end with copies.
     const maxDataShards = this.#getDataShards() - Number(this.#isRestaged);
-    const copy = (from: StoredBody): Promise<Upload | WriteRejection> =>
+    const copy = (from: StoredBody): Promise<StagedUpload | WriteRejection> =>
       this.#copy(from, maxDataShards, (id) => unresponsive.includes(id));
     const source = this.#isRestaged ? undefined : this.#origin.linkSource;
     const result = source === undefined ? await copy(this.#upload) : await this.#copyLink(source, copy);
@@ -145,7 +145,7 @@ export class StagedFile {
       this.#skipsShardCount = true;
       return null;
     }
-    if ('code' in result && isOutOfSpace(result) && this.#origin.freesSpace === true && !this.#skipsDomains) {
+    if ('code' in result && isOutOfSpaceRejection(result) && this.#origin.freesSpace === true && !this.#skipsDomains) {
       this.#skipsDomains = true;
       return null;
     }
@@ -157,8 +157,8 @@ export class StagedFile {
   /** Only positive evidence makes a source lost. A replica that is down may hold the shard that is missing. */
   async #copyLink(
     source: StoredBody,
-    copy: (from: StoredBody) => Promise<Upload | WriteRejection>,
-  ): Promise<Upload | WriteRejection | 'lost'> {
+    copy: (from: StoredBody) => Promise<StagedUpload | WriteRejection>,
+  ): Promise<StagedUpload | WriteRejection | 'lost'> {
     const { context } = this.#deps;
     if ((await fetchBodyStates(context, source)).includes('lost')) return 'lost';
     const fromLink = await copy(this.#upload);
@@ -175,7 +175,7 @@ export class StagedFile {
     from: StoredBody,
     maxDataShards: number,
     isExcluded: UploadPlan['isExcluded'],
-  ): Promise<Upload | WriteRejection> {
+  ): Promise<StagedUpload | WriteRejection> {
     const { freesSpace = false } = this.#origin;
     const plan = { name: this.#upload.name, purpose: 'restage', maxDataShards, isExcluded, freesSpace } as const;
     const { shards } = this.#upload;
@@ -184,7 +184,7 @@ export class StagedFile {
       : this.#deps.upload(plan, shards.bytes, getDigestAlgorithm(from.body.digest));
   }
 
-  #replace(upload: Upload, wasProposed: boolean): void {
+  #replace(upload: StagedUpload, wasProposed: boolean): void {
     this.#deps.holds.transfer(this.bodyId, upload.body.bodyId);
     if (!wasProposed) this.#upload.discard();
     this.#upload = upload;
@@ -208,7 +208,7 @@ export async function stageAgain(
   { name, body, holders }: StoredBody,
   plan: UploadPlan,
   throttle?: (bytes: number) => Promise<void>,
-): Promise<Upload | WriteRejection> {
+): Promise<StagedUpload | WriteRejection> {
   // Rereading the record may need a write-back, which would queue behind the write that is waiting for this copy.
   const largeBodies = {
     ...context.largeBodies,
@@ -242,7 +242,7 @@ export async function stageAgain(
   return { code: 'DHT_ERR_DATA_DAMAGED', detail: 'the stored data does not match its digest' };
 }
 
-function isUnreadable(result: Upload | WriteRejection): boolean {
+function isUnreadable(result: StagedUpload | WriteRejection): boolean {
   return 'code' in result && (result.code === 'DHT_ERR_DATA_LOST' || result.code === 'DHT_ERR_DATA_DAMAGED');
 }
 

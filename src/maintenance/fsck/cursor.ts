@@ -17,18 +17,18 @@ const positionSchema = z.object({
   problem: z.object({ cause: z.enum(CAUSES), detail: z.string() }).nullable(),
 });
 
-export type Position = Readonly<z.infer<typeof positionSchema>>;
+export type CursorPosition = Readonly<z.infer<typeof positionSchema>>;
 
-export function toPositionAfterKey(name: string): Position {
+export function toPositionAfterKey(name: string): CursorPosition {
   return { name, seq: null, checksDone: null, problem: null };
 }
 
-export function encodePosition(position: Position): string {
+export function encodePosition(position: CursorPosition): string {
   return Buffer.from(JSON.stringify(position)).toString('base64url');
 }
 
 /** @throws DhtError DHT_ERR_REQUEST_INVALID */
-export function parsePosition(cursor: string): Position {
+export function parsePosition(cursor: string): CursorPosition {
   try {
     return positionSchema.parse(JSON.parse(Buffer.from(cursor, 'base64url').toString()));
   } catch {

@@ -21,8 +21,8 @@ import type { Head } from '../../model/records/records.ts';
 import { readPage } from '../../model/records/scan.ts';
 import type { Seq } from '../../model/records/seq.ts';
 import { KeyRegisters } from '../../model/transaction/key-registers.ts';
-import { encodePosition, parsePosition, toPositionAfterKey, type Position } from './cursor.ts';
-import { getStatus, pickWorse, toProblem, type Problem } from './problems.ts';
+import { encodePosition, parsePosition, toPositionAfterKey, type CursorPosition } from './cursor.ts';
+import { getStatus, pickWorse, toProblem, type FsckProblem } from './problems.ts';
 import { locateVersion, VersionChecker, type Check, type VersionCheckerDeps } from './version-checker.ts';
 
 export interface FsckDeps extends VersionCheckerDeps {
@@ -49,18 +49,21 @@ export const FSCK_LIMITS: FsckLimits = { keys: 500, steps: 5000, durationMs: 200
 
 interface Step extends Check {
   /** Where to resume after this step. The version ends here if `checksDone` is null. */
-  readonly position: Position;
+  readonly position: CursorPosition;
   /** Null if the key's versions cannot be read. */
   readonly versionId: string | null;
 }
 
-type Result = Step & { readonly problem: Problem | null };
+type Result = Step & { readonly problem: FsckProblem | null };
 
 const CONCURRENCY = 16;
 const DEEP_CONCURRENCY = 4;
 const VERSION_PAGE_SIZE = 100;
-const UNKNOWN_BUCKET: Problem = { cause: 'bucket-unknown', detail: 'The cluster has no record of its bucket.' };
-const LOST_BUCKET: Problem = { cause: 'bucket-unknown', detail: 'The record of its bucket is lost. See "dht lost".' };
+const UNKNOWN_BUCKET: FsckProblem = { cause: 'bucket-unknown', detail: 'The cluster has no record of its bucket.' };
+const LOST_BUCKET: FsckProblem = {
+  cause: 'bucket-unknown',
+  detail: 'The record of its bucket is lost. See "dht lost".',
+};
 
 /**
  * Returns at most one finding per version, in the page in which its check ends.
@@ -76,7 +79,7 @@ class PageChecker {
   readonly #deps: FsckDeps;
   readonly #request: FsckRequest;
   readonly #limits: FsckLimits;
-  readonly #start: Position | null;
+  readonly #start: CursorPosition | null;
   readonly #bucketStates = new Map<string, ReturnType<Buckets['getIdState']>>();
   #isTruncated = false;
 
@@ -170,7 +173,7 @@ class PageChecker {
     }
   }
 
-  async *#listStepsBehindLostHead(key: KeyRegisters, head: Head, start: Position | null): AsyncGenerator<Step> {
+  async *#listStepsBehindLostHead(key: KeyRegisters, head: Head, start: CursorPosition | null): AsyncGenerator<Step> {
     for await (const version of this.#listVersions(key, head, start))
       if (version !== head.current)
         yield* this.#listVersionSteps(key, version, version.seq === start?.seq ? (start.checksDone ?? 0) : 0, null);
@@ -186,7 +189,7 @@ class PageChecker {
   }
 
   /** Yields the versions that remain after `start`, newest first. */
-  async *#listVersions(key: KeyRegisters, head: Head, start: Position | null): AsyncGenerator<Version> {
+  async *#listVersions(key: KeyRegisters, head: Head, start: CursorPosition | null): AsyncGenerator<Version> {
     const below = start?.seq ?? null;
     const unfinished = below === null || start?.checksDone === null ? null : await findVersion(key, head, below);
     if (unfinished !== null) yield unfinished;
@@ -199,7 +202,7 @@ class PageChecker {
     key: KeyRegisters,
     version: Version,
     skipCount: number,
-    problem: Problem | null,
+    problem: FsckProblem | null,
   ): AsyncGenerator<Step> {
     const options = { isDeep: this.#request.isDeep, windowBytes: this.#limits.windowBytes };
     const position = { ...toPositionAfterKey(key.name), seq: version.seq };
@@ -219,15 +222,15 @@ function findVersion(key: KeyRegisters, { nullSeq }: Head, seq: Seq): Promise<Ve
   );
 }
 
-function createLastStep(position: Position, versionId: string | null, problem: Problem | null): Step {
+function createLastStep(position: CursorPosition, versionId: string | null, problem: FsckProblem | null): Step {
   return { position, versionId, bytes: 0, run: () => Promise.resolve(problem) };
 }
 
 /** Merges the results of each version into one finding. That of an unfinished version goes into the position. */
 function summarize(
-  start: Position | null,
+  start: CursorPosition | null,
   results: readonly Result[],
-): Pick<FsckPageJson, 'versions' | 'bytes' | 'findings'> & { readonly position: Position | null } {
+): Pick<FsckPageJson, 'versions' | 'bytes' | 'findings'> & { readonly position: CursorPosition | null } {
   const findings: FsckFindingJson[] = [];
   let [versions, bytes, position] = [0, 0, start];
   for (const result of results) {

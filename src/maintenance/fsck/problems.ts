@@ -27,17 +27,17 @@ const STATUS_BY_CAUSE = {
 export type Cause = keyof typeof STATUS_BY_CAUSE;
 export const CAUSES = Object.keys(STATUS_BY_CAUSE) as Cause[];
 
-export interface Problem {
+export interface FsckProblem {
   readonly cause: Cause;
   readonly detail: string;
 }
 
-export function getStatus({ cause }: Problem): FsckFindingJson['status'] {
+export function getStatus({ cause }: FsckProblem): FsckFindingJson['status'] {
   return STATUS_BY_CAUSE[cause];
 }
 
 /** Returns the more severe problem, or the first if they are equally severe. */
-export function pickWorse(first: Problem | null, second: Problem | null): Problem | null {
+export function pickWorse(first: FsckProblem | null, second: FsckProblem | null): FsckProblem | null {
   if (first === null || second === null) return first ?? second;
   return FSCK_STATUSES.indexOf(getStatus(second)) < FSCK_STATUSES.indexOf(getStatus(first)) ? second : first;
 }
@@ -47,7 +47,7 @@ export function pickWorse(first: Problem | null, second: Problem | null): Proble
  *
  * @param damage - The cause if the error reports damaged data.
  */
-export function toProblem(error: unknown, damage: Cause = 'record-invalid'): Problem {
+export function toProblem(error: unknown, damage: Cause = 'record-invalid'): FsckProblem {
   if (error instanceof SyntaxError) return { cause: 'record-invalid', detail: 'A record is not valid JSON.' };
   if (!(error instanceof DhtError || error instanceof ModelError)) throw error;
   const causes: Partial<Record<typeof error.code, Cause>> = {
@@ -65,7 +65,11 @@ export function toProblem(error: unknown, damage: Cause = 'record-invalid'): Pro
  * @param label - Names the register in the detail, such as "part 3".
  * @param digest - The digest that the replicas must report, or null if they must only agree.
  */
-export function judgeReplicas(label: string, reports: readonly ReplicaReport[], digest: string | null): Problem | null {
+export function judgeReplicas(
+  label: string,
+  reports: readonly ReplicaReport[],
+  digest: string | null,
+): FsckProblem | null {
   const intact = reports.filter((report) => report.digest !== null && report.digest === (digest ?? report.digest));
   const unreachable = reports.filter(({ isReachable }) => !isReachable);
   const lacking = reports.filter((report) => report.isReachable && !(report.hasRecord && intact.includes(report)));
@@ -87,7 +91,7 @@ export function judgeReplicas(label: string, reports: readonly ReplicaReport[], 
 }
 
 /** Like `judgeReplicas`, for a body that needs `dataShards` shards. */
-export function judgeShards(label: string, dataShards: number, check: ShardCheck): Problem | null {
+export function judgeShards(label: string, dataShards: number, check: ShardCheck): FsckProblem | null {
   const { reports, shardCount, isCorrupt } = check;
   const unreachable = reports.filter(({ isReachable }) => !isReachable);
   const select = (state: ShardReport['state']): ShardReport[] => reports.filter((report) => report.state === state);

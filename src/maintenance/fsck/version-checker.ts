@@ -24,7 +24,7 @@ import type { Seq } from '../../model/records/seq.ts';
 import { KeyRegisters, type FoundRegister } from '../../model/transaction/key-registers.ts';
 import type { MultipartData, UploadData } from '../../model/uploads/upload-data.ts';
 import { formatManifestName, formatPartName, type ManifestPart } from '../../model/uploads/upload-records.ts';
-import { getStatus, judgeReplicas, judgeShards, pickWorse, toProblem, type Problem } from './problems.ts';
+import { getStatus, judgeReplicas, judgeShards, pickWorse, toProblem, type FsckProblem } from './problems.ts';
 
 export interface VersionCheckerDeps {
   readonly registers: Registers;
@@ -45,7 +45,7 @@ export interface VersionCheckerOptions {
 export interface Check {
   /** The plaintext bytes that it covers. */
   readonly bytes: number;
-  readonly run: () => Promise<Problem | null>;
+  readonly run: () => Promise<FsckProblem | null>;
   /** Runs again when the version's check resumes, because its failure omits the checks that follow. */
   readonly isRepeated?: boolean;
 }
@@ -59,7 +59,7 @@ interface Register {
 interface Target {
   readonly label: string;
   readonly read: () => Promise<Register | null>;
-  readonly ifAbsent: Problem;
+  readonly ifAbsent: FsckProblem;
 }
 
 /** The plaintext of a single-part object or of one part. */
@@ -115,8 +115,8 @@ export class VersionChecker {
     }
   }
 
-  #createCheck(bytes: number, observe: () => Promise<Problem | null>): Check {
-    const run = async (): Promise<Problem | null> => {
+  #createCheck(bytes: number, observe: () => Promise<FsckProblem | null>): Check {
+    const run = async (): Promise<FsckProblem | null> => {
       const problem = await observe().catch(toProblem);
       if (problem === null || getStatus(problem) !== 'damaged') return problem;
       return await this.#holder.read().then((holder) => holder && problem, toProblem);
@@ -124,7 +124,7 @@ export class VersionChecker {
     return { bytes, run };
   }
 
-  #createTarget(name: string, label: string, ifAbsent: Problem): Target {
+  #createTarget(name: string, label: string, ifAbsent: FsckProblem): Target {
     const read = async (): Promise<Register | null> => {
       const found = await this.#deps.registers.get({ name, wantBody: false });
       if (found.kind === 'unavailable') throw new DhtError(found.code, `Cannot read ${label}: ${found.detail}`);
@@ -133,7 +133,7 @@ export class VersionChecker {
     return { label, read, ifAbsent };
   }
 
-  async #checkKey(content: ObjectContent): Promise<Problem | null> {
+  async #checkKey(content: ObjectContent): Promise<FsckProblem | null> {
     if (content.encryption?.kind === 'sse-c') {
       const detail = "The ciphertext was checked, but decrypting it requires the customer's key.";
       return this.#options.isDeep ? { cause: 'sse-c', detail } : null;
@@ -147,7 +147,7 @@ export class VersionChecker {
   }
 
   /** The garbage collector and AbortMultipartUpload delete the parts of an upload that is not attached. */
-  async #checkUploadRow({ uploadId }: MultipartData): Promise<Problem | null> {
+  async #checkUploadRow({ uploadId }: MultipartData): Promise<FsckProblem | null> {
     const head = (await this.#key.readHead().catch(ignoreLost))?.head;
     if (head?.pending.some(({ kind, row }) => kind === 'upload' && row.id === uploadId)) return null;
     const state = (await this.#key.readUpload(uploadId))?.state ?? 'missing';
@@ -158,7 +158,7 @@ export class VersionChecker {
   async #readManifest(
     { uploadId, manifestId }: MultipartData,
     size: number,
-  ): Promise<{ readonly parts: readonly ManifestPart[]; readonly problem: Problem | null }> {
+  ): Promise<{ readonly parts: readonly ManifestPart[]; readonly problem: FsckProblem | null }> {
     const upload = { name: this.#key.name, id: uploadId };
     const ifAbsent = { cause: 'manifest-missing', detail: 'The list of parts is missing.' } as const;
     // Ask the replicas first: a cached manifest would hide its loss.
@@ -172,7 +172,7 @@ export class VersionChecker {
     return { parts: [], problem: { cause: 'part-missing', detail: `The parts have ${total} of ${size} bytes.` } };
   }
 
-  #checkRecord(target: Target): Promise<Problem | null> {
+  #checkRecord(target: Target): Promise<FsckProblem | null> {
     return this.#observe(target, (register) => this.#checkReplicas(target, register, 0, Infinity));
   }
 
@@ -202,7 +202,7 @@ export class VersionChecker {
     content: ObjectContent,
     body: Body,
     window: ByteRange,
-  ): Promise<Problem | null> {
+  ): Promise<FsckProblem | null> {
     const { record, open } = register.found;
     const expectedSize = getStoredSize(content, body);
     if (record.body.size !== expectedSize) {
@@ -228,7 +228,7 @@ export class VersionChecker {
     { name, found }: Register,
     from: number,
     to: number,
-  ): Promise<Problem | null> {
+  ): Promise<FsckProblem | null> {
     const { replicas } = this.#deps;
     const { isDeep } = this.#options;
     const { record } = found;
@@ -249,7 +249,10 @@ export class VersionChecker {
   }
 
   /** Repeats a check that finds a problem until the register has stayed the same throughout. */
-  async #observe(target: Target, check: (register: Register) => Promise<Problem | null>): Promise<Problem | null> {
+  async #observe(
+    target: Target,
+    check: (register: Register) => Promise<FsckProblem | null>,
+  ): Promise<FsckProblem | null> {
     const { clock } = this.#deps;
     let register = await target.read();
     for (let attempt = 1; register !== null; attempt++) {
@@ -287,7 +290,7 @@ export async function locateVersion(
   return version && stored && { name: formatRowName(key.name, row), found: stored, version };
 }
 
-function isReadable(problem: Problem | null): boolean {
+function isReadable(problem: FsckProblem | null): boolean {
   return problem === null || getStatus(problem) === 'under-replicated';
 }
 

@@ -25,7 +25,7 @@ import { decodeHead, decodeRow, decodeVersionRow, encodeHead, encodeRow } from '
 import { encodeUploadRow, encodeVersionRow } from '../../model/records/record-codec.ts';
 import { isInBucket, type Head } from '../../model/records/records.ts';
 import { formatRowName, toAliasRow, toVersionRow, type RowId, type Table } from '../../model/records/row-names.ts';
-import { scanIncludingCorrupt, type NamedRecord } from '../../model/records/scan.ts';
+import { scanIncludingCorrupt, type ScannedRecord } from '../../model/records/scan.ts';
 import { NULL_VERSION_ID, parseSeq, toSeq, type Seq } from '../../model/records/seq.ts';
 import { getLiveRecord, hasImportedId, hasOwnBody, KeyRegisters } from '../../model/transaction/key-registers.ts';
 import type { HeadSnapshot } from '../../model/transaction/key-registers.ts';
@@ -98,7 +98,7 @@ export class KeyReconciler {
   }
 
   /** Without the head, any version may still exist. */
-  async #retainUploads(salvage: readonly NamedRecord[]): Promise<void> {
+  async #retainUploads(salvage: readonly ScannedRecord[]): Promise<void> {
     this.#unknownReferences++;
     const versions = [...(await this.#readRows()), ...(await this.#describeSalvage(salvage))];
     await this.#recountAll(await Array.fromAsync(this.#scan('upload')), versions);
@@ -106,8 +106,8 @@ export class KeyReconciler {
 
   async #reconcile(
     snapshot: HeadSnapshot,
-    salvage: readonly NamedRecord[],
-    deletedRows: readonly NamedRecord[],
+    salvage: readonly ScannedRecord[],
+    deletedRows: readonly ScannedRecord[],
   ): Promise<void> {
     const { head, found } = snapshot;
     const history = await this.#confirmNullStates(snapshot, this.#listNullStates(snapshot, salvage), deletedRows);
@@ -146,7 +146,7 @@ export class KeyReconciler {
   }
 
   /** Returns those of the merged head and of the salvaged ones before it, newest first. */
-  #listNullStates({ found, head: { bucket } }: HeadSnapshot, salvage: readonly NamedRecord[]): NullState[] {
+  #listNullStates({ found, head: { bucket } }: HeadSnapshot, salvage: readonly ScannedRecord[]): NullState[] {
     if (found === null) return [];
     const describe = (record: LiveRecord): NullState => {
       const head = decodeHead(record);
@@ -179,7 +179,7 @@ export class KeyReconciler {
   async #confirmNullStates(
     { found, head }: HeadSnapshot,
     history: readonly NullState[],
-    deletedRows: readonly NamedRecord[],
+    deletedRows: readonly ScannedRecord[],
   ): Promise<NullState[]> {
     // A write that was never chosen has replaced nothing. The operation history proves which ones were.
     const commits = new Set([head.nullSeq, ...(found?.record.ops ?? []).map(({ version }) => toSeq(version))]);
@@ -237,7 +237,7 @@ export class KeyReconciler {
    */
   async #applyPending(
     { found }: HeadSnapshot,
-    salvage: readonly NamedRecord[],
+    salvage: readonly ScannedRecord[],
     history: readonly NullState[],
   ): Promise<void> {
     if (found === null) return;
@@ -263,7 +263,7 @@ export class KeyReconciler {
     return rows;
   }
 
-  async #describeSalvage(salvage: readonly NamedRecord[]): Promise<FoundVersion[]> {
+  async #describeSalvage(salvage: readonly ScannedRecord[]): Promise<FoundVersion[]> {
     const salvaged: FoundVersion[] = [];
     for (const { name, record } of salvage) {
       const version = decodeHead(record).current;
@@ -273,7 +273,7 @@ export class KeyReconciler {
   }
 
   /** Any other version was deleted explicitly, and stays deleted. */
-  async #describeDeletedNulls(rows: readonly NamedRecord[], history: readonly NullState[]): Promise<FoundVersion[]> {
+  async #describeDeletedNulls(rows: readonly ScannedRecord[], history: readonly NullState[]): Promise<FoundVersion[]> {
     const deleted: FoundVersion[] = [];
     for (const { name, record } of rows) {
       const { version } = decodeVersionRow(record);
@@ -417,13 +417,13 @@ export class KeyReconciler {
     return { version, body: hasOwnBody(version) ? await this.#key.copyBody(source.name, found, name) : null };
   }
 
-  async #recountAll(uploads: readonly NamedRecord[], versions: readonly FoundVersion[]): Promise<void> {
+  async #recountAll(uploads: readonly ScannedRecord[], versions: readonly FoundVersion[]): Promise<void> {
     const users = Map.groupBy(versions, ({ upload }) => upload?.uploadId);
     for (const upload of uploads) await this.#recount(upload, users.get(findRowUpload(upload.name)?.id) ?? []);
   }
 
   /** The stamp stays, because every later commit has a higher epoch. */
-  async #recount({ name, record }: NamedRecord, users: readonly FoundVersion[]): Promise<void> {
+  async #recount({ name, record }: ScannedRecord, users: readonly FoundVersion[]): Promise<void> {
     const row = decodeRow<StoredUpload>(record);
     const oldest = users.at(-1);
     const entryName = formatUploadName({ name: this.#key.name, id: findRowUpload(name)?.id ?? '' }, 'upload-entry');
@@ -500,7 +500,7 @@ export class KeyReconciler {
   }
 
   /** Yields the readable rows. */
-  async *#scan(table: Table): AsyncGenerator<NamedRecord, void> {
+  async *#scan(table: Table): AsyncGenerator<ScannedRecord, void> {
     const prefix = formatRowName(this.#key.name, { table, id: '' });
     for await (const { name, record } of scanIncludingCorrupt(this.#deps.registers, prefix)) {
       if (record !== null) yield { name, record };

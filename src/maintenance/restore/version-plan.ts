@@ -69,7 +69,7 @@ export function selectNullVersion(
   return { seq: null, isCertain: true, stamp: '', mayBeLost: false };
 }
 
-export interface MergedKey<V extends VersionFacts> {
+export interface MergedVersions<V extends VersionFacts> {
   readonly current: V | null;
   /** From `selectNullVersion`. */
   readonly nullSeq: Seq | null;
@@ -79,7 +79,7 @@ export interface MergedKey<V extends VersionFacts> {
 }
 
 /** Returns the versions to keep, newest first. The first one is current. */
-export function selectVersions<V extends VersionFacts>({ current, nullSeq, rows, salvaged }: MergedKey<V>): V[] {
+export function selectVersions<V extends VersionFacts>({ current, nullSeq, rows, salvaged }: MergedVersions<V>): V[] {
   if (current === null) return [];
   const stored = new Set(rows.map(({ seq }) => seq));
   const isReplacedNull = ({ id, seq }: V): boolean => id === NULL_VERSION_ID && seq !== nullSeq;

@@ -1,6 +1,6 @@
 /** Tells the cluster that a conversion has created from any other in .dht. Source: docs/internals/conversion.md. */
 import { posix } from 'node:path';
-import { listBuckets } from '../../common/s3-client/listing.ts';
+import { listRemoteBuckets } from '../../common/s3-client/listing.ts';
 import { listNodeDirectories } from '../../platform/runtime/drive-files.ts';
 import { NodeDisk } from '../../platform/runtime/node-disk.ts';
 import { listLogs, readIdentity } from '../../storage/volume/identity-file.ts';
@@ -44,7 +44,7 @@ export async function prepareBinding(
     if (refusal !== null) rejectConversion(refusal);
     const isNew = state.clusterId === null;
     // A start that was killed before it could record its cluster has left an empty one.
-    if (isNew && before.length > 0 && (await listBuckets(target)).length > 0)
+    if (isNew && before.length > 0 && (await listRemoteBuckets(target)).length > 0)
       rejectConversion(
         `the cluster in .dht has buckets that the conversion did not create. To start anew, ${MOVE_ASIDE}`,
       );

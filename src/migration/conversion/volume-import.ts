@@ -1,12 +1,12 @@
 /** Runs the import from a MinIO volume, and sorts its problems into those that block and those that are logged. */
 import type { Clock } from '../../common/ports/clock.ts';
-import { listUploads } from '../../common/s3-client/listing.ts';
+import { listRemoteUploads } from '../../common/s3-client/listing.ts';
 import { ignoreStatus, isResponse } from '../../common/s3-client/s3-error.ts';
 import { finishBuckets, forEach, importAllObjects, prepareBuckets } from '../copy/bucket-import.ts';
 import type { Endpoint } from '../copy/endpoint.ts';
 import { createIamSender, importIam, reportBucketDenials } from '../copy/iam-upload.ts';
-import { formatSubject, ImportReport, type Problem, type ProblemKind } from '../copy/report.ts';
-import { attempt, createRun, isTransient, retry, type ImportRun, type KeyResult } from '../copy/run.ts';
+import { formatSubject, ImportReport, type ImportProblem, type ProblemKind } from '../copy/report.ts';
+import { attemptStep, createRun, isTransient, retry, type ImportRun, type KeyResult } from '../copy/run.ts';
 import { abortUpload } from '../copy/transfer.ts';
 import type { MinioKey, MinioVolume } from '../sources/minio-volume/minio-volume.ts';
 import {
@@ -96,7 +96,7 @@ export async function importVolume(deps: VolumeImportDeps, options: VolumeImport
   });
   // Users come first, because bucket policies can name them.
   const iam = { zip: scan.identities.zip, send: createIamSender(run) };
-  const hasUsers = await attempt(run, { setting: 'all users, keys and policies' }, () =>
+  const hasUsers = await attemptStep(run, { setting: 'all users, keys and policies' }, () =>
     importIam(iam, { dryRun: false, sourceRootUser }, report),
   );
   sorter.settingKind = 'setting';
@@ -116,7 +116,7 @@ export async function importVolume(deps: VolumeImportDeps, options: VolumeImport
 
 /** Their parts take space that the plan does not have. All data is compared anyway, so they need not mark any. */
 async function abortLeftoverUploads(run: ImportRun, bucket: string): Promise<void> {
-  for await (const { key, id } of listUploads({ client: run.target, bucket, retry: (step) => retry(run, step) }))
+  for await (const { key, id } of listRemoteUploads({ client: run.target, bucket, retry: (step) => retry(run, step) }))
     await abortUpload(run, `${bucket}/${key}`, id);
 }
 
@@ -156,13 +156,13 @@ class ProblemSorter {
   settingKind: 'identity' | 'setting' = 'identity';
   readonly #deps: VolumeImportDeps;
   /** The problems of the keys in flight, by bucket and key. */
-  readonly #pending = new Map<string, Problem[]>();
+  readonly #pending = new Map<string, ImportProblem[]>();
 
   constructor(deps: VolumeImportDeps) {
     this.#deps = deps;
   }
 
-  add(problem: Problem, kind: ProblemKind, cause?: unknown): void {
+  add(problem: ImportProblem, kind: ProblemKind, cause?: unknown): void {
     const { bucket, key, setting, reason } = problem;
     // Only a 500 may be about this item. The others would turn an outage into a loss to accept.
     if (isResponse(cause, 507) || (isTransient(cause) && !isResponse(cause, 500)))

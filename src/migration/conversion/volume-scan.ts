@@ -31,7 +31,7 @@ export async function scanVolume(
     let [keys, hasVersionIds, hasLocks] = [EMPTY_SUM, false, false];
     for await (const entry of volume.walk(bucket.name)) {
       if (isJournaled(bucket.name, entry)) continue;
-      keys = addToSum(keys, identifyKey(entry));
+      keys = addToSum(keys, toFingerprintItem(entry));
       hasVersionIds ||= entry.versions.some(({ versionId }) => versionId !== 'null');
       hasLocks ||= entry.versions.some(({ retention, legalHold }) => retention !== null || legalHold === 'ON');
       for (const { allocatedBytes } of entry.files) minioBytes += allocatedBytes;
@@ -45,7 +45,7 @@ export async function scanVolume(
 }
 
 /** Returns the item that a key adds to the sum of its bucket. */
-export function identifyKey({ key, digest }: MinioKey): unknown {
+export function toFingerprintItem({ key, digest }: MinioKey): unknown {
   return [key, digest];
 }
 

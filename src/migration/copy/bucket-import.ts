@@ -1,7 +1,7 @@
 /** Creates the buckets, imports the keys of one bucket after another, and then applies the remaining settings. */
-import { listBuckets } from '../../common/s3-client/listing.ts';
+import { listRemoteBuckets } from '../../common/s3-client/listing.ts';
 import { ignoreStatus, isResponse } from '../../common/s3-client/s3-error.ts';
-import { findElements, parseXml } from '../../common/s3-client/xml-response.ts';
+import { findElements, parseXmlResponse } from '../../common/s3-client/xml-response.ts';
 import {
   applySetting,
   copyQuota,
@@ -15,7 +15,15 @@ import { importKey } from './key-import.ts';
 import { createStateExtension } from './listing-details.ts';
 import { listVersions } from './listing.ts';
 import { PendingChecks } from './pending-checks.ts';
-import { attempt, ImportAbortedError, ImportError, isReportable, isTransient, retry, type ImportRun } from './run.ts';
+import {
+  attemptStep,
+  ImportAbortedError,
+  ImportError,
+  isReportable,
+  isTransient,
+  retry,
+  type ImportRun,
+} from './run.ts';
 import type { SourceBucket } from './source.ts';
 import { abortUpload } from './transfer.ts';
 
@@ -37,7 +45,7 @@ export async function prepareBuckets(run: ImportRun): Promise<readonly SourceBuc
   const names = await findBuckets(run);
   if (run.options.bucket === undefined) await warnOfOtherBuckets(run, names);
   await forEach(run, names.values(), (bucket) =>
-    attempt(run, { bucket }, async () => void prepared.push(await prepareBucket(run, bucket))),
+    attemptStep(run, { bucket }, async () => void prepared.push(await prepareBucket(run, bucket))),
   );
   run.report.totals.buckets = prepared.length;
   return prepared.toSorted((a, b) => (a.name < b.name ? -1 : 1));
@@ -47,7 +55,7 @@ export async function prepareBuckets(run: ImportRun): Promise<readonly SourceBuc
 export async function importAllObjects(run: ImportRun, buckets: readonly SourceBucket[]): Promise<ReadonlySet<string>> {
   const complete = new Set<string>();
   for (const bucket of buckets)
-    await attempt(run, { bucket: bucket.name }, async () => {
+    await attemptStep(run, { bucket: bucket.name }, async () => {
       if (await importObjects(run, bucket)) complete.add(bucket.name);
     });
   return complete;
@@ -81,9 +89,9 @@ async function findBuckets({ source, target, options }: ImportRun): Promise<read
 
 /** Only a warning, because dht does not record where a bucket came from. */
 async function warnOfOtherBuckets(run: ImportRun, sourceBuckets: readonly string[]): Promise<void> {
-  await attempt(run, { setting: "dht's list of buckets" }, async () => {
+  await attemptStep(run, { setting: "dht's list of buckets" }, async () => {
     const known = new Set(sourceBuckets);
-    for (const name of await retry(run, () => listBuckets(run.target)))
+    for (const name of await retry(run, () => listRemoteBuckets(run.target)))
       if (!known.has(name))
         run.report.warnings.push(`only dht has the bucket ${name}; if the source deleted it, delete it in dht too`);
   });
@@ -136,7 +144,9 @@ async function prepareBucket(run: ImportRun, name: string): Promise<SourceBucket
   }
   if (versioning !== null) await copyVersioning(run, name, versioning);
   if (lock !== null)
-    await attempt(run, { bucket: name, setting: 'object-lock' }, () => applySetting(run, name, 'object-lock', lock));
+    await attemptStep(run, { bucket: name, setting: 'object-lock' }, () =>
+      applySetting(run, name, 'object-lock', lock),
+    );
   return bucket;
 }
 
@@ -144,8 +154,8 @@ async function copyVersioning(run: ImportRun, bucket: string, document: Buffer):
   const status = hasValue(document, 'Status', 'Enabled') ? 'Enabled' : 'Suspended';
   const body = Buffer.from(`<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`);
   const subject = { bucket, setting: 'versioning' };
-  await attempt(run, subject, () => applySetting(run, bucket, 'versioning', body));
-  const hasExclusions = findElements(parseXml(document), 'ExcludedPrefixes').length > 0;
+  await attemptStep(run, subject, () => applySetting(run, bucket, 'versioning', body));
+  const hasExclusions = findElements(parseXmlResponse(document), 'ExcludedPrefixes').length > 0;
   if (hasExclusions || hasValue(document, 'ExcludeFolders', 'true') || hasValue(document, 'MfaDelete', 'Enabled'))
     run.report.addProblem(subject, 'dht supports neither excluded prefixes and folders nor MFA delete', 'difference');
 }

@@ -7,13 +7,13 @@ import {
   findElements,
   formatXml,
   getChildText,
-  parseXml,
-  type XmlElement,
+  parseXmlResponse,
+  type ResponseElement,
 } from '../../common/s3-client/xml-response.ts';
 import { RESOURCE_ACTIONS, toVersionedAction } from '../../iam/access/actions.ts';
 import { addImpliedActions, createActionMatcher } from '../../iam/access/implied-actions.ts';
 import type { Server } from './listing.ts';
-import { attempt, DifferenceError, ensureKmsKey, ImportError, retry, type ImportRun } from './run.ts';
+import { attemptStep, DifferenceError, ensureKmsKey, ImportError, retry, type ImportRun } from './run.ts';
 import type { SourceBucket } from './source.ts';
 
 /** These are only reported, because they name resources of the source or have no equivalent. */
@@ -67,7 +67,7 @@ export async function readSetting(bucket: SourceBucket, name: string): Promise<B
 
 /** Returns whether the XML document has such an element at any depth. */
 export function hasValue(document: Buffer, name: string, value: string): boolean {
-  return findElements(parseXml(document), name).some(({ text }) => text.trim() === value);
+  return findElements(parseXmlResponse(document), name).some(({ text }) => text.trim() === value);
 }
 
 /** @param document - The source's setting. */
@@ -91,7 +91,7 @@ export async function applySetting(run: ImportRun, bucket: string, name: string,
 
 /** Replaces the source's KMS key ID in a default encryption setting with that of a key in dht. */
 async function translateKmsKey(run: ImportRun, document: Buffer): Promise<Buffer> {
-  const root = parseXml(document);
+  const root = parseXmlResponse(document);
   const [keyId] = findElements(root, 'KMSMasterKeyID');
   if (root === null || keyId === undefined || keyId.text.trim() === '') return document;
   keyId.text = await ensureKmsKey(run, keyId.text.trim());
@@ -105,7 +105,7 @@ async function translateKmsKey(run: ImportRun, document: Buffer): Promise<Buffer
  */
 export function copySetting(run: ImportRun, source: SourceBucket, name: string, isDeferred = false): Promise<boolean> {
   const bucket = source.name;
-  return attempt(run, { bucket, setting: name }, async () => {
+  return attemptStep(run, { bucket, setting: name }, async () => {
     const document = await readSourceSetting(run, source, name);
     if (document === null) {
       if (RISKY_SETTINGS.includes(name) && (await readTargetSetting(run, bucket, name)) !== null)
@@ -137,7 +137,7 @@ function translateMinioPolicy(
   { name: bucket, isVersioned }: SourceBucket,
   document: Buffer,
 ): Buffer | null {
-  const policy = parseJson(policySchema, document);
+  const policy = parseJsonAs(policySchema, document);
   if (policy === null) throw new ImportError('source: the policy is malformed');
   const statements = policy.Statement.filter(
     (statement) =>
@@ -189,7 +189,7 @@ function testsEmptyValue(conditions: unknown): boolean {
 
 /** Returns whether dht's setting is only a step toward the source's, and may be replaced by it. */
 function isInterim(name: string, existing: Buffer, document: Buffer): boolean {
-  if (name === 'object-lock') return findElements(parseXml(existing), 'Rule').length === 0;
+  if (name === 'object-lock') return findElements(parseXmlResponse(existing), 'Rule').length === 0;
   // `dht server` creates buckets with IgnorePublicAcls.
   if (name === 'publicAccessBlock')
     return (
@@ -201,23 +201,23 @@ function isInterim(name: string, existing: Buffer, document: Buffer): boolean {
 
 /** Returns a policy with only the Deny statements, or null if there are none. */
 function pickDenials(document: Buffer): Buffer | null {
-  const policy = parseJson(policySchema, document);
+  const policy = parseJsonAs(policySchema, document);
   const statements = policy?.Statement.filter(({ Effect }) => Effect === 'Deny') ?? [];
   return statements.length === 0 ? null : Buffer.from(JSON.stringify({ ...policy, Statement: statements }));
 }
 
 export async function copyQuota(run: ImportRun, source: SourceBucket, isDeferred: boolean): Promise<void> {
   const bucket = source.name;
-  await attempt(run, { bucket, setting: 'quota' }, async () => {
+  await attemptStep(run, { bucket, setting: 'quota' }, async () => {
     const bytes = await source.readQuota();
     if (bytes === 0) return;
     const path = `v1/buckets/${bucket}/quota`;
     const response = await retry(run, () => run.target.send('GET', { path })).catch(ignoreStatus(404));
-    const existing = (response && parseJson(quotaSchema, response.body))?.bytes ?? null;
+    const existing = (response && parseJsonAs(quotaSchema, response.body))?.bytes ?? null;
     if (existing === bytes) return;
     if (existing !== null) throw new ImportError('dht has a different setting, which is kept');
     if (isDeferred) throw createDeferredError();
-    const objects = (response && parseJson(z.object({ objects: z.number() }), response.body))?.objects ?? null;
+    const objects = (response && parseJsonAs(z.object({ objects: z.number() }), response.body))?.objects ?? null;
     const body = Buffer.from(JSON.stringify({ bytes, objects }));
     const headers = { 'content-type': 'application/json' };
     await change(run, bucket, 'quota', () => run.target.send('PUT', { path, headers, body }));
@@ -227,12 +227,12 @@ export async function copyQuota(run: ImportRun, source: SourceBucket, isDeferred
 export async function reportUnportableSettings(run: ImportRun, source: SourceBucket): Promise<void> {
   const bucket = source.name;
   for (const [setting, advice] of Object.entries(UNPORTABLE_SETTINGS))
-    await attempt(run, { bucket, setting }, async () => {
+    await attemptStep(run, { bucket, setting }, async () => {
       if ((await readSetting(source, setting)) === null) return;
       if ((await readTargetSetting(run, bucket, setting)) === null) throw new DifferenceError(advice);
     });
-  await attempt(run, { bucket, setting: 'acl' }, async () => {
-    const countGrants = (acl: Buffer | null): number => findElements(acl && parseXml(acl), 'Grant').length;
+  await attemptStep(run, { bucket, setting: 'acl' }, async () => {
+    const countGrants = (acl: Buffer | null): number => findElements(acl && parseXmlResponse(acl), 'Grant').length;
     const count = countGrants(await readSetting(source, 'acl'));
     if (count > Math.max(countGrants(await readTargetSetting(run, bucket, 'acl')), 1))
       throw new DifferenceError('it grants access to other accounts; use a bucket policy instead');
@@ -249,7 +249,7 @@ function createDeferredError(): ImportError {
   return new ImportError('it is applied once all other problems of the bucket are resolved');
 }
 
-export function parseJson<T>(schema: z.ZodType<T>, body: Buffer): T | null {
+export function parseJsonAs<T>(schema: z.ZodType<T>, body: Buffer): T | null {
   try {
     return schema.parse(JSON.parse(body.toString()));
   } catch {
@@ -259,21 +259,21 @@ export function parseJson<T>(schema: z.ZodType<T>, body: Buffer): T | null {
 
 /** Returns the limit of MinIO's quota document in bytes, 0 if it has none, or null if it is malformed. */
 export function parseMinioQuota(document: Buffer): number | null {
-  const limits = parseJson(minioQuotaSchema, document);
+  const limits = parseJsonAs(minioQuotaSchema, document);
   return limits && (limits.size || limits.quota);
 }
 
 /** Returns a text that is equal for equivalent documents of different servers, and empty for an empty document. */
 function describe(name: string, document: Buffer): string {
-  const root = parseXml(document);
+  const root = parseXmlResponse(document);
   // A server that does not know a subresource may list the bucket instead.
   if (root?.name === 'ListBucketResult') return '';
-  if (name === 'policy') return canonicalizePolicy(JSON.stringify(parseJson(z.unknown(), document)));
+  if (name === 'policy') return canonicalizePolicy(JSON.stringify(parseJsonAs(z.unknown(), document)));
   if (root === null && document.length > 0) throw new ImportError(`the ${name} document is not XML`);
   return root === null ? '' : describeXml(root).toSorted().join();
 }
 
-function describeXml(element: XmlElement): string[] {
+function describeXml(element: ResponseElement): string[] {
   const { name, children } = element;
   const text = (name === 'KMSMasterKeyID' ? (element.text.split(/[:/]/).at(-1) ?? '') : element.text).trim();
   if (children.length === 0) {

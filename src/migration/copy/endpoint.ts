@@ -19,7 +19,7 @@ export interface EndpointDeps {
 const IDLE_TIMEOUT_MS = 120_000;
 const UNHEALTHY_MS = 10_000;
 
-/** Every method throws S3Error. */
+/** Every method throws S3ClientError. */
 export class Endpoint extends S3Client {
   /** Names the access key, which can come from any of several flags and variables. */
   readonly denialPrefix: string;

@@ -3,11 +3,11 @@ import type { IamImportJson } from '../../common/domain/api-types.ts';
 import { MAX_COMPARED_BUCKET_POLICIES } from '../../common/domain/limits.ts';
 import { ImportIam } from '../../common/operations/identities.ts';
 import { encodeRequest, type Input } from '../../common/operations/operation.ts';
-import { parseJson } from './bucket-settings.ts';
+import { parseJsonAs } from './bucket-settings.ts';
 import type { ImportReport } from './report.ts';
 import { ImportError, retry, type ImportRun } from './run.ts';
 
-export interface IamImportOptions {
+export interface IamUploadOptions {
   readonly dryRun: boolean;
   /** The access key of MinIO's root user, which the export does not identify. */
   readonly sourceRootUser: string | undefined;
@@ -17,7 +17,7 @@ type Body = Input<typeof ImportIam>['body'];
 type Request = Omit<Body, 'zip' | 'offset'>;
 type Entry = IamImportJson['entries'][number];
 
-export interface IamExport {
+export interface IamUpload {
   /** The file of `mc admin cluster iam export`. */
   readonly zip: Buffer;
   /** Calls ImportIam, with retries. */
@@ -29,18 +29,18 @@ const HARMLESS_SKIP =
   /^(?:Dropped the unsupported actions (?:(?:admin|kms):[\w*]+(?:, |\.$))+|LDAP, OpenID and STS |.* expired)/;
 const LOST_DENY = /, which has a Deny\.$/;
 
-/** Returns a `send` that uses the destination of a run. It throws S3Error, ImportError or ImportAbortedError. */
-export function createIamSender(run: Pick<ImportRun, 'clock' | 'target'>): IamExport['send'] {
+/** Returns a `send` that uses the run's destination. It throws S3ClientError, ImportError or ImportAbortedError. */
+export function createIamSender(run: Pick<ImportRun, 'clock' | 'target'>): IamUpload['send'] {
   return async (body) => {
     const path = encodeRequest(ImportIam, { body }).target.slice(1);
     const message = { path, headers: { 'content-type': 'application/json' }, body: Buffer.from(JSON.stringify(body)) };
-    const page = parseJson(ImportIam.output, (await retry(run, () => run.target.send('POST', message))).body);
+    const page = parseJsonAs(ImportIam.output, (await retry(run, () => run.target.send('POST', message))).body);
     if (page === null) throw new ImportError('destination: unexpected response to the IAM export');
     return page;
   };
 }
 
-export async function importIam(source: IamExport, options: IamImportOptions, report: ImportReport): Promise<void> {
+export async function importIam(source: IamUpload, options: IamUploadOptions, report: ImportReport): Promise<void> {
   const totals = { created: 0, unchanged: 0 };
   report.iam = totals;
   for await (const entry of sendExport(source, options, report)) {
@@ -69,8 +69,8 @@ function isDifference({ outcome, problems }: Entry): boolean {
  * @param policies - By bucket.
  */
 export async function reportBucketDenials(
-  source: IamExport,
-  { sourceRootUser, policies }: Pick<IamImportOptions, 'sourceRootUser'> & { policies: ReadonlyMap<string, string> },
+  source: IamUpload,
+  { sourceRootUser, policies }: Pick<IamUploadOptions, 'sourceRootUser'> & { policies: ReadonlyMap<string, string> },
   report: ImportReport,
 ): Promise<void> {
   const remaining = [...policies].map(([bucket, policy]) => ({ bucket, policy }));
@@ -81,7 +81,7 @@ export async function reportBucketDenials(
 }
 
 /** Yields the entries of all pages, and reports their losses. */
-async function* sendExport(source: IamExport, request: Request, report: ImportReport): AsyncGenerator<Entry> {
+async function* sendExport(source: IamUpload, request: Request, report: ImportReport): AsyncGenerator<Entry> {
   report.position = 'the IAM export';
   for (let offset: number | null = 0; offset !== null;) {
     const page: IamImportJson = await source.send({ zip: source.zip.toString('base64'), ...request, offset });

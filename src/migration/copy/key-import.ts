@@ -2,13 +2,13 @@
 import { importStateSchema, type ImportStateJson, type StoredVersionJson } from '../../common/domain/import-state.ts';
 import type { ListedVersion } from '../../common/s3-client/listing.ts';
 import type { Fields, Message } from '../../common/s3-client/s3-client.ts';
-import { isResponse, S3Error } from '../../common/s3-client/s3-error.ts';
+import { isResponse, S3ClientError } from '../../common/s3-client/s3-error.ts';
 import { compareVersions, hasSameMetadata, type KeyPair, type StoredVersions } from './comparison.ts';
 import { findMetadataDifferences, isEncrypted, toProtectionHeaders } from './object-headers.ts';
 import { reportUnportableAttributes } from './omissions.ts';
 import type { PendingChecks } from './pending-checks.ts';
 import type { Subject } from './report.ts';
-import { attempt, ImportError, isReportable, retry, UnreadableVersionError, type ImportRun } from './run.ts';
+import { attemptStep, ImportError, isReportable, retry, UnreadableVersionError, type ImportRun } from './run.ts';
 import type { DetailedVersion, KeyHistory, SourceBucket, SourceObject, SourceVersion } from './source.ts';
 import {
   abortUpload,
@@ -34,7 +34,8 @@ export async function importKey(scope: BucketRun, { history, stored }: KeyPair):
   const { run, bucket } = scope;
   if (history !== null) await new KeyImport(scope, history, stored).run();
   for (const listed of stored.values())
-    if (listed.origin !== 'client') await attempt(run, toSubject(listed), () => reconcileDeletion(run, bucket, listed));
+    if (listed.origin !== 'client')
+      await attemptStep(run, toSubject(listed), () => reconcileDeletion(run, bucket, listed));
 }
 
 class KeyImport {
@@ -61,7 +62,7 @@ class KeyImport {
     const subject = { bucket: bucket.name, key };
     if (checks.needs('search', key)) await this.#searchHiddenKeys();
     const comparesListings = !checks.needs('metadata', key);
-    const isListed = await attempt(run, subject, async () => {
+    const isListed = await attemptStep(run, subject, async () => {
       for await (const listed of history.readOldestFirst()) {
         const stored = this.#stored.get(listed.versionId);
         this.#stored.delete(listed.versionId);
@@ -107,7 +108,7 @@ class KeyImport {
     const { run, checks } = this.#scope;
     const isStored = stored !== undefined;
     const version = new VersionImport(run, listed, this.#previousId, stored);
-    const isImported = await attempt(run, toSubject(listed), () =>
+    const isImported = await attemptStep(run, toSubject(listed), () =>
       version.run(this.#isBlocked, checks.needsData(listed.key)),
     );
     this.#isComplete &&= isImported;
@@ -299,7 +300,7 @@ export async function readState(
   try {
     return importStateSchema.parse(JSON.parse((await target.send('GET', addressImport(listed))).body.toString()));
   } catch (error) {
-    if (!(error instanceof S3Error)) throw new ImportError('destination: this release does not support imports');
+    if (!(error instanceof S3ClientError)) throw new ImportError('destination: this release does not support imports');
     if (options.dryRun === true && error.code === 'NoSuchBucket') return { version: null, current: null };
     throw error;
   }

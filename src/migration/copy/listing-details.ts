@@ -2,14 +2,14 @@
 import { IMPORT_STATE_HEADER } from '../../common/domain/import-state.ts';
 import type { Message } from '../../common/s3-client/s3-client.ts';
 import { isResponse } from '../../common/s3-client/s3-error.ts';
-import { getChildText, type XmlElement } from '../../common/s3-client/xml-response.ts';
+import { getChildText, type ResponseElement } from '../../common/s3-client/xml-response.ts';
 import type { Endpoint } from './endpoint.ts';
 import type { DetailedVersion } from './source.ts';
 
 export interface ListingExtension {
   /** Requests a page of ListObjectVersions. Returns null if it has to be requested without the extension. */
-  readonly send: (message: Message) => Promise<XmlElement | null>;
-  readonly parse: (entry: XmlElement) => Pick<DetailedVersion, 'details' | 'origin'>;
+  readonly send: (message: Message) => Promise<ResponseElement | null>;
+  readonly parse: (entry: ResponseElement) => Pick<DetailedVersion, 'details' | 'origin'>;
   /** Returns whether the details of a page can be relied on. */
   readonly isReliable?: (page: readonly DetailedVersion[]) => Promise<boolean>;
 }

@@ -1,7 +1,7 @@
 /** Reports what an import cannot carry over although every listed version was copied. */
 import { SSE_HEADER, type Message } from '../../common/s3-client/s3-client.ts';
 import { ignoreStatus } from '../../common/s3-client/s3-error.ts';
-import { findElements, parseXml } from '../../common/s3-client/xml-response.ts';
+import { findElements, parseXmlResponse } from '../../common/s3-client/xml-response.ts';
 import type { Endpoint } from './endpoint.ts';
 import type { Subject } from './report.ts';
 import { isReportable, retry, type ImportRun } from './run.ts';
@@ -41,6 +41,6 @@ export async function countGrants(endpoint: Endpoint, { path, query }: Message):
   const response = await endpoint
     .send('GET', { path, query: { ...query, acl: '' } })
     .catch(ignoreStatus(400, 404, 405, 501));
-  const grants = findElements(response && parseXml(response.body), 'Grant');
+  const grants = findElements(response && parseXmlResponse(response.body), 'Grant');
   return grants.length - (grants.some((grant) => findElements(grant, 'URI').length === 0) ? 1 : 0);
 }

@@ -4,13 +4,13 @@
  * reveals. Otherwise a later run would succeed while the problem remains.
  */
 import { hash } from 'node:crypto';
-import { listUploads } from '../../common/s3-client/listing.ts';
+import { listRemoteUploads } from '../../common/s3-client/listing.ts';
 import { isReportable, retry, type ImportRun } from './run.ts';
 import type { SourceBucket } from './source.ts';
 import { createUpload } from './transfer.ts';
 
 /** The search for hidden keys, or the comparison of each version's headers, tags, lock and ACL. */
-export type Check = 'search' | 'metadata';
+export type CheckKind = 'search' | 'metadata';
 
 const MARKER = /^\.dht-import\/(search|metadata)\/(?:all|[0-9a-f]{64})$/;
 /** Bounds the memory. With more open uploads, every key is checked in full. */
@@ -41,7 +41,7 @@ export class PendingChecks {
     return this.#run.options.verifyData === true || (this.#open?.has(key) ?? true);
   }
 
-  needs(check: Check, key: string): boolean {
+  needs(check: CheckKind, key: string): boolean {
     const { verifyMetadata, trustListing } = this.#run.options;
     if (verifyMetadata === true || this.needsData(key)) return true;
     const open = this.#open;
@@ -50,7 +50,7 @@ export class PendingChecks {
   }
 
   /** Makes the next run repeat a check. @param key - Null for all keys of the bucket. */
-  async keep(check: Check, key: string | null): Promise<void> {
+  async keep(check: CheckKind, key: string | null): Promise<void> {
     const run = this.#run;
     if (run.options.dryRun === true || run.options.ignoresDeletions === true) return;
     const marker = toMarker(check, this.#kept.size < MAX_MARKERS ? key : null);
@@ -78,13 +78,13 @@ export class PendingChecks {
     for await (const upload of this.#listUploads()) if (isFinished(upload.key)) yield upload;
   }
 
-  #listUploads(): ReturnType<typeof listUploads> {
+  #listUploads(): ReturnType<typeof listRemoteUploads> {
     const run = this.#run;
-    return listUploads({ client: run.target, bucket: this.#bucket.name, retry: (step) => retry(run, step) });
+    return listRemoteUploads({ client: run.target, bucket: this.#bucket.name, retry: (step) => retry(run, step) });
   }
 }
 
 /** A key may be too long to be given a prefix. */
-function toMarker(check: Check, key: string | null): string {
+function toMarker(check: CheckKind, key: string | null): string {
   return `.dht-import/${check}/${key === null ? 'all' : hash('sha256', key)}`;
 }

@@ -15,13 +15,13 @@ export interface Subject {
  */
 export type ProblemKind = 'failure' | 'omission' | 'difference';
 
-export interface Problem extends Subject {
+export interface ImportProblem extends Subject {
   readonly reason: string;
 }
 
 export interface ReportListener {
-  /** The report counts problems, but does not keep them. `cause` is the S3Error behind one, if any. */
-  readonly onProblem: (problem: Problem, kind: ProblemKind, cause?: unknown) => void;
+  /** The report counts problems, but does not keep them. `cause` is the S3ClientError behind one, if any. */
+  readonly onProblem: (problem: ImportProblem, kind: ProblemKind, cause?: unknown) => void;
   /** Receives each change, before it is made or in a dry run. */
   readonly onChange?: (verb: string, subject: Subject) => void;
 }

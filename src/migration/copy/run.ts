@@ -1,5 +1,5 @@
 import { sleep, type Clock } from '../../common/ports/clock.ts';
-import { ignoreStatus, isResponse, NO_RESPONSE, S3Error } from '../../common/s3-client/s3-error.ts';
+import { ignoreStatus, isResponse, NO_RESPONSE, S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { Endpoint } from './endpoint.ts';
 import type { ImportReport, Subject } from './report.ts';
 import type { ImportSource, KeyHistory } from './source.ts';
@@ -85,12 +85,12 @@ export class ImportAbortedError extends Error {
 }
 
 /** Whether the error belongs in the report, unlike an outage or a bug, which ends the import. */
-export function isReportable(error: unknown): error is ImportError | S3Error {
-  return error instanceof ImportError || error instanceof S3Error;
+export function isReportable(error: unknown): error is ImportError | S3ClientError {
+  return error instanceof ImportError || error instanceof S3ClientError;
 }
 
 export function isTransient(error: unknown): boolean {
-  if (error instanceof S3Error && [NO_RESPONSE, 'RequestTimeout'].includes(error.code)) return true;
+  if (error instanceof S3ClientError && [NO_RESPONSE, 'RequestTimeout'].includes(error.code)) return true;
   return isResponse(error, 429, 500, 502, 503, 504);
 }
 
@@ -119,12 +119,12 @@ export async function retry<T>(run: RetryScope, step: () => Promise<T>): Promise
       return await step();
     } catch (error) {
       if (run.options?.waitsForSpace === true && isResponse(error, 507)) {
-        // As an S3Error, it would make an enclosing step wait again.
+        // As an S3ClientError, it would make an enclosing step wait again.
         if (spaceRetries++ === SPACE_RETRY.count) throw new ImportError(error.message, { cause: error });
         await sleep(run.clock, SPACE_RETRY.delayMs);
         continue;
       }
-      if (!(error instanceof S3Error) || !isTransient(error)) throw error;
+      if (!(error instanceof S3ClientError) || !isTransient(error)) throw error;
       const delayMs = RETRY_DELAYS_MS[attempt++];
       if (delayMs === undefined) throw await toFinalError(run, error);
       await sleep(run.clock, delayMs);
@@ -133,7 +133,7 @@ export async function retry<T>(run: RetryScope, step: () => Promise<T>): Promise
 }
 
 /** Tells an outage from a single unreadable object, for which MinIO also returns 503. */
-async function toFinalError({ source, target }: RetryScope, cause: S3Error): Promise<Error> {
+async function toFinalError({ source, target }: RetryScope, cause: S3ClientError): Promise<Error> {
   const { message } = cause;
   const isOutage = (await Promise.all([source?.isDown(), target && isDown(target)])).includes(true);
   return isOutage
@@ -142,14 +142,14 @@ async function toFinalError({ source, target }: RetryScope, cause: S3Error): Pro
 }
 
 /** Runs a step, and returns false after reporting its subject as not carried over. */
-export async function attempt(run: ImportRun, subject: Subject, step: () => Promise<void>): Promise<boolean> {
+export async function attemptStep(run: ImportRun, subject: Subject, step: () => Promise<void>): Promise<boolean> {
   try {
     await step();
     return true;
   } catch (error) {
     if (!isReportable(error)) throw error;
     const kind = error instanceof DifferenceError ? 'difference' : 'failure';
-    run.report.addProblem(subject, error.message, kind, error instanceof S3Error ? error : error.cause);
+    run.report.addProblem(subject, error.message, kind, error instanceof S3ClientError ? error : error.cause);
     return false;
   }
 }

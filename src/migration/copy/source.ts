@@ -6,7 +6,7 @@ import type { ListedVersion } from '../../common/s3-client/listing.ts';
 import type { Fields } from '../../common/s3-client/s3-client.ts';
 
 /**
- * Every method here, and of the objects that it returns, throws ImportError or S3Error for what cannot be read. The
+ * Every method here, and of the returned objects, throws ImportError or S3ClientError for what cannot be read. The
  * import reports that and continues. Any other error ends it.
  */
 export interface ImportSource {

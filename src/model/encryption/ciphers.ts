@@ -31,9 +31,9 @@ import {
 } from './legacy-ctr.ts';
 import {
   isProtectedEtag,
-  KEY_BYTES,
+  CIPHER_KEY_BYTES,
   PROTECTED_ETAG_PREFIX,
-  SALT_BYTES,
+  CIPHER_SALT_BYTES,
   type Ciphers,
   type CustomerKey,
   type Encryption,
@@ -89,7 +89,7 @@ export class KeyringCiphers implements Ciphers {
     const { random } = this.#deps;
     if (request.kind === 'sse-c') {
       const { key } = request.customerKey;
-      const nonce = random.hex(SALT_BYTES);
+      const nonce = random.hex(CIPHER_SALT_BYTES);
       const encryption = { kind: 'sse-c', nonce, keyCheck: deriveKeyCheck(key, nonce), algorithm: ALGORITHM } as const;
       return new DataKeyCipher(name, encryption, { ...deriveCustomerKeys(name, key), opId }, random);
     }
@@ -100,7 +100,7 @@ export class KeyringCiphers implements Ciphers {
     const kmsKey = request.kind === 'sse-kms' && !external ? await kmsKeys.getMaterial(request.keyId, null) : null;
     const nameKey = await (external ? this.#getExternalNameKey(external, name) : this.#getNameKey(masterKeyId, name));
     const sseKey = request.kind === 'sse-s3' && !external ? await kmsKeys.sseKey.deriveCurrent('data keys') : null;
-    const dataKey = Buffer.from(random.hex(KEY_BYTES), 'hex');
+    const dataKey = Buffer.from(random.hex(CIPHER_KEY_BYTES), 'hex');
     const wrappedKey = wrap(
       deriveKey((kmsKey ?? sseKey)?.key ?? nameKey, 'wrapping', name),
       dataKey,
@@ -285,12 +285,12 @@ class DataKeyCipher implements ObjectCipher {
   }
 
   #deriveNewBodyKey(salt: string): Buffer {
-    if (isLegacySalt(salt)) throw new Error(`A salt must have at least ${SALT_BYTES} random bytes in hex.`);
+    if (isLegacySalt(salt)) throw new Error(`A salt must have at least ${CIPHER_SALT_BYTES} random bytes in hex.`);
     return this.#deriveBodyKey(salt);
   }
 
   #deriveBodyKey(salt: string): Buffer {
-    return Buffer.from(hkdfSync('sha256', this.#objectKey, salt, 'body', KEY_BYTES));
+    return Buffer.from(hkdfSync('sha256', this.#objectKey, salt, 'body', CIPHER_KEY_BYTES));
   }
 }
 

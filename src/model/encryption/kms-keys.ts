@@ -15,7 +15,7 @@ import { KMS_KEY_PREFIX } from '../../documents/reserved-names.ts';
 import { unwrap, wrap } from '../../iam/identity/key-wrapping.ts';
 import type { Keyring } from '../../iam/identity/keyring.ts';
 import type { ExternalKey, ExternalKeyRecord } from './external-key.ts';
-import { KEY_BYTES, type ManagedKey } from './object-cipher.ts';
+import { CIPHER_KEY_BYTES, type ManagedKey } from './object-cipher.ts';
 import type { SseKey } from './sse-key.ts';
 
 /** The key for requests that name none. It is created on first use. */
@@ -316,7 +316,7 @@ export class KmsKeys {
   }
 
   #generateMaterial(name: string): Promise<string> {
-    return this.#encryptMaterial(name, this.#deps.random.hex(KEY_BYTES));
+    return this.#encryptMaterial(name, this.#deps.random.hex(CIPHER_KEY_BYTES));
   }
 
   async #encryptMaterial(name: string, hex: string): Promise<string> {

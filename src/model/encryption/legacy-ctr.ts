@@ -5,7 +5,7 @@
 import { createDecipheriv, hash } from 'node:crypto';
 import { freeBuffer } from '../../common/domain/body-memory.ts';
 import type { BodyReader } from '../../common/domain/object-operation.ts';
-import { SALT_BYTES, type ManagedKey } from './object-cipher.ts';
+import { CIPHER_SALT_BYTES, type ManagedKey } from './object-cipher.ts';
 
 const BLOCK_BYTES = 16;
 
@@ -15,7 +15,7 @@ export interface CtrDecipher {
 
 /** Release 0.2 used shorter salts than any later write. */
 export function isLegacySalt(salt: string): boolean {
-  return salt.length < 2 * SALT_BYTES;
+  return salt.length < 2 * CIPHER_SALT_BYTES;
 }
 
 /** Returns the associated data with which the master key wrapped the data key of the object `name`. */

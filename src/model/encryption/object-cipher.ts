@@ -2,8 +2,8 @@
 import type { BodyReader, BodySource, ByteRange } from '../../common/domain/object-operation.ts';
 
 /** The length of data keys and of SSE-C keys. */
-export const KEY_BYTES = 32;
-export const SALT_BYTES = 16;
+export const CIPHER_KEY_BYTES = 32;
+export const CIPHER_SALT_BYTES = 16;
 
 /** An SSE-C key from a request. */
 export interface CustomerKey {
@@ -61,8 +61,9 @@ export type Encryption =
     });
 
 /**
- * The key of one object version or multipart upload. A `salt` is unique to each body or part, and contains SALT_BYTES
- * random bytes in hex. For data of release 0.2, it is the part's unique ID, or empty for a single-part object.
+ * The key of one object version or multipart upload. A `salt` is unique to each body or part, and contains
+ * CIPHER_SALT_BYTES random bytes in hex. For data of release 0.2, it is the part's unique ID, or empty for a
+ * single-part object.
  */
 export interface ObjectCipher {
   readonly encryption: Encryption;

@@ -22,7 +22,7 @@ import {
   SharedAttempts,
   type KeyServiceClientDeps,
 } from './key-service-client.ts';
-import { KEY_BYTES } from './object-cipher.ts';
+import { CIPHER_KEY_BYTES } from './object-cipher.ts';
 
 export interface SseKeyDeps extends KeyServiceClientDeps {
   readonly documents: Documents;
@@ -175,7 +175,7 @@ export class SseKey {
     const record = await this.#getRecord();
     if (!record.isExternal) return;
     const current = findVersion(record, record.currentId);
-    if (current === undefined) await this.#client.wrap(Buffer.alloc(KEY_BYTES));
+    if (current === undefined) await this.#client.wrap(Buffer.alloc(CIPHER_KEY_BYTES));
     else await this.#client.refresh(current.id, (await this.#convert(current, 'decrypt')).secret, 0);
   }
 
@@ -266,7 +266,7 @@ export class SseKey {
 
   async #addVersion(record: SseKeyRecord): Promise<SseKeyRecord> {
     const { random, clock } = this.#deps;
-    const key = Buffer.from(random.hex(KEY_BYTES), 'hex');
+    const key = Buffer.from(random.hex(CIPHER_KEY_BYTES), 'hex');
     const version = await this.#wrap({ id: computeKeyId(key), createdMs: clock.wallNow() }, key, record.isExternal);
     return { ...record, currentId: version.id, versions: [...record.versions, version] };
   }

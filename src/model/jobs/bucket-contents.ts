@@ -7,13 +7,13 @@ import type { Version } from '../records/object-version.ts';
 import { decodeHead, decodeVersionRow } from '../records/record-codec.ts';
 import { overlayPending, type Head } from '../records/records.ts';
 import { formatRowName, getTablePrefix, toVersionRow } from '../records/row-names.ts';
-import { scanRecords, type NamedRecord } from '../records/scan.ts';
+import { scanRecords, type ScannedRecord } from '../records/scan.ts';
 import { decodeOpenUpload, type Upload } from '../uploads/upload-records.ts';
 import type { Throttle } from './throttle.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 
 /** Yields the records under a prefix whose names follow `after`, in order, including hidden and lost ones. */
-export type RecordSource = (prefix: string, after: string | null) => AsyncGenerator<NamedRecord, void>;
+export type RecordSource = (prefix: string, after: string | null) => AsyncGenerator<ScannedRecord, void>;
 
 export interface KeyContents {
   /** The key's full name, "bucket/key". */
@@ -82,8 +82,8 @@ export async function* readUploads(
 class VersionRows {
   readonly #source: RecordSource;
   readonly #prefix: string;
-  #rows: AsyncGenerator<NamedRecord, void> | null = null;
-  #next: NamedRecord | null = null;
+  #rows: AsyncGenerator<ScannedRecord, void> | null = null;
+  #next: ScannedRecord | null = null;
 
   constructor(source: RecordSource, prefix: string) {
     this.#source = source;

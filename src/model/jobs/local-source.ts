@@ -4,7 +4,7 @@ import { describeUnreadableRecord } from '../../common/domain/lost-record.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { LocalEntry, LocalReplica, Span } from '../../common/ports/local-replica.ts';
-import type { NamedRecord } from '../records/scan.ts';
+import type { ScannedRecord } from '../records/scan.ts';
 import type { RecordSource } from './bucket-contents.ts';
 import type { JobMetrics } from './job-metrics.ts';
 import { NAME_COST, type Throttle } from './throttle.ts';
@@ -49,7 +49,7 @@ export class LocalSource {
     return !this.#hasFailed && this.#fingerprints.get(prefix) === fingerprint;
   }
 
-  async *#read(prefix: string, after: string | null): AsyncGenerator<NamedRecord, void> {
+  async *#read(prefix: string, after: string | null): AsyncGenerator<ScannedRecord, void> {
     const { localReplica, metrics, scope } = this.#deps;
     const pages = this.#list(prefix, after);
     for (let isLast = false; !isLast;) {

@@ -48,7 +48,7 @@ export interface ListingsDeps {
   readonly ciphers: Ciphers;
 }
 
-export interface PageRequest {
+export interface ListPageRequest {
   readonly prefix: string;
   readonly delimiter: string | null;
   /** Maximum entries and common prefixes combined, at most MAX_LIST_PAGE_SIZE. */
@@ -68,7 +68,7 @@ interface ListedEntry<V extends Version> {
   readonly revision: string;
 }
 
-export interface KeysRequest extends PageRequest {
+export interface KeysRequest extends ListPageRequest {
   /** Exclusive start position: a key or a common prefix. */
   readonly after: ListPosition | null;
 }
@@ -90,24 +90,24 @@ export interface VersionMarker {
   readonly versionId: string | null;
 }
 
-export interface VersionsRequest extends PageRequest {
+export interface VersionsRequest extends ListPageRequest {
   /** Exclusive start position. It need not exist. */
   readonly after: VersionMarker | null;
 }
 
-export interface ListedVersion extends ListedEntry<Version> {
+export interface VersionListEntry extends ListedEntry<Version> {
   readonly key: string;
   readonly isLatest: boolean;
 }
 
 export interface VersionsPage {
-  readonly versions: readonly ListedVersion[];
+  readonly versions: readonly VersionListEntry[];
   readonly commonPrefixes: readonly string[];
   /** The last entry, if the page is truncated. */
   readonly next: VersionMarker | null;
 }
 
-export interface NamesRequest extends PageRequest {
+export interface NamesRequest extends ListPageRequest {
   /** The cursor of the previous page (list-cursor.ts), or null for the first page. */
   readonly cursor: string | null;
   /** For a prefix that spans buckets. Returns the "bucket/" prefixes among the names that the caller may not list. */
@@ -189,7 +189,7 @@ export class Listings {
   async listVersions(authz: Authorization, request: VersionsRequest): Promise<VersionsPage> {
     const bucket = await this.#getBucket(authz);
     await this.#checkMarker(bucket, request);
-    const versions: ListedVersion[] = [];
+    const versions: VersionListEntry[] = [];
     const commonPrefixes: string[] = [];
     const countFree = (): number => request.limit - versions.length - commonPrefixes.length;
     let last: VersionMarker | null = null;
@@ -270,7 +270,7 @@ export class Listings {
     });
   }
 
-  #selectLister({ includesMetadata, summarizeMetadata, isClientWaiting }: PageRequest): Pick<Registers, 'list'> {
+  #selectLister({ includesMetadata, summarizeMetadata, isClientWaiting }: ListPageRequest): Pick<Registers, 'list'> {
     const { registers } = this.#deps;
     const lister = includesMetadata === true ? registers : reduceUserMetadata(registers, summarizeMetadata);
     return stopOnDisconnect(lister, isClientWaiting);
@@ -287,7 +287,7 @@ export class Listings {
     bucket: Bucket,
     request: VersionsRequest,
     countFree: () => number,
-  ): AsyncGenerator<ListedVersion | string, void> {
+  ): AsyncGenerator<VersionListEntry | string, void> {
     const { delimiter, after } = request;
     const root = `${bucket.name}/`;
     const selection = { prefix: root + request.prefix, delimiter };
@@ -436,13 +436,13 @@ export class Listings {
  * does not sort after the marker. Otherwise, forged cursors could search the keys behind a common prefix, which a
  * policy on s3:delimiter may hide. Source: [S3] "ListObjects".
  */
-function resolvePosition(position: ListPosition, { prefix, delimiter }: PageRequest): ListPosition {
+function resolvePosition(position: ListPosition, { prefix, delimiter }: ListPageRequest): ListPosition {
   const commonPrefix = position.text.startsWith(prefix) ? findCommonPrefix(position.text, prefix, delimiter) : null;
   return commonPrefix === null ? position : { kind: 'prefix', text: commonPrefix };
 }
 
 /** Returns the lower bound of the heads after a marker. It includes the marker's key if older versions can follow. */
-function getVersionsBound(root: string, { key, versionId }: VersionMarker, request: PageRequest): ListLowerBound {
+function getVersionsBound(root: string, { key, versionId }: VersionMarker, request: ListPageRequest): ListLowerBound {
   const { kind, text } = resolvePosition({ kind: 'name', text: key }, request);
   if (kind === 'name' && versionId !== null) return { name: root + key, isInclusive: true };
   return getResumeBound({ kind, text: root + text });

@@ -87,7 +87,7 @@ export interface NewObject extends WriteOptions {
   readonly encryption: EncryptionRequest | null;
 }
 
-export interface PutObject extends NewObject {
+export interface PutObjectInput extends NewObject {
   readonly body: BodyInput;
   /** Defaults to ObjectCreated:Put. */
   readonly event?: EventType;
@@ -100,7 +100,7 @@ export interface CopyObject extends NewObject {
   readonly checksumAlgorithm: ChecksumAlgorithm | null;
 }
 
-export interface WriteResult {
+export interface ObjectWriteResult {
   /** Its ETag and checksum are in plaintext. */
   readonly version: ObjectVersion;
   /** The key had no current object. */
@@ -142,7 +142,7 @@ export class Objects {
   }
 
   /** Writes an object of any size. @see S3 API Reference, PutObject */
-  put(authz: Authorization, request: PutObject): Promise<WriteResult> {
+  put(authz: Authorization, request: PutObjectInput): Promise<ObjectWriteResult> {
     return this.#write(authz, request, undefined);
   }
 
@@ -152,7 +152,7 @@ export class Objects {
    * @throws ModelError SourceChanged if the copy is within a key and the source changed after it was opened.
    * @see S3 API Reference, CopyObject
    */
-  async copy(authz: Authorization, source: FoundObject, request: CopyObject): Promise<WriteResult> {
+  async copy(authz: Authorization, source: FoundObject, request: CopyObject): Promise<ObjectWriteResult> {
     const { content } = source.version;
     const origin = { versionId: source.requestedVersionId, version: source.version };
     const isWithinKey = source.name === authz.name;
@@ -185,7 +185,7 @@ export class Objects {
     version: ObjectVersion,
     protection: ObjectProtection,
     options: WriteOptions,
-  ): Promise<WriteResult> {
+  ): Promise<ObjectWriteResult> {
     const source = { versionId: version.id, version, isShared: true };
     return this.#share(authz, source, { ...options, metadata: version.metadata, protection, keepsEncryption: true });
   }
@@ -281,7 +281,11 @@ export class Objects {
     return commit?.change?.subject?.id ?? null;
   }
 
-  async #write(authz: Authorization, request: PutObject, source: AddOperation['source']): Promise<WriteResult> {
+  async #write(
+    authz: Authorization,
+    request: PutObjectInput,
+    source: AddOperation['source'],
+  ): Promise<ObjectWriteResult> {
     const { metadata, protection, precondition = null, imported = null } = request;
     checkMetadataSize(request);
     const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
@@ -363,7 +367,7 @@ export class Objects {
     authz: Authorization,
     source: NonNullable<AddOperation['source']>,
     request: Omit<NewObject, 'encryption'> & Pick<AddOperation, 'keepsEncryption'>,
-  ): Promise<WriteResult> {
+  ): Promise<ObjectWriteResult> {
     checkMetadataSize(request);
     const { metadata, protection, keepsEncryption = false } = request;
     const { content } = source.version;
@@ -511,7 +515,7 @@ function toWriteResult(
   imported: ImportedIdentity | null,
   content: ObjectContent,
   sha256: string,
-): WriteResult {
+): ObjectWriteResult {
   if (commit === null) throw new Error('A plan that adds a version always changes the key.');
   const version = { ...(getAddedVersion(commit, draft, imported) as ObjectVersion), content };
   const { size, etag } = content;

@@ -65,11 +65,11 @@ export interface RewindRequest {
   /** Awaited before each key. An error ends the page. */
   readonly pace?: () => Promise<void>;
   /** Receives each result at once, even if the page fails later. */
-  readonly onResult?: (result: KeyResult) => void;
+  readonly onResult?: (result: RewindResult) => void;
   readonly isClientWaiting?: IsClientWaiting;
 }
 
-export interface KeyResult {
+export interface RewindResult {
   readonly key: string;
   readonly outcome: RewindOutcome;
   /** The newest surviving version that is not newer than the requested time. */
@@ -79,7 +79,7 @@ export interface KeyResult {
 }
 
 export interface RewindPage {
-  readonly results: readonly KeyResult[];
+  readonly results: readonly RewindResult[];
   /** Null on the last page. */
   readonly next: RewindCursor | null;
 }
@@ -155,7 +155,7 @@ export class Rewinds {
         if (partCount >= PAGE_PARTS || elapsedMs(listedAt, clock.monotonicNow()) > PAGE_DEADLINE_MS) return;
       }
     }
-    const visit = async (history: KeyHistory): Promise<KeyResult> => {
+    const visit = async (history: KeyHistory): Promise<RewindResult> => {
       await request.pace?.();
       const bucket = await findAuthorizedBucket(buckets, authz);
       const outcome = await this.#rewindKey(bucket, history, request).catch(describeFailure);
@@ -172,7 +172,7 @@ export class Rewinds {
     bucket: Bucket,
     { key, target, isTargetLatest, prev }: KeyHistory,
     { toMs, start, deletesNewer, authorize, isClientWaiting = () => true }: RewindRequest,
-  ): Promise<Omit<KeyResult, 'key' | 'versionId'>> {
+  ): Promise<Omit<RewindResult, 'key' | 'versionId'>> {
     if (isTargetLatest) return { outcome: 'unchanged' };
     if (target === null && !deletesNewer) return { outcome: 'newer' };
     if (target !== null && prev !== null && prev > target.seq && getCommitMs(prev) <= toMs)
@@ -262,7 +262,7 @@ function describeState(version: Version | null, bucket: Bucket): string | null {
   return JSON.stringify([version.content, version.metadata, inheritProtection(version, bucket)]);
 }
 
-function describeFailure(error: unknown): Pick<KeyResult, 'outcome' | 'error'> {
+function describeFailure(error: unknown): Pick<RewindResult, 'outcome' | 'error'> {
   if (!(error instanceof DhtError || error instanceof ModelError)) throw error;
   const isConflict = error.code === 'PreconditionFailed' || error.code === 'SourceChanged';
   return isConflict ? { outcome: 'conflict' } : { outcome: 'failed', error };

@@ -10,7 +10,7 @@ import {
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 
-export interface NamedRecord {
+export interface ScannedRecord {
   readonly name: string;
   /** Lacks the operation history and chunk checksums, so it cannot be used to read or copy the body. */
   readonly record: LiveRecord;
@@ -49,7 +49,7 @@ export async function* scanRecords(
   registers: Pick<Registers, 'list'>,
   request: Pick<ListRequest, 'prefix' | 'from' | 'limit' | 'includesHidden' | 'includesUnavailable'>,
   onLost: 'fail' | 'skip' | 'include' = 'fail',
-): AsyncGenerator<NamedRecord, void> {
+): AsyncGenerator<ScannedRecord, void> {
   for await (const objects of scanPages(registers, { ...request, includesCorrupt: onLost !== 'fail' }))
     for (const { name, lostRecord, record = onLost === 'include' ? lostRecord : undefined } of objects)
       if (record !== undefined) yield { name, record };

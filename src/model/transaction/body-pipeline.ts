@@ -10,7 +10,7 @@ import { computeDigests } from '../../common/encoding/digest-set.ts';
 import type { DigestWorkers } from '../../common/ports/digest-workers.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { QuotaReservation } from '../buckets/quotas.ts';
-import { SALT_BYTES, type ObjectCipher } from '../encryption/object-cipher.ts';
+import { CIPHER_SALT_BYTES, type ObjectCipher } from '../encryption/object-cipher.ts';
 import type { Checksum, ChecksumAlgorithm } from '../records/checksums.ts';
 import { HashedSource } from './hashed-source.ts';
 
@@ -91,7 +91,7 @@ export async function stageBody(
 ): Promise<WrittenBody> {
   const { data } = input;
   const algorithms = listAlgorithms(input);
-  const encryption = cipher && { cipher, salt: saltPrefix + deps.random.hex(SALT_BYTES) };
+  const encryption = cipher && { cipher, salt: saltPrefix + deps.random.hex(CIPHER_SALT_BYTES) };
   // A SHA-256 that is needed anyway also serves as the stored digest, unless that is of the ciphertext.
   const hasSha256 = cipher === null && algorithms.includes('SHA256');
   const storedAlgorithm = hasSha256 ? 'SHA256' : chooseAlgorithm(getDeclaredSize(input));

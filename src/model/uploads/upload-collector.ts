@@ -18,7 +18,7 @@ import type { DownloadProbe } from '../../common/ports/download-probe.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { decodeRow } from '../records/record-codec.ts';
 import type { Table } from '../records/row-names.ts';
-import type { NamedRecord } from '../records/scan.ts';
+import type { ScannedRecord } from '../records/scan.ts';
 import { parseSeq } from '../records/seq.ts';
 import { KeyRegisters } from '../transaction/key-registers.ts';
 import { GARBAGE_RETENTION_MS } from './download-leases.ts';
@@ -180,7 +180,7 @@ async function finishCreation(rows: UploadRegisters, { parameters }: StoredUploa
 }
 
 async function* selectNames(
-  records: AsyncIterable<NamedRecord>,
+  records: AsyncIterable<ScannedRecord>,
   isSelected: (name: string) => boolean = () => true,
 ): AsyncGenerator<string> {
   for await (const { name } of records) if (isSelected(name)) yield name;

@@ -13,7 +13,7 @@ import {
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { decodeRow, encodeUploadRow } from '../records/record-codec.ts';
 import { EMPTY_HEAD } from '../records/records.ts';
-import { scanRecords, type NamedRecord } from '../records/scan.ts';
+import { scanRecords, type ScannedRecord } from '../records/scan.ts';
 import { toSeq } from '../records/seq.ts';
 import { getLiveRecord, KeyRegisters } from '../transaction/key-registers.ts';
 import {
@@ -127,7 +127,7 @@ export class UploadRegisters {
   }
 
   /** Yields every part row, including superseded and lost ones, partition by partition. */
-  async *scanParts(isSpread: boolean): AsyncGenerator<NamedRecord, void> {
+  async *scanParts(isSpread: boolean): AsyncGenerator<ScannedRecord, void> {
     for (const prefix of getPartPrefixes(this.upload, isSpread))
       yield* scanRecords(this.#registers, { prefix, limit: MAX_LIST_PAGE_SIZE }, 'include');
   }
@@ -151,7 +151,7 @@ export class UploadRegisters {
     return lastMs;
   }
 
-  scanManifests(): AsyncGenerator<NamedRecord, void> {
+  scanManifests(): AsyncGenerator<ScannedRecord, void> {
     return scanRecords(
       this.#registers,
       { prefix: formatManifestName(this.upload, ''), limit: MAX_LIST_PAGE_SIZE },

@@ -4,7 +4,7 @@
  */
 import { declareLabels, type Meter } from '../../common/ports/meter.ts';
 import { majoritySize } from '../../common/domain/quorum.ts';
-import type { NodeState, NodeView, RingView, StorageView } from '../status/node-service.ts';
+import type { NodeViewState, NodeView, RingView, StorageView } from '../status/node-service.ts';
 import type { StoreTotals } from '../../storage/register-store.ts';
 
 export interface NodeGaugeSnapshot {
@@ -205,7 +205,7 @@ const VOLUME_GAUGES: readonly Gauge[] = [
   },
 ];
 
-const STATE_GAUGE: LabeledGauge<NodeState> = {
+const STATE_GAUGE: LabeledGauge<NodeViewState> = {
   name: 'dht_node_state',
   help: '1 for the current state of this node, 0 for all other states.',
   label: 'state',

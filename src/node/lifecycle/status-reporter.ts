@@ -30,7 +30,7 @@ import type {
   FilesPage,
   HealthView,
   Liveness,
-  NodeState,
+  NodeViewState,
   NodeView,
   RepairView,
   RingView,
@@ -331,7 +331,7 @@ export class StatusReporter {
     return { isOk: health !== 'unavailable', reason: safety };
   }
 
-  state(): { state: NodeState; detail: string } {
+  state(): { state: NodeViewState; detail: string } {
     const { driver, confirmation, membership } = this.#components.member;
     const termination = this.#node.getTermination();
     if (termination !== null) {

@@ -24,7 +24,7 @@ import type { ClusterActivity } from './activity.ts';
 import type { LostItemPage } from './lost-item-pages.ts';
 
 export type NodeView = Omit<NodeJson, keyof FilesPage>;
-export type NodeState = NodeView['state'];
+export type NodeViewState = NodeView['state'];
 export type AddressView = NodeView['successor'];
 /** Status of this node's data volume. */
 export type StorageView = NodeView['storage'];

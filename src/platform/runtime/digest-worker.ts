@@ -5,7 +5,7 @@ import { DigestSet } from '../../common/encoding/digest-set.ts';
 import { handleDecoderRequest, type DecoderRequest } from './thread-decoders.ts';
 
 /** The next bytes of one stream. */
-export interface Segment {
+export interface StreamSegment {
   readonly streamId: number;
   readonly algorithms: readonly DigestAlgorithm[];
   readonly length: number;
@@ -15,7 +15,7 @@ export interface Segment {
 export interface Batch {
   /** Starts with the bytes of all segments, in order. */
   readonly buffer: ArrayBuffer;
-  readonly segments: Segment[];
+  readonly segments: StreamSegment[];
 }
 
 export interface BatchReply {

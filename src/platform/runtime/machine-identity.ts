@@ -2,7 +2,7 @@
 import { hostname, networkInterfaces } from 'node:os';
 import { isLoopback } from '../../common/domain/node-address.ts';
 
-export function getHostName(): string {
+export function getLocalHostName(): string {
   return hostname();
 }
 

@@ -6,7 +6,7 @@ import { MAX_FRAME_BODY_BYTES, MAX_FRAME_METADATA_BYTES } from '../../common/dom
 import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
 import type { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import { NO_BODY, type BodyCodec, type Codec, type Fields, type FieldValues } from './message-fields.ts';
+import { NO_BODY, type BodyCodec, type Codec, type FieldCodecs, type FieldValues } from './message-fields.ts';
 
 /**
  * The class of connection that carries a request. Separate connections keep membership messages from queuing behind
@@ -52,7 +52,7 @@ export interface RequestOptions<Kind = string> {
 interface MessageDefinition extends Partial<MessageEntry<never, unknown>>, Partial<RequestOptions> {
   readonly type: number;
   /** In wire order. At most one field can be stored in the frame body. */
-  readonly fields?: Fields;
+  readonly fields?: FieldCodecs;
   /** Names an optional boolean that follows the fields only if it is true. Older builds ignore it. */
   readonly appendedFlag?: string;
   /** Optional fields that follow the others. An absent one must end the message. Older builds ignore them. */

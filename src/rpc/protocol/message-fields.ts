@@ -27,7 +27,7 @@ export interface BodyCodec<In, Out = In> {
   readonly read: (metadata: BinaryReader, body: Buffer) => Out;
 }
 
-export type Fields = Readonly<Record<string, Codec<never, unknown> | BodyCodec<never, unknown>>>;
+export type FieldCodecs = Readonly<Record<string, Codec<never, unknown> | BodyCodec<never, unknown>>>;
 
 export const NO_BODY: Uint8Array = new Uint8Array(0);
 

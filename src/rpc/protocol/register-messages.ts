@@ -17,7 +17,7 @@ import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 import { bodyDigest } from '../../common/encoding/body-digest.ts';
 
 /** Identifies a small body that is sent with PREPARE, so that the replica has stored it before the ACCEPT arrives. */
-export interface StagedBody {
+export interface StagedBodyRef {
   readonly bodyId: BodyId;
   readonly digest: string;
 }
@@ -30,7 +30,7 @@ export interface PrepareRequest {
   /** Selects the capacity limits that apply (see WriteOrigin in register-store.ts). */
   readonly origin: 'client' | 'replica' | 'frees-space';
   /** Describes `body`. Null if the request has no body, as in a delete. */
-  readonly staged: StagedBody | null;
+  readonly staged: StagedBodyRef | null;
   readonly body: Buffer | null;
   /** A staged coded body, whose shard the replica pins with its promise (C1). Only if `staged` is null. */
   readonly codedBodyId?: BodyId;

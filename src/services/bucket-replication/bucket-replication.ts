@@ -8,7 +8,7 @@ import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { S3Error } from '../../common/s3-client/s3-error.ts';
+import { S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { Bucket, BucketSettings } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import { REPLICATION_SUBSCRIPTION, type ReplicationConfig } from '../../model/buckets/replication-rules.ts';
@@ -29,7 +29,7 @@ import { Restore } from './restore.ts';
 import { Resync } from './resync.ts';
 import { TargetClient, type TargetConnection } from './target-client.ts';
 import { Targets, type Target, type TargetsDeps } from './targets.ts';
-import { Transfers } from './transfer.ts';
+import { TargetTransfers } from './transfer.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 
 export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
@@ -89,7 +89,7 @@ export class BucketReplication {
       ...base,
       clusterTime,
       targets,
-      transfers: new Transfers(base),
+      transfers: new TargetTransfers(base),
       reportHiddenKeys: (...args) => this.resync.reportHiddenKeys(...args),
     });
     const getSettleMs = (): number => (deps.isSingleNode() ? 0 : SETTINGS_CACHE.maxAgeMs);
@@ -288,7 +288,7 @@ export class BucketReplication {
     if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication)) return change;
     const client = new TargetClient(this.#deps, connection, bucket.replication.destination.bucket);
     await this.#checkDestination(client, bucket, bucket.replication).catch((error: unknown) => {
-      if (!(error instanceof S3Error)) throw error;
+      if (!(error instanceof S3ClientError)) throw error;
       throw new DhtError('DHT_ERR_REQUEST_INVALID', `The destination of ${name} cannot be used: ${error.message}`);
     });
     return { ...change, client };
@@ -313,7 +313,7 @@ export class BucketReplication {
     await client.listObjects(null, 1);
     // The bucket name follows a slash in this store's ARNs, and a colon in those of AWS and MinIO.
     if ((await client.listReplicationDestinations()).some((arn) => arn.split(/[:/]/).at(-1) === name))
-      throw new S3Error(`it is replicated to a bucket named ${name}, and replication must be one-way`);
+      throw new S3ClientError(`it is replicated to a bucket named ${name}, and replication must be one-way`);
     // An aborted upload tests the permission to write, and leaves nothing behind even under Object Lock.
     const suffix = `dht-replication-check-${this.#deps.random.hex(8)}`;
     const prefix = rules.find((rule) => rule.isEnabled && !isAmbiguousKey(rule.prefix + suffix))?.prefix ?? '';
@@ -326,7 +326,7 @@ export class BucketReplication {
         includesHidden: true,
       });
       if (destination.bucket === name && (await uploads.next()).done !== true)
-        throw new S3Error('it is the source bucket itself');
+        throw new S3ClientError('it is the source bucket itself');
     } finally {
       await client.abortUpload(key, uploadId);
     }
@@ -334,12 +334,12 @@ export class BucketReplication {
 }
 
 function rethrowDestinationError(error: unknown): never {
-  if (!(error instanceof S3Error)) throw error;
+  if (!(error instanceof S3ClientError)) throw error;
   throw new ModelError('InvalidRequest', `The destination bucket cannot be used: ${error.message}`);
 }
 
 function rethrowReadError(error: unknown): never {
-  if (!(error instanceof S3Error)) throw error;
+  if (!(error instanceof S3ClientError)) throw error;
   throw new DhtError('DHT_ERR_CONFLICT', `The target cannot be read: ${error.message}`);
 }
 

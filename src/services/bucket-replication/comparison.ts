@@ -5,7 +5,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ignoreLost } from '../../common/domain/lost-record.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
-import { S3Error } from '../../common/s3-client/s3-error.ts';
+import { S3ClientError } from '../../common/s3-client/s3-error.ts';
 import { findReplicationRule } from '../../model/buckets/replication-rules.ts';
 import { isItemFailure } from '../../model/jobs/item-error.ts';
 import type { ListedKey, Listings } from '../../model/objects/listings.ts';
@@ -49,7 +49,7 @@ const CURSOR = /^(source|target)(?:@([\da-f]+)\+(\d{1,15}))?:(.*)$/s;
 /**
  * @param cursor - Null for the first page.
  * @param depth - "listing" checks metadata, and that a restore would find each copy. "bytes" also compares data.
- * @throws S3Error, or DhtError if the cursor is invalid or the source cannot be read.
+ * @throws S3ClientError, or DhtError if the cursor is invalid or the source cannot be read.
  */
 export async function comparePage(
   deps: ComparisonDeps,
@@ -80,7 +80,7 @@ export function isSourceCursor(cursor: string): boolean {
  * Returns the gap that a key's delivery has left, so that a restore need not rely on the next comparison.
  *
  * @param wasStale - The copy is known to have differed, so it is compared even if the delivery succeeded.
- * @throws S3Error or DhtError.
+ * @throws S3ClientError or DhtError.
  */
 export async function findDeliveryGap(
   deps: ComparisonDeps,
@@ -156,7 +156,7 @@ async function isolateFailure(client: TargetClient, key: string, compare: () => 
       return await compare();
     } catch (error) {
       if (isItemFailure(error)) return { key, kind: 'damaged' };
-      if (!(error instanceof S3Error) || !(await client.isServing())) throw error;
+      if (!(error instanceof S3ClientError) || !(await client.isServing())) throw error;
     }
   }
   return { key, kind: 'unreadable' };
@@ -175,7 +175,8 @@ async function compareCopy(comparison: Comparison, object: ListedKey, range: Byt
   if (range === null) return null;
   return await compareBytes(comparison, object, copy.get('etag') ?? '', range).catch((error: unknown): Finding => {
     if (error instanceof ModelError && error.code === 'KmsKeyDisabled') return { key, kind: 'not-replicable' };
-    if (error instanceof S3Error && (error.status === 404 || error.status === 412)) return { key, kind: 'outdated' };
+    if (error instanceof S3ClientError && (error.status === 404 || error.status === 412))
+      return { key, kind: 'outdated' };
     throw error;
   });
 }

@@ -4,7 +4,7 @@
  * On a target that can hide keys, an empty report stays to show that the copy was verified. Source: protocol#outbox.
  */
 import { gapReportSchema, type ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
-import { ignoreCode, isResponse, S3Error } from '../../common/s3-client/s3-error.ts';
+import { ignoreCode, isResponse, S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { TargetClient } from './target-client.ts';
 
@@ -52,7 +52,7 @@ export function removeGap(gaps: Gaps, key: string): Gaps {
  * Writes the bucket's report, or removes it if it is not needed.
  *
  * @param isCurrent - Checked last before a write, so that an outdated result does not replace a newer report.
- * @throws S3Error
+ * @throws S3ClientError
  */
 export async function publishGaps(
   client: TargetClient,
@@ -68,7 +68,7 @@ export async function publishGaps(
   };
   if (gaps.count > 0)
     return await write().catch(async (error: unknown) => {
-      const isRejected = error instanceof S3Error && error.status !== null;
+      const isRejected = error instanceof S3ClientError && error.status !== null;
       if (isRejected && (await isCurrent())) await markIncomplete(client, key).catch(() => undefined);
       throw error;
     });
@@ -105,12 +105,12 @@ async function listGapReports(client: TargetClient): Promise<{ key: string; size
   return objects.filter(({ key }) => isGapReportKey(key));
 }
 
-/** Whether a source has left a report, even an empty one. @throws S3Error */
+/** Whether a source has left a report, even an empty one. @throws S3ClientError */
 export async function hasGapReport(client: TargetClient): Promise<boolean> {
   return (await listGapReports(client)).length > 0;
 }
 
-/** Returns null if the report is malformed. @throws S3Error */
+/** Returns null if the report is malformed. @throws S3ClientError */
 export async function readGapReport(client: TargetClient, key: string): Promise<Gaps | null> {
   const { body } = await client.getObject({ path: key });
   try {

@@ -34,7 +34,7 @@ export class HiddenKeys {
    * The target knows the copies that outlived their objects, and the source those that are still on their way. Of two
    * concurrent deliveries, that of the later write therefore sees the other key. An unreadable source stops nothing.
    *
-   * @throws S3Error
+   * @throws S3ClientError
    */
   async predict(client: TargetClient, bucket: ReplicatedBucket, key: string): Promise<string[]> {
     if (!(await this.#canHideKeys(client))) return [];

@@ -6,7 +6,7 @@ import type { Ballot } from '../../common/domain/ballot.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Documents } from '../../documents/documents.ts';
 
-export interface LeaseDeps {
+export interface ReplicationLeaseDeps {
   readonly documents: Documents;
   readonly clock: Clock;
 }
@@ -20,13 +20,13 @@ const LEASE_MS = 2 * 60_000;
 const RENEWAL_MS = 20_000;
 
 /** Every method throws DhtError without a quorum. */
-export class Lease {
-  readonly #deps: LeaseDeps;
+export class ReplicationLease {
+  readonly #deps: ReplicationLeaseDeps;
   readonly #name: string;
   /** When this holder last wrote the record, in Unix milliseconds. */
   #renewedMs: number | null = null;
 
-  constructor(deps: LeaseDeps, name: string) {
+  constructor(deps: ReplicationLeaseDeps, name: string) {
     this.#deps = deps;
     this.#name = name;
   }

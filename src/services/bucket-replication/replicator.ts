@@ -5,7 +5,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
-import { S3Error } from '../../common/s3-client/s3-error.ts';
+import { S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import { decide, type Authorization } from '../../iam/access/decision.ts';
 import { createAdminUser, ROOT_USER } from '../../iam/access/principal.ts';
@@ -35,7 +35,7 @@ import {
 import type { ReplicationMetrics } from './replication-metrics.ts';
 import { isThrottling, type TargetClient } from './target-client.ts';
 import type { Targets } from './targets.ts';
-import type { Transfers } from './transfer.ts';
+import type { TargetTransfers } from './transfer.ts';
 
 export type ReplicatedBucket = Bucket & { readonly replication: ReplicationConfig };
 
@@ -44,7 +44,7 @@ export interface ReplicatorDeps {
   readonly reader: Pick<ObjectReader, 'find' | 'findDeleteRevision' | 'isAfterDiscard' | 'isDirty' | 'get'>;
   readonly jobs: Pick<Jobs, 'markChanged'>;
   readonly targets: Targets;
-  readonly transfers: Transfers;
+  readonly transfers: TargetTransfers;
   readonly metrics: ReplicationMetrics;
   readonly scope: TaskScope;
   readonly clusterTime: ClusterTime;
@@ -91,7 +91,7 @@ export class Replicator {
    * Resolves once the target has a state that the key had after this call, or the object was reported as not
    * replicable. A transfer goes on if the caller stops waiting, and a later call finds its result.
    *
-   * @throws ItemError, S3Error, BusyError or DhtError. The caller should retry.
+   * @throws ItemError, S3ClientError, BusyError or DhtError. The caller should retry.
    */
   async replicate(bucket: ReplicatedBucket, key: string): Promise<void> {
     const rule = findReplicationRule(bucket.replication, key);
@@ -303,5 +303,5 @@ export function authorizeAsAdmin({ name, access }: Bucket, action: Action, key: 
 
 function isObjectRejection(error: unknown): error is Error {
   if (error instanceof ModelError) return error.code === 'KmsKeyDisabled';
-  return error instanceof S3Error && OBJECT_REJECTIONS.has(error.code);
+  return error instanceof S3ClientError && OBJECT_REJECTIONS.has(error.code);
 }

@@ -10,7 +10,7 @@ import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { isDataLost } from '../../common/domain/lost-record.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
-import { S3Error } from '../../common/s3-client/s3-error.ts';
+import { S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { Documents } from '../../documents/documents.ts';
@@ -62,7 +62,7 @@ const LOST_DETAIL =
   'or run "dht lost discard" and restore again.';
 const KEPT: RestoreStepJson = { outcome: 'kept', bytes: 0 };
 
-/** Every method throws S3Error, ModelError if the bucket rejects an object, or DhtError. */
+/** Every method throws S3ClientError, ModelError if the bucket rejects an object, or DhtError. */
 export class Restore {
   readonly #deps: RestoreDeps;
   readonly #bucket: Bucket;
@@ -96,15 +96,15 @@ export class Restore {
 
   /** Restores a small object, or the next part of a large one. Safe to repeat. */
   async step(key: string): Promise<RestoreStepJson> {
-    if (!isRestorable(key)) throw new S3Error('the key is too long, or the target could take it for another key');
+    if (!isRestorable(key)) throw new S3ClientError('the key is too long, or the target could take it for another key');
     if (await this.#isTaken(key)) {
       if (await this.#isDataLost(key)) throw new DhtError('DHT_ERR_DATA_LOST', LOST_DETAIL);
       return await this.#giveUp(key);
     }
     const headers = await this.#client.headObject(key);
-    if (headers === null) throw new S3Error('the copy no longer exists');
+    if (headers === null) throw new S3ClientError('the copy no longer exists');
     const copy = { key, headers, size: Number(headers.get('content-length')), etag: headers.get('etag') ?? '' };
-    if (!Number.isSafeInteger(copy.size) || copy.etag === '') throw new S3Error('the copy has no size or ETag');
+    if (!Number.isSafeInteger(copy.size) || copy.etag === '') throw new S3ClientError('the copy has no size or ETag');
     try {
       return await (copy.size > PART_BYTES ? this.#restorePart(copy) : this.#restoreWhole(copy));
     } catch (error) {

@@ -10,7 +10,7 @@ import type { ReplicationDifferenceJson } from '../../common/domain/api-types.ts
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { ignoreLost, isDataLost } from '../../common/domain/lost-record.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
-import { isResponse, S3Error } from '../../common/s3-client/s3-error.ts';
+import { isResponse, S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { Documents } from '../../documents/documents.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
@@ -27,12 +27,12 @@ import {
 } from './comparison.ts';
 import { addGaps, NO_GAPS, publishGaps, removeGap, type Gaps } from './gap-report.ts';
 import { HiddenKeys } from './hidden-keys.ts';
-import { BusyError, Lease, toCondition, type LeaseDeps } from './lease.ts';
+import { BusyError, ReplicationLease, toCondition, type ReplicationLeaseDeps } from './lease.ts';
 import type { ReplicationMetrics } from './replication-metrics.ts';
 import { authorizeRead, createHeldError, hasEnabledRule, isReplicated, type ReplicatedBucket } from './replicator.ts';
 import type { TargetClient } from './target-client.ts';
 
-export interface ResyncDeps extends ComparisonDeps, LeaseDeps {
+export interface ResyncDeps extends ComparisonDeps, ReplicationLeaseDeps {
   readonly buckets: Pick<Buckets, 'findUncached' | 'isReplicationHeld'>;
   readonly metrics: ReplicationMetrics;
   readonly scope: TaskScope;
@@ -135,7 +135,7 @@ export class Resync {
    * until the backfill has its first result.
    *
    * @param client - For an endpoint that is not registered yet.
-   * @throws S3Error or DhtError.
+   * @throws S3ClientError or DhtError.
    */
   async announceBackfill(bucket: ReplicatedBucket, client?: TargetClient): Promise<void> {
     const request = { prefix: '', delimiter: null, limit: 1, after: null };
@@ -161,7 +161,7 @@ export class Resync {
    * Records and publishes the gaps that a delivery has left or closed. Call it before the key's flag is cleared, so
    * that a crash repeats it.
    *
-   * @throws ItemError, S3Error or DhtError if the gaps have changed but were not published.
+   * @throws ItemError, S3ClientError or DhtError if the gaps have changed but were not published.
    */
   async checkDelivery(bucket: ReplicatedBucket, key: string): Promise<void> {
     const { documents } = this.#deps;
@@ -180,7 +180,7 @@ export class Resync {
    * Records and publishes the keys that the target will not list once this key has a copy.
    *
    * @returns Whether there are any.
-   * @throws ItemError, S3Error or DhtError. The copy must not be written then.
+   * @throws ItemError, S3ClientError or DhtError. The copy must not be written then.
    */
   async reportHiddenKeys(client: TargetClient, bucket: ReplicatedBucket, key: string): Promise<boolean> {
     const hidden = await this.#hiddenKeys.predict(client, bucket, key);
@@ -198,7 +198,7 @@ export class Resync {
    * Records and publishes the gaps in one page of an operator's verification. While there are any, it makes a
    * comparison due, which repairs them or confirms that they are closed.
    *
-   * @throws ItemError, S3Error or DhtError.
+   * @throws ItemError, S3ClientError or DhtError.
    */
   async recordPage(bucket: ReplicatedBucket, { objects, differences, cursor }: ComparisonPage): Promise<void> {
     // A failure to read the source's bytes says nothing about the copy.
@@ -222,7 +222,7 @@ export class Resync {
 
   /** Records that a comparison has failed, if the error is the target's. Never rejects. */
   async recordFailure(name: string, error: unknown): Promise<void> {
-    if (!(error instanceof S3Error)) return;
+    if (!(error instanceof S3ClientError)) return;
     await this.#deps.documents
       .update(RESYNC_PREFIX + name, ({ value }) =>
         (value as Progress).hasFailed === true ? null : { ...(value as Progress), hasFailed: true },
@@ -273,7 +273,7 @@ export class Resync {
 
   async #comparePages(name: string): Promise<void> {
     const { documents, buckets, clock, scope, metrics } = this.#deps;
-    const lease = new Lease(this.#deps, `${REPLICATION_LEASE_PREFIX}resync/${name}`);
+    const lease = new ReplicationLease(this.#deps, `${REPLICATION_LEASE_PREFIX}resync/${name}`);
     try {
       while (!scope.isStopped) {
         const document = await documents.read(RESYNC_PREFIX + name).catch(async (error: unknown) => {
@@ -394,13 +394,13 @@ export class Resync {
   }
 
   /** Returns the error if the target is up but rejects the report, which must not keep a result from being stored. */
-  async #publish(bucket: ReplicatedBucket, gaps: Gaps, options: PublishOptions = {}): Promise<S3Error | null> {
+  async #publish(bucket: ReplicatedBucket, gaps: Gaps, options: PublishOptions = {}): Promise<S3ClientError | null> {
     const client = options.client ?? (await this.#deps.targets.connect(bucket.replication.destination));
     try {
       await publishGaps(client, bucket, gaps, options.isCurrent);
       return null;
     } catch (error) {
-      if (!(error instanceof S3Error) || !(await client.isObjectError(error))) throw error;
+      if (!(error instanceof S3ClientError) || !(await client.isObjectError(error))) throw error;
       this.#deps.metrics.recordProblem('failed', bucket.name, `The report of gaps was rejected: ${String(error)}`);
       return error;
     }

@@ -6,7 +6,7 @@ import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { MAX_EMPTY_PAGES } from '../../common/s3-client/listing.ts';
 import { S3Client, type S3ClientDeps } from '../../common/s3-client/s3-client.ts';
-import { ignoreCode, ignoreStatus, isResponse, S3Error } from '../../common/s3-client/s3-error.ts';
+import { ignoreCode, ignoreStatus, isResponse, S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { AccessKey } from '../../common/s3-client/signing.ts';
 import { getChildText } from '../../common/s3-client/xml-response.ts';
 import type { Tags } from '../../model/records/object-version.ts';
@@ -33,7 +33,7 @@ const IDLE_TIMEOUT_MS = 20_000;
 /** A target may assemble a large object before it responds. */
 const WRITE_IDLE_TIMEOUT_MS = 90_000;
 
-/** Every method throws S3Error. */
+/** Every method throws S3ClientError. */
 export class TargetClient extends S3Client {
   readonly bucketUrl: string;
 
@@ -56,7 +56,7 @@ export class TargetClient extends S3Client {
 
   /** Whether the error concerns only its object: the target is not throttling, and it still serves the bucket. */
   async isObjectError(error: unknown): Promise<boolean> {
-    return error instanceof S3Error && !isThrottling(error) && (await this.isServing());
+    return error instanceof S3ClientError && !isThrottling(error) && (await this.isServing());
   }
 
   isServing(): Promise<boolean> {
@@ -114,10 +114,11 @@ export class TargetClient extends S3Client {
     const headers = { range: `bytes=${offset}-${offset + length - 1}`, 'if-match': etag };
     const response = await this.getObject({ path: key, headers });
     // Some targets ignore If-Match.
-    if (response.headers.get('etag') !== etag) throw new S3Error('the copy changed while it was read', { status: 412 });
+    if (response.headers.get('etag') !== etag)
+      throw new S3ClientError('the copy changed while it was read', { status: 412 });
     const start = /^bytes (\d+)-/.exec(response.headers.get('content-range') ?? '')?.[1] ?? '0';
     if (Number(start) !== offset || response.body.length !== length)
-      throw new S3Error('the response does not contain the requested range');
+      throw new S3ClientError('the response does not contain the requested range');
     return response.body;
   }
 
@@ -168,13 +169,14 @@ function getPrecedingKey(key: string): string {
   return Buffer.byteLength(previous) + 4 > MAX_OBJECT_KEY_BYTES ? previous : `${previous}\u{10fffd}`;
 }
 
-/** Returns `EMPTY_PAGES:KEY_LENGTH:KEYTOKEN`. @throws S3Error if the listing could go on forever. */
+/** Returns `EMPTY_PAGES:KEY_LENGTH:KEYTOKEN`. @throws S3ClientError if the listing could go on forever. */
 function advanceCursor(previous: ListingPosition | null, lastKey: string | undefined, token: string): string {
-  if (token === '' || token === previous?.token) throw new S3Error('the listing has no usable continuation token');
+  if (token === '' || token === previous?.token)
+    throw new S3ClientError('the listing has no usable continuation token');
   const previousKey = previous?.lastKey ?? '';
   const emptyPages = lastKey === undefined ? (previous?.emptyPages ?? 0) + 1 : 0;
   if (lastKey === undefined ? emptyPages > MAX_EMPTY_PAGES : compareNames(lastKey, previousKey) <= 0)
-    throw new S3Error('the listing does not advance');
+    throw new S3ClientError('the listing does not advance');
   const key = lastKey ?? previousKey;
   return `${emptyPages}:${key.length}:${key}${token}`;
 }

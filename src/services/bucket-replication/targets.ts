@@ -2,7 +2,7 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
 import type { S3ClientDeps } from '../../common/s3-client/s3-client.ts';
-import { S3Error } from '../../common/s3-client/s3-error.ts';
+import { S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { ReplicationConfig } from '../../model/buckets/replication-rules.ts';
 import { Collection, type CollectionDeps, type DeleteOptions } from '../../documents/collection.ts';
 import { COLLECTIONS, type RecordOf } from '../../documents/collections.ts';
@@ -52,7 +52,7 @@ export class Targets {
   async add(name: string, connection: TargetConnection, mayReplace: boolean): Promise<Target> {
     this.#stored.requireValidName(name);
     await new TargetClient(this.#deps, connection, '').checkAccessKey().catch((error: unknown) => {
-      if (!(error instanceof S3Error)) throw error;
+      if (!(error instanceof S3ClientError)) throw error;
       throw new DhtError('DHT_ERR_REQUEST_INVALID', `The target failed the connection check: ${error.message}`);
     });
     const { endpoint, region, key } = connection;
@@ -66,10 +66,10 @@ export class Targets {
     await this.#stored.delete(name, options);
   }
 
-  /** @throws S3Error if the target is not registered. */
+  /** @throws S3ClientError if the target is not registered. */
   async connect({ target: name, bucket }: ReplicationConfig['destination']): Promise<TargetClient> {
     const target = await this.#stored.getCached(name);
-    if (target === null) throw new S3Error(`target ${name} is not registered`);
+    if (target === null) throw new S3ClientError(`target ${name} is not registered`);
     const key = { id: target.accessKey, secret: (await this.#stored.decrypt(target)).secret };
     return new TargetClient(this.#deps, { endpoint: target.endpoint, region: target.region, key }, bucket);
   }

@@ -8,10 +8,10 @@ import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { SSE_HEADER, type Fields } from '../../common/s3-client/s3-client.ts';
-import { S3Error } from '../../common/s3-client/s3-error.ts';
+import { S3ClientError } from '../../common/s3-client/s3-error.ts';
 import { REPLICATION_LEASE_PREFIX } from '../../documents/reserved-names.ts';
 import type { FoundObject } from '../../model/objects/object-reader.ts';
-import { Lease, type LeaseDeps } from './lease.ts';
+import { ReplicationLease, type ReplicationLeaseDeps } from './lease.ts';
 import type { TargetClient } from './target-client.ts';
 
 export interface Transfer {
@@ -35,15 +35,15 @@ const MAX_UPLOADS_PER_TARGET = 16;
 const PROBE_MAX_AGE_MS = 60_000;
 const PROBE_BODY = Buffer.from('dht-encryption-check');
 
-export class Transfers {
-  readonly #deps: LeaseDeps & { readonly scope: TaskScope };
+export class TargetTransfers {
+  readonly #deps: ReplicationLeaseDeps & { readonly scope: TaskScope };
   /** Separate, so that neither small objects nor first attempts wait for the transfers that are likeliest to hang. */
   readonly #memory: Record<'small' | 'large' | 'retry', FairSemaphore>;
   readonly #uploads: FairSemaphore;
   /** When each destination last passed the encryption probe, by bucket URL. */
   readonly #probedAt = new LRUCache<string, MonotonicMs>({ max: 1024 });
 
-  constructor(deps: LeaseDeps & { readonly scope: TaskScope }) {
+  constructor(deps: ReplicationLeaseDeps & { readonly scope: TaskScope }) {
     this.#deps = deps;
     // A target that hangs can hold only half of a pool.
     const createPool = (parts: number): FairSemaphore =>
@@ -52,7 +52,7 @@ export class Transfers {
     this.#uploads = new FairSemaphore(deps.clock, MAX_UPLOADS, MAX_UPLOADS_PER_TARGET);
   }
 
-  /** @throws S3Error, BusyError, or DhtError if the source cannot be read. */
+  /** @throws S3ClientError, BusyError, or DhtError if the source cannot be read. */
   async run(transfer: Transfer): Promise<void> {
     const { client, key, source, headers, targetName, isRetry } = transfer;
     const { size } = source.version.content;
@@ -95,7 +95,7 @@ export class Transfers {
   /** The key's other replicas take over a delivery after a minute, and would each upload the object again. */
   async #runWithLease(transfer: Transfer): Promise<void> {
     const { client, key, source, headers } = transfer;
-    const lease = new Lease(this.#deps, REPLICATION_LEASE_PREFIX + hash('sha256', source.name, 'hex'));
+    const lease = new ReplicationLease(this.#deps, REPLICATION_LEASE_PREFIX + hash('sha256', source.name, 'hex'));
     await lease.hold();
     let openUploadId: string | null = null;
     try {
@@ -111,7 +111,7 @@ export class Transfers {
     }
   }
 
-  async #uploadParts(transfer: Transfer, uploadId: string, lease: Lease): Promise<string[]> {
+  async #uploadParts(transfer: Transfer, uploadId: string, lease: ReplicationLease): Promise<string[]> {
     const { client, key, source } = transfer;
     const { size } = source.version.content;
     const partBytes = getPartBytes(size);
@@ -161,6 +161,6 @@ export async function readRange(source: FoundObject, range: ByteRange): Promise<
   return bytes;
 }
 
-function createEncryptionError(): S3Error {
-  return new S3Error('the target ignores the request for server-side encryption', { code: 'NotImplemented' });
+function createEncryptionError(): S3ClientError {
+  return new S3ClientError('the target ignores the request for server-side encryption', { code: 'NotImplemented' });
 }

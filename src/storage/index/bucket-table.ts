@@ -15,13 +15,13 @@ export const BUCKET_COUNT = 65_536;
 const BUCKET_SHIFT = 32;
 
 /** Inclusive interval of hash buckets, or of ring positions scaled to 48 bits. */
-export interface Span {
+export interface InclusiveSpan {
   readonly first: number;
   readonly last: number;
 }
 
 /** Converts a token range to ring positions scaled to 48 bits. A range that wraps around yields two spans. */
-export function toSpans(range: TokenRange, keyBits: number): readonly Span[] {
+export function toSpans(range: TokenRange, keyBits: number): readonly InclusiveSpan[] {
   const last = getRingSize(keyBits) - 1;
   const pairs: (readonly [number, number])[] =
     range.from < range.to
@@ -43,7 +43,7 @@ export function keyToBucket(key: ObjectKey): number {
   return parseHexDigits(key, 0, 4);
 }
 
-export function findOverlappingBuckets(range: TokenRange, keyBits: number): readonly Span[] {
+export function findOverlappingBuckets(range: TokenRange, keyBits: number): readonly InclusiveSpan[] {
   return toSpans(range, keyBits).map(({ first, last }) => ({
     first: positionToBucket(first),
     last: positionToBucket(last),
@@ -51,7 +51,7 @@ export function findOverlappingBuckets(range: TokenRange, keyBits: number): read
 }
 
 /** Returns the hash buckets fully contained in the union of the token ranges. */
-export function findContainedBuckets(ranges: readonly TokenRange[], keyBits: number): readonly Span[] {
+export function findContainedBuckets(ranges: readonly TokenRange[], keyBits: number): readonly InclusiveSpan[] {
   const spans = ranges.flatMap((range) => toSpans(range, keyBits)).sort((a, b) => a.first - b.first);
   const merged: { first: number; last: number }[] = [];
   for (const span of spans) {

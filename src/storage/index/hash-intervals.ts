@@ -4,7 +4,7 @@
  * bucket. If the ring has fewer than 2^16 positions, no bucket is partial.
  */
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import { positionToBucket, type Span } from './bucket-table.ts';
+import { positionToBucket, type InclusiveSpan } from './bucket-table.ts';
 import { BUCKETS_PER_PAGE } from './hash-tree.ts';
 
 const POSITIONS_PER_BUCKET = 2 ** 32;
@@ -14,11 +14,11 @@ export interface IntervalVisitor {
   readonly visitPage: ((page: number) => void) | null;
   readonly visitBucket: (bucket: number) => void;
   /** Visits a span of positions that covers only part of a bucket. With `sign` -1, the span is to be subtracted. */
-  readonly visitPartialBucket: (span: Span, sign: 1 | -1) => void;
+  readonly visitPartialBucket: (span: InclusiveSpan, sign: 1 | -1) => void;
 }
 
 /** Visits the tree nodes that cover the spans, restricted to `page` if it is not null. */
-export function visitIntervals(spans: readonly Span[], page: number | null, visitor: IntervalVisitor): void {
+export function visitIntervals(spans: readonly InclusiveSpan[], page: number | null, visitor: IntervalVisitor): void {
   for (const span of spans) {
     let position = page === null ? span.first : Math.max(span.first, page * BUCKETS_PER_PAGE * POSITIONS_PER_BUCKET);
     const last =

@@ -16,7 +16,7 @@ import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { MAX_KEY_BITS, KEY_BYTES, type ObjectKey } from '../../common/domain/ring-position.ts';
 import { getU16, getU32, setHex } from '../../common/encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
-import { BUCKET_COUNT, positionToBucket, type Span } from './bucket-table.ts';
+import { BUCKET_COUNT, positionToBucket, type InclusiveSpan } from './bucket-table.ts';
 import {
   readEntryBodyPosition,
   readEntryBodyId,
@@ -194,7 +194,7 @@ export class KeyIndex {
 
   /** Visits the keys in a range of ring positions in order, starting after `after`, until `visit` returns 'stop'. */
   scan(
-    span: Span,
+    span: InclusiveSpan,
     after: ObjectKey | null,
     visit: (key: ObjectKey, entry: IndexEntry) => 'continue' | 'stop',
   ): 'end' | 'stopped' {

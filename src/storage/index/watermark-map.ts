@@ -10,7 +10,7 @@
  */
 import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
-import { BUCKET_COUNT, type Span } from './bucket-table.ts';
+import { BUCKET_COUNT, type InclusiveSpan } from './bucket-table.ts';
 
 export class WatermarkMap {
   #starts: number[] = [0];
@@ -20,7 +20,7 @@ export class WatermarkMap {
     return assertDefined(this.#watermarks[this.#findRun(bucket)], 'bucket watermark');
   }
 
-  getMax({ first, last }: Span): Ballot {
+  getMax({ first, last }: InclusiveSpan): Ballot {
     let highest = ZERO_BALLOT;
     for (let run = this.#findRun(first); run < this.#starts.length && (this.#starts[run] ?? 0) <= last; run++) {
       highest = maxBallot(highest, this.#watermarks[run] ?? ZERO_BALLOT);
@@ -28,11 +28,11 @@ export class WatermarkMap {
     return highest;
   }
 
-  raise(buckets: Span, watermark: Ballot): void {
+  raise(buckets: InclusiveSpan, watermark: Ballot): void {
     this.#update(buckets, (current) => maxBallot(current, watermark));
   }
 
-  clear(buckets: Span): void {
+  clear(buckets: InclusiveSpan): void {
     this.#update(buckets, () => ZERO_BALLOT);
   }
 
@@ -68,7 +68,7 @@ export class WatermarkMap {
     return run + 1;
   }
 
-  #update({ first, last }: Span, transform: (current: Ballot) => Ballot): void {
+  #update({ first, last }: InclusiveSpan, transform: (current: Ballot) => Ballot): void {
     const from = this.#split(first);
     const to = this.#split(last + 1);
     for (let run = from; run < to; run++)

@@ -11,7 +11,7 @@ import { computeObjectKey } from '../../common/domain/hasher.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import type { SkippedRange } from '../../common/ports/offline-salvage.ts';
+import type { SkippedLogRange } from '../../common/ports/offline-salvage.ts';
 import { formatCheckpointName, parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
 import { readCheckpoint } from '../checkpoint/checkpoint-reader.ts';
 import type { ParsedRecord } from '../log/damaged-batch.ts';
@@ -26,7 +26,7 @@ import { openSegments, type ScannedBatch } from './segment-scan.ts';
 export interface SalvagedLog {
   readonly state: StoreState;
   readonly segments: LogSegments;
-  readonly skipped: readonly SkippedRange[];
+  readonly skipped: readonly SkippedLogRange[];
   /** The keys that existed before a gap and were overwritten after it. What they were in between is unknown. */
   readonly overwrittenKeys: ReadonlySet<ObjectKey>;
 }
@@ -114,7 +114,7 @@ async function loadCheckpoint(
 }
 
 class LossyReplay {
-  readonly skipped: SkippedRange[] = [];
+  readonly skipped: SkippedLogRange[] = [];
   readonly overwrittenKeys = new Set<ObjectKey>();
   /** The start of the last gap, or 0. */
   #gapAt = 0;
@@ -158,7 +158,7 @@ class LossyReplay {
     this.#skip({ file, position: this.position, bytes: null, isGap: true });
   }
 
-  #skip(range: SkippedRange): void {
+  #skip(range: SkippedLogRange): void {
     this.skipped.push(range);
     if (!range.isGap) return;
     this.#gapAt = range.position;

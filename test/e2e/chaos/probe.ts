@@ -2,7 +2,7 @@
  * The availability probe. Sends requests through the Service at a fixed rate, each on a new connection and without
  * retries. The load is open-loop, because a closed loop would under-sample outages (coordinated omission).
  */
-import { signRequest, type S3Request } from '../histories/s3-client.ts';
+import { signRequest, type SignableRequest } from '../histories/s3-client.ts';
 import type { Target } from '../histories/target.ts';
 import { startRequest } from '../../support/http-or-https.ts';
 
@@ -121,7 +121,7 @@ export function quantile(sorted: readonly number[], q: number): number {
   return sorted[Math.min(sorted.length - 1, Math.ceil(q * sorted.length) - 1)] ?? 0;
 }
 
-function buildRequest(method: 'GET' | 'PUT', url: string, target: Target, index: number): S3Request {
+function buildRequest(method: 'GET' | 'PUT', url: string, target: Target, index: number): SignableRequest {
   const body = method === 'PUT' ? BODY : null;
   if (target.api === 'v1')
     return { method, url: `${url}/v1/objects/probe-${index}`, headers: target.authHeaders, body };
@@ -130,7 +130,7 @@ function buildRequest(method: 'GET' | 'PUT', url: string, target: Target, index:
 }
 
 /** Returns the failure reason, or null on success. */
-function sendOnce({ method, url, headers, body }: S3Request): Promise<string | null> {
+function sendOnce({ method, url, headers, body }: SignableRequest): Promise<string | null> {
   return new Promise((resolve) => {
     const call = startRequest(
       url,

@@ -5,10 +5,10 @@
  * @see S3 API Reference; "Authenticating Requests (AWS Signature Version 4)"
  */
 import { NoResponseError, type HttpResponse } from '../../../src/common/ports/http-client.ts';
-import { signWithAccessKey, type AccessKey, type S3Request } from '../../../src/common/s3-client/signing.ts';
-import { getChildText, parseXml, type XmlElement } from '../../../src/common/s3-client/xml-response.ts';
+import { signWithAccessKey, type AccessKey, type SignableRequest } from '../../../src/common/s3-client/signing.ts';
+import { getChildText, parseXmlResponse, type ResponseElement } from '../../../src/common/s3-client/xml-response.ts';
 
-export type { AccessKey, S3Request };
+export type { AccessKey, SignableRequest };
 
 /** Minimum size in bytes of every part of a multipart upload except the last. */
 export const MIN_PART_BYTES = 5 * 2 ** 20;
@@ -19,7 +19,7 @@ export interface S3ClientOptions {
   /** Returns the gateway for the next request as `http://host:port`. */
   readonly endpoint: () => string;
   /** Throws NoResponseError on network errors and timeouts. */
-  readonly send: (request: S3Request) => Promise<HttpResponse>;
+  readonly send: (request: SignableRequest) => Promise<HttpResponse>;
   /** Unix time in milliseconds. */
   readonly wallNow: () => number;
 }
@@ -185,9 +185,9 @@ export class S3Client {
   async #list(
     rootName: string,
     query: Fields,
-    nextMarkers: (page: XmlElement) => Fields,
-  ): Promise<S3Result<{ readonly entries: readonly XmlElement[] }>> {
-    const entries: XmlElement[] = [];
+    nextMarkers: (page: ResponseElement) => Fields,
+  ): Promise<S3Result<{ readonly entries: readonly ResponseElement[] }>> {
+    const entries: ResponseElement[] = [];
     for (let markers: Fields = {}; ;) {
       const page = await this.#sendForXml(rootName, 'GET', '', { ...query, ...markers });
       if (page.kind !== 'ok') return page;
@@ -199,21 +199,21 @@ export class S3Client {
 
   async #sendForXml(
     rootName: string,
-    method: S3Request['method'],
+    method: SignableRequest['method'],
     key: string,
     query: Fields,
     headers: Fields = {},
     body: Buffer | null = null,
-  ): Promise<S3Result<{ readonly response: HttpResponse; readonly root: XmlElement }>> {
+  ): Promise<S3Result<{ readonly response: HttpResponse; readonly root: ResponseElement }>> {
     const result = await this.#send(method, key, query, headers, body);
     if (result.kind !== 'ok') return result;
     // CompleteMultipartUpload can report an error in the body of a 200 response.
-    const root = parseXml(result.response.body);
+    const root = parseXmlResponse(result.response.body);
     return root?.name === rootName ? { ...result, root } : toUnexpectedResponse(result.response);
   }
 
   async #send(
-    method: S3Request['method'],
+    method: SignableRequest['method'],
     key: string,
     query: Fields = {},
     headers: Fields = {},
@@ -234,7 +234,7 @@ export class S3Client {
       return { kind: error.mayHaveArrived ? 'unknown' : 'unsent', code: null, reason: error.message };
     }
     if (response.status < 300) return { kind: 'ok', response };
-    const root = parseXml(response.body);
+    const root = parseXmlResponse(response.body);
     const code = root?.name === 'Error' ? getChildText(root, 'Code') : null;
     const serverMs = Date.parse(response.headers.get('date') ?? '');
     if (code === 'RequestTimeTooSkewed' && !Number.isNaN(serverMs)) this.#clockOffsetMs = serverMs - wallNow();
@@ -247,7 +247,7 @@ export class S3Client {
 }
 
 /** Adds the authentication headers. The signature covers the body. `nowMs` is Unix time in milliseconds. */
-export function signRequest(request: S3Request, credential: AccessKey, nowMs: number): S3Request {
+export function signRequest(request: SignableRequest, credential: AccessKey, nowMs: number): SignableRequest {
   const headers = { ...request.headers, ...(request.body !== null && { 'content-type': 'application/octet-stream' }) };
   return signWithAccessKey({ ...request, headers }, credential, 'us-east-1', nowMs);
 }

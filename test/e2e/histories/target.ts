@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { HttpResponse } from '../../../src/common/ports/http-client.ts';
 import { NodeHttpClient } from '../../../src/platform/runtime/node-http-client.ts';
-import { S3Client, type AccessKey, type S3Request } from './s3-client.ts';
+import { S3Client, type AccessKey, type SignableRequest } from './s3-client.ts';
 
 export const APIS = ['s3', 'v1'] as const;
 export type Api = (typeof APIS)[number];
@@ -31,14 +31,14 @@ const SETUP_TIMEOUT_MS = 120_000;
 const http = new NodeHttpClient({ bytesMax: 2 ** 26 });
 
 /** Sends one request. Rejects if no response arrives. */
-export function sendRequest(request: S3Request, idleTimeoutMs = REQUEST_TIMEOUT_MS): Promise<HttpResponse> {
+export function sendRequest(request: SignableRequest, idleTimeoutMs = REQUEST_TIMEOUT_MS): Promise<HttpResponse> {
   return http.send({ ...request, idleTimeoutMs });
 }
 
 export function createS3Client(
   { bucket, accessKey }: S3Target,
   endpoint: () => string,
-  send: (request: S3Request) => Promise<HttpResponse> = sendRequest,
+  send: (request: SignableRequest) => Promise<HttpResponse> = sendRequest,
 ): S3Client {
   return new S3Client({ bucket, credential: accessKey, endpoint, send, wallNow: Date.now });
 }

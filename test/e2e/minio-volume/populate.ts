@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { formatCompletion } from '../../../src/common/s3-client/s3-client.ts';
-import { findElements, parseXml } from '../../../src/common/s3-client/xml-response.ts';
+import { findElements, parseXmlResponse } from '../../../src/common/s3-client/xml-response.ts';
 import { ROOT_KEY, type MinioRequest, type RealMinio } from './real-minio.ts';
 
 export const KEY_LIKE_PART = 'a/00000000-1111-2222-3333-444444444444/part.1';
@@ -83,7 +83,7 @@ async function upload(
 ): Promise<void> {
   const headers = hasChecksum ? { 'x-amz-checksum-algorithm': 'SHA1' } : {};
   const created = await minio.send('POST', object, { query: { uploads: '' }, headers });
-  const uploadId = findElements(parseXml(created.body), 'UploadId')[0]?.text ?? '';
+  const uploadId = findElements(parseXmlResponse(created.body), 'UploadId')[0]?.text ?? '';
   const manifest = [];
   for (const [partNumber, body] of Object.entries(parts)) {
     const sha1 = hash('sha1', body, 'base64');

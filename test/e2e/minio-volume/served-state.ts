@@ -1,6 +1,11 @@
 /** Asks a running MinIO for what `readVolumeState` reads from its drives. */
 import { hash } from 'node:crypto';
-import { findElements, getChildText, parseXml, type XmlElement } from '../../../src/common/s3-client/xml-response.ts';
+import {
+  findElements,
+  getChildText,
+  parseXmlResponse,
+  type ResponseElement,
+} from '../../../src/common/s3-client/xml-response.ts';
 import {
   describeIdentities,
   describeSetting,
@@ -22,7 +27,7 @@ export async function readServedState(minio: RootClient): Promise<VolumeState> {
 
 export async function readServedBuckets(minio: RootClient): Promise<BucketState[]> {
   const buckets = [];
-  for (const bucket of findElements(parseXml((await minio.send('GET', '')).body), 'Bucket'))
+  for (const bucket of findElements(parseXmlResponse((await minio.send('GET', '')).body), 'Bucket'))
     buckets.push(await readBucket(minio, getChildText(bucket, 'Name')));
   return buckets;
 }
@@ -31,11 +36,12 @@ async function readBucket(minio: RootClient, name: string): Promise<BucketState>
   const settings: Record<string, unknown> = {};
   for (const setting of SETTINGS) {
     const { status, body } = await minio.try('GET', name, { query: { [setting]: '' } });
-    if (status === 200 && parseXml(body)?.children.length !== 0) settings[setting] = describeSetting(setting, body);
+    if (status === 200 && parseXmlResponse(body)?.children.length !== 0)
+      settings[setting] = describeSetting(setting, body);
   }
   const quota = await minio.try('GET', 'minio/admin/v3/get-bucket-quota', { query: { bucket: name } });
   if (describeSetting('quota', quota.body) !== 0) settings['quota'] = describeSetting('quota', quota.body);
-  const listing = parseXml((await minio.send('GET', name, { query: { versions: '' } })).body);
+  const listing = parseXmlResponse((await minio.send('GET', name, { query: { versions: '' } })).body);
   const versions: VersionState[] = [];
   for (const entry of listing?.children.filter((child) => /^(?:Version|DeleteMarker)$/.test(child.name)) ?? []) {
     const [key, versionId] = [getChildText(entry, 'Key'), getChildText(entry, 'VersionId')];
@@ -56,9 +62,9 @@ async function readObject(minio: RootClient, object: string, versionId: string):
     Object.fromEntries(
       Object.entries(headers).flatMap(([name, value]) => (pattern.test(name) ? [[name, String(value)]] : [])),
     );
-  const read = async (subresource: string): Promise<XmlElement | null> => {
+  const read = async (subresource: string): Promise<ResponseElement | null> => {
     const { status, body } = await minio.try('GET', object, { query: { ...query, [subresource]: '' } });
-    return status === 200 ? parseXml(body) : null;
+    return status === 200 ? parseXmlResponse(body) : null;
   };
   const [tagging, retention, hold] = [await read('tagging'), await read('retention'), await read('legal-hold')];
   return {

@@ -6,7 +6,7 @@
  */
 import { S3ServiceException } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
+import { S3_OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
 import { invoke, listPaths, MODEL_OPERATIONS, withMember, type Shape } from './api-model.ts';
 import { IGNORED_INPUTS, OMITTED_OUTPUTS, type Exemption } from './exemptions.ts';
@@ -19,7 +19,7 @@ import {
 } from './requests.ts';
 
 const IMPLEMENTED_OPERATIONS = MODEL_OPERATIONS.filter(({ name }) =>
-  OPERATIONS.some((operation) => operation.name === name),
+  S3_OPERATIONS.some((operation) => operation.name === name),
 );
 
 let gateway: S3Gateway;
@@ -109,7 +109,7 @@ async function runScenario(
 }
 
 test('the parsed model includes every implemented operation and its nested members', () => {
-  const standardOperations = OPERATIONS.filter(({ route }) => !route.includes('?dht-'));
+  const standardOperations = S3_OPERATIONS.filter(({ route }) => !route.includes('?dht-'));
   expect(standardOperations.length - IMPLEMENTED_OPERATIONS.length).toBe(
     ['PostObject', 'PreflightRequest', 'ListenBucketNotification'].length,
   );

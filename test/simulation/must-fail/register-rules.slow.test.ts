@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
-import type { ReplicaSets } from '../../../src/kv/register/joint-quorum.ts';
+import type { VotingSets } from '../../../src/kv/register/joint-quorum.ts';
 import { ReadTally, type ReadDecision } from '../../../src/kv/register/read-decision.ts';
 import { decideCatchUp } from '../../../src/kv/register/copy-decision.ts';
 import { checkLinearizability, type HistoryEntry } from '../harness/checkers/linearizability.ts';
@@ -78,7 +78,7 @@ function readAtTwoBallots(rules: Rules): {
   readonly history: readonly HistoryEntry<ModelOp, ModelResult>[];
 } {
   const [a, b, c] = [new RegisterReplica(), new RegisterReplica(), new RegisterReplica()];
-  const sets: ReplicaSets = { old: [nodeId('a'), nodeId('b'), nodeId('c')], new: [], isMoving: false };
+  const sets: VotingSets = { old: [nodeId('a'), nodeId('b'), nodeId('c')], new: [], isMoving: false };
   const [b0, b1, b2, b3, b4] = [ballot(1), ballot(2), ballot(3), ballot(4), ballot(5)];
   const [w, v, x] = [createLiveRecord(b0), createLiveRecord(b1), createLiveRecord(b2)];
   for (const replica of [a, b, c]) replica.accept(b0, w);

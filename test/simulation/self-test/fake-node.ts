@@ -12,7 +12,13 @@ import { compareNames } from '../../../src/common/domain/name-order.ts';
 import type { BodyReader, ByteRange, ListOutcome, ListRequest } from '../../../src/common/domain/object-operation.ts';
 import type { Position } from '../../../src/common/domain/ring-position.ts';
 import type { LiveRecord, OpResult } from '../../../src/common/domain/stored-object.ts';
-import type { NodeService, NodeState, NodeView, RepairView, RingView } from '../../../src/node/status/node-service.ts';
+import type {
+  NodeService,
+  NodeViewState,
+  NodeView,
+  RepairView,
+  RingView,
+} from '../../../src/node/status/node-service.ts';
 import {
   isConditionMet,
   type ObjectService,
@@ -290,7 +296,7 @@ export class FakeCluster {
     return { kind: 'stored', isCreated, receipt: buildReceipt(name, record.body, version) };
   }
 
-  #buildNodeView(nodeConfig: SimNodeConfig, state: NodeState): NodeView {
+  #buildNodeView(nodeConfig: SimNodeConfig, state: NodeViewState): NodeView {
     const ring = [...this.#members.values()].sort((a, b) => (a.tokens[0] as Position) - (b.tokens[0] as Position));
     const selfName = `${nodeConfig.host}:${nodeConfig.port}`;
     const index = ring.findIndex(({ name }) => name === selfName);

@@ -2,15 +2,15 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from '@jest/globals';
-import { findOperation, OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
-import { parseAddress, parseQuery } from '../../../src/api/s3/s3-request.ts';
+import { findOperation, S3_OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
+import { parseBucketAndKey, parseQuery } from '../../../src/api/s3/s3-request.ts';
 import { S3Error } from '../../../src/api/http/s3-error.ts';
 
 /** Returns the name of the operation, or the error code. */
 function route(request: string, headers: Record<string, string> = {}): string {
   const [method = '', target = '', query = ''] = request.split(/[ ?]/);
   try {
-    return findOperation(method, parseAddress(target, ''), { headers, query: parseQuery(query) }).name;
+    return findOperation(method, parseBucketAndKey(target, ''), { headers, query: parseQuery(query) }).name;
   } catch (error) {
     if (error instanceof S3Error) return error.code;
     throw error;
@@ -21,7 +21,7 @@ test('docs/reference/s3.md lists exactly the implemented operations', () => {
   const document = readFileSync(path.resolve(import.meta.dirname, '../../../docs/reference/s3.md'), 'utf8');
   const tables = document.slice(document.indexOf('## Operations'), document.indexOf('All other operations'));
   const listed = tables.match(/(?<= )(?:[A-Z][a-z\d]+){2,}(?=,| \|)/g);
-  expect(new Set(listed)).toEqual(new Set(OPERATIONS.map(({ name }) => name)));
+  expect(new Set(listed)).toEqual(new Set(S3_OPERATIONS.map(({ name }) => name)));
 });
 
 test.each([

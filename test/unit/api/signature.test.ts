@@ -2,7 +2,7 @@ import { createHmac } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import { describe, expect, test } from '@jest/globals';
 import { parseFormSignature, parseSignature, type SignedRequest } from '../../../src/api/http/signature.ts';
-import { OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
+import { S3_OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
 
 const ID = 'AKIAIOSFODNN7EXAMPLE';
 const SECRET = 'wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY';
@@ -254,7 +254,7 @@ test('Signature Version 2 covers every query parameter that selects an operation
     return buildRequest(`/bucket/key?AWSAccessKeyId=${ID}&Expires=1&Signature=${signature}&${query}`, {});
   };
   expect(verifyRequest(signed('unrelated=1'), 0)).toBe('match');
-  const subresources = OPERATIONS.flatMap(({ route }) => /^\S+ \S+\?(\S+)/.exec(route)?.[1] ?? []);
+  const subresources = S3_OPERATIONS.flatMap(({ route }) => /^\S+ \S+\?(\S+)/.exec(route)?.[1] ?? []);
   expect(subresources).toContain('retention');
   for (const name of [...subresources, 'versionId', 'partNumber', 'response-content-type', 'X-Amz-Acl'])
     expect([name, verifyRequest(signed(`${name}=1`), 0)]).toEqual([name, 'no match']);

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { formatFeedName, LEASE_MS, TraceFeed, type PageHeader } from '../../../src/api/trace/trace-feed.ts';
+import { formatFeedName, TRACE_LEASE_MS, TraceFeed, type PageHeader } from '../../../src/api/trace/trace-feed.ts';
 import { MAX_CHANGE_BYTES } from '../../../src/common/domain/change-feed.ts';
 import { ManualClock } from '../../support/replica-cluster.ts';
 import { createTraceEntry } from '../../support/test-tracer.ts';
@@ -21,14 +21,14 @@ test('a node records only while it is polled', () => {
   const states = [feed.isRecording()];
   watch(feed);
   states.push(feed.isRecording());
-  clock.nowMs += LEASE_MS;
+  clock.nowMs += TRACE_LEASE_MS;
   expect([...states, feed.isRecording()]).toEqual([false, true, false]);
 });
 
 test('a poll after the lease has expired reports an interruption', () => {
   const clock = new ManualClock();
   const poll = watch(new TraceFeed(clock));
-  clock.nowMs += LEASE_MS;
+  clock.nowMs += TRACE_LEASE_MS;
   expect([poll().dropped, poll().dropped]).toEqual([null, 0]);
 });
 

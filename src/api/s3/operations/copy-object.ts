@@ -7,7 +7,7 @@ import { S3Error } from '../../http/s3-error.ts';
 import { authorizePrecondition } from '../authorization.ts';
 import { buildChecksumNodes, parseAlgorithm } from '../checksum-headers.ts';
 import { parseWritePrecondition } from '../conditions.ts';
-import { buildSourceVersionHeader, openCopySource, rejectCopyPayload, type CopySource } from '../copy-source.ts';
+import { buildSourceVersionHeader, openCopySource, rejectCopyPayload, type CopySourceObject } from '../copy-source.ts';
 import { formatIsoDate } from '../dates.ts';
 import { buildEncryptionHeaders, parseEncryptionRequest } from '../encryption-headers.ts';
 import { buildNewVersionHeaders, parseObjectHeaders } from '../object-headers.ts';
@@ -77,7 +77,7 @@ async function attemptCopy(request: S3Request, authz: Authorization, bucket: Buc
 }
 
 /** @throws S3Error InvalidRequest if the source is too large, or if the copy would change nothing. */
-function checkSource(request: S3Request, { bucket, key, versionId, object }: CopySource): void {
+function checkSource(request: S3Request, { bucket, key, versionId, object }: CopySourceObject): void {
   const isSelfCopy = bucket.name === request.bucket && key === request.key && versionId === null;
   if (
     isSelfCopy &&
@@ -94,7 +94,7 @@ function checkSource(request: S3Request, { bucket, key, versionId, object }: Cop
 }
 
 /** Returns the tags of the copy. Inheriting them requires permission to read the source's tags. */
-async function resolveTags(request: S3Request, { bucket, key, versionId, object }: CopySource): Promise<Tags> {
+async function resolveTags(request: S3Request, { bucket, key, versionId, object }: CopySourceObject): Promise<Tags> {
   if (isReplaced(request, 'tagging')) return parseTagQuery(request.header(TAGS_HEADER) ?? '');
   const { tags } = object.version.protection;
   const action = versionId === null ? 's3:GetObjectTagging' : 's3:GetObjectVersionTagging';

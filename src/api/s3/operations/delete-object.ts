@@ -4,11 +4,11 @@ import { NULL_VERSION_ID } from '../../../model/records/seq.ts';
 import { PreconditionFailedError, type Precondition } from '../../../model/transaction/guards.ts';
 import { authorizePrecondition } from '../authorization.ts';
 import { createPreconditionFailedError, parseDeletePrecondition } from '../conditions.ts';
-import { parseVersionId } from '../object-version.ts';
+import { parseRequestedVersionId } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
 export async function deleteObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
-  const versionId = parseVersionId(request);
+  const versionId = parseRequestedVersionId(request);
   const result = await deleteObjectOrVersion(request, authz, bucket, {
     versionId,
     precondition: parseDeletePrecondition(request.header),
@@ -19,7 +19,7 @@ export async function deleteObject(request: S3Request, authz: Authorization, buc
   request.respond(204, headers);
 }
 
-export interface DeleteResult {
+export interface DeleteObjectResult {
   /** The ID of the deleted version or of the new delete marker, if any. */
   readonly versionId: string | null;
   readonly isMarker: boolean;
@@ -30,7 +30,7 @@ export async function deleteObjectOrVersion(
   authz: Authorization,
   bucket: Bucket,
   { versionId, precondition }: { readonly versionId: string | null; readonly precondition: Precondition | null },
-): Promise<DeleteResult> {
+): Promise<DeleteObjectResult> {
   await authorizePrecondition(request, authz, bucket, precondition, versionId);
   const { objects } = request.store;
   const options = { precondition, isClientWaiting: request.context.isClientWaiting };

@@ -13,7 +13,7 @@ import { buildChecksumHeaders } from '../checksum-headers.ts';
 import { createPreconditionFailedError, evaluateReadConditions, isRangeApplicable } from '../conditions.ts';
 import { rejectSseOnRead } from '../encryption-headers.ts';
 import { buildNotModifiedHeaders, buildObjectResponseHeaders } from '../object-headers.ts';
-import { openVersion, parseVersionId, readObjectParts, revealPartChecksum } from '../object-version.ts';
+import { openVersion, parseRequestedVersionId, readObjectParts, revealPartChecksum } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
 /** Handles GetObject and HeadObject. */
@@ -83,7 +83,7 @@ async function openPart(request: S3Request, authz: Authorization): Promise<Found
   } catch (error) {
     // An invalid part number takes precedence over a missing SSE-C key.
     if (error instanceof ModelError && error.code === 'InvalidRequest') {
-      const found = await request.store.reader.find(authz, parseVersionId(request));
+      const found = await request.store.reader.find(authz, parseRequestedVersionId(request));
       if (found.kind === 'found') parsePartNumber(request, found.version.content);
     }
     throw error;

@@ -31,9 +31,9 @@ import {
   parseMetadataAndTags,
   parseObjectHeaders,
   parseRetention,
-  type HeaderSource,
+  type ObjectHeaderSource,
 } from '../object-headers.ts';
-import { checkVersionId, parseVersionId, updateProtection } from '../object-version.ts';
+import { checkVersionId, parseRequestedVersionId, updateProtection } from '../object-version.ts';
 import { invalidArgument, type S3Request } from '../s3-request.ts';
 import { checkTags, parseTagQuery, TAGS_HEADER } from '../tag-document.ts';
 import { withUploadBody } from '../upload-body.ts';
@@ -136,7 +136,7 @@ export async function deleteImportedVersion(request: S3Request, authz: Authoriza
  * @throws S3Error or ModelError, as the write would.
  */
 export function checkImportHeaders(headers: Readonly<Record<string, string>>, nowMs: number): void {
-  const request: HeaderSource = { headers, header: (name) => headers[name] ?? null };
+  const request: ObjectHeaderSource = { headers, header: (name) => headers[name] ?? null };
   parseTime(request, nowMs);
   if (request.header(ETAG_HEADER) === null) return;
   parseEtag(request);
@@ -204,7 +204,7 @@ function toJson(version: Version): StoredVersionJson {
 }
 
 function requireVersionId(request: S3Request): string {
-  const versionId = parseVersionId(request);
+  const versionId = parseRequestedVersionId(request);
   if (versionId === null) throw invalidArgument('versionId', '', 'versionId is required.');
   return versionId;
 }
@@ -221,7 +221,7 @@ function parseIdentity(request: S3Request, bucket: Bucket): ImportedIdentity {
   return { versionId, modifiedMs, previousId };
 }
 
-function parseTime(request: HeaderSource, nowMs: number): number {
+function parseTime(request: ObjectHeaderSource, nowMs: number): number {
   const time = request.header(TIME_HEADER) ?? '';
   const modifiedMs = parseIsoDate(time);
   if (modifiedMs === null || modifiedMs < 0 || modifiedMs > nowMs + MAX_FUTURE_MS)
@@ -229,7 +229,7 @@ function parseTime(request: HeaderSource, nowMs: number): number {
   return modifiedMs;
 }
 
-function parseEtag(request: HeaderSource): string {
+function parseEtag(request: ObjectHeaderSource): string {
   const etag = request.header(ETAG_HEADER) ?? '';
   if (/^[\w.:+/=-]{1,128}$/.test(etag)) return etag;
   throw invalidArgument(ETAG_HEADER, etag, `${ETAG_HEADER} must have 1 to 128 letters, digits or _ . : + / = -.`);

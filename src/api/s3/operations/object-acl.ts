@@ -3,11 +3,11 @@ import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { getObjectOwner } from '../../../model/objects/authorizer.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { buildAclDocument, checkObjectAcl, parseAclRequest } from '../acl-document.ts';
-import { findVersion, MAX_SUBRESOURCE_BODY_BYTES, updateProtection } from '../object-version.ts';
+import { findRequestedVersion, MAX_SUBRESOURCE_BODY_BYTES, updateProtection } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
 export async function getObjectAcl(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
-  const version = await findVersion(request, authz);
+  const version = await findRequestedVersion(request, authz);
   request.respondXml(
     await buildAclDocument(
       request,
@@ -19,7 +19,7 @@ export async function getObjectAcl(request: S3Request, authz: Authorization, buc
 
 export async function putObjectAcl(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const body = await request.readBody(MAX_SUBRESOURCE_BODY_BYTES);
-  const version = await findVersion(request, authz);
+  const version = await findRequestedVersion(request, authz);
   const owner = getObjectOwner(version, bucket);
   const acl = await parseAclRequest(request, body, { owner, acl: version.protection.acl }, bucket.owner);
   // Reload the bucket, because its access settings may have changed while the request body was being read.

@@ -1,12 +1,18 @@
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
-import { findVersion, readSubresource, reauthorize, requireObjectLock, updateProtection } from '../object-version.ts';
+import {
+  findRequestedVersion,
+  readSubresource,
+  reauthorize,
+  requireObjectLock,
+  updateProtection,
+} from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
 export async function getObjectLegalHold(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   requireObjectLock(bucket);
-  const { legalHold } = (await findVersion(request, authz)).protection;
+  const { legalHold } = (await findRequestedVersion(request, authz)).protection;
   if (legalHold === null)
     throw new S3Error('NoSuchObjectLockConfiguration', 'The specified object does not have a ObjectLock configuration');
   request.respondXml(['LegalHold', [['Status', legalHold]]]);

@@ -5,8 +5,8 @@ import { S3Error } from '../../http/s3-error.ts';
 import { formatIsoDate } from '../dates.ts';
 import { parseRetention } from '../object-headers.ts';
 import {
-  findVersion,
-  parseVersionId,
+  findRequestedVersion,
+  parseRequestedVersionId,
   readSubresource,
   reauthorize,
   requireObjectLock,
@@ -16,7 +16,7 @@ import type { S3Request } from '../s3-request.ts';
 
 export async function getObjectRetention(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   requireObjectLock(bucket);
-  const { retention } = (await findVersion(request, authz)).protection;
+  const { retention } = (await findRequestedVersion(request, authz)).protection;
   if (retention === null)
     throw new S3Error('NoSuchObjectLockConfiguration', 'The specified object does not have a ObjectLock configuration');
   request.respondXml([
@@ -43,7 +43,12 @@ export async function putObjectRetention(request: S3Request, authz: Authorizatio
     .withHeader('x-amz-object-lock-retain-until-date', retainUntilDate ?? '');
   const finalAuthz = await reauthorize(requestWithRetention, authz, bucket);
   if (bypassesGovernance)
-    await requestWithRetention.authorize('s3:BypassGovernanceRetention', bucket, request.key, parseVersionId(request));
+    await requestWithRetention.authorize(
+      's3:BypassGovernanceRetention',
+      bucket,
+      request.key,
+      parseRequestedVersionId(request),
+    );
   await updateProtection(request, finalAuthz, bucket, {
     event: 'ObjectRetention:Put',
     // Only a bypass can shorten an active retention period.

@@ -16,7 +16,7 @@ const MAX_CURSOR_BYTES = 4 * MAX_OBJECT_NAME_BYTES;
 /** Other parameters are rejected. Ignoring a misspelled "prefix" would return all objects as if they matched. */
 const PARAMETERS = ['prefix', 'delimiter', 'limit', 'cursor'];
 
-export async function listObjects(
+export async function listV1Objects(
   context: RequestContext,
   store: ObjectModel,
   caller: Omit<AccessQuery, 'action'>,
@@ -46,7 +46,7 @@ export async function listObjects(
 }
 
 /** Returns the listing request, or an error message if a parameter is invalid. */
-export function parseListing(query: string): NamesRequest | string {
+export function parseV1Listing(query: string): NamesRequest | string {
   const queryError = checkUnknownParameters(query, PARAMETERS);
   if (queryError !== null) return queryError;
   const parseParameter = (name: string, maxBytes: number): string | null =>

@@ -27,12 +27,12 @@ import { comparesEtag } from './entity-tag.ts';
 import { uploadForm } from './form-upload.ts';
 import { COLLECTION_ROUTE, OBJECT_ROUTE } from '../../http/gateway-metrics.ts';
 import { V1_OPERATION } from '../../http/operation-metrics.ts';
-import { listObjects, parseListing } from './object-listing.ts';
+import { listV1Objects, parseV1Listing } from './object-listing.ts';
 import { parseObjectName, percentDecode } from '../../http/object-name.ts';
 import { toWriteProblem } from './object-problems.ts';
 import type { Sandbox } from '../../http/sandbox.ts';
 import { readObject } from './object-reading.ts';
-import { deleteObject, putObject } from './object-writing.ts';
+import { deleteV1Object, putV1Object } from './object-writing.ts';
 import { parseRequestTarget } from '../../http/request-target.ts';
 import { declaresAwsChunked, getDeclaredSha256 } from '../../http/signed-body.ts';
 import { acceptsMethod, listMethods } from '../../http/dispatcher.ts';
@@ -149,8 +149,8 @@ export class ObjectRoutes {
       return denyAccess(context, 's3:GetObject');
     }
     try {
-      if (method === 'DELETE') await deleteObject(context, store, authz);
-      else await putObject(context, store, authz, this.#options.objectBytesMax);
+      if (method === 'DELETE') await deleteV1Object(context, store, authz);
+      else await putV1Object(context, store, authz, this.#options.objectBytesMax);
     } catch (error) {
       if (!(error instanceof PreconditionFailedError) || error.version?.kind !== 'object') throw error;
       const readAuthz = await authorizeRead();
@@ -174,7 +174,7 @@ export class ObjectRoutes {
       return await uploadForm(context, store, authorizeWrite, query, this.#options.objectBytesMax);
     }
     if (hasRequestBody(context.req)) discardBody(context.req);
-    const request = parseListing(query);
+    const request = parseV1Listing(query);
     if (typeof request === 'string') return context.reject('DHT_ERR_REQUEST_INVALID', request);
     const caller = describeCaller(context, {
       's3:delimiter': request.delimiter ?? undefined,
@@ -188,7 +188,7 @@ export class ObjectRoutes {
     const isAllowed = async (): Promise<boolean> =>
       (await store.authorizer.authorizeListing(caller, request.prefix)) !== null;
     context.accessChecks.register('s3:ListBucket', isAllowed);
-    await listObjects(context, store, caller, authz, request);
+    await listV1Objects(context, store, caller, authz, request);
   }
 }
 

@@ -9,7 +9,7 @@ import { MAX_INLINE_BODY_BYTES } from '../../../common/domain/limits.ts';
 import type { WriteReceipt } from '../../../common/domain/object-operation.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
-import type { WriteResult } from '../../../model/objects/objects.ts';
+import type { ObjectWriteResult } from '../../../model/objects/objects.ts';
 import { NO_PROTECTION } from '../../../model/records/object-version.ts';
 import { NULL_VERSION_ID } from '../../../model/records/seq.ts';
 import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
@@ -21,7 +21,7 @@ import type { RequestContext } from '../../http/request-context.ts';
 import { RequestBody } from '../../http/request-body.ts';
 import { parsePutHeaders, parseWriteHeaders, type PutHeaders } from './write-headers.ts';
 
-export async function putObject(
+export async function putV1Object(
   context: RequestContext,
   store: ObjectModel,
   authz: Authorization,
@@ -57,7 +57,7 @@ export async function putObject(
   }
 }
 
-export async function deleteObject(context: RequestContext, store: ObjectModel, authz: Authorization): Promise<void> {
+export async function deleteV1Object(context: RequestContext, store: ObjectModel, authz: Authorization): Promise<void> {
   const headers = parseWriteHeaders(context.req.headers, 'DELETE', context.user);
   if (typeof headers === 'string') return context.reject('DHT_ERR_REQUEST_INVALID', headers);
   const { marker } = await store.objects.delete(authz, { ...headers, isClientWaiting: context.isClientWaiting });
@@ -72,7 +72,7 @@ export function storeObject(
   authz: Authorization,
   data: BodyInput['data'],
   { contentType, meta, digests, precondition = null, identity = null }: PutHeaders,
-): Promise<WriteResult> {
+): Promise<ObjectWriteResult> {
   return store.objects.put(authz, {
     body: withDigests(data, digests),
     metadata: { contentType, user: meta, headers: {} },
@@ -85,7 +85,7 @@ export function storeObject(
 }
 
 /** Returns the version ID to audit, which exists only if versioning is enabled. */
-export function getCreatedVersionId({ version }: WriteResult): string | undefined {
+export function getCreatedVersionId({ version }: ObjectWriteResult): string | undefined {
   return version.id === NULL_VERSION_ID ? undefined : version.id;
 }
 
@@ -96,7 +96,7 @@ function redactReceipt({ identity }: RequestContext, receipt: WriteReceipt): Wri
   return { ...receipt, owner: HIDDEN_ADDRESS, replicas };
 }
 
-function sendPutResponse(context: RequestContext, result: WriteResult): void {
+function sendPutResponse(context: RequestContext, result: ObjectWriteResult): void {
   const receipt = redactReceipt(context, result.receipt);
   context.audit?.set({ createdVersionId: getCreatedVersionId(result) });
   const responseBody = Buffer.from(`${JSON.stringify(receipt)}\n`);

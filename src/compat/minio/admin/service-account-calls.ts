@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { ALL_FEDERATED_USERS, FEDERATED_USER_ID, isFederatedName } from '../../../common/domain/identity-names.ts';
 import { ROOT_USER } from '../../../iam/access/principal.ts';
-import { getUserId, validateCredential, type KeyChange, type KeyView } from '../../../iam/identity/identities.ts';
+import { getUserId, validateCredential, type AccessKeyChange, type KeyView } from '../../../iam/identity/identities.ts';
 import { validateAttributes } from '../../../iam/identity/key-attributes.ts';
 import {
   createRootStandIn,
@@ -169,7 +169,7 @@ async function updateServiceAccount(request: KeyRequest): Promise<void> {
   const { identities } = request.services;
   const { newSecretKey: secret = '', newStatus, newExpiration, ...fields } = parseBody(updateBody, request.body);
   const { id } = await requireServiceAccount(request);
-  const change: KeyChange = {
+  const change: AccessKeyChange = {
     policy: fields.newPolicy,
     name: fields.newName,
     description: fields.newDescription,

@@ -8,7 +8,7 @@ import type { Log } from '../../../common/ports/log.ts';
 import { ROOT_USER } from '../../../iam/access/principal.ts';
 import type { Buckets } from '../../../model/buckets/buckets.ts';
 import type { ServerFiles } from './server-files.ts';
-import { classifyEntry, isVisibleEntry } from './server-volume.ts';
+import { classifyEntry, isVisibleFileName } from './server-volume.ts';
 
 export interface BucketDirectoriesDeps {
   readonly files: ServerFiles;
@@ -55,7 +55,7 @@ function createScanner(
     });
   return async (isFirst) => {
     // The node of a failed drive reports the failure.
-    const names = (await files.list(volume).catch(() => [...handled])).filter(isVisibleEntry);
+    const names = (await files.list(volume).catch(() => [...handled])).filter(isVisibleFileName);
     handled = new Set(names.filter((name) => handled.has(name)));
     const added = names.filter((name) => !handled.has(name));
     pauseMs = isFirst || added.length > 0 ? POLL_MS : Math.min(pauseMs + IDLE_POLL.stepMs, IDLE_POLL.maxMs);

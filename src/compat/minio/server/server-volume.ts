@@ -124,7 +124,7 @@ export async function rejectNestedVolume(isDirectory: ServerFiles['isDirectory']
 
 /** @throws DhtError DHT_ERR_DATA_DIR_FOREIGN if there are several. */
 export async function findNode(files: ServerFiles, dataDirectory: string): Promise<ServerVolume['node']> {
-  const matches = (await files.list(dataDirectory)).filter(isVisibleEntry).flatMap((name) => {
+  const matches = (await files.list(dataDirectory)).filter(isVisibleFileName).flatMap((name) => {
     const [, host, port] = NODE_DIRECTORY.exec(name) ?? [];
     return host === undefined ? [] : [{ host, port: Number(port) }];
   });
@@ -133,7 +133,7 @@ export async function findNode(files: ServerFiles, dataDirectory: string): Promi
   return matches[0] ?? null;
 }
 
-export function isVisibleEntry(name: string): boolean {
+export function isVisibleFileName(name: string): boolean {
   return !name.startsWith('.') && !isSystemEntry(name);
 }
 
@@ -150,7 +150,7 @@ async function classifyEntries(
     data: [],
     unrelated: [],
   };
-  for (const name of names.filter(isVisibleEntry)) entries[await classifyEntry(files, directory, name)].push(name);
+  for (const name of names.filter(isVisibleFileName)) entries[await classifyEntry(files, directory, name)].push(name);
   return { ...entries, file: entries.file.filter((name) => name !== CONFIRMATION_FILE) };
 }
 
@@ -175,7 +175,7 @@ async function isStore(files: ServerFiles, path: string, entries: readonly strin
 }
 
 function isNodeName(name: string): boolean {
-  return NODE_DIRECTORY.test(name) && isVisibleEntry(name);
+  return NODE_DIRECTORY.test(name) && isVisibleFileName(name);
 }
 
 function formatNames(names: readonly string[]): string {

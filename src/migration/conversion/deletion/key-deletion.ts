@@ -13,7 +13,7 @@ import type { KeyFiles, MinioKey, MinioVolume } from '../../sources/minio-volume
 import { rejectConversion } from '../conversion-error.ts';
 import type { ConversionState, JournalEntry } from '../conversion-state.ts';
 import { addToSum } from '../fingerprint.ts';
-import { createJournalFilter, identifyKey, isSameKey } from '../volume-scan.ts';
+import { createJournalFilter, toFingerprintItem, isSameKey } from '../volume-scan.ts';
 
 const CONCURRENCY = 8;
 const MAX_BATCH_KEYS = 1_000;
@@ -220,7 +220,7 @@ function toEntry(bucket: string, key: MinioKey): BatchEntry {
     bucket,
     key: key.key,
     copies: [...new Set(key.files.map(({ digest }) => digest))],
-    item: identifyKey(key),
+    item: toFingerprintItem(key),
     bytes: key.files.reduce((sum, { allocatedBytes }) => sum + allocatedBytes, 0),
   };
 }

@@ -2,7 +2,7 @@
 import { isWellKnownSystemEntry } from '../../../common/domain/system-entries.ts';
 import type { FileRemover } from '../../../common/ports/file-remover.ts';
 import { UnreadableFileError, type ReadOnlyFiles } from '../../../common/ports/read-only-files.ts';
-import { isVisibleEntry, MINIO_BUCKET_NAME, MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
+import { isVisibleFileName, MINIO_BUCKET_NAME, MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
 import { fromByteString, toByteString } from '../../sources/minio-volume/codecs.ts';
 import type { ConversionState } from '../conversion-state.ts';
 
@@ -46,7 +46,7 @@ export async function countRemainingFiles(files: ReadOnlyFiles, drives: readonly
 }
 
 function mayBeBucket(name: string): boolean {
-  return isVisibleEntry(name) || MINIO_BUCKET_NAME.test(name);
+  return isVisibleFileName(name) || MINIO_BUCKET_NAME.test(name);
 }
 
 export interface SystemRemovalDeps {

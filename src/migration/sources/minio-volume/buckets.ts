@@ -2,9 +2,9 @@
 import pMap, { pMapSkip } from 'p-map';
 import { z } from 'zod';
 import { isSystemEntry } from '../../../common/domain/system-entries.ts';
-import { parseXml } from '../../../common/s3-client/xml-response.ts';
+import { parseXmlResponse } from '../../../common/s3-client/xml-response.ts';
 import { MINIO_BUCKET_NAME } from '../../../compat/minio/server/server-volume.ts';
-import { computeDigest, parseJson } from './codecs.ts';
+import { computeJsonDigest, parseJson } from './codecs.ts';
 import { describeDamage, isAccessDenied } from './damage.ts';
 import {
   findCandidates,
@@ -13,14 +13,14 @@ import {
   listSubdirectories,
   type Directory,
 } from './directory-tree.ts';
-import { refuseVolume, SYSTEM_BUCKET, type Deployment, type ErasureSet } from './drive-formats.ts';
+import { refuseVolume, SYSTEM_BUCKET, type MinioDeployment, type ErasureSet } from './drive-formats.ts';
 import { walkKeys } from './key-reader.ts';
 import {
   MinioDamageError,
   type BucketSettingName,
   type MinioBucket,
   type MinioBuckets,
-  type Problem,
+  type VolumeProblem,
 } from './minio-volume.ts';
 import { bytesSchema } from './stored-version.ts';
 import { decodeBinaryFile, MALFORMED, readSystemFile } from './system-files.ts';
@@ -54,7 +54,7 @@ const timeSchema = z
 const metadataSchema = z.looseObject({ Created: z.unknown(), LockEnabled: z.boolean() });
 
 /** @throws DhtError DHT_ERR_MINIO_VOLUME if too few drives can be listed. */
-export async function listBuckets(deployment: Deployment): Promise<MinioBuckets> {
+export async function listVolumeBuckets(deployment: MinioDeployment): Promise<MinioBuckets> {
   const root = await listDirectory(deployment, '');
   const [error] = deployment.sets.flatMap((set) => findListingError(set, root) ?? []);
   if (error !== undefined) refuseVolume(`The root directories of MinIO's drives are ${error.message}.`);
@@ -67,12 +67,16 @@ export async function listBuckets(deployment: Deployment): Promise<MinioBuckets>
     (await isSystemFolder(deployment, name)) ? pMapSkip : await readBucket(deployment, root, name);
   const buckets = await pMap(names, read, { concurrency: BUCKET_CONCURRENCY });
   const summarize = ({ settings, problem, ...bucket }: MinioBucket): string =>
-    computeDigest([bucket, problem?.kind, Object.entries(settings).map(([name, bytes]) => [name, bytes.toString()])]);
-  return { buckets, digest: computeDigest(buckets.map(summarize)) };
+    computeJsonDigest([
+      bucket,
+      problem?.kind,
+      Object.entries(settings).map(([name, bytes]) => [name, bytes.toString()]),
+    ]);
+  return { buckets, digest: computeJsonDigest(buckets.map(summarize)) };
 }
 
 /** A few system folders have names that MinIO accepts. Such a folder is a bucket if it has a key. */
-async function isSystemFolder(deployment: Deployment, name: string): Promise<boolean> {
+async function isSystemFolder(deployment: MinioDeployment, name: string): Promise<boolean> {
   if (!isSystemEntry(name)) return false;
   for await (const { listingError } of findCandidates(deployment, await listDirectory(deployment, name), '', null))
     if (listingError === undefined || !isAccessDenied(listingError)) return false;
@@ -91,8 +95,8 @@ function countDrives(set: ErasureSet, { listings }: Directory, name: string): { 
   return counts;
 }
 
-async function readBucket(deployment: Deployment, root: Directory, name: string): Promise<MinioBucket> {
-  const fail = (problem: Problem): MinioBucket => ({ name, createdMs: null, settings: {}, problem });
+async function readBucket(deployment: MinioDeployment, root: Directory, name: string): Promise<MinioBucket> {
+  const fail = (problem: VolumeProblem): MinioBucket => ({ name, createdMs: null, settings: {}, problem });
   if (deployment.sets.every((set) => countDrives(set, root, name).present < set.size / 2))
     return fail(describeDamage('no quorum of the drives agrees that it exists'));
   const bytes = await readSystemFile(deployment, `buckets/${name}/${SETTINGS_FILE}`);
@@ -108,7 +112,7 @@ async function readBucket(deployment: Deployment, root: Directory, name: string)
     const document = bytesSchema.nullish().safeParse(metadata[field]);
     if (!document.success) return fail(MALFORMED);
     if (!document.data?.length) continue;
-    if (!(field.endsWith('JSON') ? parseJson(document.data) : parseXml(document.data))) return fail(MALFORMED);
+    if (!(field.endsWith('JSON') ? parseJson(document.data) : parseXmlResponse(document.data))) return fail(MALFORMED);
     settings[setting] = Buffer.from(document.data);
   }
   const createdMs = timeSchema.safeParse(metadata.Created).data ?? 0;
@@ -119,7 +123,7 @@ async function readBucket(deployment: Deployment, root: Directory, name: string)
  * MinIO serves a directory made with `mkdir` as a bucket, and stores no settings for it. Only a bucket that had
  * settings can have their directory, or version IDs.
  */
-async function hasLostSettings(deployment: Deployment, name: string): Promise<boolean> {
+async function hasLostSettings(deployment: MinioDeployment, name: string): Promise<boolean> {
   const parent = await listDirectory(deployment, `${SYSTEM_BUCKET}/buckets/${name}`);
   if (deployment.sets.some((set) => countDrives(set, parent, SETTINGS_FILE).present >= set.size / 2)) return true;
   let count = 0;

@@ -101,7 +101,7 @@ function isShallow(json: unknown, depth: number): boolean {
   return depth > 0 && Object.values(json).every((value) => isShallow(value, depth - 1));
 }
 
-export function computeDigest(json: unknown): string {
+export function computeJsonDigest(json: unknown): string {
   return hash('sha256', JSON.stringify(json), 'base64url');
 }
 

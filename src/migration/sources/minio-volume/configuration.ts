@@ -1,6 +1,6 @@
 /** Finds the settings that `mc admin config` has stored. Their values may be secrets, and are never returned. */
 import { z } from 'zod';
-import type { Deployment } from './drive-formats.ts';
+import type { MinioDeployment } from './drive-formats.ts';
 import type { MinioConfiguration, MinioEnvironment } from './minio-volume.ts';
 import { decodeJsonFile, MALFORMED, readSystemFile } from './system-files.ts';
 
@@ -52,8 +52,8 @@ const name = z.string().regex(/^[^\p{C}]{1,256}$/u);
 const targetSchema = z.array(z.object({ key: name, value: z.string() })).nullable();
 const configurationSchema = z.record(name, z.record(name, targetSchema).nullable());
 
-export async function readConfiguration(
-  deployment: Deployment,
+export async function readMinioConfiguration(
+  deployment: MinioDeployment,
   environment: MinioEnvironment,
   kmsKey: Buffer | undefined,
 ): Promise<MinioConfiguration> {

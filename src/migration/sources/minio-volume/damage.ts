@@ -1,10 +1,10 @@
 import { UnreadableFileError } from '../../../common/ports/read-only-files.ts';
-import { MinioDamageError, type Problem } from './minio-volume.ts';
+import { MinioDamageError, type VolumeProblem } from './minio-volume.ts';
 
 export const HEAL_ADVICE = 'heal it in MinIO';
 export const IMPORT_ADVICE = 'copy it from a running MinIO with "dht import"';
 
-export function describeDamage(fault: string, advice = HEAL_ADVICE): Problem {
+export function describeDamage(fault: string, advice = HEAL_ADVICE): VolumeProblem {
   return { kind: 'damaged', reason: `${fault}; ${advice}` };
 }
 

@@ -4,25 +4,25 @@ import { isWellKnownSystemEntry } from '../../../common/domain/system-entries.ts
 import type { FileKind } from '../../../common/ports/read-only-files.ts';
 import { compareStrings } from './codecs.ts';
 import { catchDamage, isAccessDenied } from './damage.ts';
-import type { Deployment, Drive, ErasureSet } from './drive-formats.ts';
+import type { MinioDeployment, SetDrive, ErasureSet } from './drive-formats.ts';
 import { MinioDamageError } from './minio-volume.ts';
 
 /** Null if the drive has no such directory, and an error if that is unknown. */
-export type Listing = ReadonlyMap<string, FileKind> | MinioDamageError | null;
+export type DriveListing = ReadonlyMap<string, FileKind> | MinioDamageError | null;
 
 export interface Directory {
   /** A byte string, relative to the drives. */
   readonly path: string;
-  readonly listings: ReadonlyMap<Drive, Listing>;
+  readonly listings: ReadonlyMap<SetDrive, DriveListing>;
 }
 
 /** A directory with a metadata file on some drive, or one that too few drives can list. */
-export interface Candidate {
+export interface KeyCandidate {
   /** A byte string. */
   readonly key: string;
   readonly path: string;
   /** The kind of the drive's xl.meta, null if it has none, or why that is unknown. */
-  readonly entries: ReadonlyMap<Drive, FileKind | 'legacy' | MinioDamageError | null>;
+  readonly entries: ReadonlyMap<SetDrive, FileKind | 'legacy' | MinioDamageError | null>;
   /** Set if `key` is the prefix of an unreadable directory. */
   readonly listingError?: MinioDamageError;
 }
@@ -37,9 +37,9 @@ const MAX_PATH_BYTES = 2048;
 const OBJECT_FILE = /^(?:xl\.meta|part\.\d+)$/;
 
 /** @param parent - Spares the drives on which it lacks the directory. */
-export async function listDirectory(deployment: Deployment, path: string, parent?: Directory): Promise<Directory> {
+export async function listDirectory(deployment: MinioDeployment, path: string, parent?: Directory): Promise<Directory> {
   const name = path.slice(path.lastIndexOf('/') + 1);
-  const list = async (drive: Drive): Promise<Listing> => {
+  const list = async (drive: SetDrive): Promise<DriveListing> => {
     const siblings = parent?.listings.get(drive);
     if (siblings === null || siblings instanceof MinioDamageError) return siblings;
     const kind = siblings === undefined ? 'directory' : siblings.get(name);
@@ -82,12 +82,12 @@ export function findListingError(set: ErasureSet, { listings }: Directory): Mini
  * @param after - Keys up to this one are skipped.
  */
 export async function* findCandidates(
-  deployment: Deployment,
+  deployment: MinioDeployment,
   directory: Directory,
   prefix: string,
   after: string | null,
   parent?: Directory,
-): AsyncGenerator<Candidate> {
+): AsyncGenerator<KeyCandidate> {
   const [listingError] = deployment.sets
     .filter((set) => parent === undefined || findListingError(set, parent) === undefined)
     .flatMap((set) => findListingError(set, directory) ?? [])
@@ -118,12 +118,12 @@ export async function* findCandidates(
 }
 
 /** Returns null if no drive has a metadata file there. */
-export function toCandidate(key: string, { path, listings }: Directory): Candidate | null {
+export function toCandidate(key: string, { path, listings }: Directory): KeyCandidate | null {
   const entries = new Map([...listings].map(([drive, listing]) => [drive, findMetadataEntry(listing)]));
   return entries.values().some((entry) => typeof entry === 'string') ? { key, path, entries } : null;
 }
 
-function findMetadataEntry(listing: Listing): FileKind | 'legacy' | MinioDamageError | null {
+function findMetadataEntry(listing: DriveListing): FileKind | 'legacy' | MinioDamageError | null {
   if (listing === null || listing instanceof MinioDamageError) return listing;
   const kind = listing.get(METADATA_FILE);
   // A directory of this name is another key.

@@ -9,7 +9,7 @@ import { VolumeRefusalError } from './volume-refusal.ts';
 
 export const SYSTEM_BUCKET = '.minio.sys';
 
-export interface Drive {
+export interface SetDrive {
   readonly root: string;
   /** Its index in the set. */
   readonly position: number;
@@ -22,10 +22,10 @@ export interface ErasureSet {
   readonly pool: number;
   /** Includes the drives that are not available. */
   readonly size: number;
-  readonly drives: readonly Drive[];
+  readonly drives: readonly SetDrive[];
 }
 
-export interface Deployment {
+export interface MinioDeployment {
   readonly files: ReadOnlyFiles;
   readonly codecs: Codecs;
   readonly id: string;
@@ -59,7 +59,7 @@ export async function readDeployment(
   files: ReadOnlyFiles,
   codecs: Codecs,
   roots: readonly string[],
-): Promise<Deployment> {
+): Promise<MinioDeployment> {
   const drives: FormattedDrive[] = [];
   const warnings: string[] = [];
   for (const root of roots) {

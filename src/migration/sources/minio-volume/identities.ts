@@ -4,11 +4,11 @@ import { countJsonValues } from '../../../common/domain/json-values.ts';
 import { MAX_IAM_EXPORT_BYTES } from '../../../common/domain/limits.ts';
 import { parseExpiration } from '../../../compat/minio/admin/accounts.ts';
 import { MAX_UNZIPPED_BYTES, MAX_VALUES, writeIamExport } from '../../iam/iam-export.ts';
-import { computeDigest, parseJson } from './codecs.ts';
+import { computeJsonDigest, parseJson } from './codecs.ts';
 import { describeDamage } from './damage.ts';
-import { SYSTEM_BUCKET, type Deployment } from './drive-formats.ts';
+import { SYSTEM_BUCKET, type MinioDeployment } from './drive-formats.ts';
 import { walkKeys } from './key-reader.ts';
-import type { MinioIdentities, NamedProblem, Problem } from './minio-volume.ts';
+import type { MinioIdentities, NamedProblem, VolumeProblem } from './minio-volume.ts';
 import { decodeJsonFile, MALFORMED, readContent } from './system-files.ts';
 
 /** One kind of IAM file. */
@@ -123,7 +123,10 @@ const TOO_LARGE = {
   ...describeDamage('they exceed the limits of the IAM import', 'remove unused ones in MinIO'),
 };
 
-export async function readIdentities(deployment: Deployment, kmsKey: Buffer | undefined): Promise<MinioIdentities> {
+export async function readIdentities(
+  deployment: MinioDeployment,
+  kmsKey: Buffer | undefined,
+): Promise<MinioIdentities> {
   const entries = createEntries();
   const problems: NamedProblem[] = [];
   let isAnyUserAffected = false;
@@ -157,10 +160,10 @@ export async function readIdentities(deployment: Deployment, kmsKey: Buffer | un
 
 /** The name is null for an unreadable directory. */
 async function* readCollection(
-  deployment: Deployment,
+  deployment: MinioDeployment,
   { directory, suffix, schema }: Collection,
   kmsKey: Buffer | undefined,
-): AsyncGenerator<{ name: string | null; key: string; result: { readonly entry: unknown } | Problem }> {
+): AsyncGenerator<{ name: string | null; key: string; result: { readonly entry: unknown } | VolumeProblem }> {
   const prefix = `config/iam/${directory}`;
   for await (const stored of walkKeys(deployment, `${SYSTEM_BUCKET}/${prefix}`)) {
     const { key, problem } = stored;
@@ -194,5 +197,5 @@ function pack(entries: Entries, problems: readonly NamedProblem[]): MinioIdentit
     return pack(createEntries(), [TOO_LARGE]);
   // MinIO writes a mapping for each OpenID login, and removes it when the credentials expire.
   const lasting = files.filter(([name]) => name !== 'stsuser_mappings.json').map(([, bytes]) => bytes.toString());
-  return { zip, problems, digest: computeDigest([lasting, problems.map(({ name }) => name)]) };
+  return { zip, problems, digest: computeJsonDigest([lasting, problems.map(({ name }) => name)]) };
 }

@@ -1,11 +1,11 @@
 /** Finds the files that an xl.meta names, and among them the data shards of a version. */
 import type { FileStatus } from '../../../common/ports/read-only-files.ts';
-import { computeDigest, fromByteString } from './codecs.ts';
+import { computeJsonDigest, fromByteString } from './codecs.ts';
 import { catchDamage, describeDamage } from './damage.ts';
 import { METADATA_FILE } from './directory-tree.ts';
-import type { Deployment, Drive } from './drive-formats.ts';
-import { MinioDamageError, type KeyFiles, type Problem } from './minio-volume.ts';
-import type { Layout } from './stored-version.ts';
+import type { MinioDeployment, SetDrive } from './drive-formats.ts';
+import { MinioDamageError, type KeyFiles, type VolumeProblem } from './minio-volume.ts';
+import type { ShardLayout } from './stored-version.ts';
 import { computeShardSize, type Shard } from './version-data.ts';
 import type { AgreedVersion } from './version-quorum.ts';
 import type { XlMeta } from './xl-meta.ts';
@@ -15,8 +15,8 @@ export type Inventory = ReadonlyMap<string, FileStatus>;
 
 /** @param path - The key's directory. */
 export async function takeInventory(
-  { files }: Deployment,
-  drive: Drive,
+  { files }: MinioDeployment,
+  drive: SetDrive,
   path: string,
   meta: XlMeta,
 ): Promise<Inventory> {
@@ -36,7 +36,7 @@ export async function takeInventory(
   return inventory;
 }
 
-export function describeFiles(drive: Drive, path: string, meta: XlMeta, inventory: Inventory): KeyFiles {
+export function describeFiles(drive: SetDrive, path: string, meta: XlMeta, inventory: Inventory): KeyFiles {
   const listPaths = (kind: FileStatus['kind']): readonly string[] =>
     [...inventory].filter(([, status]) => status.kind === kind).map(([file]) => fromByteString(file));
   return {
@@ -44,7 +44,7 @@ export function describeFiles(drive: Drive, path: string, meta: XlMeta, inventor
     partFiles: listPaths('file'),
     dataDirectories: listPaths('directory'),
     metadataFile: fromByteString(`${path}/${METADATA_FILE}`),
-    digest: computeDigest([...meta.versions.values()].map(({ version }) => version.digest)),
+    digest: computeJsonDigest([...meta.versions.values()].map(({ version }) => version.digest)),
     allocatedBytes: inventory.values().reduce((sum, status) => sum + status.allocatedBytes, meta.allocatedBytes),
   };
 }
@@ -56,10 +56,10 @@ export function describeFiles(drive: Drive, path: string, meta: XlMeta, inventor
  */
 export function locateShards(
   { version, source }: AgreedVersion,
-  layout: Layout,
+  layout: ShardLayout,
   path: string,
-  inventories: ReadonlyMap<Drive, Inventory> | null,
-): Shard[] | Problem {
+  inventories: ReadonlyMap<SetDrive, Inventory> | null,
+): Shard[] | VolumeProblem {
   const { versionId, parts, size } = version.attributes;
   const shards: Shard[] = [];
   const directory = `${path}/${layout.dataDirectory}`;

@@ -1,7 +1,7 @@
 /** Reads keys from all drives of a deployment. */
 import { isUtf8 } from 'node:buffer';
 import pMap, { pMapIterable } from 'p-map';
-import { computeDigest, fromByteString, toByteString } from './codecs.ts';
+import { computeJsonDigest, fromByteString, toByteString } from './codecs.ts';
 import { catchDamage, describeDamage, HEAL_ADVICE, IMPORT_ADVICE } from './damage.ts';
 import {
   DIRECTORY_SUFFIX,
@@ -10,11 +10,17 @@ import {
   listDirectory,
   METADATA_FILE,
   toCandidate,
-  type Candidate,
+  type KeyCandidate,
 } from './directory-tree.ts';
-import type { Deployment, Drive, ErasureSet } from './drive-formats.ts';
+import type { MinioDeployment, SetDrive, ErasureSet } from './drive-formats.ts';
 import { describeFiles, locateShards, takeInventory, type Inventory } from './key-files.ts';
-import { MinioDamageError, type MinioKey, type MinioVersion, type Problem, type WalkOptions } from './minio-volume.ts';
+import {
+  MinioDamageError,
+  type MinioKey,
+  type MinioVersion,
+  type VolumeProblem,
+  type WalkOptions,
+} from './minio-volume.ts';
 import { readData } from './version-data.ts';
 import { agreeOnVersions, lacksQuorum, type AgreedVersion, type SetCopies } from './version-quorum.ts';
 import { LargeMetadataError, MAX_METADATA_BYTES, XlMetaReader, type XlMeta } from './xl-meta.ts';
@@ -27,14 +33,14 @@ const INVALID_COMPONENT = /(?:^|\/)\.{0,2}(?:\/|$)|\0/;
 
 /** @param directory - A bucket, or a directory within one. The keys are relative to it. */
 export async function* walkKeys(
-  deployment: Deployment,
+  deployment: MinioDeployment,
   directory: string,
   { after, isMetadataOnly = false, includesLeftovers = false }: WalkOptions = {},
 ): AsyncGenerator<MinioKey> {
   if (INVALID_COMPONENT.test(directory)) return;
   const root = await listDirectory(deployment, toByteString(directory));
   const candidates = findCandidates(deployment, root, '', after === undefined ? null : toByteString(after));
-  const prefetch = async (candidate: Candidate): Promise<readonly [Candidate, MinioKey | null]> => {
+  const prefetch = async (candidate: KeyCandidate): Promise<readonly [KeyCandidate, MinioKey | null]> => {
     try {
       return [candidate, await loadKey(deployment, candidate, isMetadataOnly, CONCURRENT_METADATA_BYTES)];
     } catch (error) {
@@ -48,7 +54,7 @@ export async function* walkKeys(
   }
 }
 
-export async function readKey(deployment: Deployment, bucket: string, key: string): Promise<MinioKey | null> {
+export async function readKey(deployment: MinioDeployment, bucket: string, key: string): Promise<MinioKey | null> {
   const path = `${bucket}/${key.replace(/\/$/, DIRECTORY_SUFFIX)}`;
   if (INVALID_COMPONENT.test(path)) return null;
   const directory = await listDirectory(deployment, toByteString(path));
@@ -59,8 +65,8 @@ export async function readKey(deployment: Deployment, bucket: string, key: strin
 }
 
 async function loadKey(
-  deployment: Deployment,
-  candidate: Candidate,
+  deployment: MinioDeployment,
+  candidate: KeyCandidate,
   isMetadataOnly: boolean,
   maxBytes: number,
 ): Promise<MinioKey> {
@@ -90,16 +96,16 @@ async function loadKey(
     key,
     versions: agreed.map((version) => presentVersion(deployment, version, path, inventories)),
     problem: null,
-    digest: computeDigest([key, ...agreed.map(({ version }) => version.digest)]),
+    digest: computeJsonDigest([key, ...agreed.map(({ version }) => version.digest)]),
     files: found.map(({ files }) => files),
   };
 }
 
 async function readCopy(
-  { files }: Deployment,
+  { files }: MinioDeployment,
   reader: XlMetaReader,
-  { path, entries }: Candidate,
-  drive: Drive,
+  { path, entries }: KeyCandidate,
+  drive: SetDrive,
 ): Promise<XlMeta | MinioDamageError | null> {
   const entry = entries.get(drive) ?? null;
   if (typeof entry !== 'string') return entry;
@@ -113,7 +119,7 @@ async function readCopy(
 }
 
 function collectCopies(set: ErasureSet, results: readonly (XlMeta | MinioDamageError | null)[]): SetCopies {
-  const copies = new Map<Drive, XlMeta>();
+  const copies = new Map<SetDrive, XlMeta>();
   for (const [i, drive] of set.drives.entries()) {
     const result = results[i] ?? null;
     if (result !== null && !(result instanceof MinioDamageError)) copies.set(drive, result);
@@ -122,10 +128,10 @@ function collectCopies(set: ErasureSet, results: readonly (XlMeta | MinioDamageE
 }
 
 function presentVersion(
-  deployment: Deployment,
+  deployment: MinioDeployment,
   agreed: AgreedVersion,
   path: string,
-  inventories: ReadonlyMap<Drive, Inventory> | null,
+  inventories: ReadonlyMap<SetDrive, Inventory> | null,
 ): MinioVersion {
   const { attributes, layout } = agreed.version;
   const hasData = layout !== null && attributes.size > 0 && attributes.problem === null;
@@ -144,15 +150,15 @@ function presentVersion(
   };
 }
 
-function describeListingError({ message }: MinioDamageError): Problem {
+function describeListingError({ message }: MinioDamageError): VolumeProblem {
   return describeDamage(`its directory is ${message}`, 'repair that, or heal it in MinIO');
 }
 
-function describeMetadataError(results: readonly (XlMeta | MinioDamageError | null)[]): Problem {
+function describeMetadataError(results: readonly (XlMeta | MinioDamageError | null)[]): VolumeProblem {
   const fault = results.find((result) => result instanceof MinioDamageError)?.message ?? 'on too few drives';
   return describeDamage(`its metadata is ${fault}`, /format|large/.test(fault) ? IMPORT_ADVICE : HEAL_ADVICE);
 }
 
-function createUnreadableKey(key: string, problem: Problem): MinioKey {
-  return { key, versions: [], problem, digest: computeDigest([key, null]), files: [] };
+function createUnreadableKey(key: string, problem: VolumeProblem): MinioKey {
+  return { key, versions: [], problem, digest: computeJsonDigest([key, null]), files: [] };
 }

@@ -39,13 +39,13 @@ export interface WalkOptions {
   readonly includesLeftovers?: boolean;
 }
 
-export interface Problem {
+export interface VolumeProblem {
   readonly kind: 'encrypted' | 'compressed' | 'tiered' | 'damaged';
   /** A lowercase clause, which includes the way out if there is one. */
   readonly reason: string;
 }
 
-export interface NamedProblem extends Problem {
+export interface NamedProblem extends VolumeProblem {
   /** For example "policy backup" or "user alice". */
   readonly name: string;
 }
@@ -75,7 +75,7 @@ export interface MinioBucket {
   /** The documents that are set. */
   readonly settings: Readonly<Partial<Record<BucketSettingName, Buffer>>>;
   /** If set, the settings are unknown, not absent: the bucket may have a Deny, versioning or a lock. */
-  readonly problem: Problem | null;
+  readonly problem: VolumeProblem | null;
 }
 
 export interface MinioKey {
@@ -84,7 +84,7 @@ export interface MinioKey {
   /** Newest first. */
   readonly versions: readonly MinioVersion[];
   /** If set, `versions` and `files` are empty, and an unknown number of versions or keys cannot be read. */
-  readonly problem: Problem | null;
+  readonly problem: VolumeProblem | null;
   /** Changes with any version or its metadata, tags or lock, but not with a restart, a scan or healed data. */
   readonly digest: string;
   /** One entry for each drive whose xl.meta of this key has a valid checksum. */
@@ -128,22 +128,22 @@ export interface MinioVersion {
   /** By header name, such as "x-amz-checksum-crc32". A composite checksum ends in "-COUNT". */
   readonly checksums: Readonly<Record<string, string>>;
   /** Null if the version is readable, as far as can be told without reading its data. */
-  readonly problem: Problem | null;
+  readonly problem: VolumeProblem | null;
   /**
    * Yields the data, or a range such as one of `parts`. Each chunk has been verified against MinIO's checksum.
    *
    * @throws MinioDamageError if the version has a problem, or a shard is unreadable or corrupt.
    * @throws RangeError if the range is not within the version.
    */
-  readonly read: (range?: ByteRange) => AsyncIterable<Buffer>;
+  readonly read: (range?: VersionRange) => AsyncIterable<Buffer>;
 }
 
-export interface ByteRange {
+export interface VersionRange {
   readonly offset: number;
   readonly size: number;
 }
 
-export interface MinioPart extends ByteRange {
+export interface MinioPart extends VersionRange {
   readonly number: number;
 }
 
@@ -159,7 +159,7 @@ export interface MinioConfiguration {
   /** The settings of `mc admin config` that differ from the defaults, such as "api root_access", without values. */
   readonly settings: readonly { readonly name: string; readonly restrictsAccess: boolean }[];
   /** If set, the settings are unknown. */
-  readonly problem: Problem | null;
+  readonly problem: VolumeProblem | null;
 }
 
 /** The message is the reason of a `Problem`. */

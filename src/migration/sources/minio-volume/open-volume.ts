@@ -1,11 +1,11 @@
 /** The entry points of the reader. Import this module dynamically, so that an ordinary start does not load it. */
 import { z } from 'zod';
 import type { ReadOnlyFiles } from '../../../common/ports/read-only-files.ts';
-import { listBuckets } from './buckets.ts';
+import { listVolumeBuckets } from './buckets.ts';
 import { loadCodecs } from './codecs.ts';
-import { readConfiguration } from './configuration.ts';
+import { readMinioConfiguration } from './configuration.ts';
 import { describeDamage } from './damage.ts';
-import { IMPORT_INSTEAD, readDeployment, refuseVolume, SYSTEM_BUCKET, type Deployment } from './drive-formats.ts';
+import { IMPORT_INSTEAD, readDeployment, refuseVolume, SYSTEM_BUCKET, type MinioDeployment } from './drive-formats.ts';
 import { readIdentities } from './identities.ts';
 import { readKey, walkKeys } from './key-reader.ts';
 import type { MinioVolume, NamedProblem } from './minio-volume.ts';
@@ -28,17 +28,17 @@ export async function openMinioVolume(files: ReadOnlyFiles, directories: readonl
     ),
     warnings: deployment.warnings,
     problems: await checkPools(deployment),
-    listBuckets: () => listBuckets(deployment),
+    listBuckets: () => listVolumeBuckets(deployment),
     walk: (bucket, options) => walkKeys(deployment, bucket, options),
     readKey: (bucket, key) => readKey(deployment, bucket, key),
     readIdentities: (kmsKey) => readIdentities(deployment, kmsKey),
-    readConfiguration: (environment, kmsKey) => readConfiguration(deployment, environment, kmsKey),
+    readConfiguration: (environment, kmsKey) => readMinioConfiguration(deployment, environment, kmsKey),
     countIncompleteUploads: () => countIncompleteUploads(deployment),
   };
 }
 
 /** A format.json describes only its own pool. Each pool has a copy of pool.bin, which lists them all. */
-async function checkPools(deployment: Deployment): Promise<readonly NamedProblem[]> {
+async function checkPools(deployment: MinioDeployment): Promise<readonly NamedProblem[]> {
   const pools = Map.groupBy(deployment.sets, ({ pool }) => pool);
   const isComplete = deployment.sets.every(({ size, drives }) => drives.length === size);
   let isVerified = false;
@@ -65,7 +65,7 @@ async function checkPools(deployment: Deployment): Promise<readonly NamedProblem
   return [{ name: 'list of pools', ...describeDamage('it is unreadable, so MinIO may have had more drives', advice) }];
 }
 
-async function countIncompleteUploads(deployment: Deployment): Promise<number> {
+async function countIncompleteUploads(deployment: MinioDeployment): Promise<number> {
   let count = 0;
   for await (const { versions } of walkKeys(deployment, `${SYSTEM_BUCKET}/multipart`, { isMetadataOnly: true }))
     if (versions.length > 0) count++;

@@ -1,8 +1,8 @@
 /** Decodes one version of an xl.meta, and presents its metadata as MinIO's S3 API does. */
 import { z } from 'zod';
-import { compareStrings, computeDigest, createMalformedError, fromByteString, type Codecs } from './codecs.ts';
+import { compareStrings, computeJsonDigest, createMalformedError, fromByteString, type Codecs } from './codecs.ts';
 import { catchDamage, describeDamage, IMPORT_ADVICE } from './damage.ts';
-import type { MinioPart, MinioVersion, Problem } from './minio-volume.ts';
+import type { MinioPart, MinioVersion, VolumeProblem } from './minio-volume.ts';
 
 export type VersionAttributes = Omit<MinioVersion, 'read'>;
 
@@ -13,12 +13,12 @@ export interface StoredVersion {
   /** A free version, or a deleted one that awaits replication. MinIO lists neither. */
   readonly isHidden: boolean;
   /** Null for a delete marker, or if the version cannot be decoded. */
-  readonly layout: Layout | null;
+  readonly layout: ShardLayout | null;
   /** Of the attributes and the time. */
   readonly digest: string;
 }
 
-export interface Layout {
+export interface ShardLayout {
   readonly dataDirectory: string;
   readonly dataShards: number;
   readonly blockBytes: number;
@@ -112,12 +112,16 @@ export function decodeVersion({ decode }: Codecs, header: Buffer, body: Buffer):
   return createDamagedCopy(id, modifiedNs, problem);
 }
 
-export function createDamagedCopy(id: string, modifiedNs: bigint, problem: Problem): VersionCopy {
+export function createDamagedCopy(id: string, modifiedNs: bigint, problem: VolumeProblem): VersionCopy {
   return createCopy({ ...createAttributes(id, modifiedNs), problem }, modifiedNs, false);
 }
 
 function createCopy(attributes: VersionAttributes, modifiedNs: bigint, isHidden: boolean): VersionCopy {
-  const digest = computeDigest([{ ...attributes, problem: attributes.problem?.kind }, String(modifiedNs), isHidden]);
+  const digest = computeJsonDigest([
+    { ...attributes, problem: attributes.problem?.kind },
+    String(modifiedNs),
+    isHidden,
+  ]);
   return { version: { attributes, modifiedNs, isHidden, layout: null, digest }, shardNumber: 0, isInline: false };
 }
 
@@ -156,7 +160,7 @@ function describeObject(object: StoredObject): VersionCopy {
   };
   const { DDir: dataDirectory, EcM: dataShards, EcBSize: blockBytes, EcDist: distribution } = object;
   const geometry = { dataDirectory, dataShards, blockBytes, distribution };
-  const layout = { ...geometry, digest: computeDigest([geometry, parts, String(modifiedNs), attributes.etag]) };
+  const layout = { ...geometry, digest: computeJsonDigest([geometry, parts, String(modifiedNs), attributes.etag]) };
   return {
     version: { ...createCopy(attributes, modifiedNs, isHidden(system)).version, layout },
     shardNumber: object.EcIndex,
@@ -187,7 +191,7 @@ function listParts({ PartNums: numbers, PartSizes: sizes, Size: total }: StoredO
   return parts;
 }
 
-function findProblem(object: StoredObject): Problem | null {
+function findProblem(object: StoredObject): VolumeProblem | null {
   const { MetaSys: system, EcM: dataShards, EcN: parityShards, EcDist: distribution } = object;
   const names = [...system.keys(), ...object.MetaUsr.keys()];
   if (system.get(`${INTERNAL}transition-status`) === 'complete')

@@ -4,9 +4,9 @@ import { z } from 'zod';
 import { decryptStream } from '../../../compat/minio/admin/body-cipher.ts';
 import { parseJson } from './codecs.ts';
 import { catchDamage, describeDamage } from './damage.ts';
-import { SYSTEM_BUCKET, type Deployment } from './drive-formats.ts';
+import { SYSTEM_BUCKET, type MinioDeployment } from './drive-formats.ts';
 import { readKey } from './key-reader.ts';
-import type { MinioKey, Problem } from './minio-volume.ts';
+import type { MinioKey, VolumeProblem } from './minio-volume.ts';
 
 const MAX_FILE_BYTES = 4 * 2 ** 20;
 /** Two 16-bit numbers, the format and its version, precede the MessagePack of a .bin file. */
@@ -22,12 +22,15 @@ const wrappedKeySchema = z.object({ iv: base64, nonce: base64, bytes: base64 });
 export const MALFORMED = describeDamage('its file is malformed', 'set it again in MinIO');
 
 /** Returns null if the file does not exist. */
-export async function readSystemFile(deployment: Deployment, name: string): Promise<Buffer | Problem | null> {
+export async function readSystemFile(
+  deployment: MinioDeployment,
+  name: string,
+): Promise<Buffer | VolumeProblem | null> {
   const key = await readKey(deployment, SYSTEM_BUCKET, name);
   return key && (await readContent(key));
 }
 
-export async function readContent({ problem, versions: [version] }: MinioKey): Promise<Buffer | Problem | null> {
+export async function readContent({ problem, versions: [version] }: MinioKey): Promise<Buffer | VolumeProblem | null> {
   if (problem !== null || version === undefined || version.isDeleteMarker) return problem;
   if (version.size > MAX_FILE_BYTES) return MALFORMED;
   try {
@@ -38,7 +41,7 @@ export async function readContent({ problem, versions: [version] }: MinioKey): P
 }
 
 /** Returns undefined if the file is malformed or of an unknown version. */
-export function decodeBinaryFile<T>({ codecs }: Deployment, bytes: Buffer, schema: z.ZodType<T>): T | undefined {
+export function decodeBinaryFile<T>({ codecs }: MinioDeployment, bytes: Buffer, schema: z.ZodType<T>): T | undefined {
   if (!bytes.subarray(0, BINARY_HEADER.length).equals(BINARY_HEADER)) return undefined;
   try {
     return schema.safeParse(codecs.decode(bytes.subarray(BINARY_HEADER.length))).data;
@@ -55,9 +58,9 @@ export function decodeBinaryFile<T>({ codecs }: Deployment, bytes: Buffer, schem
  */
 export function decodeJsonFile(
   name: string,
-  content: Buffer | Problem,
+  content: Buffer | VolumeProblem,
   kmsKey: Buffer | undefined,
-): { readonly json: unknown } | Problem {
+): { readonly json: unknown } | VolumeProblem {
   if (!Buffer.isBuffer(content)) return content;
   const plaintext = content[0] === ENVELOPE_VERSION ? kmsKey && decrypt(name, content, kmsKey) : content;
   if (plaintext === undefined)

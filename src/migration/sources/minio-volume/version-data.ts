@@ -1,9 +1,9 @@
 /** Reads a version from its data shards, and verifies every block. Parity shards are never used. */
 import type { ReadOnlyFile } from '../../../common/ports/read-only-files.ts';
 import { catchDamage, describeDamage } from './damage.ts';
-import type { Deployment } from './drive-formats.ts';
-import { MinioDamageError, type ByteRange, type MinioPart } from './minio-volume.ts';
-import type { Layout } from './stored-version.ts';
+import type { MinioDeployment } from './drive-formats.ts';
+import { MinioDamageError, type VersionRange, type MinioPart } from './minio-volume.ts';
+import type { ShardLayout } from './stored-version.ts';
 
 export interface Shard {
   readonly root: string;
@@ -14,7 +14,7 @@ export interface Shard {
 }
 
 export interface VersionData {
-  readonly layout: Layout;
+  readonly layout: ShardLayout;
   readonly parts: readonly MinioPart[];
   /** The data shards, in order. */
   readonly shards: readonly Shard[];
@@ -23,13 +23,17 @@ export interface VersionData {
 const HASH_BYTES = 32;
 
 /** Returns the size of a part's shard, with its checksums. */
-export function computeShardSize({ blockBytes, dataShards }: Layout, partSize: number): number {
+export function computeShardSize({ blockBytes, dataShards }: ShardLayout, partSize: number): number {
   const measure = (bytes: number): number => (bytes === 0 ? 0 : HASH_BYTES + Math.ceil(bytes / dataShards));
   return Math.floor(partSize / blockBytes) * measure(blockBytes) + measure(partSize % blockBytes);
 }
 
 /** @throws MinioDamageError */
-export async function* readData(deployment: Deployment, data: VersionData, range: ByteRange): AsyncGenerator<Buffer> {
+export async function* readData(
+  deployment: MinioDeployment,
+  data: VersionData,
+  range: VersionRange,
+): AsyncGenerator<Buffer> {
   for (const part of data.parts) {
     const start = Math.max(range.offset - part.offset, 0);
     const end = Math.min(range.offset + range.size - part.offset, part.size);
@@ -55,7 +59,7 @@ export async function* readData(deployment: Deployment, data: VersionData, range
 }
 
 async function openShard(
-  { files }: Deployment,
+  { files }: MinioDeployment,
   { root, path, inline }: Shard,
   part: MinioPart,
   opened: ReadOnlyFile[],
@@ -68,10 +72,10 @@ async function openShard(
 }
 
 async function readBlock(
-  { codecs }: Deployment,
+  { codecs }: MinioDeployment,
   { layout, shards }: VersionData,
   files: readonly ReadOnlyFile[],
-  block: ByteRange,
+  block: VersionRange,
 ): Promise<Buffer> {
   const offset = computeShardSize(layout, block.offset);
   const size = computeShardSize(layout, block.size);

@@ -1,16 +1,16 @@
 /** Decides from the drives' copies of an xl.meta which versions a key has. */
 import { describeDamage } from './damage.ts';
-import type { Drive, ErasureSet } from './drive-formats.ts';
-import type { Problem } from './minio-volume.ts';
+import type { SetDrive, ErasureSet } from './drive-formats.ts';
+import type { VolumeProblem } from './minio-volume.ts';
 import { createDamagedCopy, type StoredVersion } from './stored-version.ts';
 import type { XlMeta } from './xl-meta.ts';
 
 /** What the drives of one set know about a key. A drive that is in neither collection could have anything. */
 export interface SetCopies {
   readonly set: ErasureSet;
-  readonly copies: ReadonlyMap<Drive, XlMeta>;
+  readonly copies: ReadonlyMap<SetDrive, XlMeta>;
   /** The drives that certainly have no xl.meta. */
-  readonly absent: readonly Drive[];
+  readonly absent: readonly SetDrive[];
 }
 
 export interface AgreedVersion {
@@ -72,7 +72,7 @@ function mergeSets(newest: AgreedVersion, others: readonly AgreedVersion[]): Agr
   return { ...newest, version: markDamaged(newest.version, describeDamage('erasure sets disagree about it', advice)) };
 }
 
-function markDamaged({ attributes, modifiedNs }: StoredVersion, problem: Problem): StoredVersion {
+function markDamaged({ attributes, modifiedNs }: StoredVersion, problem: VolumeProblem): StoredVersion {
   return createDamagedCopy(attributes.versionId, modifiedNs, problem).version;
 }
 

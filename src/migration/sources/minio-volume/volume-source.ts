@@ -14,7 +14,7 @@ import { isCheckedOnWrite, matchesMultipartEtag } from '../../copy/transfer.ts';
 import {
   MinioDamageError,
   type BucketSettingName,
-  type ByteRange,
+  type VersionRange,
   type MinioBucket,
   type MinioKey,
   type MinioVersion,
@@ -158,7 +158,7 @@ export class VolumeHistory implements source.KeyHistory {
     };
   }
 
-  #open(version: MinioVersion, { offset, size }: ByteRange): source.SourceData {
+  #open(version: MinioVersion, { offset, size }: VersionRange): source.SourceData {
     const chunks = version.read({ offset, size })[Symbol.asyncIterator]();
     const next = async (): Promise<Buffer | null> => {
       const step = await chunks.next().catch((error: unknown) => {
@@ -192,9 +192,9 @@ function checkHeaders(modifiedMs: number, object: source.SourceObject | null, cl
   }
 }
 
-function toRange({ size, parts }: MinioVersion, selector: source.DataSelector | undefined): ByteRange {
+function toRange({ size, parts }: MinioVersion, selector: source.DataSelector | undefined): VersionRange {
   if (selector === undefined) return { offset: 0, size };
-  if ('partNumber' in selector) return parts[selector.partNumber - 1] as ByteRange;
+  if ('partNumber' in selector) return parts[selector.partNumber - 1] as VersionRange;
   return { offset: selector.first, size: selector.last - selector.first + 1 };
 }
 

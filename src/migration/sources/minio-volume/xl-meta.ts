@@ -2,14 +2,14 @@
 import type { ReadOnlyFile } from '../../../common/ports/read-only-files.ts';
 import { createMalformedError, readToken, type Codecs, type Token } from './codecs.ts';
 import { describeDamage } from './damage.ts';
-import { MinioDamageError, type ByteRange } from './minio-volume.ts';
+import { MinioDamageError, type VersionRange } from './minio-volume.ts';
 import { createDamagedCopy, decodeVersion, type StoredVersion, type VersionCopy } from './stored-version.ts';
 
 export interface XlMeta {
   /** By version ID, in the stored order. */
   readonly versions: ReadonlyMap<string, VersionCopy>;
   /** Where the file holds each version's shard. */
-  readonly inlineShards: ReadonlyMap<string, ByteRange>;
+  readonly inlineShards: ReadonlyMap<string, VersionRange>;
   readonly stamp: string;
   readonly allocatedBytes: number;
 }
@@ -115,7 +115,7 @@ async function indexInlineShards(
   fileSize: number,
   versions: XlMeta['versions'],
 ): Promise<XlMeta['inlineShards']> {
-  const shards = new Map<string, ByteRange>();
+  const shards = new Map<string, VersionRange>();
   const head = await read(start, INLINE_ENTRY_BYTES);
   if (head[0] !== INLINE_VERSION) return shards;
   try {

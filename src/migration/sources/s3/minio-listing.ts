@@ -2,7 +2,12 @@
 import { digestMetadata, digestProtection } from '../../../common/domain/import-state.ts';
 import { SSE_HEADER } from '../../../common/s3-client/s3-client.ts';
 import { isResponse } from '../../../common/s3-client/s3-error.ts';
-import { findElements, getChildText, parseXml, type XmlElement } from '../../../common/s3-client/xml-response.ts';
+import {
+  findElements,
+  getChildText,
+  parseXmlResponse,
+  type ResponseElement,
+} from '../../../common/s3-client/xml-response.ts';
 import { ignoreRejection, LISTING_ROOT, type ListingExtension } from '../../copy/listing-details.ts';
 import { isReportable, retry, type RetryScope } from '../../copy/run.ts';
 import type { DetailedVersion, ListedDetails } from '../../copy/source.ts';
@@ -34,16 +39,16 @@ export function createMinioExtension(scope: RetryScope, bucket: S3Bucket): Listi
  * MinIO writes the names of user metadata into the XML without escaping them, so any uploader can break a page, or
  * hide entries in it. That takes irregular markup, or an element inside a metadata element.
  */
-function parseMinioPage(body: Buffer): XmlElement | null {
-  const root = parseXml(body);
+function parseMinioPage(body: Buffer): ResponseElement | null {
+  const root = parseXmlResponse(body);
   if (root?.name !== LISTING_ROOT) return null;
   const content = body.toString('latin1', body.indexOf(`<${LISTING_ROOT}`) + 1);
-  const isNested = ({ children }: XmlElement): boolean => children.some((child) => child.children.length > 0);
+  const isNested = ({ children }: ResponseElement): boolean => children.some((child) => child.children.length > 0);
   return IRREGULAR_MARKUP.test(content) || findElements(root, 'UserMetadata').some(isNested) ? null : root;
 }
 
 /** UserMetadata has the lock, and is absent if the key may not read the object. */
-function parseMinioEntry(entry: XmlElement): { details?: ListedDetails } {
+function parseMinioEntry(entry: ResponseElement): { details?: ListedDetails } {
   const metadata = entry.children.find(({ name }) => name === 'UserMetadata');
   if (metadata === undefined || entry.name !== 'Version') return {};
   const headers = new Map(metadata.children.map(({ name, text }) => [name.toLowerCase(), text]));

@@ -3,8 +3,8 @@ import { hash } from 'node:crypto';
 import type { HttpResponse } from '../../../common/ports/http-client.ts';
 import { unquote, type ListedVersion } from '../../../common/s3-client/listing.ts';
 import { SSE_HEADER, type Fields, type Message } from '../../../common/s3-client/s3-client.ts';
-import { isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
-import { getChildText, type XmlElement } from '../../../common/s3-client/xml-response.ts';
+import { isResponse, S3ClientError } from '../../../common/s3-client/s3-error.ts';
+import { getChildText, type ResponseElement } from '../../../common/s3-client/xml-response.ts';
 import type { Endpoint } from '../../copy/endpoint.ts';
 import { isEncrypted } from '../../copy/object-headers.ts';
 import { countGrants } from '../../copy/omissions.ts';
@@ -78,7 +78,7 @@ async function countParts(endpoint: Endpoint, request: Address): Promise<number 
     const { headers } = await endpoint.send('HEAD', { ...request, query: { ...request.query, partNumber: '1' } });
     return Number(headers.get('x-amz-mp-parts-count')) || null;
   } catch (error) {
-    if (error instanceof S3Error && !isTransient(error)) return null;
+    if (error instanceof S3ClientError && !isTransient(error)) return null;
     throw error;
   }
 }
@@ -143,11 +143,11 @@ function toCustomerKeyHeaders(key: Buffer): Fields {
 
 /** HeadObject silently omits what the access key may not read, whereas these requests fail. */
 export async function readProtection(bucket: S3Bucket, address: Address): Promise<Protection> {
-  const read = (subresource: string, rootName: string): Promise<XmlElement | null> =>
+  const read = (subresource: string, rootName: string): Promise<ResponseElement | null> =>
     bucket.endpoint
       .sendForXml(rootName, 'GET', { ...address, query: { ...address.query, [subresource]: '' } })
       .catch((error: unknown) => {
-        const isUnset = error instanceof S3Error && NO_LOCK_CODES.includes(error.code);
+        const isUnset = error instanceof S3ClientError && NO_LOCK_CODES.includes(error.code);
         if (isUnset || isResponse(error, 501)) return null;
         throw error;
       });
@@ -164,7 +164,7 @@ export async function readProtection(bucket: S3Bucket, address: Address): Promis
   };
 }
 
-function parseRetention(root: XmlElement): Protection['retention'] {
+function parseRetention(root: ResponseElement): Protection['retention'] {
   const mode = getChildText(root, 'Mode');
   if (mode === '') return null;
   const untilMs = Date.parse(getChildText(root, 'RetainUntilDate'));

@@ -1,8 +1,8 @@
 /** Reads the source of an import over S3, and over MinIO's admin API if it has one. */
 import type { Clock } from '../../../common/ports/clock.ts';
-import { listBuckets, type ListedVersion } from '../../../common/s3-client/listing.ts';
-import { ignoreStatus, isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
-import { parseXml } from '../../../common/s3-client/xml-response.ts';
+import { listRemoteBuckets, type ListedVersion } from '../../../common/s3-client/listing.ts';
+import { ignoreStatus, isResponse, S3ClientError } from '../../../common/s3-client/s3-error.ts';
+import { parseXmlResponse } from '../../../common/s3-client/xml-response.ts';
 import { fetchSetting, hasValue, parseMinioQuota } from '../../copy/bucket-settings.ts';
 import type { Endpoint } from '../../copy/endpoint.ts';
 import { createStateExtension } from '../../copy/listing-details.ts';
@@ -34,7 +34,7 @@ export class S3Source implements ImportSource {
   }
 
   listBuckets(): Promise<readonly string[]> {
-    return listBuckets(this.#options.endpoint);
+    return listRemoteBuckets(this.#options.endpoint);
   }
 
   isDown(): Promise<boolean> {
@@ -107,9 +107,9 @@ async function hasMinioRoutes(server: Server): Promise<boolean> {
 async function supportsPublicAccessBlock(endpoint: Endpoint, name: string): Promise<boolean> {
   try {
     const { body } = await endpoint.send('GET', { path: name, query: { publicAccessBlock: '' } });
-    return parseXml(body)?.name === 'PublicAccessBlockConfiguration';
+    return parseXmlResponse(body)?.name === 'PublicAccessBlockConfiguration';
   } catch (error) {
-    if (!(error instanceof S3Error) || isTransient(error)) throw error;
+    if (!(error instanceof S3ClientError) || isTransient(error)) throw error;
     return error.code === 'NoSuchPublicAccessBlockConfiguration';
   }
 }
@@ -121,7 +121,7 @@ async function isListingReturned(endpoint: Endpoint, name: string, subresources:
       await endpoint.sendForXml('ListBucketResult', 'GET', { path: name, query: { [subresource]: '' } });
     return true;
   } catch (error) {
-    if (!(error instanceof S3Error) || isTransient(error)) throw error;
+    if (!(error instanceof S3ClientError) || isTransient(error)) throw error;
     return false;
   }
 }

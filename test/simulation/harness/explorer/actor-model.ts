@@ -10,7 +10,7 @@ import { assert, assertDefined } from '../../../../src/common/domain/assert.ts';
 import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { isConditionMet, type WriteCondition } from '../../../support/conditional-writes.ts';
-import { listAllReplicas, type ReplicaSets } from '../../../../src/kv/register/joint-quorum.ts';
+import { listAllReplicas, type VotingSets } from '../../../../src/kv/register/joint-quorum.ts';
 import type { WriteIntent } from '../../../../src/kv/register/proposal.ts';
 import { ReadTally, type AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import { WriteOperation, type WriteResult, type WriteStep } from '../../../../src/kv/register/write-operation.ts';
@@ -279,7 +279,7 @@ export class ActorModel {
     return createBallot(this.#scope, assertDefined(this.#scope.actors[actor]?.rounds[round], 'the round'), layout);
   }
 
-  #getReplicaSets(layout: number): ReplicaSets {
+  #getReplicaSets(layout: number): VotingSets {
     return assertDefined(this.#scope.layouts[layout], 'the layout');
   }
 

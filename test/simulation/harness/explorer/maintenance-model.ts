@@ -6,7 +6,7 @@
 import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { PurgeTally, compareTombstone } from '../../../../src/kv/register/tombstone-purge.ts';
-import { JointQuorum, type ReplicaSets } from '../../../../src/kv/register/joint-quorum.ts';
+import { JointQuorum, type VotingSets } from '../../../../src/kv/register/joint-quorum.ts';
 import type { AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import {
   formatBallotLabel,
@@ -59,7 +59,7 @@ export function createTombstoneGcSnapshots(): Interner<TombstoneGcSnapshot> {
 export function applyTombstoneGcReply(
   gcState: TombstoneGcSnapshot & { readonly ballot: Ballot },
   { replica, snapshot }: ReplicaReply,
-  sets: ReplicaSets,
+  sets: VotingSets,
   rules: Rules,
 ): TombstoneGcSnapshot | null {
   if (compareTombstone(toAcceptorState(snapshot), gcState.ballot) === 'differs') return null;
@@ -97,7 +97,7 @@ export interface MergedPages {
  * Merges the source replicas' replies by taking the highest record, promise and tombstone GC watermark. Returns null
  * until a majority of the previous replica set has replied (R11).
  */
-export function mergeCatchUpPages(pages: readonly ReplicaReply[], sets: ReplicaSets): MergedPages | null {
+export function mergeCatchUpPages(pages: readonly ReplicaReply[], sets: VotingSets): MergedPages | null {
   const quorum = new JointQuorum({ old: sets.old, new: sets.old, isMoving: false });
   let value: AcceptedValue | null = null;
   let watermark = ZERO_BALLOT;

@@ -10,7 +10,7 @@ import type { NodeId, OpId } from '../../../../src/common/domain/ids.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import type { LiveRecord, ObjectRecord, TombstoneRecord } from '../../../../src/common/domain/stored-object.ts';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
-import type { ReplicaSets } from '../../../../src/kv/register/joint-quorum.ts';
+import type { VotingSets } from '../../../../src/kv/register/joint-quorum.ts';
 
 export interface PlannedRound {
   readonly hlc: number;
@@ -29,7 +29,7 @@ export interface ActorPlan {
 }
 
 /** Layout i has epoch i + 1. All replicas start in the first layout. */
-export interface PlannedLayout extends ReplicaSets {
+export interface PlannedLayout extends VotingSets {
   /** Nodes that become replicas in this layout. A node that was a replica before must discard its old data. */
   readonly joiningNodes: readonly NodeId[];
 }

@@ -7,7 +7,7 @@ import { SETTINGS_CACHE } from '../../../../src/documents/document-cache.ts';
 import type { Version } from '../../../../src/model/records/object-version.ts';
 import { decodeHead, decodeVersionRow } from '../../../../src/model/records/record-codec.ts';
 import { parseRowName } from '../../../../src/model/records/row-names.ts';
-import { scanRecords, type NamedRecord } from '../../../../src/model/records/scan.ts';
+import { scanRecords, type ScannedRecord } from '../../../../src/model/records/scan.ts';
 import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/download-leases.ts';
 import { findRowUpload } from '../../../../src/model/uploads/upload-records.ts';
 import type { Simulation } from '../simulation.ts';
@@ -93,7 +93,7 @@ function checkKey(history: History, key: string): readonly ReferenceVersion[] {
 
 /** Every record must hold a version that exists, or belong to the upload of one. The workload completes one part. */
 async function checkLeaks(registers: Registers, expected: Map<string, readonly ReferenceVersion[]>): Promise<void> {
-  const records: NamedRecord[] = [];
+  const records: ScannedRecord[] = [];
   for (const prefix of [`${BUCKET}/`, ROW_PREFIX])
     for await (const entry of scanRecords(registers, { prefix, limit: 1_000, includesHidden: true }))
       records.push(entry);

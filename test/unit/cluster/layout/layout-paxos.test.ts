@@ -4,7 +4,7 @@ import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { EMPTY_SLOT, type Layout } from '../../../../src/common/domain/layout.ts';
 import {
   stepLayoutAcceptor,
-  type AcceptorState,
+  type LayoutAcceptorState,
   type LayoutPaxosReply,
   type LayoutPaxosRequest,
 } from '../../../../src/cluster/layout/layout-paxos-acceptor.ts';
@@ -29,7 +29,7 @@ const valueY: Layout = { ...layout, epoch: 5, replicas: 1 };
 const lowBallot = createLayoutBallot(layout, 10, a);
 const highBallot = createLayoutBallot(layout, 20, b);
 
-const createAcceptor = (change: Partial<AcceptorState> = {}): AcceptorState => ({
+const createAcceptor = (change: Partial<LayoutAcceptorState> = {}): LayoutAcceptorState => ({
   self: a,
   layout,
   slot: EMPTY_SLOT,

@@ -11,7 +11,7 @@ import {
   planDrives,
   recordSeed,
   type Inspection,
-  type Manifest,
+  type DriveManifest,
 } from '../../../../src/host/drives/drive-plan.ts';
 import {
   assessHost,
@@ -24,7 +24,7 @@ import {
 import { mergeExpositions } from '../../../../src/platform/metrics/merge-expositions.ts';
 import { lacksMount, type DriveContents } from '../../../../src/platform/runtime/drive-files.ts';
 
-const MANIFEST: Manifest = {
+const MANIFEST: DriveManifest = {
   generation: 2,
   basePort: 7400,
   initialPorts: [],
@@ -48,7 +48,7 @@ const empty = (directory: string, contents: Partial<DriveContents> = {}): Inspec
   secret: null,
   ...contents,
 });
-const used = (directory: string, port: number, manifest: Manifest | null = MANIFEST): Inspection =>
+const used = (directory: string, port: number, manifest: DriveManifest | null = MANIFEST): Inspection =>
   empty(directory, {
     nodeDirectories: [`localhost_${port}`],
     hasNodeData: true,

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
-import { planDrives, type Inspection, type Manifest } from '../../../../src/host/drives/drive-plan.ts';
+import { planDrives, type Inspection, type DriveManifest } from '../../../../src/host/drives/drive-plan.ts';
 import { findNamesake, planRename, rejectLoneDrive } from '../../../../src/host/drives/host-rename.ts';
 import { assessRename, type Contact } from '../../../../src/host/enrollment/enrollment-rules.ts';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
@@ -8,14 +8,14 @@ import { assertDefined } from '../../../../src/common/domain/assert.ts';
 const toSettings = (host: string, port = 7400) => ({ ...DEFAULT_SETTINGS, host, port });
 const plan = (host: string, drives: readonly Inspection[], port?: number) =>
   planRename(toSettings(host, port), drives, { hasUrls: true, id: 'new' });
-const MANIFEST: Manifest = {
+const MANIFEST: DriveManifest = {
   generation: 2,
   basePort: 7400,
   initialPorts: [],
   nodes: [0, 1].map((i) => ({ port: 7400 + i, directory: `/d${i}` })),
 };
 
-function createDrives(names: readonly string[], manifest: Manifest | null = MANIFEST): Inspection[] {
+function createDrives(names: readonly string[], manifest: DriveManifest | null = MANIFEST): Inspection[] {
   return names.map((name, i) => ({
     ...{ kind: 'readable', directory: `/d${i}`, realPath: `/d${i}`, device: i, directoryId: '' },
     ...{ isOnRootDevice: false, isUnmounted: false, isWritable: true, isConfirmed: false, hasNodeData: true },

@@ -10,7 +10,7 @@ import {
   isForming,
   type Contact,
   type EnrollmentReply,
-  type Grant,
+  type EnrollmentGrant,
   type LocalHost,
 } from '../../../../src/host/enrollment/enrollment-rules.ts';
 import { Enrollment } from '../../../../src/host/enrollment/enrollment.ts';
@@ -213,12 +213,12 @@ describe('over TLS', () => {
   });
 
   /** @param grant - Makes the host a member, whose cluster gives this verdict. */
-  function startHost(firstPort: number, index: number, grant?: () => Grant): Promise<string | null> {
+  function startHost(firstPort: number, index: number, grant?: () => EnrollmentGrant): Promise<string | null> {
     const hosts = [0, 1].map((i) => ({ name: `host${i}`, enrollment: { host: '127.0.0.1', port: firstPort + i } }));
     const scope = new TaskScope(new NodeClock(), silentLog);
     scopes.push(scope);
     const isMember = grant !== undefined;
-    const requestGrant = (): Promise<Grant> => Promise.resolve(grant?.() ?? {});
+    const requestGrant = (): Promise<EnrollmentGrant> => Promise.resolve(grant?.() ?? {});
     const deps = {
       ...{ scope, log, random: new NodeRandom(), deriveArgon2Key: deriveCheaply },
       audit: new AuditLog({ write: (line) => auditLines.push(line), wallNow: () => scope.clock.wallNow() }),
@@ -239,7 +239,7 @@ describe('over TLS', () => {
 
   test('a wiped first host waits until the cluster confirms the root key', async () => {
     const port = await reservePortRange(2);
-    const verdicts: Grant[] = [{}, { isRevoked: true }, { secret: SECRET }];
+    const verdicts: EnrollmentGrant[] = [{}, { isRevoked: true }, { secret: SECRET }];
     await startHost(port, 1, () => verdicts.shift() ?? {});
     expect([await startHost(port, 0), verdicts]).toEqual([SECRET, []]);
     expect(warnings).toContainEqual(expect.objectContaining({ message: expect.stringContaining('were revoked') }));

@@ -5,18 +5,18 @@ import {
   JointQuorum,
   listAllReplicas,
   getVotingSets,
-  type ReplicaSets,
+  type VotingSets,
 } from '../../../../src/kv/register/joint-quorum.ts';
 import { nodeId } from '../../../support/register-replica.ts';
 
 const toNodeIds = (text: string): ReturnType<typeof nodeId>[] => [...text].map(nodeId);
-const toReplicaSets = (old: string, next = old): ReplicaSets => ({
+const toReplicaSets = (old: string, next = old): VotingSets => ({
   old: toNodeIds(old),
   new: toNodeIds(next),
   isMoving: old !== next,
 });
 
-function isQuorum(replicaSets: ReplicaSets, voters: string): boolean {
+function isQuorum(replicaSets: VotingSets, voters: string): boolean {
   const quorum = new JointQuorum(replicaSets);
   for (const id of toNodeIds(voters)) quorum.recordVote(id);
   return quorum.isReached;

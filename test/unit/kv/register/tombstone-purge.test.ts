@@ -3,14 +3,14 @@ import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.t
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { getBallotToExceed, type AcceptorState } from '../../../../src/kv/register/acceptor.ts';
 import { decidePurge, PurgeTally, compareTombstone } from '../../../../src/kv/register/tombstone-purge.ts';
-import type { ReplicaSets } from '../../../../src/kv/register/joint-quorum.ts';
+import type { VotingSets } from '../../../../src/kv/register/joint-quorum.ts';
 import { ballot, nodeId } from '../../../support/register-replica.ts';
 
 const TOMBSTONE_BALLOT = ballot(5);
 const LOWER_BALLOT = ballot(4);
 const HIGHER_BALLOT = ballot(6);
 const [a, b, c] = [nodeId('a'), nodeId('b'), nodeId('c')];
-const STABLE_REPLICA_SETS: ReplicaSets = { old: [a, b, c], new: [a, b, c], isMoving: false };
+const STABLE_REPLICA_SETS: VotingSets = { old: [a, b, c], new: [a, b, c], isMoving: false };
 
 /** Builds a replica's Paxos state for one key. `watermark` bounds the ballots of purged tombstones. */
 const buildState = (promised: Ballot, accepted: Ballot, watermark: Ballot = ZERO_BALLOT): AcceptorState => ({
@@ -101,7 +101,7 @@ describe('purge tally', () => {
     expect(tally.fail(a)).toBe('abort');
   });
   test('aborts while the token range is being rebalanced', () => {
-    const moving: ReplicaSets = { old: [a, b, c], new: [b, c, nodeId('d')], isMoving: true };
+    const moving: VotingSets = { old: [a, b, c], new: [b, c, nodeId('d')], isMoving: true };
     const tally = new PurgeTally(moving, ALL_RULES);
     for (const id of [a, b, c]) tally.add(id, 'equal');
     expect(tally.decision).toBe('abort');

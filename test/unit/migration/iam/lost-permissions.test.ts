@@ -5,7 +5,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import { basename } from 'node:path';
 import { expect, test } from '@jest/globals';
-import { OPERATIONS } from '../../../../src/api/s3/s3-operations.ts';
+import { S3_OPERATIONS } from '../../../../src/api/s3/s3-operations.ts';
 import { listLostRequests } from '../../../../src/migration/iam/lost-permissions.ts';
 import { RESOURCE_ACTIONS } from '../../../../src/iam/access/actions.ts';
 import { parseStoredIdentityPolicy } from '../../../../src/iam/access/identity-policy.ts';
@@ -79,7 +79,7 @@ function listReports(action: string): readonly string[] {
 
 test("the lack of an operation's action is reported, unless MinIO requires it too or lacks the operation", () => {
   const exempt = toActions(`${SHARED_ACTIONS} ${OWN_ACTIONS}`);
-  const actions = OPERATIONS.flatMap(({ handler }) => ('action' in handler ? handler.action : []));
+  const actions = S3_OPERATIONS.flatMap(({ handler }) => ('action' in handler ? handler.action : []));
   expect(actions.filter((action) => !exempt.includes(action) && listReports(action).length === 0)).toEqual([]);
 });
 

@@ -4,7 +4,7 @@ import type { BucketSettings, QuotaLimits, Usage } from '../../../../src/model/b
 import { getMetadataLimit } from '../../../../src/model/buckets/quotas.ts';
 import { BUCKET_USAGE_PREFIX, updateValue, USAGE_SUMMARY_NAME } from '../../../../src/model/buckets/usage.ts';
 import type { ObjectModel } from '../../../../src/model/object-model.ts';
-import type { PutObject } from '../../../../src/model/objects/objects.ts';
+import type { PutObjectInput } from '../../../../src/model/objects/objects.ts';
 import type { Upload } from '../../../../src/model/uploads/upload-records.ts';
 import { authorizeOwner, createTestObjectStore } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildPut, PLAIN_OBJECT, StoreFixture } from '../../../support/store-fixture.ts';
@@ -25,7 +25,7 @@ const settle = (write: Promise<unknown>): Promise<string> =>
     () => STORED,
     (error: unknown) => (error as { code: string }).code,
   );
-const write = (key: string, request: PutObject, node = fixture.peer): Promise<string> =>
+const write = (key: string, request: PutObjectInput, node = fixture.peer): Promise<string> =>
   settle(node.objects.put(authorizeOwner(BUCKET, key), request));
 const put = (key: string, size: number, node = fixture.peer): Promise<string> =>
   write(key, buildPut(Buffer.alloc(size)), node);

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { BusyError, Lease } from '../../../../src/services/bucket-replication/lease.ts';
+import { BusyError, ReplicationLease } from '../../../../src/services/bucket-replication/lease.ts';
 import { Documents } from '../../../../src/documents/documents.ts';
 import { REPLICATION_LEASE_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
@@ -7,7 +7,7 @@ import { ManualClock } from '../../../support/replica-cluster.ts';
 
 test('a lease is exclusive until it expires, and only its holder can release it', async () => {
   const deps = { documents: new Documents(new MemoryObjects()), clock: new ManualClock() };
-  const createLease = (): Lease => new Lease(deps, `${REPLICATION_LEASE_PREFIX}a`);
+  const createLease = (): ReplicationLease => new ReplicationLease(deps, `${REPLICATION_LEASE_PREFIX}a`);
   const [first, second] = [createLease(), createLease()];
   await first.hold();
   await expect(second.hold()).rejects.toThrow(BusyError);

@@ -24,7 +24,7 @@ import { Endpoint } from '../../../../../src/migration/copy/endpoint.ts';
 import type { RingJson } from '../../../../../src/common/domain/api-types.ts';
 import { findRisk, type MinioFilesReport } from '../../../../../src/migration/minio-files.ts';
 import type { Message } from '../../../../../src/common/s3-client/s3-client.ts';
-import { S3Error } from '../../../../../src/common/s3-client/s3-error.ts';
+import { S3ClientError } from '../../../../../src/common/s3-client/s3-error.ts';
 import type { MinioKey } from '../../../../../src/migration/sources/minio-volume/minio-volume.ts';
 import { openMinioVolume } from '../../../../../src/migration/sources/minio-volume/open-volume.ts';
 import { NodeClock } from '../../../../../src/platform/runtime/node-clock.ts';
@@ -429,7 +429,7 @@ describe('with the import', () => {
     const upload = target.upload.bind(target);
     let remaining = count;
     target.upload = (...args) =>
-      remaining-- > 0 ? Promise.reject(new S3Error('full', { status: 507 })) : upload(...args);
+      remaining-- > 0 ? Promise.reject(new S3ClientError('full', { status: 507 })) : upload(...args);
   };
 
   test('the copy waits for the space that an interrupted run still takes', () =>
@@ -463,7 +463,10 @@ describe('with the import', () => {
     };
     const cutOff = (target: Endpoint, isDamaged: (message: Message) => boolean): void => {
       const download = target.download.bind(target);
-      const body = { next: () => Promise.reject(new S3Error('cut off', { status: 500 })), cancel: () => undefined };
+      const body = {
+        next: () => Promise.reject(new S3ClientError('cut off', { status: 500 })),
+        cancel: () => undefined,
+      };
       target.download = (message) =>
         isDamaged(message) ? Promise.resolve({ status: 200, headers: new Map(), body }) : download(message);
     };
@@ -498,7 +501,7 @@ describe('with the import', () => {
 
     test('does not take a denial for a deletion', () =>
       withGateway(async (target) => {
-        target.send = () => Promise.reject(new S3Error('denied', { status: 403 }));
+        target.send = () => Promise.reject(new S3ClientError('denied', { status: 403 }));
         expect(await readBack(target, await convert())).toEqual([false, false]);
       }));
   });
