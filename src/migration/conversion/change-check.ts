@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
-import { rejectConversion } from './conversion-error.ts';
+import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
 import { decideChange, hasMinioRun, type DriveFinding, type Observation } from './conversion-rules.ts';
 import { selectState, type ConversionState } from './conversion-state.ts';
 import type { MinioHost } from './minio-host.ts';

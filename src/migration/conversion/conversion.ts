@@ -11,8 +11,8 @@ import { listNodeDirectories } from '../../platform/runtime/drive-files.ts';
 import type { Endpoint } from '../copy/endpoint.ts';
 import { ImportAbortedError, isReportable } from '../copy/run.ts';
 import type { MinioVolume } from '../sources/minio-volume/minio-volume.ts';
+import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
 import { findVersionProblem } from '../sources/minio-volume/volume-source.ts';
-import { rejectConversion } from './conversion-error.ts';
 import {
   decideAttempt,
   findEmptiedRefusal,

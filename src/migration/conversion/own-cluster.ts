@@ -5,7 +5,7 @@ import { listNodeDirectories } from '../../platform/runtime/drive-files.ts';
 import { NodeDisk } from '../../platform/runtime/node-disk.ts';
 import { listLogs, readIdentity } from '../../storage/volume/identity-file.ts';
 import type { Endpoint } from '../copy/endpoint.ts';
-import { rejectConversion } from './conversion-error.ts';
+import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
 import { findClusterRefusal, MOVE_ASIDE } from './conversion-rules.ts';
 import type { ConversionState } from './conversion-state.ts';
 import type { StateFiles } from './state-files.ts';

@@ -5,9 +5,8 @@ import { isInUseError, LOCK_WAIT_REASON } from '../../common/domain/lock-files.t
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import { isDirectoryLocked } from '../../platform/runtime/directory-lock.ts';
-import { appendSentence, VolumeRefusalError } from '../sources/minio-volume/volume-refusal.ts';
+import { appendSentence, VolumeRefusalError, rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
 import { ChangeCheck } from './change-check.ts';
-import { rejectConversion } from './conversion-error.ts';
 import { decideStart, ONLY_COPY, type DriveFinding } from './conversion-rules.ts';
 import { selectState, type ConversionState } from './conversion-state.ts';
 import { convertVolume } from './conversion.ts';

@@ -12,8 +12,8 @@ import { NodeRandom } from '../../platform/runtime/node-random.ts';
 import { SupervisedProcess, type ProcessExit } from '../../platform/runtime/supervised-process.ts';
 import { readClusterId } from '../copy/cluster-id.ts';
 import { Endpoint } from '../copy/endpoint.ts';
+import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
 import { CONVERSION_COMMAND } from './conversion-command.ts';
-import { rejectConversion } from './conversion-error.ts';
 
 const SECRET_BYTES = 32;
 const MAX_RESPONSE_BYTES = 64 * 2 ** 20;

@@ -3,7 +3,7 @@ import { posix } from 'node:path';
 import { z } from 'zod';
 import { appendText, readLines, removeFile, replaceFile } from '../../platform/runtime/conversion-files.ts';
 import { formatSubject } from '../copy/report.ts';
-import { rejectConversion } from './conversion-error.ts';
+import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
 import {
   UNCARRIED_KINDS,
   type ConversionState,

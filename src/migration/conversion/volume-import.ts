@@ -9,13 +9,13 @@ import { formatSubject, ImportReport, type ImportProblem, type ProblemKind } fro
 import { attemptStep, createRun, isTransient, retry, type ImportRun, type KeyResult } from '../copy/run.ts';
 import { abortUpload } from '../copy/transfer.ts';
 import type { MinioKey, MinioVolume } from '../sources/minio-volume/minio-volume.ts';
+import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
 import {
   createVolumeSource,
   findVersionProblem,
   type ScannedBucket,
   type VolumeHistory,
 } from '../sources/minio-volume/volume-source.ts';
-import { rejectConversion } from './conversion-error.ts';
 import type { KeyDeletion } from './deletion/key-deletion.ts';
 import type { Progress } from './progress.ts';
 import type { UncarriedEntry } from './uncarried-list.ts';

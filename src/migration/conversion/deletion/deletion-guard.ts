@@ -2,7 +2,7 @@
 import { sleep } from '../../../common/ports/clock.ts';
 import { MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
 import { canSeeAllProcesses, findMinioProcess, readLatestChange } from '../../../platform/runtime/minio-activity.ts';
-import { rejectConversion } from '../conversion-error.ts';
+import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';
 import type { MinioDrives } from '../minio-host.ts';
 
 /** Even an idle MinIO leaves a trace every minute. */

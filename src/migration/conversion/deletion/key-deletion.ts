@@ -10,7 +10,7 @@ import type { FileRemover } from '../../../common/ports/file-remover.ts';
 import { toByteString } from '../../sources/minio-volume/codecs.ts';
 import { DIRECTORY_SUFFIX } from '../../sources/minio-volume/directory-tree.ts';
 import type { KeyFiles, MinioKey, MinioVolume } from '../../sources/minio-volume/minio-volume.ts';
-import { rejectConversion } from '../conversion-error.ts';
+import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';
 import type { ConversionState, JournalEntry } from '../conversion-state.ts';
 import { addToSum } from '../fingerprint.ts';
 import { createJournalFilter, toFingerprintItem, isSameKey } from '../volume-scan.ts';

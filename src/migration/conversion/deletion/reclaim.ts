@@ -4,7 +4,7 @@ import { pMapIterable } from 'p-map';
 import type { ReadOnlyFiles } from '../../../common/ports/read-only-files.ts';
 import type { KeptReason, MinioFilesReport, ServingCluster } from '../../minio-files.ts';
 import type { MinioKey, MinioVolume } from '../../sources/minio-volume/minio-volume.ts';
-import { rejectConversion } from '../conversion-error.ts';
+import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';
 import { findClusterRefusal, hasMinioRun, listChanges } from '../conversion-rules.ts';
 import type { ConversionState } from '../conversion-state.ts';
 import { compareBuckets } from '../fingerprint.ts';

@@ -7,7 +7,7 @@ import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts'
 import { NodeDisk } from '../../../platform/runtime/node-disk.ts';
 import { IMPORT_INSTEAD } from '../../sources/minio-volume/drive-formats.ts';
 import type { MinioVolume } from '../../sources/minio-volume/minio-volume.ts';
-import { rejectConversion } from '../conversion-error.ts';
+import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';
 import type { ServerSetup } from '../private-cluster.ts';
 import { getDataDirectory } from '../state-files.ts';
 import { findIndexShortage, findSpaceShortages, type Demand, type DriveSpace } from './capacity-check.ts';

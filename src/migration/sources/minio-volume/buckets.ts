@@ -13,7 +13,7 @@ import {
   listSubdirectories,
   type Directory,
 } from './directory-tree.ts';
-import { refuseVolume, SYSTEM_BUCKET, type MinioDeployment, type ErasureSet } from './drive-formats.ts';
+import { SYSTEM_BUCKET, type MinioDeployment, type ErasureSet } from './drive-formats.ts';
 import { walkKeys } from './key-reader.ts';
 import {
   MinioDamageError,
@@ -24,6 +24,7 @@ import {
 } from './minio-volume.ts';
 import { bytesSchema } from './stored-version.ts';
 import { decodeBinaryFile, MALFORMED, readSystemFile } from './system-files.ts';
+import { rejectConversion } from './volume-refusal.ts';
 
 const FIELDS: Readonly<Record<BucketSettingName, string>> = {
   policy: 'PolicyConfigJSON',
@@ -57,7 +58,7 @@ const metadataSchema = z.looseObject({ Created: z.unknown(), LockEnabled: z.bool
 export async function listVolumeBuckets(deployment: MinioDeployment): Promise<MinioBuckets> {
   const root = await listDirectory(deployment, '');
   const [error] = deployment.sets.flatMap((set) => findListingError(set, root) ?? []);
-  if (error !== undefined) refuseVolume(`The root directories of MinIO's drives are ${error.message}.`);
+  if (error !== undefined) rejectConversion(`The root directories of MinIO's drives are ${error.message}.`);
   const names = listSubdirectories(root).filter(
     (name) =>
       MINIO_BUCKET_NAME.test(name) &&

@@ -5,7 +5,7 @@ import { IMPORT_COMMAND } from '../../../compat/minio/server/server-error.ts';
 import { parseJson, type Codecs } from './codecs.ts';
 import { catchDamage } from './damage.ts';
 import { MinioDamageError } from './minio-volume.ts';
-import { VolumeRefusalError } from './volume-refusal.ts';
+import { rejectConversion } from './volume-refusal.ts';
 
 export const SYSTEM_BUCKET = '.minio.sys';
 
@@ -72,19 +72,20 @@ export async function readDeployment(
   );
   const causes = warnings.length === 0 ? '' : ` (${warnings.join('; ')})`;
   const [first] = drives;
-  if (first === undefined) refuseVolume(`No drive of MinIO is readable${causes}.`);
+  if (first === undefined) rejectConversion(`No drive of MinIO is readable${causes}.`);
   for (const drive of drives) {
-    if (drive.id !== first.id) refuseVolume(`${first.root} and ${drive.root} belong to different MinIO deployments.`);
+    if (drive.id !== first.id)
+      rejectConversion(`${first.root} and ${drive.root} belong to different MinIO deployments.`);
     const twin = drives.find((other) => other !== drive && other.xl.this === drive.xl.this);
     if (twin !== undefined)
-      refuseVolume(`${drive.root} and ${twin.root} are the same drive of MinIO, or copies of it.`);
+      rejectConversion(`${drive.root} and ${twin.root} are the same drive of MinIO, or copies of it.`);
   }
   const pools = [...Map.groupBy(drives, ({ xl }) => JSON.stringify(xl.sets))].sort(([a], [b]) => (a < b ? -1 : 1));
   const ids = pools.flatMap(([, [drive]]) => drive?.xl.sets.flat() ?? []);
   if (new Set(ids).size < ids.length || drives.some(({ xl }) => !xl.sets.flat().includes(xl.this)))
-    refuseVolume("The format.json files of MinIO's drives contradict each other.");
+    rejectConversion("The format.json files of MinIO's drives contradict each other.");
   if (ids.length > roots.length)
-    refuseVolume(
+    rejectConversion(
       `MinIO has at least ${ids.length} drives, but only ${roots.length} were given. If they are all on this host, ` +
         "give them all. One host's share of a distributed MinIO cannot be converted.",
       IMPORT_INSTEAD,
@@ -92,7 +93,7 @@ export async function readDeployment(
   const sets = pools.flatMap(([, members], pool) => arrangeSets(members, pool));
   for (const set of sets)
     if (countUnavailable(set) > set.size / 2)
-      refuseVolume(
+      rejectConversion(
         `Only ${set.size - countUnavailable(set)} of the ${set.size} drives of an erasure set of MinIO are usable, ` +
           `which is no quorum${causes}. Mount the others.`,
       );
@@ -123,7 +124,7 @@ async function readFormat(files: ReadOnlyFiles, root: string): Promise<z.infer<t
   const kind = kindSchema.safeParse(json).data?.format;
   if (kind === undefined) return 'malformed';
   const description = kind === 'fs' ? "the format of MinIO's former file system mode" : 'an older or unknown format';
-  return formatSchema.safeParse(json).data ?? refuseVolume(`${root} has ${description}.`, IMPORT_INSTEAD);
+  return formatSchema.safeParse(json).data ?? rejectConversion(`${root} has ${description}.`, IMPORT_INSTEAD);
 }
 
 /** Recent releases keep the file after the heal. */
@@ -144,8 +145,4 @@ async function readPlainFile(files: ReadOnlyFiles, root: string, name: string): 
   } finally {
     await file?.close();
   }
-}
-
-export function refuseVolume(reason: string, adviceIfIntact?: string): never {
-  throw new VolumeRefusalError(reason, adviceIfIntact);
 }

@@ -5,12 +5,13 @@ import { listVolumeBuckets } from './buckets.ts';
 import { loadCodecs } from './codecs.ts';
 import { readMinioConfiguration } from './configuration.ts';
 import { describeDamage } from './damage.ts';
-import { IMPORT_INSTEAD, readDeployment, refuseVolume, SYSTEM_BUCKET, type MinioDeployment } from './drive-formats.ts';
+import { IMPORT_INSTEAD, readDeployment, SYSTEM_BUCKET, type MinioDeployment } from './drive-formats.ts';
 import { readIdentities } from './identities.ts';
 import { readKey, walkKeys } from './key-reader.ts';
 import type { MinioVolume, NamedProblem } from './minio-volume.ts';
 import { bytesSchema } from './stored-version.ts';
 import { decodeBinaryFile, readSystemFile } from './system-files.ts';
+import { rejectConversion } from './volume-refusal.ts';
 
 /** `cl` is the pool's argument on MinIO's command line. */
 const poolsSchema = z.object({ pls: z.array(z.object({ cl: bytesSchema })) });
@@ -50,13 +51,13 @@ async function checkPools(deployment: MinioDeployment): Promise<readonly NamedPr
     if (listed === undefined) continue;
     isVerified = true;
     if (listed.length !== pools.size)
-      refuseVolume(
+      rejectConversion(
         `MinIO last ran with ${listed.length} pools, but the given drives belong to ${pools.size}. Give the drives ` +
           "of exactly those pools. One host's share of a distributed MinIO cannot be converted.",
         IMPORT_INSTEAD,
       );
     if (!isComplete && listed.some(({ cl }) => cl.includes('://')))
-      refuseVolume('These drives are only a share of a distributed MinIO.', IMPORT_INSTEAD);
+      rejectConversion('These drives are only a share of a distributed MinIO.', IMPORT_INSTEAD);
   }
   // A lone drive cannot have other pools.
   if (isVerified || !isUnreadable || deployment.sets.every(({ size }) => size === 1)) return [];

@@ -14,3 +14,11 @@ export class VolumeRefusalError extends DhtError {
 export function appendSentence(text: string, sentence: string): string {
   return `${text}${text.endsWith('.') ? '' : '.'} ${sentence}`;
 }
+
+/**
+ * @param adviceIfIntact - Left out once files of MinIO have been deleted.
+ * @throws DhtError DHT_ERR_MINIO_VOLUME. The message must say how to continue.
+ */
+export function rejectConversion(reason: string, adviceIfIntact?: string): never {
+  throw new VolumeRefusalError(reason, adviceIfIntact);
+}
