@@ -148,7 +148,7 @@ export class StatusReporter {
       drives: this.#components.drives?.list() ?? new Map(),
       fork: this.#components.member.membership.fork,
       overload: this.#components.member.driver.current()?.overload ?? NO_OVERLOAD,
-      localWarnings: [...configuration.listWarnings(), ...this.platformWarnings],
+      localWarnings: [...this.#listUpgradeWarnings(), ...configuration.listWarnings(), ...this.platformWarnings],
       storageProblem: detail === 'ok' ? null : detail,
       moves: {
         ranges: catchUp?.rangesLeft ?? 0,
@@ -320,6 +320,11 @@ export class StatusReporter {
       isOk: state === 'serving' || state === 'leaving',
       reason: diskStatus === 'ok' ? detail : `${detail}. ${diskStatus}`,
     };
+  }
+
+  #listUpgradeWarnings(): readonly string[] {
+    const obstacle = this.#node.getUpgradeObstacle();
+    return obstacle === null ? [] : [`This node serves no clients: ${obstacle}.`];
   }
 
   getStartupHealth(): HealthView {

@@ -125,6 +125,7 @@ describe('a cluster that release 0.5.0 left at version 10', () => {
       await restart(scenario, a, OLD, NEW);
       const node = getNode(scenario, a);
       expect(node.readiness()).toEqual({ isOk: false, reason: expect.stringContaining('version 10 (node:3)') });
+      expect(node.ring().warnings.join()).toContain('DHT_PROTOCOL_MAX');
       expect(await node.objects.stage('x', Buffer.from('text'), 'BLAKE3')).toMatchObject({ code: 'DHT_ERR_NOT_READY' });
       await restart(scenario, c, UNGATED_VERSION, OLD);
       expect([node.readiness().isOk, node.view().protocolMin]).toEqual([true, OLD]);
