@@ -39,7 +39,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/iam/identity/legacy-token.ts',
+    'src/iam/identity/legacy/legacy-token.ts',
     ['test/unit/iam/identity/auth-requirement.slow.test.ts'],
     [
       ['upgrade: a token that the cluster revoked is valid', 'if (isStored === true) return true;', ''],
@@ -53,8 +53,8 @@ export const MUTANTS: readonly Mutant[] = [
     [['upgrade: a root key replaces unmigrated tokens', 'tokensMigrated !== null', 'true']],
   ),
   ...createMutants(
-    'src/app/program/token-volume.ts',
-    ['test/unit/app/program/token-volume.test.ts'],
+    'src/app/program/legacy/token-volume.ts',
+    ['test/unit/app/program/legacy/token-volume.test.ts'],
     [
       [
         'upgrade: a directory with tokens is opened',

@@ -19,7 +19,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['slash: a stale node stores a slash', 'if (!dropsLeadingSlash(setting)) return;', 'if (setting) return;'],
     ['slash: a pinned bucket drops the slash', "current === 'pinned' ? 'retained'", "current === 'pinned' ? found"],
   ]),
-  ...createMutants('src/model/buckets/key-scan.ts', MIGRATION_TESTS, [
+  ...createMutants('src/model/buckets/legacy/key-scan.ts', MIGRATION_TESTS, [
     ['slash: the scan misses an upload', '(record).bucketId === id', '(record).bucketId !== id'],
     ['slash: the scan misses a delete marker', 'includesHidden: true', 'includesHidden: false'],
   ]),

@@ -6,7 +6,7 @@ import { parseArgs } from 'node:util';
 import { DhtError } from '../common/domain/error-catalog.ts';
 import { isLoopback, type NodeAddress } from '../common/domain/node-address.ts';
 import { UNGATED_VERSION } from '../common/domain/protocol-versions.ts';
-import { describeRemovedSetting } from '../common/domain/removed-settings.ts';
+import { describeRemovedSetting } from '../common/domain/legacy/removed-settings.ts';
 import { findWebsiteConflict } from '../common/domain/website-hosts.ts';
 import { findDirectoryOverlap, listDataDirectories } from './data-directories.ts';
 import { findPortConflict } from './port-conflict.ts';

@@ -21,7 +21,7 @@ import { parseManifest } from '../../host/drives/drive-plan.ts';
 import { readMembers } from '../../host/drives/drive-platform.ts';
 import { DRIVE_TIMEOUT_MS } from '../../host/drives/drive.ts';
 import { rejectLoneDrive } from '../../host/drives/host-rename.ts';
-import { rejectTokenVolume } from './token-volume.ts';
+import { rejectTokenVolume } from './legacy/token-volume.ts';
 
 /**
  * @param isSupervisor - A supervisor finds the node of each drive itself.

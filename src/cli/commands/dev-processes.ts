@@ -1,4 +1,4 @@
-import { describeRemovedSetting } from '../../common/domain/removed-settings.ts';
+import { describeRemovedSetting } from '../../common/domain/legacy/removed-settings.ts';
 import type { ChildProcess } from '../../common/ports/child-processes.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { CommandContext } from './command-context.ts';

@@ -22,7 +22,7 @@ import type { Documents } from '../../documents/documents.ts';
 import { AUTH_REQUIRED_NAME } from '../../documents/reserved-names.ts';
 import { storeAuthRequirement, type AuthRecord, type RevocationList } from './auth-record.ts';
 import type { Credential, Freshness } from './identities.ts';
-import { LegacyToken } from './legacy-token.ts';
+import { LegacyToken } from './legacy/legacy-token.ts';
 
 export interface AuthRequirementDeps {
   readonly documents: Documents;

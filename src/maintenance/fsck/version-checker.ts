@@ -12,7 +12,7 @@ import type { Registers } from '../../common/domain/register-update.ts';
 import { sleep, type Clock } from '../../common/ports/clock.ts';
 import type { ReplicaChecker } from '../../common/ports/replica-checker.ts';
 import { getCiphertextSize } from '../../model/encryption/chunked-gcm.ts';
-import { isLegacySalt } from '../../model/encryption/legacy-ctr.ts';
+import { isLegacySalt } from '../../model/encryption/legacy/legacy-ctr.ts';
 import type { Ciphers } from '../../model/encryption/object-cipher.ts';
 import { verifyContent } from '../../model/records/content-mac.ts';
 import type { ObjectContent, Version } from '../../model/records/object-version.ts';

@@ -36,7 +36,7 @@ import {
   type BucketRecord,
   type BucketSettings,
 } from './bucket.ts';
-import { planDroppingBucket, type KeyScanDeps } from './key-scan.ts';
+import { planDroppingBucket, type KeyScanDeps } from './legacy/key-scan.ts';
 import { REPLICATION_SUBSCRIPTION } from './replication-rules.ts';
 import { throwIfDisconnected } from '../../common/domain/object-operation.ts';
 import { runInSlice } from '../../common/pacing/time-slice.ts';

@@ -21,7 +21,7 @@ import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { isBuiltIn } from '../records/records.ts';
 import { dropsLeadingSlash, splitName, type Bucket, type LeadingSlash } from './bucket.ts';
 import type { Buckets } from './buckets.ts';
-import { inspectKeys, type BucketRef, type KeyScanDeps } from './key-scan.ts';
+import { inspectKeys, type BucketRef, type KeyScanDeps } from './legacy/key-scan.ts';
 
 export interface KeyNamesDeps extends KeyScanDeps {
   readonly buckets: Pick<Buckets, 'find' | 'listNames' | 'migratesLeadingSlash' | 'scan' | 'update'>;

@@ -28,7 +28,7 @@ import {
   getLegacyWrappingContext,
   isLegacySalt,
   type CtrDecipher,
-} from './legacy-ctr.ts';
+} from './legacy/legacy-ctr.ts';
 import {
   isProtectedEtag,
   CIPHER_KEY_BYTES,

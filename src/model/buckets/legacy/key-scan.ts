@@ -1,13 +1,13 @@
 /** Finds the `leadingSlash` setting that a bucket's stored keys allow. See key-names.ts. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { isLostRecord } from '../../common/domain/lost-record.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
-import { decodeHead, decodeRow } from '../records/record-codec.ts';
-import { BUILT_IN_STAMP, isInBucket } from '../records/records.ts';
-import { getTablePrefix } from '../records/row-names.ts';
-import { scanRecords } from '../records/scan.ts';
-import type { Seq } from '../records/seq.ts';
-import type { Bucket, BucketSettings, LeadingSlash } from './bucket.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { isLostRecord } from '../../../common/domain/lost-record.ts';
+import type { Registers } from '../../../common/domain/register-update.ts';
+import { decodeHead, decodeRow } from '../../records/record-codec.ts';
+import { BUILT_IN_STAMP, isInBucket } from '../../records/records.ts';
+import { getTablePrefix } from '../../records/row-names.ts';
+import { scanRecords } from '../../records/scan.ts';
+import type { Seq } from '../../records/seq.ts';
+import type { Bucket, BucketSettings, LeadingSlash } from '../bucket.ts';
 
 export interface KeyScanDeps {
   readonly registers: Pick<Registers, 'list'>;

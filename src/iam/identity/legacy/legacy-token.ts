@@ -3,14 +3,14 @@
  * Kubernetes. These records may be the only evidence that such a key is revoked.
  */
 import { hash } from 'node:crypto';
-import { Sleeper } from '../../common/pacing/sleeper.ts';
-import type { Clock } from '../../common/ports/clock.ts';
-import type { LocalReplica } from '../../common/ports/local-replica.ts';
-import { LEGACY_TOKEN_NAME } from '../access/principal.ts';
-import { DocumentCache, SETTINGS_CACHE } from '../../documents/document-cache.ts';
-import type { Documents } from '../../documents/documents.ts';
-import { REVOKED_TOKEN_PREFIX } from '../../documents/reserved-names.ts';
-import type { Credential, Freshness } from './identities.ts';
+import { Sleeper } from '../../../common/pacing/sleeper.ts';
+import type { Clock } from '../../../common/ports/clock.ts';
+import type { LocalReplica } from '../../../common/ports/local-replica.ts';
+import { LEGACY_TOKEN_NAME } from '../../access/principal.ts';
+import { DocumentCache, SETTINGS_CACHE } from '../../../documents/document-cache.ts';
+import type { Documents } from '../../../documents/documents.ts';
+import { REVOKED_TOKEN_PREFIX } from '../../../documents/reserved-names.ts';
+import type { Credential, Freshness } from '../identities.ts';
 
 export interface LegacyTokenDeps {
   readonly documents: Documents;

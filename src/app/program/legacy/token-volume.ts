@@ -1,7 +1,7 @@
 /** Refuses a data directory that release 0.3.0 protected with gateway tokens, before anything is written to it. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { Disk } from '../../common/ports/disk.ts';
-import { INITIAL_LOG_NAME, readIdentity } from '../../storage/volume/identity-file.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import type { Disk } from '../../../common/ports/disk.ts';
+import { INITIAL_LOG_NAME, readIdentity } from '../../../storage/volume/identity-file.ts';
 
 /** How the `token-state` file starts if the node has never loaded a token. */
 const NO_TOKENS = '{"loaded":[],"revoked":[]}';

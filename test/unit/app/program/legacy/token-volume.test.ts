@@ -1,11 +1,11 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
-import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
-import { rejectForeignVolumes } from '../../../../src/app/program/foreign-volume.ts';
-import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import { getNodeDirectory } from '../../../../src/node/lifecycle/node-storage.ts';
-import { formatIdentity, type Identity } from '../../../../src/storage/volume/identity-file.ts';
+import { DEFAULT_SETTINGS } from '../../../../../src/config/settings.ts';
+import { rejectForeignVolumes } from '../../../../../src/app/program/foreign-volume.ts';
+import type { NodeId } from '../../../../../src/common/domain/ids.ts';
+import { getNodeDirectory } from '../../../../../src/node/lifecycle/node-storage.ts';
+import { formatIdentity, type Identity } from '../../../../../src/storage/volume/identity-file.ts';
 
 const TOKENS = '{"loaded":["0123"],"revoked":[]}';
 const IDENTITY_030: Identity = {
