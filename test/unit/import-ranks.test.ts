@@ -191,6 +191,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
     'config',
     'runtime',
     'minio',
+    'host',
     'volumeSource',
   ],
   host: [...upToRank(17), 'api', 'config', 'runtime', 'minio'],

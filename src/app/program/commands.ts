@@ -57,11 +57,8 @@ export async function runCommand(): Promise<void> {
         const log = createLogger((line) => terminal.printToStderr(line), { level: 'info', format: 'text', fields: {} });
         return createOfflineExport({ clock, random, log, loadKmsKey });
       },
-      deleteMinioFiles: async (request) => {
-        const { deleteMinioFiles } = await import('../../migration/conversion/deletion/delete-command.ts');
-        const { createGuardedDisk } = await import('../../host/guarded-disk.ts');
-        return await deleteMinioFiles(request, createGuardedDisk);
-      },
+      deleteMinioFiles: async (request) =>
+        (await import('../../migration/conversion/deletion/delete-command.ts')).deleteMinioFiles(request),
       processes: new NodeChildProcesses(),
       ports: new NodeLocalPorts(),
       clock,

@@ -10,8 +10,6 @@ import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { onStopSignal } from '../../platform/runtime/process-signals.ts';
 import { showProgress } from './conversion-ports.ts';
 import { createSettingFiles, loadRootKey } from './credentials.ts';
-import { listFirstStartProblems } from '../../host/drives/drive-plan.ts';
-import { createGuardedDisk } from '../../host/guarded-disk.ts';
 
 /** Returns and throws as `prepareMinioVolume` does. */
 export async function runConversion(setup: ServerSetup, log: Log): Promise<ServerOptions | null> {
@@ -23,10 +21,8 @@ export async function runConversion(setup: ServerSetup, log: Log): Promise<Serve
   });
   const options = await prepareMinioVolume(setup, {
     log,
-    createDisk: createGuardedDisk,
     readRootUser: async () =>
       (await loadRootKey(settings, createSettingFiles(settings, new NodeClock()))).rootAccessKey,
-    listFirstStartProblems: (drives) => listFirstStartProblems(settings, drives),
     showProgress: (liveOptions, progress, scope) => showProgress(settings, liveOptions, { progress, scope, log }),
     stopServing: (error) => stopServing(error, log),
   });

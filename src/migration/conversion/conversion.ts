@@ -5,6 +5,7 @@ import { formatBytes } from '../../common/domain/byte-text.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { DiskLock } from '../../common/ports/disk.ts';
 import { CONVERSION_FILE } from '../../compat/minio/server/server-volume.ts';
+import { createGuardedDisk } from '../../host/guarded-disk.ts';
 import { clearDirectory } from '../../platform/runtime/conversion-files.ts';
 import { isDirectoryLocked } from '../../platform/runtime/directory-lock.ts';
 import { listNodeDirectories } from '../../platform/runtime/drive-files.ts';
@@ -74,7 +75,7 @@ export async function convertVolume(host: MinioHost, previous: ConversionState |
   const volume = await host.openVolume();
   checkSingleHost(setup);
   if (previous === null) checkWholeVolume(volume, setup.options.volumes.length);
-  await checkDrives(setup, previous === null, host.deps.listFirstStartProblems);
+  await checkDrives(setup, previous === null);
   const survey = await surveyVolume(host, volume, previous);
   checkIndexMemory(setup, survey.demand);
   if (previous === null) await requireSpace(host, survey);
@@ -168,12 +169,12 @@ async function surveyVolume(host: MinioHost, volume: MinioVolume, previous: Conv
 }
 
 /** Keeps a second server from converting, or discarding, at the same time. */
-async function lockDrives({ files, deps }: MinioHost, previous: ConversionState | null): Promise<DiskLock> {
+async function lockDrives({ files }: MinioHost, previous: ConversionState | null): Promise<DiskLock> {
   const locks: DiskLock[] = [];
   const release = async (): Promise<void> => void (await Promise.all(locks.map((lock) => lock.release())));
   try {
     for (const directory of files.dataDirectories) {
-      const disk = deps.createDisk(directory);
+      const disk = createGuardedDisk(directory);
       await disk.makeDirectory(directory);
       locks.push(await disk.lock(directory));
       for (const name of listNodeDirectories(await disk.list(directory)))

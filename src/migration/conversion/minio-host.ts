@@ -11,10 +11,9 @@ import type { MinioKey, MinioVolume } from '../sources/minio-volume/minio-volume
 import { openMinioVolume } from '../sources/minio-volume/open-volume.ts';
 import type { ConversionState } from './conversion-state.ts';
 import type { SystemRemovalDeps } from './deletion/system-removal.ts';
-import type { InspectedDrive } from './preflight/preflight.ts';
 import type { ServerSetup } from './private-cluster.ts';
 import { Progress } from './progress.ts';
-import { StateFiles, type CreateGuardedDisk } from './state-files.ts';
+import { StateFiles } from './state-files.ts';
 import { scanVolume, type VolumeScan } from './volume-scan.ts';
 
 /** Stands in for a hung drive. The reader takes it for a lost one. */
@@ -24,11 +23,8 @@ const UNREADABLE = 'unreadable';
 /** What a conversion needs from the process of `dht server`. */
 export interface ConversionDeps {
   readonly log: Log;
-  readonly createDisk: CreateGuardedDisk;
   /** Returns the access key of the root user, if one is set. */
   readonly readRootUser: () => Promise<string | null>;
-  /** Returns why the supervisor would not create a cluster on these drives. */
-  readonly listFirstStartProblems: (drives: readonly InspectedDrive[]) => readonly string[];
   /** Holds the public ports and reports the progress, until the returned function is called. */
   readonly showProgress: (options: ServerOptions, progress: Progress, scope: TaskScope) => Promise<() => Promise<void>>;
   /** Must end the process, because MinIO has changed the volume that it serves. */
@@ -41,8 +37,8 @@ export class MinioDrives {
   readonly files: StateFiles;
   readonly #minioFiles = new NodeReadOnlyFiles();
 
-  constructor(directories: readonly string[], createDisk: CreateGuardedDisk, onStall?: () => void) {
-    this.files = new StateFiles(directories, this.clock, createDisk, onStall);
+  constructor(directories: readonly string[], onStall?: () => void) {
+    this.files = new StateFiles(directories, this.clock, onStall);
   }
 
   /** Returns one trace for each drive that MinIO could start on. Waits while all are stalled. Never rejects. */
@@ -81,9 +77,9 @@ export class MinioHost extends MinioDrives {
   readonly kmsKey: Buffer | undefined;
 
   constructor(setup: ServerSetup, deps: ConversionDeps) {
-    const { log, createDisk } = deps;
+    const { log } = deps;
     const { volumes, kmsKey } = setup.options;
-    super(volumes, createDisk, () => log.warn('Drive I/O is stalled; waiting', { drives: volumes.join(', ') }));
+    super(volumes, () => log.warn('Drive I/O is stalled; waiting', { drives: volumes.join(', ') }));
     this.setup = setup;
     this.deps = deps;
     this.log = log;

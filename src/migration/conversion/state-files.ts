@@ -5,8 +5,9 @@ import type { RingJson } from '../../common/domain/api-types.ts';
 import { getErrnoCode } from '../../common/domain/caught-errors.ts';
 import { isInUseError } from '../../common/domain/lock-files.ts';
 import { sleep, type Clock } from '../../common/ports/clock.ts';
-import type { DiskLock, Disk } from '../../common/ports/disk.ts';
+import type { DiskLock } from '../../common/ports/disk.ts';
 import { CONVERSION_FILE, DATA_DIRECTORY, MINIO_DIRECTORY } from '../../compat/minio/server/server-volume.ts';
+import { createGuardedDisk } from '../../host/guarded-disk.ts';
 import { replaceFile } from '../../platform/runtime/conversion-files.ts';
 import { listNodeDirectories } from '../../platform/runtime/drive-files.ts';
 import { NodeDisk } from '../../platform/runtime/node-disk.ts';
@@ -26,28 +27,18 @@ const MAX_STATE_BYTES = 64 * 2 ** 20;
 const DRIVE_TIMEOUT_MS = 15_000;
 const STATUS_TIMEOUT_MS = 1_000;
 
-/** Returns a disk that can lock `directory`, and calls `onWait` if it has to wait for an abandoned lease. */
-export type CreateGuardedDisk = (directory: string, onWait?: () => void) => Disk;
-
 export class StateFiles {
   /** The volumes that the operator has named. */
   readonly directories: readonly string[];
   readonly #clock: Clock;
-  readonly #createDisk: CreateGuardedDisk;
   readonly #onStall: () => void;
   readonly #stalled = new Set<string>();
   #generation = 0;
 
-  constructor(
-    directories: readonly string[],
-    clock: Clock,
-    createDisk: CreateGuardedDisk,
-    onStall: () => void = () => undefined,
-  ) {
+  constructor(directories: readonly string[], clock: Clock, onStall: () => void = () => undefined) {
     this.#onStall = onStall;
     this.directories = directories;
     this.#clock = clock;
-    this.#createDisk = createDisk;
   }
 
   get dataDirectories(): readonly string[] {
@@ -129,7 +120,7 @@ export class StateFiles {
     const path = getDataDirectory(directory);
     const waiting = Promise.withResolvers<null>();
     let locking: Promise<DiskLock> | undefined;
-    const lock = (): Promise<DiskLock> => (locking ??= this.#createDisk(path, () => waiting.resolve(null)).lock(path));
+    const lock = (): Promise<DiskLock> => (locking ??= createGuardedDisk(path, () => waiting.resolve(null)).lock(path));
     await this.access(directory, () => Promise.race([lock(), waiting.promise])).catch((error: unknown) => {
       // A stalled drive grants the lock when it resumes.
       void locking?.then((late) => late.release()).catch(() => undefined);

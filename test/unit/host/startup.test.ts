@@ -5,7 +5,6 @@ import { StateFiles } from '../../../src/migration/conversion/state-files.ts';
 import { DRIVE_PLATFORM, type DrivePlatform } from '../../../src/host/drives/drive-platform.ts';
 import type { NodeReport } from '../../../src/host/drives/drive-state.ts';
 import { Supervisor } from '../../../src/host/drives/supervisor.ts';
-import { createGuardedDisk } from '../../../src/host/guarded-disk.ts';
 import { retryAfterStall } from '../../../src/app/program/server-files.ts';
 import { createInUseError } from '../../../src/common/domain/lock-files.ts';
 import { inspectVolumes } from '../../../src/compat/minio/server/server-volume.ts';
@@ -181,7 +180,7 @@ describe('a pause of all drives', () => {
     const host = new Host();
     const resumed = pause(host);
     const readAll = (paused: readonly string[]): Promise<readonly string[]> =>
-      new StateFiles(DRIVES, host.clock, createGuardedDisk).readAll(
+      new StateFiles(DRIVES, host.clock).readAll(
         (path) => (paused.includes(path) ? resumed.then(() => path) : Promise.resolve(path)),
         () => 'unreadable',
       );

@@ -13,7 +13,6 @@ import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';
 import { VolumeHistory } from '../../sources/minio-volume/volume-source.ts';
 import { selectState } from '../conversion-state.ts';
 import { MinioDrives } from '../minio-host.ts';
-import type { CreateGuardedDisk } from '../state-files.ts';
 import { readRecordedList } from '../uncarried-list.ts';
 import { requireStoppedMinio } from './deletion-guard.ts';
 import { reclaim, type ReclaimDeps } from './reclaim.ts';
@@ -23,12 +22,9 @@ const LOCK_ATTEMPTS = 3;
 const DRY_RUN = { concurrency: 1, lifecycle: false, dryRun: true };
 
 /** @throws DhtError, which says how to continue. */
-export async function deleteMinioFiles(
-  request: MinioFilesRequest,
-  createDisk: CreateGuardedDisk,
-): Promise<MinioFilesReport> {
+export async function deleteMinioFiles(request: MinioFilesRequest): Promise<MinioFilesReport> {
   const { isDryRun, drives: named } = request;
-  const host = new MinioDrives(named.directories, createDisk);
+  const host = new MinioDrives(named.directories);
   const { files } = host;
   // The server holds the lock only while it records a scan.
   const lock = isDryRun ? null : await files.lock(LOCK_ATTEMPTS);

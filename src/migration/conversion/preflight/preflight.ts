@@ -1,6 +1,7 @@
 /** The checks that precede the first write of a conversion. */
 import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
 import { IMPORT_COMMAND } from '../../../compat/minio/server/server-error.ts';
+import { listFirstStartProblems } from '../../../host/drives/drive-plan.ts';
 import { findLink } from '../../../platform/runtime/conversion-files.ts';
 import { readVolumeDrive, type DriveContents } from '../../../platform/runtime/drive-files.ts';
 import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts';
@@ -15,7 +16,7 @@ import type { SpacePlan } from './space-plan.ts';
 
 const UNCHANGED = "MinIO's files are unchanged";
 
-export type InspectedDrive = DriveContents & { kind: 'readable'; directory: string; path: string };
+type InspectedDrive = DriveContents & { kind: 'readable'; directory: string; path: string };
 
 /** @throws DhtError unless the settings create a new cluster on this host alone. */
 export function checkSingleHost({ settings, drives }: ServerSetup): void {
@@ -59,11 +60,7 @@ export function getInitialCode({ settings, options }: ServerSetup): ErasureCode 
 }
 
 /** @throws DhtError if a drive is read-only, has a link for its data or, for a new cluster, looks unmounted. */
-export async function checkDrives(
-  { options, drives }: ServerSetup,
-  isNew: boolean,
-  listFirstStartProblems: (drives: readonly InspectedDrive[]) => readonly string[],
-): Promise<void> {
+export async function checkDrives({ settings, options, drives }: ServerSetup, isNew: boolean): Promise<void> {
   for (const volume of options.volumes) {
     // It could lead to MinIO's files or to those of others, and a conversion that starts over empties the directory.
     const link = await findLink(getDataDirectory(volume));
@@ -82,7 +79,7 @@ export async function checkDrives(
         'read-write, and run dht as the user that MinIO ran as',
       UNCHANGED,
     );
-  const problems = isNew && drives !== null ? listFirstStartProblems(inspections) : [];
+  const problems = isNew && drives !== null ? listFirstStartProblems(settings, inspections) : [];
   if (problems.length > 0) rejectConversion(`the conversion needs all drives. ${problems.join('. ')}`);
 }
 

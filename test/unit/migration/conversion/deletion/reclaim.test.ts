@@ -19,7 +19,6 @@ import { markSystemRemoval } from '../../../../../src/migration/conversion/delet
 import { describeRefusal, type UncarriedEntry } from '../../../../../src/migration/conversion/uncarried-list.ts';
 import { importVolume } from '../../../../../src/migration/conversion/volume-import.ts';
 import { scanVolume } from '../../../../../src/migration/conversion/volume-scan.ts';
-import { createGuardedDisk } from '../../../../../src/host/guarded-disk.ts';
 import { Endpoint } from '../../../../../src/migration/copy/endpoint.ts';
 import type { RingJson } from '../../../../../src/common/domain/api-types.ts';
 import { findRisk, type MinioFilesReport } from '../../../../../src/migration/minio-files.ts';
@@ -134,7 +133,7 @@ describe('the command', () => {
     const { drives, run } = await convert();
     const root = fs.mkdtempSync(`${tmpdir()}/dht-status-`);
     const readStatus = async (): Promise<RingJson['minioFiles']> => {
-      await new StateFiles([root], new NodeClock(), createGuardedDisk).write(drives.state);
+      await new StateFiles([root], new NodeClock()).write(drives.state);
       return await createMinioFilesReader(`${root}/.dht`, new NodeClock())();
     };
     try {
@@ -244,7 +243,7 @@ test('an emptied node directory does not pass for the converted cluster', async 
   const root = fs.mkdtempSync(`${tmpdir()}/dht-emptied-`);
   try {
     fs.mkdirSync(`${root}/.dht/localhost_9000`, { recursive: true });
-    const files = new StateFiles([root], new NodeClock(), createGuardedDisk);
+    const files = new StateFiles([root], new NodeClock());
     await files.write(createState({ phase: 'converted' }));
     expect(decideStart(await files.inspect(), null)).toMatchObject({ message: expect.stringContaining('no data') });
   } finally {
