@@ -326,7 +326,7 @@ describe('dht dev', () => {
     );
     const gatewayUrl = (index: number): string => `http://localhost:${base + 3 + index}`;
     const adminUrl = (index: number): string => `http://localhost:${base + 6 + index}`;
-    expect(dev.stdout).toContain(`get demo/hello.txt -o - --url ${gatewayUrl(2)}\n`);
+    expect(dev.stdout).toContain(`get s3://demo/hello.txt - --url ${gatewayUrl(2)}\n`);
     expect(fs.statSync(path.join(directory, 'data/cluster-secret')).mode & 0o777).toBe(0o600);
     expect(await (await fetch(`${adminUrl(0)}/v1/node`)).json()).toMatchObject({
       transport: 'tls-psk',
