@@ -303,7 +303,7 @@ export default defineConfig(
   },
   // Buffer reuse has no observable effect, so it may depend on garbage collection.
   {
-    files: ['src/common/domain/body-memory.ts'],
+    files: ['src/common/domain/bodies/body-memory.ts'],
     rules: { 'no-restricted-globals': restrictedGlobals('FinalizationRegistry', 'WeakRef') },
   },
   // The composition roots need `process`. The guarded disk writes to standard error, because commands have no log.

@@ -8,7 +8,7 @@
  *
  * glibc is limited to two malloc arenas to reduce fragmentation. `STARTUP_FLAGS` and the arena count are read only at
  * process start, so `dht node` and `dht server` re-execute themselves under the same PID. All other V8 flags belong in
- * src/platform/runtime/v8-flags.ts, which explains why they would slow down the start here.
+ * src/platform/runtime/process/v8-flags.ts, which explains why they would slow down the start here.
  */
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';

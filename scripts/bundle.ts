@@ -33,10 +33,10 @@ const keepOnlyExpressRouter: Plugin = {
 export const BUNDLE_OPTIONS = {
   entryPoints: [
     'src/app/main.ts',
-    'src/platform/runtime/digest-worker.ts',
+    'src/platform/runtime/digests/digest-worker.ts',
     'src/platform/runtime/brokers/broker-worker.ts',
   ],
-  // The program finds its other files relative to this directory; see src/platform/runtime/program-files.ts.
+  // The program finds its other files relative to this directory; see src/platform/runtime/program/program-files.ts.
   outdir: 'dist/app',
   entryNames: '[name]',
   bundle: true,

@@ -9,7 +9,7 @@ import { hash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { isPatchedRuntime } from '../src/platform/runtime/patched-runtime.ts';
+import { isPatchedRuntime } from '../src/platform/runtime/program/patched-runtime.ts';
 import { exitWithUsage, parseToolArguments } from '../test/support/tool-arguments.ts';
 import { formatLicenses } from './licenses.ts';
 import { listLockedRuntimes, readLockedPackages } from './locked-packages.ts';

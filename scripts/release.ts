@@ -77,7 +77,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
     commands: [
       [...JEST, 'swarm/full-node.slow', 'swarm/layouts.slow', 'every-crash-point', 'objects/listing-costs'],
       [...JEST, 'observability/rules.slow', 'node-loss.slow', 'memory-attacks.slow', 'full-cluster.slow'],
-      [...JEST, 'cluster/authentication.slow', 'histories/real-processes.release', 'slot-map.slow'],
+      [...JEST, 'cluster/security/authentication.slow', 'histories/real-processes.release', 'slot-map.slow'],
       [...JEST, 'must-fail/domain-rules.slow', 'swarm/s3.slow', 'storage/checkpoint.slow'],
       [...JEST, 'storage/salvage.slow'],
       [...JEST, 'swarm/damage.slow', 'swarm/regression-seeds.slow', 'swarm/restore.slow', 'chaos/oracle.slow'],
@@ -104,7 +104,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   fuzz: {
     description: 'the fuzzers with more inputs and random seeds',
-    commands: [[...JEST, 'test/integration/fuzz', 'test/integration/import.slow']],
+    commands: [[...JEST, 'test/integration/fuzz', 'test/integration/migration/import.slow']],
     environment: { FUZZ_RUNS: '3000', FUZZ_SEED: 'random', PROPERTY_SEED: 'random', HTTP_FUZZ_CLIENTS: '20000' },
   },
   differential: {
@@ -132,7 +132,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   'restore-search': {
     description: 'snapshot restores of random key histories, replicated and coded',
-    commands: [[...JEST, 'cluster/restore-search']],
+    commands: [[...JEST, 'cluster/recovery/restore-search']],
     environment: { RESTORE_SEEDS: '1-100' },
   },
   shrinking: {
@@ -141,12 +141,12 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   declarations: {
     description: 'concurrent reconciliation of declarations under pauses, crashes and late writes',
-    commands: [[...JEST, 'cluster/declarations.slow.test']],
+    commands: [[...JEST, 'cluster/model/declarations.slow.test']],
     environment: { DECLARATION_SEEDS: '1000' },
   },
   topology: {
     description: 'changes of the replication factor and the weights under faults, and the balance of weighted clusters',
-    commands: [[...JEST, 'cluster/topology.slow', 'token-balancing.slow']],
+    commands: [[...JEST, 'cluster/membership/topology.slow', 'token-balancing.slow']],
     environment: { TOPOLOGY_SEEDS: '200', WEIGHT_SEEDS: '100' },
   },
   chaos: {
@@ -171,7 +171,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   'wide-codes': {
     description: 'the coded simulations, host faults, conversions and a rebuild with 12+4',
     commands: [
-      [...JEST, 'cluster/wide-codes.slow', 'budgets/replacement.slow'],
+      [...JEST, 'cluster/erasure-coding/wide-codes.slow', 'budgets/replacement.slow'],
       [...SWARM, '--code', '12+4', '--seeds', '20'],
       ...CODED_COMPONENTS.map((part) => [...SWARM, '--part', part, '--code', '12+4', '--seeds', '20']),
     ],
@@ -233,7 +233,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   salvage: {
     description: 'simulated log damage on any number of replicas, followed by dht salvage',
-    commands: [[...JEST, 'cluster/salvage.slow']],
+    commands: [[...JEST, 'cluster/damage/salvage.slow']],
     environment: { SALVAGE_SEEDS: '40' },
   },
   kube: {
@@ -371,7 +371,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   'coded-uploads': {
     description: 'fails a replica at every moment of a coded write, and during 1 GiB uploads; measures the disk use',
     commands: [
-      [...JEST, 'cluster/coded-write-faults'],
+      [...JEST, 'cluster/erasure-coding/coded-write-faults'],
       [...JEST, 'coding/uploads.release'],
     ],
     environment: { FAULT_STEP_MS: '5', LONG_RUN: '1' },

@@ -1,7 +1,7 @@
 /** The bucket policy editor, and a checkbox for the most common policy. The node validates a policy. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { describeEditableClaims } from '../../src/common/domain/jwt-claims.ts';
+import { describeEditableClaims } from '../../src/common/domain/identity/jwt-claims.ts';
 import { formatError } from './api.ts';
 import { useSetting, type Setting } from './bucket-rules.ts';
 import { ActionForm, ErrorMessage } from './widgets.tsx';

@@ -2,7 +2,7 @@
  * Converts lifecycle, CORS, notification and replication rules between XML and form values. Unsupported settings are
  * written back unchanged.
  */
-import { formatTargetArn, parseTargetArn } from '../../src/common/domain/notification-target.ts';
+import { formatTargetArn, parseTargetArn } from '../../src/common/domain/targets/notification-target.ts';
 import { useState } from 'preact/hooks';
 import { ApiError, apiFetch, escapeXml, parseXml, getElementText } from './api.ts';
 import { toBucketUrl } from './objects.ts';

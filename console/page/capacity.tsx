@@ -1,7 +1,7 @@
 /** Disk usage, usage history, and a forecast of when the first disk will be full. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { formatDuration } from '../../src/common/domain/duration-text.ts';
+import { formatDuration } from '../../src/common/domain/formatting/duration-text.ts';
 import { GetCapacity } from '../../src/common/operations/cluster.ts';
 import type { CapacityView, RingView } from '../../src/node/status/node-service.ts';
 import { api } from './api.ts';

@@ -2,10 +2,10 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { MemberView, NodeView, RingEvent, RingView } from '../../src/node/status/node-service.ts';
-import type { CodingJson, ToleranceJson } from '../../src/common/domain/api-types.ts';
-import { formatDuration } from '../../src/common/domain/duration-text.ts';
-import { RING_EVENT_KINDS } from '../../src/common/domain/ring-events.ts';
-import { describeTolerance } from '../../src/common/domain/tolerance-text.ts';
+import type { CodingJson, ToleranceJson } from '../../src/common/domain/http/api-types.ts';
+import { formatDuration } from '../../src/common/domain/formatting/duration-text.ts';
+import { RING_EVENT_KINDS } from '../../src/common/domain/status/ring-events.ts';
+import { describeTolerance } from '../../src/common/domain/formatting/tolerance-text.ts';
 import { GetCluster, GetNode, StreamEvents } from '../../src/common/operations/cluster.ts';
 import { api, PORT_PREFIXES, formatError } from './api.ts';
 import { formatBytes, formatCount, formatPercent } from './formats.ts';

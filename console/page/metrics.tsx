@@ -1,8 +1,8 @@
 /** Metrics page: requests, bucket sizes, disk use, replication lag and the results of `dht fsck`. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
-import type { FsckSummaryJson, LagJson } from '../../src/common/domain/api-types.ts';
-import { formatDuration } from '../../src/common/domain/duration-text.ts';
+import type { FsckSummaryJson, LagJson } from '../../src/common/domain/http/api-types.ts';
+import { formatDuration } from '../../src/common/domain/formatting/duration-text.ts';
 import {
   GetActivity,
   GetCapacity,

@@ -1,7 +1,7 @@
 /** Object details panel: preview, presigned URL, properties, tags, versions and rename. */
 import type { JSX } from 'preact';
 import { useContext, useEffect, useState } from 'preact/hooks';
-import { decodeHeaderText } from '../../src/common/domain/header-text.ts';
+import { decodeHeaderText } from '../../src/common/domain/http/header-text.ts';
 import { CreateShareLink } from '../../src/common/operations/console.ts';
 import { api, apiFetch, toObjectUrl, toResourcePath } from './api.ts';
 import { formatBytes, formatDate, getBaseName } from './formats.ts';

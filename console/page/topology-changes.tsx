@@ -6,9 +6,13 @@
  */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import type { ConversionJson, PreviewJson as Preview, TopologyChangeJson } from '../../src/common/domain/api-types.ts';
-import { formatDuration } from '../../src/common/domain/duration-text.ts';
-import { formatRecoveryNote } from '../../src/common/domain/erasure-code.ts';
+import type {
+  ConversionJson,
+  PreviewJson as Preview,
+  TopologyChangeJson,
+} from '../../src/common/domain/http/api-types.ts';
+import { formatDuration } from '../../src/common/domain/formatting/duration-text.ts';
+import { formatRecoveryNote } from '../../src/common/domain/bodies/erasure-code.ts';
 import {
   ChangeTopology,
   GetCapacity,

@@ -1,8 +1,8 @@
 /** Management of users, permissions and access keys. */
 import type { JSX } from 'preact';
 import { useContext, useState } from 'preact/hooks';
-import type { GrantJson as Grant, KeyJson as Key, UserJson as User } from '../../src/common/domain/api-types.ts';
-import { formatLostRecords } from '../../src/common/domain/lost-item-text.ts';
+import type { GrantJson as Grant, KeyJson as Key, UserJson as User } from '../../src/common/domain/http/api-types.ts';
+import { formatLostRecords } from '../../src/common/domain/formatting/lost-item-text.ts';
 import {
   CreateAccessKey,
   DeleteUser,

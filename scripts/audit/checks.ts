@@ -5,7 +5,11 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { z } from 'zod';
-import { includesRelease, isPatchedRuntime, MIN_PATCHED_VERSIONS } from '../../src/platform/runtime/patched-runtime.ts';
+import {
+  includesRelease,
+  isPatchedRuntime,
+  MIN_PATCHED_VERSIONS,
+} from '../../src/platform/runtime/program/patched-runtime.ts';
 import { listLockedRuntimes, readLockedPackages, type LockedRuntime } from '../locked-packages.ts';
 
 export interface AuditSources {

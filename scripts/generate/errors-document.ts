@@ -1,5 +1,5 @@
 /** Generates docs/reference/errors.md from the error catalog. */
-import { ERRORS, type ErrorCatalogEntry } from '../../src/common/domain/error-catalog.ts';
+import { ERRORS, type ErrorCatalogEntry } from '../../src/common/domain/errors/error-catalog.ts';
 
 export function renderErrorsDocument(): string {
   const entries: [string, ErrorCatalogEntry][] = Object.entries(ERRORS);
@@ -9,7 +9,7 @@ export function renderErrorsDocument(): string {
   );
   return `# Errors
 
-Generated from \`src/common/domain/error-catalog.ts\` by \`npm run generate\`. Do not edit.
+Generated from \`src/common/domain/errors/error-catalog.ts\` by \`npm run generate\`. Do not edit.
 
 The \`/v1\` and admin APIs return errors as \`application/problem+json\` with \`type\`, \`title\`, \`status\`,
 \`code\`, \`detail\`, \`retryable\` and \`requestId\` (also in the \`x-request-id\` header).

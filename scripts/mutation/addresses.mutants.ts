@@ -7,7 +7,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 const UNIT_TESTS = ['test/unit/rpc/peer/address-book.test.ts'];
 const DIAL_BACK_TESTS = ['test/unit/rpc/peer/dial-backs.test.ts'];
 const STALE_ADDRESS_TESTS = ['test/unit/rpc/peer/stale-addresses.test.ts'];
-const SIMULATIONS = ['test/simulation/cluster/address-changes.slow.test.ts'];
+const SIMULATIONS = ['test/simulation/cluster/membership/address-changes.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/rpc/peer/address-book.ts', UNIT_TESTS, [
@@ -18,8 +18,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['an outdated process takes over an address', 'peer.bootCount <= contact.bootCount', 'false'],
   ]),
   ...createMutants(
-    'src/node/lifecycle/cluster-conflicts.ts',
-    ['test/simulation/cluster/second-cluster.slow.test.ts'],
+    'src/node/lifecycle/monitoring/cluster-conflicts.ts',
+    ['test/simulation/cluster/membership/second-cluster.slow.test.ts'],
     [
       ['an established cluster is fenced', 'return ageMs < NEW_CLUSTER_MS', 'return true'],
       ['a restart lifts the fence', 'this.#state = saved', 'this.#state = { ...saved, fence: null }'],
@@ -44,7 +44,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/cluster/membership/location-sync.ts', SIMULATIONS, [
     ['absent members keep their old addresses', 'this.hasMoved ? this.#listMovedPeers(layout, now) : []', '[]'],
   ]),
-  ...createMutants('src/node/lifecycle/corrupt-log-startup.ts', SIMULATIONS, [
+  ...createMutants('src/node/lifecycle/startup/corrupt-log-startup.ts', SIMULATIONS, [
     ['a corrupt copy rejoins through the old addresses', 'const others = hasMoved', 'const others = false'],
   ]),
   ...createMutants('src/cluster/membership/membership.ts', SIMULATIONS, [

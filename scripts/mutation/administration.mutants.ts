@@ -4,15 +4,15 @@ import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/iam/access/decision.ts',
-    ['test/integration/v1-buckets.test.ts'],
+    ['test/integration/v1/v1-buckets.test.ts'],
     [['a bucket owner changes the quota', "'s3:PutBucketQuota',", '']],
   ),
   ...createMutants(
     'src/api/v1/bucket-handlers.ts',
     [
-      'test/integration/v1-buckets.test.ts',
-      'test/integration/permissions.test.ts',
-      'test/integration/revocation.slow.test.ts',
+      'test/integration/v1/v1-buckets.test.ts',
+      'test/integration/auth/permissions.test.ts',
+      'test/integration/auth/revocation.slow.test.ts',
     ],
     [
       ['a bucket is transferred to a name instead of an ID', 'user.id ?? user.name', 'user.name'],
@@ -40,7 +40,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/common/operations/buckets.ts',
-    ['test/integration/v1-buckets.test.ts', 'test/integration/permissions.test.ts'],
+    ['test/integration/v1/v1-buckets.test.ts', 'test/integration/auth/permissions.test.ts'],
     [
       ['reading a quota needs only list permission', "permission: 's3:GetBucketQuota'", "permission: 's3:ListBucket'"],
       [

@@ -3,14 +3,14 @@ import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts
 const POLICY_TESTS = ['test/unit/iam/access/policy.test.ts'];
 const DECISION_TESTS = ['test/unit/iam/access/decision.test.ts'];
 const AUTHORIZER_TESTS = ['test/unit/model/objects/authorizer.test.ts'];
-const API_TESTS = ['test/integration/authorization.test.ts'];
-const ROUTE_TESTS = ['test/integration/permissions.test.ts'];
+const API_TESTS = ['test/integration/auth/authorization.test.ts'];
+const ROUTE_TESTS = ['test/integration/auth/permissions.test.ts'];
 
 /** Injected authorization bugs, each as [description of the bug, original code, replacement code]. */
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/model/objects/authorizer.ts',
-    ['test/integration/built-in-bucket.test.ts'],
+    ['test/integration/v1/built-in-bucket.test.ts'],
     [
       ['a name with a slash needs no bucket', "authz === null || !name.includes('/')", 'true'],
       ['NoSuchBucket precedes authorization', "authz === null || !name.includes('/')", "!name.includes('/')"],
@@ -18,8 +18,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/api/http/request-memory.ts',
-    ['test/integration/revocation.slow.test.ts'],
+    'src/api/http/admission/request-memory.ts',
+    ['test/integration/auth/revocation.slow.test.ts'],
     [['a request that waited for memory ignores a revocation', 'await request.accessChecks.recheckIfDue();', '']],
   ),
   ...createMutants('src/iam/access/policy.ts', POLICY_TESTS, [
@@ -256,7 +256,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createPermissionMutants('cluster', [['admin: a viewer may look up objects', 'ExplainPlacement', 'viewer']]),
   ...createMutants(
     'src/api/admin/status-handlers.ts',
-    ['test/integration/gateway-authentication.test.ts'],
+    ['test/integration/auth/gateway-authentication.test.ts'],
     [['admin: a viewer may list keys', "permission: 'admin'", "permission: 'viewer'"]],
   ),
   ...createMutants(

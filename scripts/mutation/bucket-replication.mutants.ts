@@ -1,7 +1,7 @@
 /** Mutants for the checks that keep bucket replication from deleting, overwriting or exposing data. */
 import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/integration/bucket-replication.slow.test.ts'];
+const TESTS = ['test/integration/services/bucket-replication.slow.test.ts'];
 const DIRECTORY = 'src/services/bucket-replication';
 
 export const MUTANTS: readonly Mutant[] = [

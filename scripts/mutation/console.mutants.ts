@@ -1,6 +1,6 @@
 import { createPermissionMutants, type Mutant } from './mutant.ts';
 
-const tests = ['test/integration/console.test.ts'];
+const tests = ['test/integration/browser/console.test.ts'];
 const SESSIONS = { file: 'src/api/console/sessions.ts', tests };
 const APP = { file: 'src/api/console/console-app.ts', tests };
 

@@ -1,6 +1,6 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/integration/cors.test.ts'];
+const TESTS = ['test/integration/s3/cors.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/s3/cors.ts', TESTS, [

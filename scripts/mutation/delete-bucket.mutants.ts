@@ -65,12 +65,12 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/api/s3/operations/delete-bucket.ts',
-    ['test/integration/s3-object-lock.test.ts'],
+    ['test/integration/s3/s3-object-lock.test.ts'],
     [['DeleteBucket applies to a re-created bucket', 'buckets.delete(bucket)', 'buckets.delete(bucket.name)']],
   ),
   ...createMutants(
     'src/api/s3/bucket-configuration.ts',
-    ['test/integration/s3-object-lock.test.ts'],
+    ['test/integration/s3/s3-object-lock.test.ts'],
     [
       [
         'settings apply to a re-created bucket',

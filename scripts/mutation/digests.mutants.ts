@@ -1,7 +1,7 @@
 /** Mutants for the two algorithms of a body's digest. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const SIMULATION = ['test/simulation/cluster/body-digests.slow.test.ts'];
+const SIMULATION = ['test/simulation/cluster/replication/body-digests.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/replication/staged-file.ts', SIMULATION, [
@@ -14,8 +14,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['a footer loses the algorithm', '(version & BLAKE3_FLAG) === 0', 'true'],
   ]),
   ...createMutants(
-    'src/cli/commands/download.ts',
-    ['test/unit/cli/commands/transfers.test.ts'],
+    'src/cli/commands/objects/download.ts',
+    ['test/unit/cli/commands/objects/transfers.test.ts'],
     [['a download ignores a BLAKE3', '(sha-256|blake3)', '(sha-256)']],
   ),
 ];

@@ -1,7 +1,7 @@
 /** Mutants for the directory lock. Each entry is [injected bug, original code, replacement]. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/simulation/cluster/shared-volume.test.ts'];
+const TESTS = ['test/simulation/cluster/environment/shared-volume.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/volume/directory-guard.ts', TESTS, [
@@ -17,8 +17,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['release 0.5.0 keeps writing', 'if (hasForeignSocket) await evict(deps, directory);', ''],
   ]),
   ...createMutants(
-    'src/platform/runtime/directory-lock.ts',
-    ['test/integration/node-disk-lock.test.ts'],
+    'src/platform/runtime/disk/directory-lock.ts',
+    ['test/integration/storage/node-disk-lock.test.ts'],
     [
       ['a revoked file lock is still trusted', 'opened.size === size', 'true'],
       [

@@ -7,7 +7,7 @@ import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts
 const TESTS = ['test/unit/host/drives/drives.test.ts'];
 const DIRECTORY_TESTS = ['test/unit/host/drives/drive-directory.test.ts'];
 const DIRECT_READ_TESTS = ['test/unit/kv/bodies/direct-reads.test.ts'];
-const SERVICE_TESTS = ['test/simulation/cluster/drive-service.slow.test.ts'];
+const SERVICE_TESTS = ['test/simulation/cluster/membership/drive-service.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/host/drives/drive-plan.ts', TESTS, [
@@ -24,7 +24,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['the port of a removed drive is reused', '[...nodes, ...holders].map', 'holders.map'],
     ['each drive is a machine', "settings.machine || advertised.host.replaceAll(':', '-')", 'settings.machine'],
   ]),
-  ...createMutants('src/platform/runtime/drive-files.ts', DIRECTORY_TESTS, [
+  ...createMutants('src/platform/runtime/disk/drive-files.ts', DIRECTORY_TESTS, [
     ['a node writes to a bare mount point', 'await rejectIfUnmounted(this.#dataDirectory, this.#directoryId);', ''],
     ['the manifest is written to a bare mount point', 'await rejectIfUnmounted(directory, directoryId);', ''],
   ]),
@@ -36,7 +36,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/kv/bodies/direct-reads.ts',
-    ['test/simulation/cluster/direct-reads.slow.test.ts'],
+    ['test/simulation/cluster/erasure-coding/direct-reads.slow.test.ts'],
     [
       [
         'direct reads: stripes that failed are served',
@@ -48,7 +48,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/bodies/drive-threads.ts', DIRECT_READ_TESTS, [
     ['direct reads: one drive takes every thread', 'this.#threadsMax >> 1', 'this.#threadsMax'],
   ]),
-  ...createMutants('src/node/lifecycle/drive-service.ts', SERVICE_TESTS, [
+  ...createMutants('src/node/lifecycle/administration/drive-service.ts', SERVICE_TESTS, [
     ['service: a needed drive goes offline', "needsCheck = action === 'offline' ||", 'needsCheck ='],
     ['service: a needed drive is replaced', "(action === 'replace' && state !== 'running')", 'false'],
     ["service: another command's claim is ignored", 'canSpare([member, ...claimed])', 'canSpare([member])'],

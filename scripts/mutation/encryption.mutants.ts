@@ -2,7 +2,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const CHUNK_TESTS = ['test/unit/model/encryption/chunked-gcm.test.ts'];
 const CIPHER_TESTS = ['test/unit/model/encryption/ciphers.test.ts', 'test/unit/model/encryption/stored-format.test.ts'];
-const KEY_SERVICE_TESTS = ['test/simulation/cluster/key-service.slow.test.ts'];
+const KEY_SERVICE_TESTS = ['test/simulation/cluster/security/key-service.slow.test.ts'];
 const KEYRING_TESTS = ['test/unit/iam/identity/keyring.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [

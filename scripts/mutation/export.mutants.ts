@@ -1,8 +1,8 @@
 /** Mutants for `dht export`: what it may read, trust and write. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/integration/offline-export.slow.test.ts'];
-const CODED_TESTS = ['test/simulation/cluster/coded-export.slow.test.ts'];
+const TESTS = ['test/integration/recovery/offline-export.slow.test.ts'];
+const CODED_TESTS = ['test/simulation/cluster/erasure-coding/coded-export.slow.test.ts'];
 const PIN_TESTS = ['test/unit/storage/pinned-records.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -34,7 +34,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/offline/salvage.ts', CODED_TESTS, [
     ['salvage drops the shard numbers', 'storedAt === BODY_IN_FILE ? indexed : undefined', 'undefined'],
   ]),
-  ...createMutants('src/platform/runtime/export-directory.ts', TESTS, [
+  ...createMutants('src/platform/runtime/cli-files/export-directory.ts', TESTS, [
     ['the output may have files', '!names.every(isWellKnownSystemEntry)', 'false'],
     [
       'the output may be in a data directory',
@@ -43,7 +43,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     ['a file is overwritten', 'lstatSync(target, { throwIfNoEntry: false }) !== undefined', 'false'],
   ]),
-  ...createMutants('src/cli/commands/export-files.ts', TESTS, [
+  ...createMutants('src/cli/commands/recovery/export-files.ts', TESTS, [
     ['a key may leave the output', 'toPathSegments(name);', "name.split('/');"],
     ['a key may use the reserved directory', 'segments?.[0]?.toLowerCase() === EXPORT_RESERVED_NAME', 'false'],
   ]),

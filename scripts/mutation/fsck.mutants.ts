@@ -12,7 +12,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/api/admin/status-handlers.ts',
-    ['test/integration/admin-effects.test.ts'],
+    ['test/integration/auth/admin-effects.test.ts'],
     [['the status names lost objects to anyone', ' && maySeeObjectNames(context)', '']],
   ),
   ...createMutants(
@@ -53,8 +53,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['any large copy is adopted', 'digest !== this.#body.digest', 'false'],
   ]),
   ...createMutants(
-    'src/node/status/shard-check.ts',
-    ['test/simulation/cluster/coded-fsck.slow.test.ts'],
+    'src/node/status/objects/shard-check.ts',
+    ['test/simulation/cluster/erasure-coding/coded-fsck.slow.test.ts'],
     [['a shard that is still needed is rejected', 'countShards(others) < this.#dataShards', 'false']],
   ),
   ...createMutants(
@@ -63,8 +63,8 @@ export const MUTANTS: readonly Mutant[] = [
     [['every listing skips unavailable ranges', 'from, skipsUnavailable);', 'from, true);']],
   ),
   ...createMutants(
-    'src/cli/commands/fsck-command.ts',
-    ['test/unit/cli/commands/fsck.test.ts'],
+    'src/cli/commands/recovery/fsck-command.ts',
+    ['test/unit/cli/commands/recovery/fsck.test.ts'],
     [
       ['a check with skipped ranges passes', 'this.#skippedRanges.size > 0', 'false'],
       ['a check with skipped ranges clears known damage', '!report.hasSkippedRanges', 'true'],

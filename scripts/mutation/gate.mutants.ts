@@ -1,21 +1,21 @@
 /** Mutants for the gate and the dispatcher of the JSON operations. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/integration/access-matrix.test.ts'];
+const TESTS = ['test/integration/auth/access-matrix.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/api/http/authenticator.ts', TESTS, [
+  ...createMutants('src/api/http/auth/authenticator.ts', TESTS, [
     ['the gateway accepts the operator token', 'isAdminOperation && !isConsole', '!isConsole'],
   ]),
   ...createMutants(
-    'src/api/http/request-context.ts',
-    ['test/integration/internal-addresses.test.ts'],
+    'src/api/http/request/request-context.ts',
+    ['test/integration/network/internal-addresses.test.ts'],
     [
       ['an error shows addresses to a presigned URL', '(isAnonymous || isPresigned)', 'isAnonymous'],
       ['a presigned URL gets the detail of a server error', "'anonymous' || isPresigned)", "'anonymous')"],
     ],
   ),
-  ...createMutants('src/api/http/gate.ts', TESTS, [
+  ...createMutants('src/api/http/auth/gate.ts', TESTS, [
     ['roles are not checked', 'hasRole(context.identity.principal, permission)', 'true'],
     ['a presigned URL is accepted', "if (isPresigned) kinds.push('presigned-url');", ''],
     ['a public operation accepts a presigned URL', 'looksPresigned(req) ?', 'false ?'],
@@ -48,7 +48,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/iam/identity/identities.ts',
-    ['test/integration/own-keys.test.ts'],
+    ['test/integration/auth/own-keys.test.ts'],
     [
       ['a deleted user creates a key for a successor', 'getUserId(creator) !== ownerId', 'false'],
       ["a change lands on another user's key with the same ID", '!isOwnedBy(key, owner)', 'false'],
@@ -56,21 +56,21 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/api/v1/bucket-handlers.ts',
-    ['test/integration/v1-buckets.test.ts'],
+    ['test/integration/v1/v1-buckets.test.ts'],
     [
       ['any user counts a bucket', '&& store.authorizer.mayReadUsage(describeCaller(context), bucket)', ''],
       ['any user sees the features of a bucket', 'isSet(bucket) && isAllowed(action)', 'isSet(bucket)'],
     ],
   ),
-  ...createMutants('src/api/http/dispatcher.ts', TESTS, [
+  ...createMutants('src/api/http/routing/dispatcher.ts', TESTS, [
     ['operations bypass the gate', 'await requireAccess(deps.access, context, operation);', ''],
     ['an unsupported dry run deletes', 'if (problem !== null)', 'if (false)'],
     ['a dry run in the body is ignored', 'z.strictObject({}).optional()', 'z.looseObject({}).optional()'],
     ['a repeated parameter is ignored', 'new Set(names).size === names.length', 'true'],
   ]),
   ...createMutants(
-    'src/api/http/request-context.ts',
-    ['test/integration/readiness-gate.test.ts'],
+    'src/api/http/request/request-context.ts',
+    ['test/integration/admin/readiness-gate.test.ts'],
     [['anyone learns what a starting node waits for', "hasRole(this.identity.principal, 'viewer')", 'true']],
   ),
   ...createMutants('src/api/console/console-app.ts', TESTS, [
@@ -81,7 +81,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/api/v1/configuration-handlers.ts',
-    ['test/integration/v1-users.test.ts'],
+    ['test/integration/v1/v1-users.test.ts'],
     [['a dry run deletes the webhook', 'targets.delete(webhook, { dryRun })', 'targets.delete(webhook)']],
   ),
 ];

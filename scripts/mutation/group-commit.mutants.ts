@@ -1,7 +1,7 @@
 /** Mutants for the shards that travel with PREPARE, and for the fsyncs that they share. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const SHARDS = ['test/simulation/cluster/small-shards.slow.test.ts'];
+const SHARDS = ['test/simulation/cluster/erasure-coding/small-shards.slow.test.ts'];
 const UPLOADS = ['test/unit/storage/body-uploads.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [

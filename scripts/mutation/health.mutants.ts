@@ -1,15 +1,18 @@
 /** Mutants for the health verdict. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/unit/node/status/health-verdict.test.ts', 'test/simulation/cluster/health.slow.test.ts'];
+const TESTS = [
+  'test/unit/node/status/health/health-verdict.test.ts',
+  'test/simulation/cluster/status/health.slow.test.ts',
+];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
-    'src/node/lifecycle/status-reporter.ts',
-    ['test/simulation/cluster/status-while-scaling.slow.test.ts'],
+    'src/node/lifecycle/monitoring/status-reporter.ts',
+    ['test/simulation/cluster/status/status-while-scaling.slow.test.ts'],
     [['departed members count as down', 'member.membership.isLayoutSuperseded', 'false']],
   ),
-  ...createMutants('src/node/status/health-verdict.ts', TESTS, [
+  ...createMutants('src/node/status/health/health-verdict.ts', TESTS, [
     ['a silent member is healthy', '  checkSilentMembers,\n', ''],
     ['a full member is healthy', '  checkFullMembers,\n', ''],
     ['known damage is healthy', '  checkFsckResults,\n', ''],
@@ -22,8 +25,8 @@ export const MUTANTS: readonly Mutant[] = [
     [["MinIO's files are deleted while a key dependency is down", 'keyOutage !== undefined', 'false']],
   ),
   ...createMutants(
-    'src/node/status/tolerance.ts',
-    ['test/unit/node/status/shard-health.test.ts'],
+    'src/node/status/health/tolerance.ts',
+    ['test/unit/node/status/health/shard-health.test.ts'],
     [
       ['known gaps are ignored', 'if (gaps !== undefined) return gaps;', 'if (gaps !== undefined) return [];'],
       ['missed writes are ignored', '!behind.has(nodeId) && !outdated', '!outdated'],
@@ -36,7 +39,7 @@ export const MUTANTS: readonly Mutant[] = [
     [['an unmounted drive seems to have lost its files', "mode === 'read' && getErrnoCode", 'false && getErrnoCode']],
   ),
   ...createMutants('src/kv/repair/repair.ts', TESTS, [['dropped hints are forgotten', "reason !== 'left'", 'false']]),
-  ...createMutants('src/node/lifecycle/node-monitor.ts', TESTS, [
+  ...createMutants('src/node/lifecycle/monitoring/node-monitor.ts', TESTS, [
     ['repairs keep their backoff after space is freed', 'this.#retryRepairsIfSpaceFreed();', ''],
   ]),
 ];

@@ -1,7 +1,7 @@
 /** Mutants for contended keys. Each entry is [the injected bug, the original code, its replacement]. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const CLUSTER_TESTS = ['test/simulation/cluster/hot-key.slow.test.ts'];
+const CLUSTER_TESTS = ['test/simulation/cluster/replication/hot-key.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/replication/quorum-write.ts', CLUSTER_TESTS, [

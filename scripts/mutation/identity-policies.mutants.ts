@@ -2,7 +2,7 @@
 import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 const UNIT = ['test/unit/iam/access/identity-policy.test.ts'];
-const API = ['test/integration/identity-policies.test.ts'];
+const API = ['test/integration/auth/identity-policies.test.ts'];
 const GRANTS = [...UNIT, 'test/unit/iam/access/decision.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -61,7 +61,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/iam/identity/identities.ts',
-    ['test/integration/v1-users.test.ts'],
+    ['test/integration/v1/v1-users.test.ts'],
     [['an outdated user is saved', 'getUserVersion(parseUserRecord(document)) !== version', 'false']],
   ),
   ...createMutants('src/iam/identity/identities.ts', API, [
@@ -95,12 +95,12 @@ export const MUTANTS: readonly Mutant[] = [
   ...createPermissionMutants('identities', [['a viewer may read policies', 'GetPolicy', 'viewer']]),
   ...createMutants(
     'src/iam/identity/policies.ts',
-    ['test/integration/v1-users.test.ts'],
+    ['test/integration/v1/v1-users.test.ts'],
     [['an outdated policy is saved', 'getPolicyVersion(existing) !== version', 'false']],
   ),
   ...createMutants(
-    'src/api/http/condition-values.ts',
-    ['test/integration/identity-policies.test.ts'],
+    'src/api/http/auth/condition-values.ts',
+    ['test/integration/auth/identity-policies.test.ts'],
     [['an unverified payload hash satisfies a condition', "payload?.kind === 'chunked'", 'header !== undefined']],
   ),
 ];

@@ -22,8 +22,8 @@ export const MUTANTS: readonly Mutant[] = [
     [['mode: an access key leaves the cluster open', 'await storeAuthRequirement(documents);', '']],
   ),
   ...createMutants(
-    'src/api/http/authenticator.ts',
-    ['test/integration/auth-mode.test.ts'],
+    'src/api/http/auth/authenticator.ts',
+    ['test/integration/auth/auth-mode.test.ts'],
     [
       ['mode: a remote anonymous client is an administrator', 'isRemote ? REMOTE_CLIENT', 'false ? REMOTE_CLIENT'],
       ['mode: a proxied client counts as local', ' || isForwardedFromRemote(req)', ''],

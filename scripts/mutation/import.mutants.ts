@@ -1,8 +1,8 @@
 /** Mutants for `dht import` and its operations. Each entry is [injected bug, original code, replacement]. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/integration/import.slow.test.ts'];
-const SIMULATION = ['test/simulation/cluster/import.slow.test.ts'];
+const TESTS = ['test/integration/migration/import.slow.test.ts'];
+const SIMULATION = ['test/simulation/cluster/model/import.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/iam/access/decision.ts', TESTS, [

@@ -1,13 +1,13 @@
 /** Mutants for the other routes to a denied effect, for what listings and counts reveal, and for sign-in links. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const EFFECTS = ['test/integration/deny-effects.test.ts'];
-const CURSORS = ['test/integration/listing-cursor.test.ts'];
-const ADMIN = ['test/integration/admin-effects.test.ts'];
-const USAGE = ['test/integration/v1-buckets.test.ts'];
+const EFFECTS = ['test/integration/auth/deny-effects.test.ts'];
+const CURSORS = ['test/integration/v1/listing-cursor.test.ts'];
+const ADMIN = ['test/integration/auth/admin-effects.test.ts'];
+const USAGE = ['test/integration/v1/v1-buckets.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/api/http/gate.ts', ADMIN, [
+  ...createMutants('src/api/http/auth/gate.ts', ADMIN, [
     ['the admin role overrides a Deny', 'if (!denied) return;', 'return;'],
     ['an operation that spans buckets names them', "[...effects, 's3:ListAllMyBuckets']", 'effects'],
   ]),

@@ -103,7 +103,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/storage/log/record-batch.ts',
-    ['test/simulation/cluster/scan-seeks.slow.test.ts'],
+    ['test/simulation/cluster/costs/scan-seeks.slow.test.ts'],
     [
       ['a hard disk seeks for every record', 'if (isSlow) await', 'if (false) await'],
       ['a fast drive reads through the gaps', 'if (isSlow) await', 'await'],

@@ -4,8 +4,8 @@
  */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/simulation/cluster/key-protection.slow.test.ts'];
-const FILE_TESTS = ['test/unit/platform/runtime/secret-file.test.ts'];
+const TESTS = ['test/simulation/cluster/security/key-protection.slow.test.ts'];
+const FILE_TESTS = ['test/unit/platform/runtime/secrets/secret-file.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/iam/identity/secret-protection.ts', TESTS, [
@@ -33,7 +33,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/iam/identity/identities.ts', TESTS, [
     ['an outdated node deletes the new root key', 'if (isOwn ||', 'if (true ||'],
   ]),
-  ...createMutants('src/platform/runtime/secret-file.ts', FILE_TESTS, [
+  ...createMutants('src/platform/runtime/secrets/secret-file.ts', FILE_TESTS, [
     ['a hard link is erased', 'if (nlink > 0) return;', ''],
     ['the file itself counts as external', 'own.ino === configured.ino', 'false'],
   ]),

@@ -6,7 +6,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/unit/platform/kubernetes/kubernetes-cluster-info.test.ts'];
 const SOURCE_TESTS = ['test/unit/services/declaration/declaration-source.test.ts'];
-const GUARD_TESTS = ['test/simulation/cluster/disruptions.slow.test.ts'];
+const GUARD_TESTS = ['test/simulation/cluster/membership/disruptions.slow.test.ts'];
 const RULE_TESTS = ['test/unit/platform/kubernetes/disruption-rules.test.ts'];
 const STARTUP_TESTS = ['test/unit/platform/kubernetes/startup-protection.test.ts'];
 const SECRET_TESTS = ['test/unit/platform/kubernetes/secrets.test.ts'];

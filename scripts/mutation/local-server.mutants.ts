@@ -4,7 +4,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 const TESTS = ['test/unit/app/program/local-server.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/cli/commands/connection-settings.ts', TESTS, [
+  ...createMutants('src/cli/commands/connection/connection-settings.ts', TESTS, [
     ['the root key goes to any listener', '? { token } : null', '? { token } : { token }'],
     ['any node of dht dev leaves', 'urls.length > 1', 'false'],
     ["dht node gets MinIO's credentials", "file === null ? ['server'] :", "false ? ['server'] :"],
@@ -17,7 +17,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a remote URL selects the local server', 'given[field] ?? server[field]', 'server[field]'],
     ['a given URL needs no valid certificate', 'listOrigins(found ?? []).includes(origin) &&', ''],
   ]),
-  ...createMutants('src/platform/runtime/server-registry.ts', TESTS, [
+  ...createMutants('src/platform/runtime/network/server-registry.ts', TESTS, [
     ["any user's record is trusted", '!this.#options.trustedUids.includes(file.uid)', 'false'],
     ['a stale record is trusted', 'record.uid === uid && record.sockets.includes(id)', 'record.uid === uid'],
     ['a wildcard covers other machines', 'isLoopback(address) ?', 'true ?'],

@@ -1,7 +1,7 @@
 /** Mutants for lost bodies. Each entry is [the injected bug, the original code, its replacement]. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const SCENARIOS = 'test/simulation/cluster/lost-bodies.slow.test.ts';
+const SCENARIOS = 'test/simulation/cluster/damage/lost-bodies.slow.test.ts';
 const SEEDED_RUNS = 'test/simulation/swarm/damage.slow.test.ts';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -29,12 +29,12 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/kv/bodies/download.ts',
-    ['test/simulation/cluster/damage-isolation.slow.test.ts'],
+    ['test/simulation/cluster/damage/damage-isolation.slow.test.ts'],
     [['repair waits for a replica that is down', '!download.isBackground || nodeId === null', 'true']],
   ),
   ...createMutants(
     'src/kv/repair/range-sync.ts',
-    ['test/simulation/cluster/damage-isolation.slow.test.ts'],
+    ['test/simulation/cluster/damage/damage-isolation.slow.test.ts'],
     [['one unavailable body stops a range', "'failed') return 'partial';", "'failed') return 'failed';"]],
   ),
   ...createMutants(

@@ -2,7 +2,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const MODEL = ['test/unit/model/objects/lost-records.test.ts'];
-const CLUSTER = ['test/simulation/cluster/lost-records.slow.test.ts'];
+const CLUSTER = ['test/simulation/cluster/damage/lost-records.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
@@ -20,7 +20,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/kv/repair/corruption-repair.ts',
-    ['test/simulation/cluster/lost-records.slow.test.ts'],
+    ['test/simulation/cluster/damage/lost-records.slow.test.ts'],
     [['the last intact record stays on a previous replica', '&& !(await restoreRecord(key))', '']],
   ),
   ...createMutants(

@@ -48,7 +48,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/compat/minio/admin/admin-call.ts',
-    ['test/integration/access-matrix.test.ts'],
+    ['test/integration/auth/access-matrix.test.ts'],
     [
       ['any user may call the admin API', "permission: 'admin'", "permission: 'none'"],
       ['temporary credentials may call the admin API', "['access-key']", "['access-key', 'temporary']"],

@@ -63,7 +63,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['the only copy is discarded', "if (state.deletion !== null) return 'resume';", ''],
     ['a change is converted unasked', ' || accepted === digest) return null', ' || true) return null'],
   ]),
-  ...createMutants('src/platform/runtime/node-file-remover.ts', UNIT, [
+  ...createMutants('src/platform/runtime/conversion/node-file-remover.ts', UNIT, [
     ['a link is followed', "(await realpath(toBytes(location), 'latin1')) !== directory", 'false'],
   ]),
   ...createMutants('src/migration/minio-files.ts', UNIT, [

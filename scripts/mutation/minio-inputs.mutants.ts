@@ -1,6 +1,6 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/integration/s3-minio-inputs.test.ts'];
+const TESTS = ['test/integration/s3/s3-minio-inputs.test.ts'];
 const MIGRATION_TESTS = ['test/unit/model/buckets/key-names.test.ts'];
 
 /** Bugs by which accepting MinIO's inputs would widen access or delete too much. */
@@ -41,14 +41,14 @@ export const MUTANTS: readonly Mutant[] = [
     ['inputs: listed metadata needs no permission', "isAllowed('s3:GetObject')", 'true'],
     ['inputs: listed tags need no permission', "isAllowed('s3:GetObjectTagging')", 'true'],
   ]),
-  ...createMutants('src/api/http/signature.ts', TESTS, [
+  ...createMutants('src/api/http/auth/signature.ts', TESTS, [
     ['inputs: any header may be unsigned', '!TRANSIT_HEADER.test(name)', 'false'],
     ["signature: a URL's signature is valid in a header", 'Number(hasV4Query)', 'Number(isPresignedV4)'],
     ['signature: an undated signature is new', 'signedMs ?? 0', 'signedMs ?? nowMs'],
   ]),
   ...createMutants(
-    'src/api/http/signature.ts',
-    ['test/integration/s3-authentication.test.ts'],
+    'src/api/http/auth/signature.ts',
+    ['test/integration/s3/s3-authentication.test.ts'],
     [['inputs: a presigned listing reveals metadata', 'if (isForBucket && ', 'if (false && ']],
   ),
   ...createMutants('src/api/s3/operations/bucket-lifecycle.ts', TESTS, [

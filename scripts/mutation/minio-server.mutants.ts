@@ -3,7 +3,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const SERVER = 'src/compat/minio/server';
 const PLAN_TESTS = ['test/unit/compat/minio/server-plan.test.ts'];
-const TOKEN_TESTS = ['test/integration/prometheus-token.test.ts'];
+const TOKEN_TESTS = ['test/integration/auth/prometheus-token.test.ts'];
 const STALE_TESTS = ['test/unit/model/jobs/stale-uploads.test.ts'];
 const ROUTE_TESTS = ['test/unit/compat/minio/minio-routes.test.ts'];
 
@@ -26,8 +26,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['falls back to HTTP', 'defaultPair === null && names.length > 0', 'false'],
   ]),
   ...createMutants(
-    'src/platform/runtime/node-http-client.ts',
-    ['test/integration/certs-directory.test.ts'],
+    'src/platform/runtime/http/node-http-client.ts',
+    ['test/integration/network/certs-directory.test.ts'],
     [['a client with its own authority trusts those in CAs', " || 'ca' in options", '']],
   ),
   ...createMutants('src/model/jobs/stale-uploads.ts', STALE_TESTS, [
@@ -61,7 +61,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a token of any issuer is accepted', "z.literal('prometheus')", 'z.string()'],
     ['an expired token is accepted', 'claims.exp * 1000 <= nowMs', 'false'],
   ]),
-  ...createMutants('src/api/http/authenticator.ts', TOKEN_TESTS, [
+  ...createMutants('src/api/http/auth/authenticator.ts', TOKEN_TESTS, [
     ['a token with any signature is accepted', '&& token.verify(key.secret)', ''],
   ]),
   ...createMutants('src/compat/minio/health-routes.ts', ROUTE_TESTS, [

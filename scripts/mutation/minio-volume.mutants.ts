@@ -5,7 +5,7 @@ const DIRECTORY = 'src/migration/sources/minio-volume';
 
 /** Bugs by which the reader of MinIO's drives would lose data, widen access or name the wrong files for deletion. */
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/platform/runtime/node-read-only-files.ts', TESTS, [
+  ...createMutants('src/platform/runtime/conversion/node-read-only-files.ts', TESTS, [
     ['follows a link to a directory', 'canonical !== directory', 'false'],
   ]),
   ...createMutants(`${DIRECTORY}/xl-meta.ts`, TESTS, [

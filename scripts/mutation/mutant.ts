@@ -40,7 +40,7 @@ export function createPermissionMutants(
 ): Mutant[] {
   return createMutants(
     `src/common/operations/${module}.ts`,
-    ['test/integration/access-matrix.test.ts'],
+    ['test/integration/auth/access-matrix.test.ts'],
     edits.map(([name, operation, permission]) => [
       name,
       `const ${operation} = defineOperation({`,

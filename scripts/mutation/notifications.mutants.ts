@@ -1,7 +1,7 @@
 /** Mutants for the checks that keep notifications from being lost, or from reaching someone who may not see them. */
 import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/integration/notifications.slow.test.ts'];
+const TESTS = ['test/integration/services/notifications.slow.test.ts'];
 const SIMULATION = ['test/simulation/must-fail/notification-rules.slow.test.ts'];
 const OUTBOX = ['test/unit/model/jobs/outbox.test.ts'];
 const DIRECTORY = 'src/services/notifications';

@@ -35,7 +35,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/api/s3/operations/delete-object.ts',
-    ['test/integration/s3-object-lock.test.ts'],
+    ['test/integration/s3/s3-object-lock.test.ts'],
     [
       [
         'DeleteObject always bypasses GOVERNANCE',
@@ -52,7 +52,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/api/s3/operations/object-retention.ts',
-    ['test/integration/s3-object-lock.test.ts'],
+    ['test/integration/s3/s3-object-lock.test.ts'],
     [
       ['retention can be shortened', '>= existing.untilMs', '>= 0'],
       ['COMPLIANCE can become GOVERNANCE', 'retention.mode === existing?.mode', 'existing !== null'],
@@ -64,12 +64,12 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/api/s3/operations/object-legal-hold.ts',
-    ['test/integration/s3-object-lock.test.ts'],
+    ['test/integration/s3/s3-object-lock.test.ts'],
     [['PutObjectLegalHold stores nothing', '{ legalHold: status }', '{}']],
   ),
   ...createMutants(
     'src/api/s3/object-version.ts',
-    ['test/integration/s3-object-lock.test.ts'],
+    ['test/integration/s3/s3-object-lock.test.ts'],
     [
       ['a bucket without Object Lock accepts locks', 'if (objectLock === null)', 'if (false)'],
       [
@@ -81,7 +81,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/api/s3/object-headers.ts',
-    ['test/integration/s3-object-lock.test.ts'],
+    ['test/integration/s3/s3-object-lock.test.ts'],
     [
       ['PutObject drops the lock headers', '...lock', 'retention: null, legalHold: null'],
       ['a bucket without Object Lock accepts lock headers', 'bucket.objectLock === null', 'false'],
@@ -89,22 +89,22 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/api/s3/operations/bucket-versioning.ts',
-    ['test/integration/s3-object-lock.test.ts'],
+    ['test/integration/s3/s3-object-lock.test.ts'],
     [['versioning can be suspended under Object Lock', "objectLock !== null && status === 'Suspended'", 'false']],
   ),
   ...createMutants(
     'src/api/s3/operations/object-lock-configuration.ts',
-    ['test/integration/s3-object-lock.test.ts'],
+    ['test/integration/s3/s3-object-lock.test.ts'],
     [['Object Lock is enabled without versioning', "versioning !== 'enabled'", 'false']],
   ),
   ...createMutants(
     'src/api/s3/operations/create-bucket.ts',
-    ['test/integration/s3-object-lock.test.ts'],
+    ['test/integration/s3/s3-object-lock.test.ts'],
     [['CreateBucket enables Object Lock without versioning', "versioning: 'enabled',", '']],
   ),
   ...createMutants(
     'src/api/s3/operations/copy-object.ts',
-    ['test/integration/s3-object-lock.test.ts'],
+    ['test/integration/s3/s3-object-lock.test.ts'],
     [
       [
         'a copy inherits the lock',

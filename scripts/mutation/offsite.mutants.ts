@@ -1,7 +1,7 @@
 /** Mutants for the import of a configuration and the restore from an off-site copy. */
 import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/integration/offsite-restore.slow.test.ts'];
+const TESTS = ['test/integration/recovery/offsite-restore.slow.test.ts'];
 const SIMULATION = ['test/simulation/must-fail/offsite-rules.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [

@@ -1,7 +1,7 @@
 import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 const UNIT = ['test/unit/iam/oidc/providers.test.ts'];
-const HTTP = ['test/integration/single-sign-on.test.ts'];
+const HTTP = ['test/integration/auth/single-sign-on.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/iam/oidc/jwt.ts', UNIT, [
@@ -104,7 +104,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/iam/access/principal.ts', HTTP, [
     ['a limited session creates a key', 'principal.sessionPolicies === undefined && mayManage', 'mayManage'],
   ]),
-  ...createMutants('src/api/http/gate.ts', HTTP, [
+  ...createMutants('src/api/http/auth/gate.ts', HTTP, [
     ['a federated administrator creates keys for others', '(isCreating || !isAdmin(principal))', '!isAdmin(principal)'],
     ["a federated administrator deletes a stored user's key", "isFederatedName(owner ?? '')", 'true'],
   ]),

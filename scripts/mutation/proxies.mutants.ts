@@ -3,8 +3,8 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
-    'src/api/http/remote-client.ts',
-    ['test/unit/api/remote-client.test.ts'],
+    'src/api/http/request/remote-client.ts',
+    ['test/unit/api/http/request/remote-client.test.ts'],
     [
       ["an untrusted proxy's address is the client's", ", unknownReason: 'untrusted-peer'", ''],
       ['contradicting headers are ignored', 'claim === address || isTrusted(claim)', 'true'],
@@ -12,8 +12,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/api/http/sign-in-throttle.ts',
-    ['test/unit/api/sign-in-throttle.test.ts'],
+    'src/api/http/auth/sign-in-throttle.ts',
+    ['test/unit/api/http/auth/sign-in-throttle.test.ts'],
     [['a forged address gets new guesses', 'unverifiedPeer === undefined', 'true']],
   ),
   ...createMutants(
@@ -25,13 +25,13 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/api/http/signed-body.ts',
-    ['test/integration/request-bodies.test.ts'],
+    'src/api/http/bodies/signed-body.ts',
+    ['test/integration/network/request-bodies.test.ts'],
     [['only a signed hash is verified', 'declaresAwsChunked(req) ? null', 'true ? null']],
   ),
   ...createMutants(
     'src/kv/bodies/upload-sessions.ts',
-    ['test/simulation/cluster/slow-clients.slow.test.ts'],
+    ['test/simulation/cluster/environment/slow-clients.slow.test.ts'],
     [['a closing session rejects a resumed upload', 'if (session.isSuspended)', 'if (false)']],
   ),
 ];

@@ -1,8 +1,8 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const MODEL_TESTS = ['test/unit/model/objects/rewind.test.ts'];
-const API_TESTS = ['test/integration/rewind.test.ts'];
-const SIMULATION = ['test/simulation/cluster/rewind.slow.test.ts'];
+const API_TESTS = ['test/integration/recovery/rewind.test.ts'];
+const SIMULATION = ['test/simulation/cluster/model/rewind.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/objects/rewind.ts', SIMULATION, [

@@ -2,8 +2,8 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = createMutants(
-  'src/cli/commands/rm-command.ts',
-  ['test/integration/s3-uri.test.ts'],
+  'src/cli/commands/objects/rm-command.ts',
+  ['test/integration/s3/s3-uri.test.ts'],
   [
     ['rm -r also deletes sibling prefixes', 'toDirectoryPrefix(uri.name)', 'uri.name'],
     ['rm deletes before it has checked every key', 'rejectDotSegments(name);', 'void name;'],

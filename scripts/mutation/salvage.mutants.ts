@@ -2,8 +2,8 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/unit/storage/salvage.slow.test.ts'];
-const SIMULATION = ['test/simulation/cluster/salvage.slow.test.ts'];
-const ISOLATION = ['test/simulation/cluster/damage-isolation.slow.test.ts'];
+const SIMULATION = ['test/simulation/cluster/damage/salvage.slow.test.ts'];
+const ISOLATION = ['test/simulation/cluster/damage/damage-isolation.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(

@@ -1,9 +1,9 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/integration/sandbox.test.ts', 'test/unit/api/http/sandbox.test.ts'];
+const TESTS = ['test/integration/browser/sandbox.test.ts', 'test/unit/api/http/browser/sandbox.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/api/http/sandbox.ts', TESTS, [
+  ...createMutants('src/api/http/browser/sandbox.ts', TESTS, [
     ['an exemption applies under every host', 'normalizeHost(exempt) === normalizeHost(host)', 'exempt !== ""'],
     [
       'a page runs before its host is recorded',
@@ -23,7 +23,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/s3/operations/get-object.ts', TESTS, [
     ['a reader turns an object into a page', 'mayOverrideIntoPage(request, lookup) ? null : bucket', 'bucket'],
   ]),
-  ...createMutants('src/api/http/authenticator.ts', TESTS, [
+  ...createMutants('src/api/http/auth/authenticator.ts', TESTS, [
     ['a page uses Basic credentials', '!context.isAdminOperation && mayBeFromPage(req)', 'false'],
   ]),
 ];

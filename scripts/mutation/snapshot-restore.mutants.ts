@@ -2,9 +2,9 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const MODEL_TESTS = ['reconciliation', 'version-plan'].map((name) => `test/unit/maintenance/restore/${name}.test.ts`);
-const CLUSTER_TESTS = ['test/simulation/cluster/snapshot-restore.slow.test.ts'];
-const CODED_TESTS = ['test/simulation/cluster/coded-restore.slow.test.ts'];
-const REPLICATED_TESTS = ['test/simulation/cluster/replicated-restore.slow.test.ts'];
+const CLUSTER_TESTS = ['test/simulation/cluster/recovery/snapshot-restore.slow.test.ts'];
+const CODED_TESTS = ['test/simulation/cluster/erasure-coding/coded-restore.slow.test.ts'];
+const REPLICATED_TESTS = ['test/simulation/cluster/recovery/replicated-restore.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/maintenance/restore/version-plan.ts', MODEL_TESTS, [
@@ -46,7 +46,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/store-state.ts', REPLICATED_TESTS, [
     ['a replicated cluster pins nothing', 'layout.members.length > 1 || ', ''],
   ]),
-  ...createMutants('src/common/domain/restore.ts', REPLICATED_TESTS, [
+  ...createMutants('src/common/domain/cluster/restore.ts', REPLICATED_TESTS, [
     ['a deleted version row is not pinned', 'return name.startsWith(VERSION_PREFIX);', 'return false;'],
   ]),
   ...createMutants('src/kv/repair/snapshot-shards.ts', CODED_TESTS, [
@@ -61,7 +61,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/node-state.ts', CLUSTER_TESTS, [
     ['log positions survive a restore', 'this.#peers.clear();', ';'],
   ]),
-  ...createMutants('src/node/lifecycle/snapshot-restore.ts', CLUSTER_TESTS, [
+  ...createMutants('src/node/lifecycle/startup/snapshot-restore.ts', CLUSTER_TESTS, [
     ['the flag excuses a later rollback', "stage === 'merged' || !this.#isAnyMemberRunning()", 'true'],
     ['leftovers reach a new replica', 'isComplete ? []', 'true ? []'],
     ['a fast clock dates the snapshots', 'Math.min(lastWriteMs, store.recoveredBatchMs)', 'lastWriteMs'],

@@ -1,7 +1,7 @@
 /** Mutants that leak space, or that reclaim it too early. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const SIMULATION = 'test/simulation/cluster/body-sweeper.slow.test.ts';
+const SIMULATION = 'test/simulation/cluster/replication/body-sweeper.slow.test.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
@@ -83,7 +83,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/storage/log/log-maintenance.ts',
-    ['test/simulation/cluster/full-volume.slow.test.ts'],
+    ['test/simulation/cluster/environment/full-volume.slow.test.ts'],
     [['pressure compacts only sparse segments', 'RECLAIM_LIVE_FRACTION = 0.97', 'RECLAIM_LIVE_FRACTION = 0.5']],
   ),
   ...createMutants(
@@ -106,7 +106,7 @@ export const MUTANTS: readonly Mutant[] = [
     [['compaction counts its own overhead as a gain', 'MOVE_RECORD_BYTES = 64', 'MOVE_RECORD_BYTES = 0']],
   ),
   ...createMutants(
-    'src/platform/runtime/conversion-files.ts',
+    'src/platform/runtime/conversion/conversion-files.ts',
     ['test/unit/app/program/system-entries.test.ts'],
     [['a discarded copy takes system entries with it', '!isSystemEntry(name)', 'true']],
   ),

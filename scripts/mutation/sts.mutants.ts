@@ -1,7 +1,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const UNIT = ['test/unit/iam/sts/sessions.test.ts'];
-const API = ['test/integration/sts.test.ts'];
+const API = ['test/integration/auth/sts.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/iam/sts/sessions.ts', UNIT, [
@@ -27,11 +27,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['PolicyArns alone do not limit a session', '&& policyNames.length === 0', ''],
     ['Policy alone does not limit a session', 'claims.policy === null &&', ''],
   ]),
-  ...createMutants('src/api/http/authenticator.ts', API, [
+  ...createMutants('src/api/http/auth/authenticator.ts', API, [
     ['a bearer session needs no secret', '!isSameToken(secret, session.key.secret)', 'false'],
     ['a bearer session is not rechecked', 'abortOnKeyRevocation(req, session.key, session.findKey);', ''],
   ]),
-  ...createMutants('src/api/http/signature.ts', API, [
+  ...createMutants('src/api/http/auth/signature.ts', API, [
     ['STS accepts Signature Version 2', 'request.stsBodyHash !== undefined &&', 'false &&'],
     [
       'a header signature is valid for any service',

@@ -1,8 +1,8 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
-const UNIT = ['test/unit/node/lifecycle/clock-monitor.test.ts'];
-const CLUSTER = ['test/simulation/cluster/wrong-clocks.slow.test.ts'];
-const TOMBSTONES = ['test/simulation/cluster/tombstone-gc.slow.test.ts'];
+const UNIT = ['test/unit/node/lifecycle/monitoring/clock-monitor.test.ts'];
+const CLUSTER = ['test/simulation/cluster/environment/wrong-clocks.slow.test.ts'];
+const TOMBSTONES = ['test/simulation/cluster/replication/tombstone-gc.slow.test.ts'];
 const SEEDS = ['test/simulation/must-fail/time-rules.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -13,20 +13,20 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/cluster/ring/clock-quorum.ts', CLUSTER, [
     ['the nodes of one host outvote the other hosts', 'hosts.length === 1', 'true'],
   ]),
-  ...createMutants('src/node/lifecycle/clock-monitor.ts', UNIT, [
+  ...createMutants('src/node/lifecycle/monitoring/clock-monitor.ts', UNIT, [
     ['a single node trusts a jump', 'now - this.#heldJump.at < JUMP_HOLD_MS', 'false'],
     ['a second jump inherits the hold of the first', ' || !isNear(this.#heldJump.offset)', ''],
     ['a confirmation never expires', 'now - this.#confirmed.at > CONFIRMATION_TTL_MS', 'false'],
     ['split clocks date a write early', 'b.low > a.low', 'false'],
   ]),
-  ...createMutants('src/node/lifecycle/clock-monitor.ts', CLUSTER, [
+  ...createMutants('src/node/lifecycle/monitoring/clock-monitor.ts', CLUSTER, [
     ['a restarted node ignores the last agreement', 'this.#agreed ??= agreed', 'void 0'],
   ]),
-  ...createMutants('src/node/lifecycle/clock-monitor.ts', SEEDS, [
+  ...createMutants('src/node/lifecycle/monitoring/clock-monitor.ts', SEEDS, [
     ['deletions follow the local clock', 'Math.floor(now + this.#confirmed.offset)', 'this.#deps.clock.wallNow()'],
     ['writes are dated by the local clock', 'return isRight ?', 'return true ?'],
   ]),
-  ...createMutants('src/node/lifecycle/clock-monitor.ts', CLUSTER, [
+  ...createMutants('src/node/lifecycle/monitoring/clock-monitor.ts', CLUSTER, [
     ['a write that outlasts an outage is dated by the local clock', 'await this.#promptRound(outcome.from)', 'void 0'],
   ]),
   ...createMutants('src/model/transaction/write-time.ts', CLUSTER, [
@@ -35,10 +35,10 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/node/lifecycle/node-core.ts',
-    ['test/simulation/cluster/tombstone-gc.slow.test.ts'],
+    ['test/simulation/cluster/replication/tombstone-gc.slow.test.ts'],
     [['a slow clock backdates tombstones', 'clockMonitor.getEstimate()', 'clock.wallNow()']],
   ),
-  ...createMutants('src/node/lifecycle/node-monitor.ts', TOMBSTONES, [
+  ...createMutants('src/node/lifecycle/monitoring/node-monitor.ts', TOMBSTONES, [
     ['a promise ceiling that is ahead stays in force', 'isCeilingAhead || ', ''],
   ]),
   ...createMutants('src/node/lifecycle/node-assembly.ts', TOMBSTONES, [
@@ -49,7 +49,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/services/bucket-replication/replicator.ts',
-    ['test/integration/offsite-restore.slow.test.ts'],
+    ['test/integration/recovery/offsite-restore.slow.test.ts'],
     [['a slow clock overwrites a newer copy', 'this.#deps.clusterTime.getTimestamp()', 'Date.now()']],
   ),
   ...createMutants('src/model/jobs/lifecycle.ts', CLUSTER, [

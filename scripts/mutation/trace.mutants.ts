@@ -1,6 +1,6 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/integration/trace.test.ts'];
+const TESTS = ['test/integration/admin/trace.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/trace/tracer.ts', TESTS, [
@@ -8,7 +8,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['watchers are unlimited', 'this.#watchers.size >= MAX_WATCHERS', 'false'],
     ['a slow watcher is buffered without limit', 'res.writableLength > MAX_BUFFERED_BYTES', 'false'],
   ]),
-  ...createMutants('src/api/http/trace-entry.ts', TESTS, [
+  ...createMutants('src/api/http/telemetry/trace-entry.ts', TESTS, [
     ['every header is traced', 'allowed.has(name)', 'true'],
     ['every parameter is traced', 'PARAMETERS.has(name)', 'true'],
     ['a signature in a path is traced', ".replace(MISPLACED_CREDENTIALS, '$1…')", ''],

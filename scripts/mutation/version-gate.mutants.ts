@@ -1,7 +1,7 @@
 /** Mutants for the gate that guards new stored formats. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const CLUSTER = ['test/simulation/cluster/version-gate.test.ts'];
+const CLUSTER = ['test/simulation/cluster/membership/version-gate.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
@@ -18,7 +18,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/node/lifecycle/client-operations.ts', CLUSTER, [
     ['a node writes beside a member of version 10', ' && node.getUpgradeObstacle() === null', ''],
   ]),
-  ...createMutants('src/node/lifecycle/open-store.ts', CLUSTER, [
+  ...createMutants('src/node/lifecycle/startup/open-store.ts', CLUSTER, [
     [
       'a member restarts with an older version',
       'context.options.versions.max < getMinVersion(store.layout())',

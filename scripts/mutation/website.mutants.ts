@@ -1,7 +1,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/integration/website.test.ts'];
-const SIMULATION = ['test/simulation/cluster/website.slow.test.ts'];
+const TESTS = ['test/integration/s3/website.test.ts'];
+const SIMULATION = ['test/simulation/cluster/model/website.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/website/website-routes.ts', TESTS, [
@@ -24,7 +24,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/website/website-app.ts', TESTS, [
     ["the console has a website's name", 'findWebsiteDomain(getRequestHost(req), domains) === null', 'true'],
   ]),
-  ...createMutants('src/common/domain/website-hosts.ts', TESTS, [
+  ...createMutants('src/common/domain/http/website-hosts.ts', TESTS, [
     ["a website has the console's name", 'reserved.some((pattern) => matchesHost(host, pattern))', 'false'],
   ]),
 ];

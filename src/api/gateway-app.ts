@@ -4,15 +4,15 @@
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { GetGatewayOpenApi } from '../common/operations/process.ts';
-import { Admission, type AdmissionDeps, type AdmissionOptions } from './http/admission.ts';
-import { hasRequestBody } from './http/body-collector.ts';
-import { addOperations, requireAccess } from './http/dispatcher.ts';
-import { sendError, sendProblem, createListener, hasDuplicateHost, createRouter } from './http/router.ts';
-import { implementOpenApi } from './http/openapi.ts';
-import { OperationMetrics, type OperationMetricsDeps } from './http/operation-metrics.ts';
-import { PageHosts } from './http/page-hosts.ts';
-import { getContext } from './http/request-context.ts';
-import { isServiceWorkerRequest, Sandbox, type SandboxDeps } from './http/sandbox.ts';
+import { Admission, type AdmissionDeps, type AdmissionOptions } from './http/admission/admission.ts';
+import { hasRequestBody } from './http/bodies/body-collector.ts';
+import { addOperations, requireAccess } from './http/routing/dispatcher.ts';
+import { sendError, sendProblem, createListener, hasDuplicateHost, createRouter } from './http/routing/router.ts';
+import { implementOpenApi } from './http/routing/openapi.ts';
+import { OperationMetrics, type OperationMetricsDeps } from './http/telemetry/operation-metrics.ts';
+import { PageHosts } from './http/browser/page-hosts.ts';
+import { getContext } from './http/request/request-context.ts';
+import { isServiceWorkerRequest, Sandbox, type SandboxDeps } from './http/browser/sandbox.ts';
 import { ObjectRoutes, type ObjectRoutesOptions } from './v1/objects/object-routes.ts';
 import { OPERATION_NAMES } from './s3/s3-operations.ts';
 import type { S3Service } from './s3/s3-request.ts';

@@ -4,18 +4,18 @@
  * Exit codes of a node: 0 after a stop signal or after leaving the cluster, 1 for a startup or disk failure, 2 for an
  * invalid setting, 70 for an internal error.
  */
-import { EXIT } from '../common/domain/exit-codes.ts';
+import { EXIT } from '../common/domain/errors/exit-codes.ts';
 import { parseSettings } from '../config/parse-settings.ts';
 import { formatSettingsHelp } from '../config/settings-help.ts';
-import { assertNever } from '../common/domain/assert.ts';
+import { assertNever } from '../common/domain/errors/assert.ts';
 import { runCommand } from './program/commands.ts';
 import { CONVERSION_COMMAND } from '../migration/conversion/conversion-command.ts';
 import { DRIVE_NODE_COMMAND } from '../host/drives/drive-state.ts';
 import { SupervisorLink } from '../host/drives/supervisor-link.ts';
 import { runDriveNode, runNode } from './program/run-node.ts';
-import { ignoreUnusedSignals } from '../platform/runtime/process-signals.ts';
-import { ProcessTerminal } from '../platform/runtime/process-terminal.ts';
-import { setV8Flags } from '../platform/runtime/v8-flags.ts';
+import { ignoreUnusedSignals } from '../platform/runtime/process/process-signals.ts';
+import { ProcessTerminal } from '../platform/runtime/process/process-terminal.ts';
+import { setV8Flags } from '../platform/runtime/process/v8-flags.ts';
 
 async function main(): Promise<void> {
   ignoreUnusedSignals();

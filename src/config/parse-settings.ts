@@ -3,11 +3,11 @@
  * are errors, because a misspelled setting would otherwise silently use its default.
  */
 import { parseArgs } from 'node:util';
-import { DhtError } from '../common/domain/error-catalog.ts';
-import { isLoopback, type NodeAddress } from '../common/domain/node-address.ts';
-import { UNGATED_VERSION } from '../common/domain/protocol-versions.ts';
+import { DhtError } from '../common/domain/errors/error-catalog.ts';
+import { isLoopback, type NodeAddress } from '../common/domain/cluster/node-address.ts';
+import { UNGATED_VERSION } from '../common/domain/cluster/protocol-versions.ts';
 import { describeRemovedSetting } from '../common/domain/legacy/removed-settings.ts';
-import { findWebsiteConflict } from '../common/domain/website-hosts.ts';
+import { findWebsiteConflict } from '../common/domain/http/website-hosts.ts';
 import { findDirectoryOverlap, listDataDirectories } from './data-directories.ts';
 import { findPortConflict } from './port-conflict.ts';
 import { COMMAND_LINE_ENVIRONMENT, SETTINGS, settingsSchema, type NodeSettings, type Setting } from './settings.ts';

@@ -1,4 +1,4 @@
-import { isWildcardHost } from '../common/domain/node-address.ts';
+import { isWildcardHost } from '../common/domain/cluster/node-address.ts';
 
 interface PortSetting {
   readonly flag: string;

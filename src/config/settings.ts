@@ -4,11 +4,11 @@
  * renaming a property is a breaking change.
  */
 import { z } from 'zod';
-import { assert } from '../common/domain/assert.ts';
-import type { CertificateSettings } from '../common/domain/certificate-settings.ts';
-import { PROTOCOL_VERSIONS } from '../common/domain/protocol-versions.ts';
-import { MAX_KEY_BITS, MIN_KEY_BITS } from '../common/domain/ring-position.ts';
-import { MAX_REPLICATION_FACTOR } from '../common/domain/topology.ts';
+import { assert } from '../common/domain/errors/assert.ts';
+import type { CertificateSettings } from '../common/domain/settings/certificate-settings.ts';
+import { PROTOCOL_VERSIONS } from '../common/domain/cluster/protocol-versions.ts';
+import { MAX_KEY_BITS, MIN_KEY_BITS } from '../common/domain/cluster/ring-position.ts';
+import { MAX_REPLICATION_FACTOR } from '../common/domain/cluster/topology.ts';
 import {
   ACCESS_KEY,
   ADDRESS,

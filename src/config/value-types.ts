@@ -1,9 +1,9 @@
 /** The types of setting values. Each is a zod schema that parses the text of a flag or environment variable. */
 import { z } from 'zod';
-import { CODE_SYNTAX, parseCode, type ErasureCode } from '../common/domain/erasure-code.ts';
+import { CODE_SYNTAX, parseCode, type ErasureCode } from '../common/domain/bodies/erasure-code.ts';
 import { MIN_CLUSTER_SECRET_BYTES } from '../common/domain/limits.ts';
-import { formatAddress, isSameAddress, parseAddress, type NodeAddress } from '../common/domain/node-address.ts';
-import { parseWeight, WEIGHT_VALUES, type WeightSetting } from '../common/domain/topology.ts';
+import { formatAddress, isSameAddress, parseAddress, type NodeAddress } from '../common/domain/cluster/node-address.ts';
+import { parseWeight, WEIGHT_VALUES, type WeightSetting } from '../common/domain/cluster/topology.ts';
 import { isInRange } from '../iam/access/ip-range.ts';
 import { isHost } from './host-name.ts';
 

@@ -1,4 +1,4 @@
-import { isLoopback } from '../common/domain/node-address.ts';
+import { isLoopback } from '../common/domain/cluster/node-address.ts';
 import { SETTINGS, type NodeSettings } from './settings.ts';
 
 /** Returns an error message if the --vault settings are incomplete or contradictory, otherwise null. */

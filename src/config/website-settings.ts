@@ -1,4 +1,4 @@
-import type { WebsiteHosts } from '../common/domain/website-hosts.ts';
+import type { WebsiteHosts } from '../common/domain/http/website-hosts.ts';
 import type { NodeSettings } from './settings.ts';
 
 /** @param consoleUrls - The URLs of the console that are configured elsewhere. */

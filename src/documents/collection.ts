@@ -1,9 +1,9 @@
 /** Stores the system records of one kind by name. collections.ts defines the kinds. */
 import pMap from 'p-map';
 import type { z } from 'zod';
-import { DhtError } from '../common/domain/error-catalog.ts';
-import { ignoreLost } from '../common/domain/lost-record.ts';
-import { throwIfDisconnected, type IsClientWaiting } from '../common/domain/object-operation.ts';
+import { DhtError } from '../common/domain/errors/error-catalog.ts';
+import { ignoreLost } from '../common/domain/registers/lost-record.ts';
+import { throwIfDisconnected, type IsClientWaiting } from '../common/domain/registers/object-operation.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from './document-cache.ts';
 import {

@@ -3,10 +3,10 @@
  * all property names of the schemas are part of the stored format and of the configuration file format.
  */
 import { z } from 'zod';
-import { RECORD_NAME, RECORD_NAME_RULE } from '../common/domain/identity-names.ts';
-import { TARGET_FIELDS, TARGET_NAME } from '../common/domain/replication-target.ts';
-import { WEBHOOK_NAME, webhookDefinitionSchema } from '../common/domain/webhook.ts';
-import { isPlaceholderPolicy } from '../common/domain/placeholder-policy.ts';
+import { RECORD_NAME, RECORD_NAME_RULE } from '../common/domain/identity/identity-names.ts';
+import { TARGET_FIELDS, TARGET_NAME } from '../common/domain/targets/replication-target.ts';
+import { WEBHOOK_NAME, webhookDefinitionSchema } from '../common/domain/targets/webhook.ts';
+import { isPlaceholderPolicy } from '../common/domain/identity/placeholder-policy.ts';
 import {
   Collection,
   type CollectionDefinition,

@@ -3,7 +3,7 @@
  * change invalidates its entry immediately; a change made through another node is visible within `maxAgeMs`.
  */
 import { LRUCache } from 'lru-cache';
-import { DhtError } from '../common/domain/error-catalog.ts';
+import { DhtError } from '../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../common/domain/instant.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import type { Document, Documents } from './documents.ts';

@@ -3,10 +3,10 @@
  * atomic and reads are linearizable.
  */
 import pMap, { pMapSkip } from 'p-map';
-import { equalBallots, type Ballot } from '../common/domain/ballot.ts';
-import { DhtError } from '../common/domain/error-catalog.ts';
+import { equalBallots, type Ballot } from '../common/domain/registers/ballot.ts';
+import { DhtError } from '../common/domain/errors/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES, MAX_LIST_PAGE_SIZE } from '../common/domain/limits.ts';
-import { isDataLost } from '../common/domain/lost-record.ts';
+import { isDataLost } from '../common/domain/registers/lost-record.ts';
 import {
   KEEP,
   type RegisterChange,
@@ -14,8 +14,8 @@ import {
   type RegisterState,
   type RegisterWrite,
   type UpdateRequest,
-} from '../common/domain/register-update.ts';
-import { throwIfDisconnected, type IsClientWaiting } from '../common/domain/object-operation.ts';
+} from '../common/domain/registers/register-update.ts';
+import { throwIfDisconnected, type IsClientWaiting } from '../common/domain/registers/object-operation.ts';
 
 export interface Document {
   readonly value: unknown;

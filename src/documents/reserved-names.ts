@@ -31,9 +31,9 @@
  *   master-key-ids         their fingerprints, which outlast a lost keyring
  *   former-master-key/ID   the master key of an imported configuration
  */
-import { SYSTEM_PREFIX } from '../common/domain/partition.ts';
+import { SYSTEM_PREFIX } from '../common/domain/registers/partition.ts';
 
-export { AUTH_REQUIRED_NAME } from '../common/domain/partition.ts';
+export { AUTH_REQUIRED_NAME } from '../common/domain/registers/partition.ts';
 
 /** The lower bound for listing client objects, which skips all reserved names. */
 export const FIRST_CLIENT_NAME = { name: '\x01', isInclusive: true } as const;

@@ -1,10 +1,10 @@
-import { EXIT } from '../common/domain/exit-codes.ts';
+import { EXIT } from '../common/domain/errors/exit-codes.ts';
 import type { Disk } from '../common/ports/disk.ts';
 import type { LogFields } from '../common/ports/log.ts';
-import { exitProcess } from '../platform/runtime/exit-process.ts';
+import { exitProcess } from '../platform/runtime/process/exit-process.ts';
 import { NodeClock } from '../platform/runtime/node-clock.ts';
-import { NodeDisk } from '../platform/runtime/node-disk.ts';
-import { NodeRandom } from '../platform/runtime/node-random.ts';
+import { NodeDisk } from '../platform/runtime/disk/node-disk.ts';
+import { NodeRandom } from '../platform/runtime/secrets/node-random.ts';
 import { DirectoryGuard } from '../storage/volume/directory-guard.ts';
 
 /** Returns the disk with which a conversion or a command locks `directory`. The process exits if it loses the lock. */

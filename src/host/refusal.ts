@@ -1,10 +1,10 @@
-import { formatCode, getCodeWidth, getLayoutCode } from '../common/domain/erasure-code.ts';
-import { DhtError } from '../common/domain/error-catalog.ts';
+import { formatCode, getCodeWidth, getLayoutCode } from '../common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../common/domain/errors/error-catalog.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { RequiredParity } from '../compat/minio/server/storage-class.ts';
 import type { ExternalKeyId } from '../model/encryption/object-cipher.ts';
 import type { NodeDeps } from '../node/lifecycle/node-options.ts';
-import { formatConversion } from '../node/status/code-offer.ts';
+import { formatConversion } from '../node/status/previews/code-offer.ts';
 import type { NodeSettings } from '../config/settings.ts';
 
 /** The settings forbid the node to bootstrap or serve a cluster. Starting it again would not help. */

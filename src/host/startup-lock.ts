@@ -4,7 +4,7 @@
  *
  * Source: protocol#startup-lock.
  */
-import { isInUseError, LOCK_FILES, LOCK_WAIT_REASON } from '../common/domain/lock-files.ts';
+import { isInUseError, LOCK_FILES, LOCK_WAIT_REASON } from '../common/domain/drives/lock-files.ts';
 import type { TaskScope } from '../common/pacing/task-scope.ts';
 import type { DiskLock } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';

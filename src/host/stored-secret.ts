@@ -1,9 +1,9 @@
 /** Generates and parses the cluster secret in the form that drives hold, which may be encrypted. */
-import { generateClusterSecret } from '../common/domain/new-cluster-secret.ts';
-import { KEY_PROTECTION_VERSION } from '../common/domain/protocol-versions.ts';
+import { generateClusterSecret } from '../common/domain/identity/new-cluster-secret.ts';
+import { KEY_PROTECTION_VERSION } from '../common/domain/cluster/protocol-versions.ts';
 import type { Random } from '../common/ports/random.ts';
 import { decryptSecret, encryptSecret, type StaticKey } from '../iam/identity/secret-encryption.ts';
-import { parseClusterSecret, type ClusterSecret } from '../platform/runtime/cluster-secret.ts';
+import { parseClusterSecret, type ClusterSecret } from '../platform/runtime/secrets/cluster-secret.ts';
 
 export interface SecretOptions {
   readonly kmsKey?: StaticKey | null | undefined;

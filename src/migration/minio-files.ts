@@ -1,6 +1,6 @@
 /** The request, the report and the health rule of `dht minio-files delete`. */
-import type { RingJson } from '../common/domain/api-types.ts';
-import { SALVAGE_AUTHOR } from '../common/domain/restore.ts';
+import type { RingJson } from '../common/domain/http/api-types.ts';
+import { SALVAGE_AUTHOR } from '../common/domain/cluster/restore.ts';
 import type { Endpoint } from './copy/endpoint.ts';
 
 export interface ServingCluster {

@@ -1,5 +1,5 @@
 /** Assembles the bucket and object services on top of the linearizable registers. */
-import type { Registers } from '../common/domain/register-update.ts';
+import type { Registers } from '../common/domain/registers/register-update.ts';
 import type { TaskScope } from '../common/pacing/task-scope.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import type { DigestWorkers } from '../common/ports/digest-workers.ts';

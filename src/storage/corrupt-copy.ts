@@ -1,9 +1,9 @@
 /** Describes a corrupt record from its index entry, which is intact. Source: protocol#lost-records. */
-import { getBallotWallMs } from '../common/domain/ballot.ts';
-import { DhtError } from '../common/domain/error-catalog.ts';
-import { CORRUPT_COPY_VALUE } from '../common/domain/lost-record.ts';
-import type { ObjectKey } from '../common/domain/ring-position.ts';
-import { describeEmptyBody, UNKNOWN_DIGEST, type ObjectRecord } from '../common/domain/stored-object.ts';
+import { getBallotWallMs } from '../common/domain/registers/ballot.ts';
+import { DhtError } from '../common/domain/errors/error-catalog.ts';
+import { CORRUPT_COPY_VALUE } from '../common/domain/registers/lost-record.ts';
+import type { ObjectKey } from '../common/domain/cluster/ring-position.ts';
+import { describeEmptyBody, UNKNOWN_DIGEST, type ObjectRecord } from '../common/domain/registers/stored-object.ts';
 import type { LoadedRecord, RegisterStore, RegisterSummary } from './register-store.ts';
 import { catchUnreadable, readWithRetry } from './unreadable.ts';
 

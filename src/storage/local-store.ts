@@ -13,12 +13,12 @@
  * Source: protocol#registers, protocol#log, R1, R6, R7.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { BodyLimits } from '../common/domain/body-limits.ts';
-import { compareBallots, equalBallots, type Ballot } from '../common/domain/ballot.ts';
-import { getShardSize } from '../common/domain/erasure-code.ts';
-import { DhtError } from '../common/domain/error-catalog.ts';
+import type { BodyLimits } from '../common/domain/bodies/body-limits.ts';
+import { compareBallots, equalBallots, type Ballot } from '../common/domain/registers/ballot.ts';
+import { getShardSize } from '../common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../common/domain/errors/error-catalog.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
-import type { Layout, LayoutSlot } from '../common/domain/layout.ts';
+import type { Layout, LayoutSlot } from '../common/domain/cluster/layout.ts';
 import {
   MAX_CONTENT_TYPE_BYTES,
   MAX_EPOCH,
@@ -27,11 +27,11 @@ import {
   MAX_RECORD_CHUNK_CRCS,
   MAX_RECORD_VALUE_BYTES,
 } from '../common/domain/limits.ts';
-import { isLostRecord } from '../common/domain/lost-record.ts';
-import type { RestoreProgress } from '../common/domain/restore.ts';
-import type { ObjectKey, Position, TokenRange } from '../common/domain/ring-position.ts';
+import { isLostRecord } from '../common/domain/registers/lost-record.ts';
+import type { RestoreProgress } from '../common/domain/cluster/restore.ts';
+import type { ObjectKey, Position, TokenRange } from '../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../common/domain/rules.ts';
-import { type RecordBody, type ObjectRecord } from '../common/domain/stored-object.ts';
+import { type RecordBody, type ObjectRecord } from '../common/domain/registers/stored-object.ts';
 import type { Clock, Timer } from '../common/ports/clock.ts';
 import type { Disk, DiskLock } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';

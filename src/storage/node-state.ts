@@ -4,11 +4,17 @@
  *
  * Source: protocol#layouts, protocol#bootstrap, R16.
  */
-import { compareBallots, getBallotWallMs, isZeroBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
+import {
+  compareBallots,
+  getBallotWallMs,
+  isZeroBallot,
+  ZERO_BALLOT,
+  type Ballot,
+} from '../common/domain/registers/ballot.ts';
 import type { ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
-import { EMPTY_SLOT, type Layout, type LayoutSlot } from '../common/domain/layout.ts';
-import { countRestores } from '../common/domain/restore.ts';
-import type { Position } from '../common/domain/ring-position.ts';
+import { EMPTY_SLOT, type Layout, type LayoutSlot } from '../common/domain/cluster/layout.ts';
+import { countRestores } from '../common/domain/cluster/restore.ts';
+import type { Position } from '../common/domain/cluster/ring-position.ts';
 import type { LogRecord } from './log/log-record.ts';
 
 /** A peer's last known boot count and write-ahead log position. */

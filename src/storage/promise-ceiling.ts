@@ -19,7 +19,7 @@ import {
   HLC_STEPS_PER_MS,
   maxBallot,
   type Ballot,
-} from '../common/domain/ballot.ts';
+} from '../common/domain/registers/ballot.ts';
 import type { NodeId } from '../common/domain/ids.ts';
 import type { NodeState } from './node-state.ts';
 

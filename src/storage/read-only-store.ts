@@ -3,12 +3,12 @@
  * takes no lock, leaves a torn log tail in place and repairs nothing, so it works on a read-only volume.
  * Where a node would fail to start, it corrects what it can in memory and skips the rest (protocol#salvage).
  */
-import { BODY_LIMITS } from '../common/domain/body-limits.ts';
-import { getShardSize } from '../common/domain/erasure-code.ts';
-import { DhtError } from '../common/domain/error-catalog.ts';
+import { BODY_LIMITS } from '../common/domain/bodies/body-limits.ts';
+import { getShardSize } from '../common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../common/domain/errors/error-catalog.ts';
 import type { BodyId } from '../common/domain/ids.ts';
-import type { ObjectKey } from '../common/domain/ring-position.ts';
-import type { ObjectRecord, RecordBody } from '../common/domain/stored-object.ts';
+import type { ObjectKey } from '../common/domain/cluster/ring-position.ts';
+import type { ObjectRecord, RecordBody } from '../common/domain/registers/stored-object.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';

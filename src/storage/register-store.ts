@@ -13,15 +13,15 @@
  *
  * Source: protocol#registers, protocol#log; [FsyncFailures] "Can applications recover from fsync failures?".
  */
-import type { Ballot } from '../common/domain/ballot.ts';
-import type { BodyAlgorithm } from '../common/domain/digests.ts';
-import type { ShardId } from '../common/domain/erasure-code.ts';
-import type { DhtError } from '../common/domain/error-catalog.ts';
+import type { Ballot } from '../common/domain/registers/ballot.ts';
+import type { BodyAlgorithm } from '../common/domain/bodies/digests.ts';
+import type { ShardId } from '../common/domain/bodies/erasure-code.ts';
+import type { DhtError } from '../common/domain/errors/error-catalog.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
 import type { MonotonicMs } from '../common/domain/instant.ts';
-import type { Layout, LayoutSlot } from '../common/domain/layout.ts';
-import type { ObjectKey, Position, TokenRange } from '../common/domain/ring-position.ts';
-import type { ObjectRecord, RecordBody } from '../common/domain/stored-object.ts';
+import type { Layout, LayoutSlot } from '../common/domain/cluster/layout.ts';
+import type { ObjectKey, Position, TokenRange } from '../common/domain/cluster/ring-position.ts';
+import type { ObjectRecord, RecordBody } from '../common/domain/registers/stored-object.ts';
 
 export type { TokenRange };
 

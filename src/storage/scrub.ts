@@ -14,7 +14,7 @@
  * Source: protocol#corruption.
  */
 import { elapsedMs, type MonotonicMs } from '../common/domain/instant.ts';
-import type { ObjectKey } from '../common/domain/ring-position.ts';
+import type { ObjectKey } from '../common/domain/cluster/ring-position.ts';
 import type { Clock, Timer } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
 import { openIfExists } from './bodies/disk-errors.ts';

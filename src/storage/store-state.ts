@@ -8,18 +8,18 @@
  * Source: protocol#registers, L10, R6, R7, R14.
  */
 import { hash } from 'node:crypto';
-import { assertNever } from '../common/domain/assert.ts';
-import { getMinCodedBytes, type BodyLimits } from '../common/domain/body-limits.ts';
-import { equalBallots, formatBallot, maxBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
-import { getShardSize, type ShardId } from '../common/domain/erasure-code.ts';
+import { assertNever } from '../common/domain/errors/assert.ts';
+import { getMinCodedBytes, type BodyLimits } from '../common/domain/bodies/body-limits.ts';
+import { equalBallots, formatBallot, maxBallot, ZERO_BALLOT, type Ballot } from '../common/domain/registers/ballot.ts';
+import { getShardSize, type ShardId } from '../common/domain/bodies/erasure-code.ts';
 import type { MonotonicMs } from '../common/domain/instant.ts';
 import { ID_HEX_LENGTH, type BodyId, type NodeId } from '../common/domain/ids.ts';
-import { findLayoutRange } from '../common/domain/layout.ts';
-import { isLostRecord } from '../common/domain/lost-record.ts';
-import { mayBeUndone } from '../common/domain/restore.ts';
-import { getKeyPosition, type ObjectKey, type TokenRange } from '../common/domain/ring-position.ts';
+import { findLayoutRange } from '../common/domain/cluster/layout.ts';
+import { isLostRecord } from '../common/domain/registers/lost-record.ts';
+import { mayBeUndone } from '../common/domain/cluster/restore.ts';
+import { getKeyPosition, type ObjectKey, type TokenRange } from '../common/domain/cluster/ring-position.ts';
 import { ALL_RULES, type Rules } from '../common/domain/rules.ts';
-import type { RecordBody } from '../common/domain/stored-object.ts';
+import type { RecordBody } from '../common/domain/registers/stored-object.ts';
 import {
   BUCKET_COUNT,
   positionToBucket,
@@ -33,7 +33,7 @@ import { addDigest, computeRegisterDigest, DIGEST_WORDS, BUCKETS_PER_PAGE, PAGE_
 import { visitIntervals } from './index/hash-intervals.ts';
 import { createBodyFilter, readEntryIds, visitLogPositions, type IndexEntry } from './index/entry-format.ts';
 import { KeyIndex, type ReplacedEntry } from './index/key-index.ts';
-import { computeObjectKey, objectKey } from '../common/domain/hasher.ts';
+import { computeObjectKey, objectKey } from '../common/domain/cluster/hasher.ts';
 import type { AppendResult } from './log/write-ahead-log.ts';
 import { BODY_IN_FILE } from './log/log-format.ts';
 import type { LogRecord } from './log/log-record.ts';

@@ -9,8 +9,8 @@
  *
  * Source: protocol#system-records.
  */
-import { ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
-import { DhtError } from '../common/domain/error-catalog.ts';
+import { ZERO_BALLOT, type Ballot } from '../common/domain/registers/ballot.ts';
+import { DhtError } from '../common/domain/errors/error-catalog.ts';
 import type { ClusterId } from '../common/domain/ids.ts';
 import { BinaryReader, DecodeError } from '../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../common/encoding/binary-writer.ts';

@@ -2,7 +2,7 @@
  * Handling of media errors. A bad sector fails with EIO permanently, but a single EIO may be a transient cable or
  * controller fault. A read is therefore retried once after a delay, and a second EIO is treated as corruption.
  */
-import { getErrnoCode } from '../common/domain/caught-errors.ts';
+import { getErrnoCode } from '../common/domain/errors/caught-errors.ts';
 
 /** ext4 and XFS report corrupt metadata as EBADMSG (74) or EUCLEAN (117), for which Node.js has no names. */
 const UNREADABLE_CODES: ReadonlySet<unknown> = new Set([

@@ -1,6 +1,6 @@
 /** Reports what small requests cost with codes of several widths. It runs in the simulator, so it is reproducible. */
-import { assertDefined } from '../../src/common/domain/assert.ts';
-import { getCodeWidth, parseCode } from '../../src/common/domain/erasure-code.ts';
+import { assertDefined } from '../../src/common/domain/errors/assert.ts';
+import { getCodeWidth, parseCode } from '../../src/common/domain/bodies/erasure-code.ts';
 import { measureCosts, type Costs } from '../simulation/budgets/measure-costs.ts';
 
 const CODES = ['2+2', '5+4', '12+4'];

@@ -1,6 +1,6 @@
 /** Measures the Reed-Solomon code in megabytes of body per CPU second, which other load barely affects. */
 import { randomFillSync } from 'node:crypto';
-import { allocateChunk, freeBody } from '../../src/common/domain/body-memory.ts';
+import { allocateChunk, freeBody } from '../../src/common/domain/bodies/body-memory.ts';
 import { CHUNK_BYTES } from '../../src/common/domain/limits.ts';
 import { checkCodec, computeCell } from '../../src/common/encoding/reed-solomon.ts';
 import type { Report } from './report.ts';

@@ -1,13 +1,13 @@
 /** Opens a local store on a real disk with the production settings, and generates records for it. */
 import { createHash } from 'node:crypto';
-import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
-import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/ballot.ts';
+import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
+import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/registers/ballot.ts';
 import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
-import type { ObjectKey } from '../../src/common/domain/ring-position.ts';
-import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
+import type { ObjectKey } from '../../src/common/domain/cluster/ring-position.ts';
+import type { LiveRecord } from '../../src/common/domain/registers/stored-object.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
-import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
-import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
+import { NodeDisk } from '../../src/platform/runtime/disk/node-disk.ts';
+import { NodeRandom } from '../../src/platform/runtime/secrets/node-random.ts';
 import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
 import { LocalStore, type LocalStoreOptions } from '../../src/storage/local-store.ts';
 import { silentLog } from '../support/silent-log.ts';

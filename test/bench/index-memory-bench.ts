@@ -4,9 +4,9 @@
  */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import type { Ballot } from '../../src/common/domain/ballot.ts';
+import type { Ballot } from '../../src/common/domain/registers/ballot.ts';
 import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
-import { computeObjectKey } from '../../src/common/domain/hasher.ts';
+import { computeObjectKey } from '../../src/common/domain/cluster/hasher.ts';
 import { NOTHING_ACCEPTED } from '../../src/storage/index/entry-format.ts';
 import { estimateIndexBytes } from '../../src/storage/index/index-budget.ts';
 import { KeyIndex } from '../../src/storage/index/key-index.ts';

@@ -1,7 +1,7 @@
 /** Measures an index write with many registers at one ring position, as with the versions of one key. */
-import type { Ballot } from '../../src/common/domain/ballot.ts';
+import type { Ballot } from '../../src/common/domain/registers/ballot.ts';
 import type { NodeId } from '../../src/common/domain/ids.ts';
-import type { ObjectKey } from '../../src/common/domain/ring-position.ts';
+import type { ObjectKey } from '../../src/common/domain/cluster/ring-position.ts';
 import { NOTHING_ACCEPTED } from '../../src/storage/index/entry-format.ts';
 import { KeyIndex } from '../../src/storage/index/key-index.ts';
 import type { Report } from './report.ts';

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { monitorEventLoopDelay, performance } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
-import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../src/platform/runtime/secrets/node-random.ts';
 import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
 import type { LogMaintenanceTuning } from '../../src/storage/log/log-maintenance.ts';
 import type { LocalStore } from '../../src/storage/local-store.ts';

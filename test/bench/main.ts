@@ -3,7 +3,7 @@
  * ratios to the baselines.
  */
 import { execSync } from 'node:child_process';
-import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
+import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
 import { runCodeCostsBench } from './code-costs-bench.ts';
 import { runCodecBench } from './codec-bench.ts';
 import { runCompareBench } from './compare/compare-bench.ts';

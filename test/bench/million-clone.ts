@@ -6,12 +6,12 @@
 import { hash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pMap from 'p-map';
-import { assertDefined } from '../../src/common/domain/assert.ts';
-import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
-import { objectKey } from '../../src/common/domain/hasher.ts';
+import { assertDefined } from '../../src/common/domain/errors/assert.ts';
+import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
+import { objectKey } from '../../src/common/domain/cluster/hasher.ts';
 import type { BodyId } from '../../src/common/domain/ids.ts';
-import { MAX_KEY_BITS } from '../../src/common/domain/ring-position.ts';
-import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
+import { MAX_KEY_BITS } from '../../src/common/domain/cluster/ring-position.ts';
+import type { LiveRecord } from '../../src/common/domain/registers/stored-object.ts';
 import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
 import type { LocalStore } from '../../src/storage/local-store.ts';
 import { openStore } from './disk-store.ts';

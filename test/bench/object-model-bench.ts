@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import pMap from 'p-map';
-import { assertDefined } from '../../src/common/domain/assert.ts';
+import { assertDefined } from '../../src/common/domain/errors/assert.ts';
 import { RealCluster } from '../support/real-cluster.ts';
 import { median } from './median.ts';
 import type { Report, Row } from './report.ts';

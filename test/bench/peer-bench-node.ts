@@ -1,5 +1,5 @@
 /** Returns a stub node identity for one side of the peer RPC benchmark. */
-import { PROTOCOL_VERSIONS } from '../../src/common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS } from '../../src/common/domain/cluster/protocol-versions.ts';
 import type { ClusterId, NodeId } from '../../src/common/domain/ids.ts';
 import type { LocalNode } from '../../src/rpc/peer/local-node.ts';
 

@@ -1,17 +1,17 @@
 /** Server side of the peer RPC benchmark, run in a worker thread. Stores nothing and replies with fixed data. */
 import { parentPort, workerData } from 'node:worker_threads';
-import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
+import { ZERO_BALLOT } from '../../src/common/domain/registers/ballot.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../src/common/domain/limits.ts';
 import { ABSENT_REPLY } from '../../src/rpc/peer/chunk-fetches.ts';
 import type { RequestHandler } from '../../src/rpc/peer/peer-caller.ts';
 import { PeerMeters } from '../../src/rpc/peer/peer-meters.ts';
 import { PeerServer } from '../../src/rpc/peer/peer-server.ts';
 import type { PeerReply, PeerRequest } from '../../src/rpc/protocol/message.ts';
-import { parseClusterSecret } from '../../src/platform/runtime/cluster-secret.ts';
+import { parseClusterSecret } from '../../src/platform/runtime/secrets/cluster-secret.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import { Dialer } from '../../src/rpc/peer/dialer.ts';
-import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
+import { NodeNetwork } from '../../src/platform/runtime/network/node-network.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { RecordingLog } from '../support/recording-log.ts';
 import { PEER_OPTIONS } from '../unit/rpc/peer/peer-simulation.ts';

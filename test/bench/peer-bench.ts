@@ -5,21 +5,21 @@
  */
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
-import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
+import { ZERO_BALLOT } from '../../src/common/domain/registers/ballot.ts';
 import type { BodyId } from '../../src/common/domain/ids.ts';
 import { CHUNK_BYTES, MAX_FRAME_BODY_BYTES } from '../../src/common/domain/limits.ts';
-import { objectKey } from '../../src/common/domain/hasher.ts';
+import { objectKey } from '../../src/common/domain/cluster/hasher.ts';
 import { buildChunkFetch } from '../../src/rpc/peer/chunk-fetches.ts';
 import type { RequestHandler } from '../../src/rpc/peer/peer-caller.ts';
 import { PeerClient } from '../../src/rpc/peer/peer-client.ts';
 import { PeerMeters } from '../../src/rpc/peer/peer-meters.ts';
 import type { PrepareRequest, ReadRequest } from '../../src/rpc/protocol/message.ts';
-import { parseClusterSecret } from '../../src/platform/runtime/cluster-secret.ts';
+import { parseClusterSecret } from '../../src/platform/runtime/secrets/cluster-secret.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import { Dialer } from '../../src/rpc/peer/dialer.ts';
-import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
-import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
+import { NodeNetwork } from '../../src/platform/runtime/network/node-network.ts';
+import { NodeRandom } from '../../src/platform/runtime/secrets/node-random.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { PEER_OPTIONS } from '../unit/rpc/peer/peer-simulation.ts';
 import { createBenchNode } from './peer-bench-node.ts';

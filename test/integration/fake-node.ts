@@ -1,8 +1,8 @@
 /** In-memory NodeService for HTTP-layer tests. Records the requests it receives and supports stubbed outcomes. */
-import type { DriveServiceJson } from '../../src/common/domain/api-types.ts';
-import { NO_TOLERANCE } from '../../src/node/status/tolerance.ts';
-import { assertDefined } from '../../src/common/domain/assert.ts';
-import { DhtError } from '../../src/common/domain/error-catalog.ts';
+import type { DriveServiceJson } from '../../src/common/domain/http/api-types.ts';
+import { NO_TOLERANCE } from '../../src/node/status/health/tolerance.ts';
+import { assertDefined } from '../../src/common/domain/errors/assert.ts';
+import { DhtError } from '../../src/common/domain/errors/error-catalog.ts';
 import type { NodeId } from '../../src/common/domain/ids.ts';
 import type {
   BodyReader,
@@ -12,18 +12,18 @@ import type {
   GetRequest,
   ListOutcome,
   ListRequest,
-} from '../../src/common/domain/object-operation.ts';
+} from '../../src/common/domain/registers/object-operation.ts';
 import type {
   Registers,
   RegisterWrite,
   UpdateOutcome,
   UpdateRequest,
-} from '../../src/common/domain/register-update.ts';
-import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
-import { isReservedName } from '../../src/common/domain/reserved-name.ts';
+} from '../../src/common/domain/registers/register-update.ts';
+import type { LiveRecord } from '../../src/common/domain/registers/stored-object.ts';
+import { isReservedName } from '../../src/common/domain/registers/reserved-name.ts';
 import { decodeHead, encodeHead } from '../../src/model/records/record-codec.ts';
 import type { ObjectVersion } from '../../src/model/records/object-version.ts';
-import { EventLog } from '../../src/node/status/event-log.ts';
+import { EventLog } from '../../src/node/status/events/event-log.ts';
 import type {
   CapacityView,
   ChangePreview,

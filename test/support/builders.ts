@@ -3,10 +3,10 @@ import { isDeepStrictEqual } from 'node:util';
 import { findReplicaSets } from '../../src/cluster/ring/placement.ts';
 import { buildSystemReplicas } from '../../src/cluster/ring/system-range.ts';
 import type { ClusterId, NodeId } from '../../src/common/domain/ids.ts';
-import type { Layout, LayoutMember } from '../../src/common/domain/layout.ts';
-import type { BodySource } from '../../src/common/domain/object-operation.ts';
-import { SYSTEM_POSITION } from '../../src/common/domain/partition.ts';
-import type { Position } from '../../src/common/domain/ring-position.ts';
+import type { Layout, LayoutMember } from '../../src/common/domain/cluster/layout.ts';
+import type { BodySource } from '../../src/common/domain/registers/object-operation.ts';
+import { SYSTEM_POSITION } from '../../src/common/domain/registers/partition.ts';
+import type { Position } from '../../src/common/domain/cluster/ring-position.ts';
 import type { NodeView } from '../../src/node/status/node-service.ts';
 import type { PutRequest, PutStreamRequest } from './conditional-writes.ts';
 

@@ -1,7 +1,7 @@
 /** Takes snapshots of a scripted erasure-coded cluster, and restores them. */
 import { expect } from '@jest/globals';
-import { assertDefined } from '../../src/common/domain/assert.ts';
-import { formatSalvageName } from '../../src/common/domain/restore.ts';
+import { assertDefined } from '../../src/common/domain/errors/assert.ts';
+import { formatSalvageName } from '../../src/common/domain/cluster/restore.ts';
 import type { Log } from '../../src/common/ports/log.ts';
 import { reconcileSnapshots } from '../../src/maintenance/restore/reconciliation.ts';
 import type { ObjectModel } from '../../src/model/object-model.ts';

@@ -3,9 +3,9 @@
  * the sweepers run within seconds. The shard invariants (I33, I34) are checked throughout.
  */
 import { findReplicaSets } from '../../src/cluster/ring/placement.ts';
-import { assertDefined } from '../../src/common/domain/assert.ts';
-import { getCodeWidth, parseCode, type ErasureCode } from '../../src/common/domain/erasure-code.ts';
-import { getNamePosition, objectKey } from '../../src/common/domain/hasher.ts';
+import { assertDefined } from '../../src/common/domain/errors/assert.ts';
+import { getCodeWidth, parseCode, type ErasureCode } from '../../src/common/domain/bodies/erasure-code.ts';
+import { getNamePosition, objectKey } from '../../src/common/domain/cluster/hasher.ts';
 import { ALL_RULES, type Rules } from '../../src/common/domain/rules.ts';
 import type { NodeTuning } from '../../src/node/lifecycle/node-tuning.ts';
 import type { RegisterSummary } from '../../src/storage/register-store.ts';

@@ -1,8 +1,8 @@
 /** Conditional puts and deletes, expressed as register updates. Tests and the simulator use them to drive registers. */
 import { hash } from 'node:crypto';
-import { assertNever } from '../../src/common/domain/assert.ts';
-import { equalBallots, getBallotWallMs, type Ballot } from '../../src/common/domain/ballot.ts';
-import type { ErrorCode } from '../../src/common/domain/error-catalog.ts';
+import { assertNever } from '../../src/common/domain/errors/assert.ts';
+import { equalBallots, getBallotWallMs, type Ballot } from '../../src/common/domain/registers/ballot.ts';
+import type { ErrorCode } from '../../src/common/domain/errors/error-catalog.ts';
 import type {
   BodySource,
   IsClientWaiting,
@@ -10,15 +10,15 @@ import type {
   WriteFailure,
   WriteIdentity,
   WriteReceipt,
-} from '../../src/common/domain/object-operation.ts';
+} from '../../src/common/domain/registers/object-operation.ts';
 import {
   KEEP,
   type RegisterChange,
   type Registers,
   type StagedBody,
   type UpdateRequest,
-} from '../../src/common/domain/register-update.ts';
-import type { ObjectRecord } from '../../src/common/domain/stored-object.ts';
+} from '../../src/common/domain/registers/register-update.ts';
+import type { ObjectRecord } from '../../src/common/domain/registers/stored-object.ts';
 
 /** Evaluated within the Paxos round, against the highest accepted value. */
 export type WriteCondition =

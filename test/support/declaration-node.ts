@@ -1,5 +1,5 @@
 /** One node's services for reconciling declarations, on registers that other nodes may share. */
-import type { Registers } from '../../src/common/domain/register-update.ts';
+import type { Registers } from '../../src/common/domain/registers/register-update.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
 import type { Random } from '../../src/common/ports/random.ts';
 import { Buckets } from '../../src/model/buckets/buckets.ts';

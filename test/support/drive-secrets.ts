@@ -2,7 +2,7 @@
 import { toSecretContext } from '../../src/iam/identity/identities.ts';
 import { unwrap } from '../../src/iam/identity/key-wrapping.ts';
 import { unwrapKeys } from '../../src/iam/identity/stored-keyring.ts';
-import { deriveWrappingKey } from '../../src/platform/runtime/cluster-secret.ts';
+import { deriveWrappingKey } from '../../src/platform/runtime/secrets/cluster-secret.ts';
 
 /** Returns everything that the cluster secrets decrypt for these access key IDs, or these literal contexts. */
 export function recoverSecrets(bytes: string, clusterSecrets: readonly string[], ids: readonly string[]): string[] {

@@ -1,4 +1,4 @@
-import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
+import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
 import type { Rules } from '../../src/common/domain/rules.ts';
 import { Replica } from '../../src/kv/replication/replica.ts';
 import { StoreOperationMetrics } from '../../src/storage/store-operations.ts';

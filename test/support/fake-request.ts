@@ -1,9 +1,9 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { withRequestContext } from '../../src/api/http/request-context.ts';
-import { RequestIds } from '../../src/api/http/request-ids.ts';
-import { MemoryBudget } from '../../src/api/http/memory-budget.ts';
+import { withRequestContext } from '../../src/api/http/request/request-context.ts';
+import { RequestIds } from '../../src/api/http/request/request-ids.ts';
+import { MemoryBudget } from '../../src/api/http/admission/memory-budget.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
-import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../src/platform/runtime/secrets/node-random.ts';
 import { silentLog } from './silent-log.ts';
 
 const clock = new NodeClock();

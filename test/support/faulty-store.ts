@@ -1,8 +1,8 @@
-import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/ballot.ts';
-import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
-import { DhtError } from '../../src/common/domain/error-catalog.ts';
+import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/registers/ballot.ts';
+import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
+import { DhtError } from '../../src/common/domain/errors/error-catalog.ts';
 import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
-import type { ObjectKey } from '../../src/common/domain/ring-position.ts';
+import type { ObjectKey } from '../../src/common/domain/cluster/ring-position.ts';
 import { computeBodyDigest } from '../../src/common/encoding/body-digest.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
 import type { BodyCheck, BodyWriter, WriteOrigin } from '../../src/storage/register-store.ts';

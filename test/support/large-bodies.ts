@@ -1,10 +1,10 @@
 import { setImmediate as nextTick } from 'node:timers/promises';
-import type { BodyLimits } from '../../src/common/domain/body-limits.ts';
-import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
+import type { BodyLimits } from '../../src/common/domain/bodies/body-limits.ts';
+import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
 import type { BodyId } from '../../src/common/domain/ids.ts';
-import type { BodyReader, BodySource, GetOutcome } from '../../src/common/domain/object-operation.ts';
+import type { BodyReader, BodySource, GetOutcome } from '../../src/common/domain/registers/object-operation.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
-import { objectKey } from '../../src/common/domain/hasher.ts';
+import { objectKey } from '../../src/common/domain/cluster/hasher.ts';
 import { createSingleRangeLayout, ReplicaCluster, type ReplicaNode } from './replica-cluster.ts';
 import { buildStreamingPut } from './builders.ts';
 import type { PutOutcome, PutStreamRequest } from './conditional-writes.ts';

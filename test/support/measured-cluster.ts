@@ -1,9 +1,9 @@
 /** Real coordinators and replicas whose listing RPCs take 1 ms each, so elapsed virtual time counts round trips. */
-import type { Ballot } from '../../src/common/domain/ballot.ts';
-import { getNamePosition, objectKey } from '../../src/common/domain/hasher.ts';
+import type { Ballot } from '../../src/common/domain/registers/ballot.ts';
+import { getNamePosition, objectKey } from '../../src/common/domain/cluster/hasher.ts';
 import type { NodeId } from '../../src/common/domain/ids.ts';
-import type { Position } from '../../src/common/domain/ring-position.ts';
-import type { LiveRecord, ObjectRecord } from '../../src/common/domain/stored-object.ts';
+import type { Position } from '../../src/common/domain/cluster/ring-position.ts';
+import type { LiveRecord, ObjectRecord } from '../../src/common/domain/registers/stored-object.ts';
 import { findReplicaSets } from '../../src/cluster/ring/placement.ts';
 import { measureDescribedRecord, measureListedEntry } from '../../src/rpc/protocol/list-messages.ts';
 import { ballot, createLiveRecord } from './register-replica.ts';

@@ -10,11 +10,11 @@ import {
   maxBallot,
   ZERO_BALLOT,
   type Ballot,
-} from '../../src/common/domain/ballot.ts';
-import { assert } from '../../src/common/domain/assert.ts';
-import type { BodyAlgorithm } from '../../src/common/domain/digests.ts';
-import { MAX_KEY_BITS } from '../../src/common/domain/ring-position.ts';
-import { getNamePosition } from '../../src/common/domain/hasher.ts';
+} from '../../src/common/domain/registers/ballot.ts';
+import { assert } from '../../src/common/domain/errors/assert.ts';
+import type { BodyAlgorithm } from '../../src/common/domain/bodies/digests.ts';
+import { MAX_KEY_BITS } from '../../src/common/domain/cluster/ring-position.ts';
+import { getNamePosition } from '../../src/common/domain/cluster/hasher.ts';
 import { withFingerprint, type BodyId, type NodeId, type OpId } from '../../src/common/domain/ids.ts';
 import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
 import {
@@ -23,9 +23,9 @@ import {
   getResumeBound,
   parseCursor,
   type ListPosition,
-} from '../../src/common/domain/list-cursor.ts';
-import { isLostRecord, RECORD_LOST, toLostRecord } from '../../src/common/domain/lost-record.ts';
-import { compareNames } from '../../src/common/domain/name-order.ts';
+} from '../../src/common/domain/registers/list-cursor.ts';
+import { isLostRecord, RECORD_LOST, toLostRecord } from '../../src/common/domain/registers/lost-record.ts';
+import { compareNames } from '../../src/common/domain/registers/name-order.ts';
 import type {
   BodyReader,
   BodySource,
@@ -34,7 +34,7 @@ import type {
   GetRequest,
   ListOutcome,
   ListRequest,
-} from '../../src/common/domain/object-operation.ts';
+} from '../../src/common/domain/registers/object-operation.ts';
 import type {
   CopyBodyRequest,
   NotApplied,
@@ -43,14 +43,14 @@ import type {
   StageOutcome,
   UpdateOutcome,
   UpdateRequest,
-} from '../../src/common/domain/register-update.ts';
+} from '../../src/common/domain/registers/register-update.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import {
   describeEmptyBody,
   type LiveRecord,
   type ObjectRecord,
   type RecordBody,
-} from '../../src/common/domain/stored-object.ts';
+} from '../../src/common/domain/registers/stored-object.ts';
 import { computeBodyDigest } from '../../src/common/encoding/body-digest.ts';
 import {
   put,

@@ -1,11 +1,11 @@
 /** A `LocalReplica` over in-memory registers. By default, the node stores and owns every register. */
-import { getNamePosition } from '../../src/common/domain/hasher.ts';
-import { isLostRecord } from '../../src/common/domain/lost-record.ts';
-import { compareNames } from '../../src/common/domain/name-order.ts';
-import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
+import { getNamePosition } from '../../src/common/domain/cluster/hasher.ts';
+import { isLostRecord } from '../../src/common/domain/registers/lost-record.ts';
+import { compareNames } from '../../src/common/domain/registers/name-order.ts';
+import type { LiveRecord } from '../../src/common/domain/registers/stored-object.ts';
 import type { LocalPage, LocalReplica, Ownership, Span, StateFile } from '../../src/common/ports/local-replica.ts';
 import type { MemoryObjects } from './memory-objects.ts';
-import { DhtError } from '../../src/common/domain/error-catalog.ts';
+import { DhtError } from '../../src/common/domain/errors/error-catalog.ts';
 
 const KEY_BITS = 48;
 export const RING_SIZE = 2 ** KEY_BITS;

@@ -1,6 +1,6 @@
 /** A simulated three-node cluster that records the metrics of each node. */
 import { expect } from '@jest/globals';
-import { assertDefined } from '../../src/common/domain/assert.ts';
+import { assertDefined } from '../../src/common/domain/errors/assert.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import type { Labels } from '../../src/common/ports/meter.ts';
 import type { SimNode } from '../simulation/harness/sim-node.ts';

@@ -1,4 +1,4 @@
-import { PROTOCOL_VERSIONS } from '../../src/common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS } from '../../src/common/domain/cluster/protocol-versions.ts';
 
 /**
  * Default options for tests that construct a `DhtNode` directly. A null `outAfterMs` disables the automatic removal of

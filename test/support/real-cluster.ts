@@ -12,7 +12,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FilesPage, NodeView, RingView, ExplainView } from '../../src/node/status/node-service.ts';
-import { deriveAdminToken, parseClusterSecret } from '../../src/platform/runtime/cluster-secret.ts';
+import { deriveAdminToken, parseClusterSecret } from '../../src/platform/runtime/secrets/cluster-secret.ts';
 import { MAIN } from './main-module.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');

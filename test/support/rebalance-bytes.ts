@@ -1,8 +1,8 @@
 /** Computes the minimum number of bytes that a membership change must stream to new replicas. */
 import type { NodeId } from '../../src/common/domain/ids.ts';
-import type { Position } from '../../src/common/domain/ring-position.ts';
+import type { Position } from '../../src/common/domain/cluster/ring-position.ts';
 import type { RingView } from '../../src/node/status/node-service.ts';
-import { getNamePosition } from '../../src/common/domain/hasher.ts';
+import { getNamePosition } from '../../src/common/domain/cluster/hasher.ts';
 import { buildPreferenceList } from '../../src/cluster/ring/preference-list.ts';
 import { buildTokenRing } from '../../src/cluster/ring/token-ring.ts';
 

@@ -1,7 +1,7 @@
-import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/ballot.ts';
+import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/registers/ballot.ts';
 import type { BodyId, NodeId, OpId } from '../../src/common/domain/ids.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
-import type { ObjectRecord } from '../../src/common/domain/stored-object.ts';
+import type { ObjectRecord } from '../../src/common/domain/registers/stored-object.ts';
 import { decideAccept, decidePrepare } from '../../src/kv/register/acceptor.ts';
 import { decideDelete, decidePut, type WriteCondition } from './conditional-writes.ts';
 import type { UpdateIntent } from '../../src/kv/register/proposal.ts';

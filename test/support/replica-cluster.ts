@@ -1,10 +1,10 @@
-import { BODY_LIMITS, type BodyLimits } from '../../src/common/domain/body-limits.ts';
-import type { Ballot } from '../../src/common/domain/ballot.ts';
+import { BODY_LIMITS, type BodyLimits } from '../../src/common/domain/bodies/body-limits.ts';
+import type { Ballot } from '../../src/common/domain/registers/ballot.ts';
 import type { NodeId } from '../../src/common/domain/ids.ts';
 import type { MonotonicMs, WallMs } from '../../src/common/domain/instant.ts';
-import type { Layout } from '../../src/common/domain/layout.ts';
-import type { PeerTarget } from '../../src/common/domain/peer-identity.ts';
-import type { Position } from '../../src/common/domain/ring-position.ts';
+import type { Layout } from '../../src/common/domain/cluster/layout.ts';
+import type { PeerTarget } from '../../src/common/domain/cluster/peer-identity.ts';
+import type { Position } from '../../src/common/domain/cluster/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../src/common/domain/rules.ts';
 import type { CallOutcome, PeerCaller } from '../../src/rpc/peer/peer-caller.ts';
 import type { Clock, Timer } from '../../src/common/ports/clock.ts';
@@ -19,7 +19,7 @@ import type { ClusterView, ViewSource } from '../../src/cluster/ring/cluster-vie
 import { BodyDownloads } from '../../src/kv/bodies/download.ts';
 import { LostBodies } from '../../src/kv/bodies/lost-bodies.ts';
 import { PartialCopies } from '../../src/kv/bodies/partial-copies.ts';
-import { LostItems } from '../../src/common/domain/lost-items.ts';
+import { LostItems } from '../../src/common/domain/status/lost-items.ts';
 import { Sleeper } from '../../src/common/pacing/sleeper.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { StoreOperationMetrics } from '../../src/storage/store-operations.ts';

@@ -2,15 +2,15 @@
  * Scripted scenarios on complete simulated nodes. Network and disk latencies are fixed, so that a test can partition a
  * link between a request and its reply. Client operations are recorded and checked for linearizability.
  */
-import { PROTOCOL_VERSIONS } from '../../src/common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS } from '../../src/common/domain/cluster/protocol-versions.ts';
 import { hash } from 'node:crypto';
-import { assertDefined } from '../../src/common/domain/assert.ts';
+import { assertDefined } from '../../src/common/domain/errors/assert.ts';
 import { getOperationPrefix, type OpId } from '../../src/common/domain/ids.ts';
 import { getWriteId } from '../simulation/harness/workload.ts';
 import type { Rules } from '../../src/common/domain/rules.ts';
 import type { RingView } from '../../src/node/status/node-service.ts';
 import { NODE_TUNING, type NodeTuning } from '../../src/node/lifecycle/node-tuning.ts';
-import { getNamePosition } from '../../src/common/domain/hasher.ts';
+import { getNamePosition } from '../../src/common/domain/cluster/hasher.ts';
 import { findReplicaSets } from '../../src/cluster/ring/placement.ts';
 import { checkBodies } from '../simulation/harness/checkers/bodies.ts';
 import { checkLinearizability } from '../simulation/harness/checkers/linearizability.ts';

@@ -1,6 +1,6 @@
 /** Runs the two halves of a large write separately, so that a scenario can inject faults between them. */
-import { ROW_PREFIX, PARTITION_KEY_END } from '../../src/common/domain/partition.ts';
-import type { GetOutcome } from '../../src/common/domain/object-operation.ts';
+import { ROW_PREFIX, PARTITION_KEY_END } from '../../src/common/domain/registers/partition.ts';
+import type { GetOutcome } from '../../src/common/domain/registers/object-operation.ts';
 import type {
   CopyBodyRequest,
   Registers,
@@ -8,7 +8,7 @@ import type {
   StageOutcome,
   UpdateOutcome,
   UpdateRequest,
-} from '../../src/common/domain/register-update.ts';
+} from '../../src/common/domain/registers/register-update.ts';
 import type { ObjectModel } from '../../src/model/object-model.ts';
 import { readAllBytes } from '../../src/model/uploads/upload-data.ts';
 import type { SimNode } from '../simulation/harness/sim-node.ts';

@@ -4,8 +4,8 @@
  */
 import type { Authorization } from '../../src/iam/access/decision.ts';
 import { createAdminUser } from '../../src/iam/access/principal.ts';
-import { assertDefined } from '../../src/common/domain/assert.ts';
-import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
+import { assertDefined } from '../../src/common/domain/errors/assert.ts';
+import { encodeCursor } from '../../src/common/domain/registers/list-cursor.ts';
 import type { BucketSettings } from '../../src/model/buckets/bucket.ts';
 import type { LifecycleRule } from '../../src/model/buckets/lifecycle-rules.ts';
 import type { PutObjectInput } from '../../src/model/objects/objects.ts';

@@ -3,7 +3,7 @@ import type { Random } from '../../src/common/ports/random.ts';
 import { Documents, type DocumentRegisters } from '../../src/documents/documents.ts';
 import { createEncryptionServices, type EncryptionServices } from '../../src/model/encryption/encryption-services.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
-import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../src/platform/runtime/secrets/node-random.ts';
 
 export const TEST_WRAPPING_KEY = Buffer.alloc(32, 1);
 

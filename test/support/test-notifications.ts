@@ -1,7 +1,7 @@
 import { Notifications, type NotificationsDeps } from '../../src/services/notifications/notifications.ts';
 import type { ObjectModel } from '../../src/model/object-model.ts';
 import { createBrokerPublisher } from '../../src/platform/runtime/brokers/create-publisher.ts';
-import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
+import { NodeHttpClient } from '../../src/platform/runtime/http/node-http-client.ts';
 import { RecordingMeter } from './recording-meter.ts';
 import { silentLog } from './silent-log.ts';
 

@@ -1,4 +1,4 @@
-import type { TraceEntry } from '../../src/api/http/trace-entry.ts';
+import type { TraceEntry } from '../../src/api/http/telemetry/trace-entry.ts';
 import { Tracer } from '../../src/api/trace/tracer.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
 

@@ -1,19 +1,19 @@
 /** The request listener of the admin port: health checks, metrics, and node and cluster management. */
 import type { RequestListener } from 'node:http';
-import { assertDefined } from '../../common/domain/assert.ts';
-import type { SignInLinkJson } from '../../common/domain/api-types.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
+import type { SignInLinkJson } from '../../common/domain/http/api-types.ts';
 import { CreateSignInLink } from '../../common/operations/cluster.ts';
 import { GetAdminOpenApi } from '../../common/operations/process.ts';
 import type { FsckResultStore } from '../../maintenance/fsck/result-store.ts';
 import type { SecretProtection } from '../../iam/identity/secret-protection.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import type { SignInLinks } from '../console/sign-in-links.ts';
-import type { Authenticator } from '../http/authenticator.ts';
-import { hasRequestBody } from '../http/body-collector.ts';
-import { addOperations, implement, requireAccess } from '../http/dispatcher.ts';
-import { createListener, createRouter } from '../http/router.ts';
-import { implementOpenApi } from '../http/openapi.ts';
-import { getContext, type RequestContext } from '../http/request-context.ts';
+import type { Authenticator } from '../http/auth/authenticator.ts';
+import { hasRequestBody } from '../http/bodies/body-collector.ts';
+import { addOperations, implement, requireAccess } from '../http/routing/dispatcher.ts';
+import { createListener, createRouter } from '../http/routing/router.ts';
+import { implementOpenApi } from '../http/routing/openapi.ts';
+import { getContext, type RequestContext } from '../http/request/request-context.ts';
 import { implementClusterSecret } from './cluster-secret-handlers.ts';
 import { implementDriveService } from './drive-handlers.ts';
 import { createHealthChecks, implementHealthChecks, type HealthDeps } from './health.ts';

@@ -1,7 +1,7 @@
-import type { ClusterSecretJson } from '../../common/domain/api-types.ts';
+import type { ClusterSecretJson } from '../../common/domain/http/api-types.ts';
 import * as operations from '../../common/operations/cluster-secret.ts';
 import type { SecretProtection } from '../../iam/identity/secret-protection.ts';
-import { implement, type Implementation } from '../http/dispatcher.ts';
+import { implement, type Implementation } from '../http/routing/dispatcher.ts';
 import type { StatusServices } from './status-handlers.ts';
 
 const MINIO_FILES_WARNING =

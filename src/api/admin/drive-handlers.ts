@@ -1,12 +1,12 @@
 /** Takes a drive of any host out of service, brings it back, or accepts its replacement. */
-import type { DriveServiceJson } from '../../common/domain/api-types.ts';
-import type { DriveAction } from '../../common/domain/drive-control.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { DriveServiceJson } from '../../common/domain/http/api-types.ts';
+import type { DriveAction } from '../../common/domain/drives/drive-control.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { BringDriveOnline, ReplaceDrive, TakeDriveOffline } from '../../common/operations/drives.ts';
 import type { SecretProtection } from '../../iam/identity/secret-protection.ts';
 import type { NodeService } from '../../node/status/node-service.ts';
-import { implement, type Implementation } from '../http/dispatcher.ts';
-import type { RequestContext } from '../http/request-context.ts';
+import { implement, type Implementation } from '../http/routing/dispatcher.ts';
+import type { RequestContext } from '../http/request/request-context.ts';
 import type { DeploymentPlatform } from './membership-changes.ts';
 
 export function implementDriveService({

@@ -7,9 +7,9 @@
  */
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeService, RingEvent } from '../../node/status/node-service.ts';
-import { BROWSER_HEADERS } from '../http/browser-headers.ts';
-import { sendProblem } from '../http/router.ts';
-import type { RequestContext } from '../http/request-context.ts';
+import { BROWSER_HEADERS } from '../http/browser/browser-headers.ts';
+import { sendProblem } from '../http/routing/router.ts';
+import type { RequestContext } from '../http/request/request-context.ts';
 
 const MAX_CLIENTS = 32;
 /** Send buffer limit per client, enough for a few hundred events. */

@@ -1,12 +1,12 @@
 /**
  * The health checks. The admin port returns each result with its reason; the Kubernetes probes port omits the reason.
  */
-import type { healthSchema } from '../../common/domain/api-types.ts';
+import type { healthSchema } from '../../common/domain/http/api-types.ts';
 import type { Operation } from '../../common/operations/operation.ts';
 import * as operations from '../../common/operations/process.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { HealthView, NodeService } from '../../node/status/node-service.ts';
-import { implement, type Implementation } from '../http/dispatcher.ts';
+import { implement, type Implementation } from '../http/routing/dispatcher.ts';
 import { coalesce } from './coalesce.ts';
 
 export interface HealthDeps {

@@ -1,7 +1,7 @@
 /** Lists, adopts and discards lost items. Source: docs/operations/lost-data.md. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_OBJECT_BYTES } from '../../common/domain/limits.ts';
-import { formatLostItem } from '../../common/domain/lost-item-text.ts';
+import { formatLostItem } from '../../common/domain/formatting/lost-item-text.ts';
 import {
   AdoptLostObject,
   DiscardLostObject,
@@ -19,10 +19,10 @@ import type { LostVersionRequest } from '../../maintenance/fsck/lost-version.ts'
 import { splitName } from '../../model/buckets/bucket.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import type { NodeService } from '../../node/status/node-service.ts';
-import { getContentLength } from '../http/body-collector.ts';
-import { implement, type Implementation } from '../http/dispatcher.ts';
-import { RequestBody } from '../http/request-body.ts';
-import type { RequestContext } from '../http/request-context.ts';
+import { getContentLength } from '../http/bodies/body-collector.ts';
+import { implement, type Implementation } from '../http/routing/dispatcher.ts';
+import { RequestBody } from '../http/bodies/request-body.ts';
+import type { RequestContext } from '../http/request/request-context.ts';
 
 export interface LostItemServices {
   readonly node: () => NodeService;

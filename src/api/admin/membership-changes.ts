@@ -1,9 +1,9 @@
-import type { PreviewJson, RingJson } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { PreviewJson, RingJson } from '../../common/domain/http/api-types.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import * as operations from '../../common/operations/cluster.ts';
 import type { ValidInput } from '../../common/operations/operation.ts';
 import type { JoinOutcome, LeaveOutcome, NodeService, RecoverOutcome } from '../../node/status/node-service.ts';
-import { implement, type Implementation } from '../http/dispatcher.ts';
+import { implement, type Implementation } from '../http/routing/dispatcher.ts';
 
 /** Describes how nodes are added and removed in the deployment environment, such as Kubernetes. */
 export interface DeploymentPlatform {

@@ -1,7 +1,7 @@
 import { GetMetrics, type GetMinioMetrics } from '../../common/operations/process.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { implement, type Implementation } from '../http/dispatcher.ts';
-import { sendText } from '../http/router.ts';
+import { implement, type Implementation } from '../http/routing/dispatcher.ts';
+import { sendText } from '../http/routing/router.ts';
 import { coalesce } from './coalesce.ts';
 
 export interface MetricsSource {

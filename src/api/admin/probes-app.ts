@@ -4,7 +4,7 @@
  */
 import type { RequestListener, ServerResponse } from 'node:http';
 import type { HealthChecks } from './health.ts';
-import { parseRequestTarget } from '../http/request-target.ts';
+import { parseRequestTarget } from '../http/request/request-target.ts';
 
 export function createProbesApp(checks: HealthChecks): RequestListener {
   return (req, res) => {

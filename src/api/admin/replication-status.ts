@@ -1,7 +1,7 @@
 /** What the status says about off-site copies: their last verification, and the buckets whose replication is held. */
 import pMap from 'p-map';
-import type { RingJson } from '../../common/domain/api-types.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
+import type { RingJson } from '../../common/domain/http/api-types.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { RESYNC_PREFIX } from '../../documents/reserved-names.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';

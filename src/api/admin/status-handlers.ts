@@ -6,8 +6,8 @@ import type {
   ReplicationLagJson,
   RingJson,
   WebhookLagJson,
-} from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+} from '../../common/domain/http/api-types.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import * as operations from '../../common/operations/cluster.ts';
 import type { ValidInput } from '../../common/operations/operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -16,12 +16,12 @@ import { createAdminUser, isAdmin, ROOT_USER } from '../../iam/access/principal.
 import { checkPage } from '../../maintenance/fsck/fsck.ts';
 import type { FsckResultStore } from '../../maintenance/fsck/result-store.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
-import { addBacklogs, buildActivityView, type ClusterActivity } from '../../node/status/activity.ts';
+import { addBacklogs, buildActivityView, type ClusterActivity } from '../../node/status/events/activity.ts';
 import type { NodeService } from '../../node/status/node-service.ts';
-import { implement, type Implementation } from '../http/dispatcher.ts';
-import { checkAccess, checkEffects, describeCaller } from '../http/gate.ts';
-import { parseObjectName } from '../http/object-name.ts';
-import type { RequestContext } from '../http/request-context.ts';
+import { implement, type Implementation } from '../http/routing/dispatcher.ts';
+import { checkAccess, checkEffects, describeCaller } from '../http/auth/gate.ts';
+import { parseObjectName } from '../http/request/object-name.ts';
+import type { RequestContext } from '../http/request/request-context.ts';
 import { createSlashWarning } from './bucket-status.ts';
 import { coalesce } from './coalesce.ts';
 import { EventStreams } from './event-stream.ts';

@@ -3,13 +3,13 @@
  * forwards every other request to a node, which authorizes it.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { JoinCluster, LeaveCluster } from '../../common/operations/cluster.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { HostNames } from '../http/cross-site.ts';
-import { addOperations } from '../http/dispatcher.ts';
-import { createListener, createRouter } from '../http/router.ts';
-import { createAnonymousSource } from '../http/gate.ts';
+import type { HostNames } from '../http/browser/cross-site.ts';
+import { addOperations } from '../http/routing/dispatcher.ts';
+import { createListener, createRouter } from '../http/routing/router.ts';
+import { createAnonymousSource } from '../http/auth/gate.ts';
 import { implementHealthChecks, type HealthChecks } from './health.ts';
 import { implementMetrics, type MetricsSource } from './metrics-handler.ts';
 

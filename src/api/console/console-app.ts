@@ -9,17 +9,17 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { gzipSync } from 'node:zlib';
 import { hash } from 'node:crypto';
-import { encodeKeyPath } from '../../common/domain/url-path.ts';
+import { encodeKeyPath } from '../../common/domain/http/url-path.ts';
 import { CreateShareLink } from '../../common/operations/console.ts';
 import type { AccessRule } from '../../common/operations/operation.ts';
 import { isBucketName } from '../../model/buckets/bucket.ts';
 import { MINIO_CALLBACK_PATH } from '../../iam/oidc/provider-config.ts';
 import { CALLBACK_PATH } from '../../iam/oidc/provider.ts';
-import { addOperations, requireAccess } from '../http/dispatcher.ts';
-import { sendProblem, sendText, createListener, createRouter } from '../http/router.ts';
-import { invalidRequest } from '../http/json-requests.ts';
-import { getContext } from '../http/request-context.ts';
-import { parseRequestTarget } from '../http/request-target.ts';
+import { addOperations, requireAccess } from '../http/routing/dispatcher.ts';
+import { sendProblem, sendText, createListener, createRouter } from '../http/routing/router.ts';
+import { invalidRequest } from '../http/routing/json-requests.ts';
+import { getContext } from '../http/request/request-context.ts';
+import { parseRequestTarget } from '../http/request/request-target.ts';
 import { SessionHandlers, type SessionHandlersDeps } from './session-handlers.ts';
 import { implementShareLinks, type ShareLinkOptions } from './share-links.ts';
 

@@ -4,7 +4,7 @@
  * @see [RFC 6265] "Set-Cookie"
  */
 import type { IncomingMessage } from 'node:http';
-import { getContext } from '../http/request-context.ts';
+import { getContext } from '../http/request/request-context.ts';
 
 /** `sign-in` belongs to an OIDC sign-in that has not finished yet. */
 export type CookieKind = 'session' | 'sign-in';

@@ -1,7 +1,7 @@
 /** Signs users of the console in and out, with an access key, a sign-in link or single sign-on. */
 import type { IncomingMessage } from 'node:http';
-import type { SessionJson } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { SessionJson } from '../../common/domain/http/api-types.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { RemoveMember } from '../../common/operations/cluster.ts';
 import * as operations from '../../common/operations/console.ts';
 import type { ValidInput } from '../../common/operations/operation.ts';
@@ -12,12 +12,12 @@ import { isTemporary, listRoles, mayManageOwnKeys } from '../../iam/access/princ
 import { mayCreateSomeBucket } from '../../iam/access/visibility.ts';
 import type { Documents } from '../../documents/documents.ts';
 import type { Credential, ResolvedAccessKey } from '../../iam/identity/identities.ts';
-import type { Authenticator } from '../http/authenticator.ts';
-import { describeSubject } from '../http/credentials.ts';
-import { implement, type Implementation } from '../http/dispatcher.ts';
-import { authorize } from '../http/gate.ts';
-import { PageHosts } from '../http/page-hosts.ts';
-import type { RequestContext } from '../http/request-context.ts';
+import type { Authenticator } from '../http/auth/authenticator.ts';
+import { describeSubject } from '../http/auth/credentials.ts';
+import { implement, type Implementation } from '../http/routing/dispatcher.ts';
+import { authorize } from '../http/auth/gate.ts';
+import { PageHosts } from '../http/browser/page-hosts.ts';
+import type { RequestContext } from '../http/request/request-context.ts';
 import { ConsoleSessions } from './sessions.ts';
 import type { SignInLinks } from './sign-in-links.ts';
 import { hasSsoCookie, SingleSignOn, type FederatedCaller, type SingleSignOnServices } from './single-sign-on.ts';

@@ -13,12 +13,12 @@ import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
-import { findAndAuditKey } from '../http/authenticator.ts';
-import { isSameToken } from '../http/credentials.ts';
-import type { SignInThrottle } from '../http/sign-in-throttle.ts';
-import { getAudit } from '../http/request-context.ts';
+import { findAndAuditKey } from '../http/auth/authenticator.ts';
+import { isSameToken } from '../http/auth/credentials.ts';
+import type { SignInThrottle } from '../http/auth/sign-in-throttle.ts';
+import { getAudit } from '../http/request/request-context.ts';
 import { formatCookie, readCookie } from './cookies.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 
 export interface ConsoleSessionsDeps {
   readonly clock: Clock;

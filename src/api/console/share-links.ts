@@ -1,11 +1,11 @@
 import type { IncomingMessage } from 'node:http';
-import { encodeKeyPath } from '../../common/domain/url-path.ts';
+import { encodeKeyPath } from '../../common/domain/http/url-path.ts';
 import { CreateShareLink } from '../../common/operations/console.ts';
 import { splitName } from '../../model/buckets/bucket.ts';
-import { implement, type Implementation } from '../http/dispatcher.ts';
-import { invalidRequest } from '../http/json-requests.ts';
-import { parseQueryText } from '../http/object-name.ts';
-import { buildPresignedQuery } from '../http/signature.ts';
+import { implement, type Implementation } from '../http/routing/dispatcher.ts';
+import { invalidRequest } from '../http/routing/json-requests.ts';
+import { parseQueryText } from '../http/request/object-name.ts';
+import { buildPresignedQuery } from '../http/auth/signature.ts';
 import type { SessionHandlers } from './session-handlers.ts';
 import { createHostSplitter } from '../s3/host-bucket.ts';
 

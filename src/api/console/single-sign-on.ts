@@ -6,8 +6,8 @@
  * same-origin requests with the console's usual CSRF protection.
  */
 import type { IncomingMessage } from 'node:http';
-import type { SessionJson } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { SessionJson } from '../../common/domain/http/api-types.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { restrictUser, type User } from '../../iam/access/principal.ts';
@@ -17,9 +17,9 @@ import type { Provider, SignInClient } from '../../iam/oidc/provider.ts';
 import type { SsoSession, SsoSessions } from '../../iam/oidc/sso-sessions.ts';
 import type { SessionCredentials } from '../../iam/sts/session-token.ts';
 import { MIN_DURATION_SECONDS, SessionError, type Sessions } from '../../iam/sts/sessions.ts';
-import { getSignInKey } from '../http/client.ts';
-import { invalidRequest } from '../http/json-requests.ts';
-import { getAudit, getContext } from '../http/request-context.ts';
+import { getSignInKey } from '../http/admission/client.ts';
+import { invalidRequest } from '../http/routing/json-requests.ts';
+import { getAudit, getContext } from '../http/request/request-context.ts';
 import { formatCookie, readCookie } from './cookies.ts';
 
 export interface SingleSignOnServices {

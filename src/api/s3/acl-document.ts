@@ -14,7 +14,7 @@ import {
   type Permission,
 } from '../../iam/access/acl.ts';
 import type { Bucket, ObjectOwnership } from '../../model/buckets/bucket.ts';
-import { S3Error } from '../http/s3-error.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 import { findUser, loadDisplayNames, type DisplayNames } from './user-lookup.ts';
 import { accessDenied, type S3Request } from './s3-request.ts';
 import { parseXmlBody } from './upload-body.ts';

@@ -1,5 +1,5 @@
-import { S3Error } from '../http/s3-error.ts';
-import type { AuditFields } from '../http/audit-log.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
+import type { AuditFields } from '../http/telemetry/audit-log.ts';
 import { parseCopySource } from './copy-source.ts';
 import type { RequestInputs } from './operation-inputs.ts';
 import { findOperation } from './s3-operations.ts';

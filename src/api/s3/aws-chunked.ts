@@ -6,10 +6,10 @@
  * Source: [S3] "Signature Calculations for the Authorization Header: Transferring Payload in Multiple Chunks".
  */
 import { createHash, createHmac, hash, type Hash } from 'node:crypto';
-import { S3Error } from '../http/s3-error.ts';
-import type { ChunkQueue } from '../http/chunk-queue.ts';
-import { trimHeaderValue } from '../http/header-values.ts';
-import { constantTimeEqual, type ChunkSigningContext } from '../http/signature.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
+import type { ChunkQueue } from '../http/bodies/chunk-queue.ts';
+import { trimHeaderValue } from '../http/request/header-values.ts';
+import { constantTimeEqual, type ChunkSigningContext } from '../http/auth/signature.ts';
 
 const MAX_LINE_BYTES = 8 * 1024;
 /** Lines after the final chunk, including blank ones. */

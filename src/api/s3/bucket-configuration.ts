@@ -1,6 +1,6 @@
 import type { Bucket, BucketSettings } from '../../model/buckets/bucket.ts';
-import { estimateXmlTreeBytes, estimatePolicyBytes } from '../http/request-memory.ts';
-import { S3Error, type S3Code } from '../http/s3-error.ts';
+import { estimateXmlTreeBytes, estimatePolicyBytes } from '../http/admission/request-memory.ts';
+import { S3Error, type S3Code } from '../http/errors/s3-error.ts';
 import type { ResourceHandler, S3Request } from './s3-request.ts';
 import { parseXmlBody } from './upload-body.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';

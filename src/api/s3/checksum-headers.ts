@@ -11,7 +11,7 @@ import {
   type ChecksumType,
   type ChecksumValue,
 } from '../../model/records/checksums.ts';
-import { S3Error } from '../http/s3-error.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 import type { XmlNode } from './xml.ts';
 
 /** A request, or the fields of a POST form. */

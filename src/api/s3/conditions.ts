@@ -5,8 +5,8 @@
  */
 import type { ObjectVersion } from '../../model/records/object-version.ts';
 import type { Precondition } from '../../model/transaction/guards.ts';
-import { normalizeHttpDate, parseHttpDate } from '../http/http-date.ts';
-import { S3Error } from '../http/s3-error.ts';
+import { normalizeHttpDate, parseHttpDate } from '../http/request/http-date.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 import { parseIsoDate } from './dates.ts';
 import { invalidArgument, type S3Request } from './s3-request.ts';
 

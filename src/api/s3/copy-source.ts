@@ -1,7 +1,7 @@
-import { assertDefined } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
 import { isBucketName, type Bucket } from '../../model/buckets/bucket.ts';
 import type { FoundObject } from '../../model/objects/object-reader.ts';
-import { S3Error } from '../http/s3-error.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 import { parseChecksumHeader } from './checksum-headers.ts';
 import { evaluateReadConditions } from './conditions.ts';
 import { parseCustomerKey } from './encryption-headers.ts';

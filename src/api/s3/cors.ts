@@ -10,7 +10,7 @@ import {
   MAX_ALLOWED_HEADERS,
   MAX_RESPONSE_LIST_BYTES,
 } from '../../model/buckets/cors-rules.ts';
-import { S3Error } from '../http/s3-error.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 import type { S3Request, S3Service } from './s3-request.ts';
 import type { XmlElement, XmlNode } from './xml.ts';
 

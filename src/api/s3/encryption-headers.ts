@@ -7,7 +7,7 @@ import {
   type Encryption,
   type EncryptionRequest,
 } from '../../model/encryption/object-cipher.ts';
-import { S3Error } from '../http/s3-error.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 import type { S3Request } from './s3-request.ts';
 
 const SSE_HEADER = 'x-amz-server-side-encryption';

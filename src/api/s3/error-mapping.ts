@@ -1,9 +1,9 @@
 /** Maps the errors of the object model and of the cluster to S3 errors. Handlers let both kinds propagate. */
-import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
-import { ModelError, type ModelErrorCode } from '../../common/domain/model-error.ts';
-import { isOutcomeUnknown } from '../../common/domain/register-update.ts';
+import { DhtError, type ErrorCode } from '../../common/domain/errors/error-catalog.ts';
+import { ModelError, type ModelErrorCode } from '../../common/domain/errors/model-error.ts';
+import { isOutcomeUnknown } from '../../common/domain/registers/register-update.ts';
 import { PreconditionFailedError } from '../../model/transaction/guards.ts';
-import { S3Error, type S3Code } from '../http/s3-error.ts';
+import { S3Error, type S3Code } from '../http/errors/s3-error.ts';
 
 const CLUSTER_CODES: Readonly<Partial<Record<ErrorCode, S3Code>>> = {
   DHT_ERR_REQUEST_INVALID: 'InvalidRequest',

@@ -1,5 +1,5 @@
 import type { IncomingMessage } from 'node:http';
-import { getRequestHost } from '../http/request-target.ts';
+import { getRequestHost } from '../http/request/request-target.ts';
 
 /** Returns a function that gives the bucket of a virtual-hosted-style request, or "" for a path-style one. */
 export function createHostBucketResolver(...domains: readonly string[]): (req: IncomingMessage) => string {

@@ -1,19 +1,19 @@
-import { decodeHeaderText } from '../../common/domain/header-text.ts';
+import { decodeHeaderText } from '../../common/domain/http/header-text.ts';
 import {
   digestMetadata,
   digestProtection,
   digestUserMetadata,
   IMPORT_STATE_HEADER,
-} from '../../common/domain/import-state.ts';
-import type { Meta } from '../../common/domain/object-operation.ts';
+} from '../../common/domain/http/import-state.ts';
+import type { Meta } from '../../common/domain/registers/object-operation.ts';
 import { isPrivateAcl } from '../../iam/access/acl.ts';
 import { toVersionedAction, type Action } from '../../iam/access/actions.ts';
 import { retainPolicy, type Bucket } from '../../model/buckets/bucket.ts';
 import { getObjectOwner } from '../../model/objects/authorizer.ts';
 import type { ListPageRequest } from '../../model/objects/listings.ts';
 import { getImportOrigin, type ObjectMetadata, type Version } from '../../model/records/object-version.ts';
-import { estimateListingBytes, estimatePolicyBytes } from '../http/request-memory.ts';
-import { S3Error } from '../http/s3-error.ts';
+import { estimateListingBytes, estimatePolicyBytes } from '../http/admission/request-memory.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 import { buildOwnerNode } from './acl-document.ts';
 import { formatIsoDate } from './dates.ts';
 import type { S3Request } from './s3-request.ts';

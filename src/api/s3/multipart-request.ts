@@ -1,5 +1,5 @@
 import { MAX_PARTS } from '../../model/uploads/uploads.ts';
-import { S3Error } from '../http/s3-error.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 import type { S3Request } from './s3-request.ts';
 
 export function getUploadId({ query }: S3Request): string {

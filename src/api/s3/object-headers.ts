@@ -1,6 +1,6 @@
 /** Converts request headers to stored object metadata, and stored metadata to response headers. */
 import { MAX_META_BYTES, MAX_META_ENTRIES } from '../../common/domain/limits.ts';
-import type { Meta } from '../../common/domain/object-operation.ts';
+import type { Meta } from '../../common/domain/registers/object-operation.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
@@ -15,9 +15,9 @@ import type {
   Tags,
 } from '../../model/records/object-version.ts';
 import { NULL_VERSION_ID } from '../../model/records/seq.ts';
-import { HEADER_VALUE } from '../http/header-values.ts';
-import { formatHttpDate } from '../http/http-date.ts';
-import { S3Error } from '../http/s3-error.ts';
+import { HEADER_VALUE } from '../http/request/header-values.ts';
+import { formatHttpDate } from '../http/request/http-date.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 import { authorizeNewObject, isAllowedOnVersion } from './authorization.ts';
 import { parseIsoDate } from './dates.ts';
 import { buildEncryptionHeaders } from './encryption-headers.ts';

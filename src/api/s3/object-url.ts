@@ -1,6 +1,6 @@
-import { encodeKeyPath } from '../../common/domain/url-path.ts';
-import { getRequestHost, parseRequestTarget } from '../http/request-target.ts';
-import { getContext } from '../http/request-context.ts';
+import { encodeKeyPath } from '../../common/domain/http/url-path.ts';
+import { getRequestHost, parseRequestTarget } from '../http/request/request-target.ts';
+import { getContext } from '../http/request/request-context.ts';
 import { decodeText, type S3Request } from './s3-request.ts';
 
 /**

@@ -6,7 +6,7 @@
  * suffix.
  */
 import type { IncomingHttpHeaders } from 'node:http';
-import { S3Error } from '../http/s3-error.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 
 export class InputSet {
   readonly #names: ReadonlySet<string>;

@@ -6,10 +6,10 @@
  */
 import { isUtf8 } from 'node:buffer';
 import type { IncomingHttpHeaders } from 'node:http';
-import type { BodySource } from '../../common/domain/object-operation.ts';
-import { S3Error } from '../http/s3-error.ts';
-import { ChunkQueue } from '../http/chunk-queue.ts';
-import { FormReader, type FormPart } from '../http/form-reader.ts';
+import type { BodySource } from '../../common/domain/registers/object-operation.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
+import { ChunkQueue } from '../http/bodies/chunk-queue.ts';
+import { FormReader, type FormPart } from '../http/bodies/form-reader.ts';
 
 export interface PostForm {
   /** Keyed by lowercase field name, with ${filename} expanded. As on AWS, fields after the file are ignored. */

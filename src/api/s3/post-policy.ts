@@ -4,7 +4,7 @@
  * Source: [S3] "POST policy".
  */
 import { z } from 'zod';
-import { S3Error } from '../http/s3-error.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 
 export interface PostPolicy {
   readonly expiresMs: number;

@@ -5,7 +5,7 @@
  */
 import type { Action } from '../../iam/access/actions.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
-import { S3Error } from '../http/s3-error.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 import type { RequiredActions } from './authorization.ts';
 import { handlePreflight } from './cors.ts';
 import { InputSet, type RequestInputs } from './operation-inputs.ts';

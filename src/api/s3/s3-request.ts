@@ -1,6 +1,6 @@
 /** The parsed S3 request that handlers receive, with helpers to authorize it, read its body and respond. */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
-import { decodeHeaderText } from '../../common/domain/header-text.ts';
+import { decodeHeaderText } from '../../common/domain/http/header-text.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import { REQUEST_TAG, REQUEST_TAG_KEYS } from '../../iam/access/condition-keys.ts';
@@ -18,14 +18,14 @@ import { listRuleEffects, type BucketRules } from '../../model/buckets/rule-effe
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
-import { S3Error } from '../http/s3-error.ts';
-import { hasRequestBody, discardBody } from '../http/body-collector.ts';
-import type { RequestContext, RequestIdentity } from '../http/request-context.ts';
-import { toValueList, createConditionValues } from '../http/condition-values.ts';
-import { KEEP_ALIVE_INTERVAL_MS } from '../http/keep-alive.ts';
-import type { Sandbox } from '../http/sandbox.ts';
-import type { SignInThrottle } from '../http/sign-in-throttle.ts';
-import { percentDecode } from '../http/object-name.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
+import { hasRequestBody, discardBody } from '../http/bodies/body-collector.ts';
+import type { RequestContext, RequestIdentity } from '../http/request/request-context.ts';
+import { toValueList, createConditionValues } from '../http/auth/condition-values.ts';
+import { KEEP_ALIVE_INTERVAL_MS } from '../http/bodies/keep-alive.ts';
+import type { Sandbox } from '../http/browser/sandbox.ts';
+import type { SignInThrottle } from '../http/auth/sign-in-throttle.ts';
+import { percentDecode } from '../http/request/object-name.ts';
 import { parseExpectedChecksum, type ExpectedChecksum } from './checksum-headers.ts';
 import { formatIsoDate, parseIsoDate } from './dates.ts';
 import { rejectQueryHeaders, selectInputs } from './operation-inputs.ts';

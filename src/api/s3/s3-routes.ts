@@ -3,19 +3,19 @@
  * it and calls its handler.
  */
 import type { IncomingMessage } from 'node:http';
-import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
+import { createNoSuchBucketError } from '../../common/domain/errors/model-error.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { runInSlice } from '../../common/pacing/time-slice.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import { createLeadingSlashError } from '../../model/buckets/key-names.ts';
-import { S3Error } from '../http/s3-error.ts';
-import { admitBody, type Admission } from '../http/admission.ts';
-import type { AuditFields } from '../http/audit-log.ts';
-import { hasRequestBody, discardBody } from '../http/body-collector.ts';
-import { getContext, type RequestContext } from '../http/request-context.ts';
-import { S3_BUCKET_ROUTE, S3_OBJECT_ROUTE } from '../http/gateway-metrics.ts';
-import { isApiPath, parseRequestTarget } from '../http/request-target.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
+import { admitBody, type Admission } from '../http/admission/admission.ts';
+import type { AuditFields } from '../http/telemetry/audit-log.ts';
+import { hasRequestBody, discardBody } from '../http/bodies/body-collector.ts';
+import { getContext, type RequestContext } from '../http/request/request-context.ts';
+import { S3_BUCKET_ROUTE, S3_OBJECT_ROUTE } from '../http/telemetry/gateway-metrics.ts';
+import { isApiPath, parseRequestTarget } from '../http/request/request-target.ts';
 import { describeS3Request } from './audit-fields.ts';
 import { authorizeOperation } from './authorization.ts';
 import { CorsLookup } from './cors-lookup.ts';

@@ -1,7 +1,7 @@
 /** Parses, validates and serializes tags, both as the x-amz-tagging header and as a Tagging document. */
-import { compareNames } from '../../common/domain/name-order.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { Tags } from '../../model/records/object-version.ts';
-import { S3Error } from '../http/s3-error.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 import { parseParameters } from './s3-request.ts';
 import { NOT_IN_XML, type XmlElement, type XmlNode } from './xml.ts';
 

@@ -2,17 +2,17 @@
  * Request bodies, both object data and XML or JSON documents: decodes aws-chunked, and verifies the length, payload
  * hash, Content-MD5 and checksum against the digests that the model computes. A body that fails has no effect.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
-import type { BodySource } from '../../common/domain/object-operation.ts';
+import type { BodySource } from '../../common/domain/registers/object-operation.ts';
 import { digestBytes, type BodyDigests, type BodyInput } from '../../model/transaction/body-pipeline.ts';
-import { S3Error } from '../http/s3-error.ts';
-import { getContentLength, collectBody, hasRequestBody } from '../http/body-collector.ts';
-import { ChunkQueue, compactBuffer } from '../http/chunk-queue.ts';
-import type { RequestContext, RequestIdentity } from '../http/request-context.ts';
-import { RequestBody } from '../http/request-body.ts';
-import { estimateDocumentBytes } from '../http/request-memory.ts';
-import { declaresAwsChunked, getDeclaredSha256 } from '../http/signed-body.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
+import { getContentLength, collectBody, hasRequestBody } from '../http/bodies/body-collector.ts';
+import { ChunkQueue, compactBuffer } from '../http/bodies/chunk-queue.ts';
+import type { RequestContext, RequestIdentity } from '../http/request/request-context.ts';
+import { RequestBody } from '../http/bodies/request-body.ts';
+import { estimateDocumentBytes } from '../http/admission/request-memory.ts';
+import { declaresAwsChunked, getDeclaredSha256 } from '../http/bodies/signed-body.ts';
 import { AwsChunkedDecoder } from './aws-chunked.ts';
 import { toChecksumHeaderName, type ExpectedChecksum, type HeaderSource } from './checksum-headers.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';

@@ -3,7 +3,7 @@ import pMap from 'p-map';
 import type { Policy, PrincipalIds } from '../../iam/access/policy.ts';
 import { isAdmin, createAdminUser, ROOT_USER, type User } from '../../iam/access/principal.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
-import { S3Error } from '../http/s3-error.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 import type { S3Request } from './s3-request.ts';
 
 /** Maps canonical user IDs to user names. */

@@ -3,7 +3,7 @@
  * so the schema also bounds the depth and size of the tree.
  */
 import sax, { type SAXOptions } from 'sax';
-import { S3Error } from '../http/s3-error.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 import { ROOT_ALIASES, XML_SCHEMAS, type ChildRule, type Content, type XmlDocumentName } from './xml-schemas.ts';
 
 const MAX_CDATA_SECTIONS = 10_000;

@@ -1,7 +1,7 @@
 /** STS error codes and their HTTP status codes. Source: [STS] "Common Errors" and the errors of each action. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { SessionError } from '../../iam/sts/sessions.ts';
-import type { S3Code } from '../http/s3-error.ts';
+import type { S3Code } from '../http/errors/s3-error.ts';
 import { toS3Error } from '../s3/error-mapping.ts';
 
 const STATUS = {

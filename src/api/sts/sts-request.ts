@@ -5,8 +5,8 @@ import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
 import type { Federation } from '../../iam/oidc/federation.ts';
 import type { ResolvedSession, SessionRequest, Sessions } from '../../iam/sts/sessions.ts';
 import type { SessionParent } from '../../iam/sts/session-token.ts';
-import { describeSession } from '../http/credentials.ts';
-import type { RequestContext } from '../http/request-context.ts';
+import { describeSession } from '../http/auth/credentials.ts';
+import type { RequestContext } from '../http/request/request-context.ts';
 import type { XmlNode } from '../s3/xml.ts';
 import { StsError } from './sts-error.ts';
 

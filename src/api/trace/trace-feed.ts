@@ -2,9 +2,9 @@
  * Keeps this node's recent requests in memory while a trace polls it. Each poll renews a lease, so nothing is recorded
  * without a watcher. Polls use the peer message of bucket notifications, with a feed name that no bucket has.
  */
-import { MAX_CHANGE_BYTES, MAX_CHANGES_PER_PAGE, type ChangePage } from '../../common/domain/change-feed.ts';
+import { MAX_CHANGE_BYTES, MAX_CHANGES_PER_PAGE, type ChangePage } from '../../common/domain/targets/change-feed.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { TraceEntry, TraceRecorder } from '../http/trace-entry.ts';
+import type { TraceEntry, TraceRecorder } from '../http/telemetry/trace-entry.ts';
 
 /** The filters that each node applies itself, so that rare entries are not dropped together with common ones. */
 export interface FeedQuery {

@@ -1,8 +1,8 @@
 /** Collects one watcher's entries from every member, and reports whatever the trace is missing. */
-import type { ChangeFetcher, ChangePage, FeedMember } from '../../common/domain/change-feed.ts';
-import type { TracedRequest, TraceNotice, TraceOrigin } from '../../common/domain/trace.ts';
+import type { ChangeFetcher, ChangePage, FeedMember } from '../../common/domain/targets/change-feed.ts';
+import type { TracedRequest, TraceNotice, TraceOrigin } from '../../common/domain/status/trace.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { TraceEntry } from '../http/trace-entry.ts';
+import type { TraceEntry } from '../http/telemetry/trace-entry.ts';
 import { formatFeedName, type FeedQuery, type PageHeader } from './trace-feed.ts';
 
 export interface TracePollerDeps {

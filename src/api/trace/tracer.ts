@@ -1,9 +1,9 @@
 /** Streams the cluster's requests to the watchers of `dht trace` and `mc admin trace`. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import type { TracedRequest, TraceMessage, TraceOrigin } from '../../common/domain/trace.ts';
+import type { TracedRequest, TraceMessage, TraceOrigin } from '../../common/domain/status/trace.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
-import type { RequestContext } from '../http/request-context.ts';
+import type { RequestContext } from '../http/request/request-context.ts';
 import { TraceFeed } from './trace-feed.ts';
 import { createNotice, TracePoller, type TracePoll, type TracePollerDeps } from './trace-poller.ts';
 

@@ -5,8 +5,8 @@ import type {
   BucketSummaryJson,
   QuotaJson,
   UsageJson,
-} from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+} from '../../common/domain/http/api-types.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import * as operations from '../../common/operations/buckets.ts';
 import { runInSlice } from '../../common/pacing/time-slice.ts';
@@ -23,12 +23,12 @@ import type { Identities } from '../../iam/identity/identities.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import { isBuiltIn } from '../../model/records/records.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
-import { implement, type Implementation } from '../http/dispatcher.ts';
-import { checkEffects, checkRuleEffects, describeCaller } from '../http/gate.ts';
-import { invalidRequest } from '../http/json-requests.ts';
-import type { RequestContext } from '../http/request-context.ts';
-import { BUCKET_LISTING_BYTES, estimateDocumentBytes, estimateListingBytes } from '../http/request-memory.ts';
-import type { Sandbox } from '../http/sandbox.ts';
+import { implement, type Implementation } from '../http/routing/dispatcher.ts';
+import { checkEffects, checkRuleEffects, describeCaller } from '../http/auth/gate.ts';
+import { invalidRequest } from '../http/routing/json-requests.ts';
+import type { RequestContext } from '../http/request/request-context.ts';
+import { BUCKET_LISTING_BYTES, estimateDocumentBytes, estimateListingBytes } from '../http/admission/request-memory.ts';
+import type { Sandbox } from '../http/browser/sandbox.ts';
 
 export interface BucketServices {
   readonly store: ObjectModel;

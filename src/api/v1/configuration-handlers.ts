@@ -1,7 +1,7 @@
 /** Webhooks, replication targets, KMS keys, declarations, and the export and import of the configuration. */
-import type { IndexCapacityJson, KmsKeyJson, WebhookJson } from '../../common/domain/api-types.ts';
-import { formatTargetArn } from '../../common/domain/notification-target.ts';
-import { webhookDefinitionSchema } from '../../common/domain/webhook.ts';
+import type { IndexCapacityJson, KmsKeyJson, WebhookJson } from '../../common/domain/http/api-types.ts';
+import { formatTargetArn } from '../../common/domain/targets/notification-target.ts';
+import { webhookDefinitionSchema } from '../../common/domain/targets/webhook.ts';
 import * as operations from '../../common/operations/configuration.ts';
 import type { BucketReplication } from '../../services/bucket-replication/bucket-replication.ts';
 import type { ConfigBackup } from '../../maintenance/config-backup/config-backup.ts';
@@ -10,10 +10,10 @@ import type { KmsKeys, KmsKeyView } from '../../model/encryption/kms-keys.ts';
 import { changeSseKey, describeSseKey } from '../../model/encryption/sse-key-admin.ts';
 import type { Notifications } from '../../services/notifications/notifications.ts';
 import type { NotificationTargetSummary } from '../../services/notifications/notification-targets.ts';
-import { implement, type Implementation } from '../http/dispatcher.ts';
-import { checkEffects, checkRuleEffects } from '../http/gate.ts';
-import { validate } from '../http/json-requests.ts';
-import { CONFIGURATION_BYTES } from '../http/request-memory.ts';
+import { implement, type Implementation } from '../http/routing/dispatcher.ts';
+import { checkEffects, checkRuleEffects } from '../http/auth/gate.ts';
+import { validate } from '../http/routing/json-requests.ts';
+import { CONFIGURATION_BYTES } from '../http/admission/request-memory.ts';
 
 export interface ConfigurationServices {
   readonly notifications: Notifications;

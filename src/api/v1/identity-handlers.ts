@@ -1,8 +1,8 @@
 /** Users, access keys, identity policies and groups. */
 import { isDeepStrictEqual } from 'node:util';
-import type { GroupJson, KeyJson, PolicyJson, UserJson } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { isFederatedName } from '../../common/domain/identity-names.ts';
+import type { GroupJson, KeyJson, PolicyJson, UserJson } from '../../common/domain/http/api-types.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { isFederatedName } from '../../common/domain/identity/identity-names.ts';
 import * as operations from '../../common/operations/identities.ts';
 import type { GroupRecord } from '../../iam/identity/groups.ts';
 import type { Identities, KeyView } from '../../iam/identity/identities.ts';
@@ -14,10 +14,10 @@ import {
 } from '../../iam/identity/policies.ts';
 import { getUserVersion, type UserRecord } from '../../iam/identity/user-record.ts';
 import type { Providers } from '../../iam/oidc/providers.ts';
-import { implement, type Implementation } from '../http/dispatcher.ts';
-import { getSelfServiceUser } from '../http/gate.ts';
-import { invalidRequest } from '../http/json-requests.ts';
-import type { RequestContext } from '../http/request-context.ts';
+import { implement, type Implementation } from '../http/routing/dispatcher.ts';
+import { getSelfServiceUser } from '../http/auth/gate.ts';
+import { invalidRequest } from '../http/routing/json-requests.ts';
+import type { RequestContext } from '../http/request/request-context.ts';
 
 export interface IdentityServices {
   readonly identities: Identities;

@@ -1,10 +1,10 @@
 /** Authorizes and audits a rewind. Each key needs the permissions of the equivalent CopyObject or DeleteObject. */
 import { z } from 'zod';
-import type { RewindPageJson } from '../../common/domain/api-types.ts';
-import { assertDefined } from '../../common/domain/assert.ts';
-import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
+import type { RewindPageJson } from '../../common/domain/http/api-types.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
+import { DhtError, ERRORS } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_OBJECT_NAME_BYTES } from '../../common/domain/limits.ts';
-import { isOutcomeUnknown } from '../../common/domain/register-update.ts';
+import { isOutcomeUnknown } from '../../common/domain/registers/register-update.ts';
 import { RewindBucket, StartRewind } from '../../common/operations/buckets.ts';
 import { keyText } from '../../common/operations/inputs.ts';
 import type { ValidInput } from '../../common/operations/operation.ts';
@@ -24,13 +24,13 @@ import {
   type RewindStart,
 } from '../../model/objects/rewind.ts';
 import type { ObjectVersion } from '../../model/records/object-version.ts';
-import { createConditionValues } from '../http/condition-values.ts';
-import { implement, type Implementation } from '../http/dispatcher.ts';
-import { authorizeAction, describeCaller } from '../http/gate.ts';
-import { invalidRequest, parseJsonBody } from '../http/json-requests.ts';
-import { toDhtError } from '../http/problem.ts';
-import type { RequestContext } from '../http/request-context.ts';
-import { BULK_WRITE_BYTES, estimateListingBytes, estimatePolicyBytes } from '../http/request-memory.ts';
+import { createConditionValues } from '../http/auth/condition-values.ts';
+import { implement, type Implementation } from '../http/routing/dispatcher.ts';
+import { authorizeAction, describeCaller } from '../http/auth/gate.ts';
+import { invalidRequest, parseJsonBody } from '../http/routing/json-requests.ts';
+import { toDhtError } from '../http/errors/problem.ts';
+import type { RequestContext } from '../http/request/request-context.ts';
+import { BULK_WRITE_BYTES, estimateListingBytes, estimatePolicyBytes } from '../http/admission/request-memory.ts';
 import { describeStoredEncryption } from '../s3/encryption-headers.ts';
 import { createS3ConditionValues } from '../s3/s3-request.ts';
 import { encodeTagQuery, TAGS_HEADER } from '../s3/tag-document.ts';

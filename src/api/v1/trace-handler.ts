@@ -1,8 +1,8 @@
-import type { TracedRequest } from '../../common/domain/trace.ts';
+import type { TracedRequest } from '../../common/domain/status/trace.ts';
 import type { ValidInput } from '../../common/operations/operation.ts';
 import { TraceRequests } from '../../common/operations/trace.ts';
 import { matchesWildcard, parsePattern } from '../../iam/access/wildcard.ts';
-import { implement, type Implementation } from '../http/dispatcher.ts';
+import { implement, type Implementation } from '../http/routing/dispatcher.ts';
 import { isFailure } from '../trace/trace-feed.ts';
 import type { Tracer } from '../trace/tracer.ts';
 

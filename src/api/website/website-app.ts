@@ -1,9 +1,9 @@
 /** The request listener of the website port, and its counterpart on the console's port. */
 import type { RequestListener } from 'node:http';
-import { findWebsiteBucket, findWebsiteDomain, type WebsiteHosts } from '../../common/domain/website-hosts.ts';
-import { getContext } from '../http/request-context.ts';
-import { getRequestHost } from '../http/request-target.ts';
-import { sendProblem } from '../http/router.ts';
+import { findWebsiteBucket, findWebsiteDomain, type WebsiteHosts } from '../../common/domain/http/website-hosts.ts';
+import { getContext } from '../http/request/request-context.ts';
+import { getRequestHost } from '../http/request/request-target.ts';
+import { sendProblem } from '../http/routing/router.ts';
 
 /** Forwards requests in-process to the gateway, which then serves nothing but the website. */
 export function createWebsiteApp(gateway: RequestListener, getHosts: () => WebsiteHosts): RequestListener {

@@ -4,18 +4,18 @@
  * Source: [S3] "Website endpoints".
  */
 import type { IncomingMessage } from 'node:http';
-import { assert } from '../../common/domain/assert.ts';
-import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
+import { assert } from '../../common/domain/errors/assert.ts';
+import { createNoSuchBucketError } from '../../common/domain/errors/model-error.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
 import { isBucketName, type Bucket } from '../../model/buckets/bucket.ts';
 import type { HostedWebsite } from '../../model/buckets/website.ts';
-import type { Admission } from '../http/admission.ts';
-import { S3_OBJECT_ROUTE } from '../http/gateway-metrics.ts';
-import type { RequestContext } from '../http/request-context.ts';
-import { getRequestHost, parseRequestTarget } from '../http/request-target.ts';
-import { hasDuplicateHost } from '../http/router.ts';
-import { MAX_REDIRECT_BYTES } from '../http/header-values.ts';
-import { S3Error } from '../http/s3-error.ts';
+import type { Admission } from '../http/admission/admission.ts';
+import { S3_OBJECT_ROUTE } from '../http/telemetry/gateway-metrics.ts';
+import type { RequestContext } from '../http/request/request-context.ts';
+import { getRequestHost, parseRequestTarget } from '../http/request/request-target.ts';
+import { hasDuplicateHost } from '../http/routing/router.ts';
+import { MAX_REDIRECT_BYTES } from '../http/request/header-values.ts';
+import { S3Error } from '../http/errors/s3-error.ts';
 import { buildCorsHeaders, evaluatePreflight } from '../s3/cors.ts';
 import { toS3Error } from '../s3/error-mapping.ts';
 import { openVersion } from '../s3/object-version.ts';

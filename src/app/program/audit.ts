@@ -1,9 +1,9 @@
 /** Connects the audit log to its output. */
 import type { NodeSettings } from '../../config/settings.ts';
-import { AuditLog } from '../../api/http/audit-log.ts';
+import { AuditLog } from '../../api/http/telemetry/audit-log.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { openAuditOutput } from '../../platform/runtime/audit-output.ts';
+import { openAuditOutput } from '../../platform/runtime/logging/audit-output.ts';
 
 export interface Audit {
   readonly log: AuditLog;

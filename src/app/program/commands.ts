@@ -1,4 +1,4 @@
-import { EXIT } from '../../common/domain/exit-codes.ts';
+import { EXIT } from '../../common/domain/errors/exit-codes.ts';
 import { SETTINGS } from '../../config/settings.ts';
 import { readAuthorities } from '../../compat/minio/server/certs-directory.ts';
 import { readKmsKey } from '../../compat/minio/server/kms-variables.ts';
@@ -9,22 +9,22 @@ import {
   listSecretLines,
   type StaticKey,
 } from '../../iam/identity/secret-encryption.ts';
-import { deriveAdminToken, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
-import { hideArgument } from '../../platform/runtime/hidden-argument.ts';
-import { createLogger } from '../../platform/runtime/logger.ts';
-import { NodeChildProcesses } from '../../platform/runtime/node-child-processes.ts';
+import { deriveAdminToken, parseClusterSecret } from '../../platform/runtime/secrets/cluster-secret.ts';
+import { hideArgument } from '../../platform/runtime/secrets/hidden-argument.ts';
+import { createLogger } from '../../platform/runtime/logging/logger.ts';
+import { NodeChildProcesses } from '../../platform/runtime/process/node-child-processes.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
-import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
-import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
-import { NodeLocalPorts } from '../../platform/runtime/node-local-ports.ts';
-import { NodeRandom } from '../../platform/runtime/node-random.ts';
-import { getRuntimeWarning } from '../../platform/runtime/patched-runtime.ts';
-import { detectProcessManager } from '../../platform/runtime/process-manager.ts';
-import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
-import { getProgramCommand } from '../../platform/runtime/program-command.ts';
-import { readProgramVersion } from '../../platform/runtime/program-version.ts';
-import { ServerRegistry } from '../../platform/runtime/server-registry.ts';
-import { trustAuthorities } from '../../platform/runtime/trust-store.ts';
+import { NodeHttpClient } from '../../platform/runtime/http/node-http-client.ts';
+import { NodeLocalFiles } from '../../platform/runtime/cli-files/node-local-files.ts';
+import { NodeLocalPorts } from '../../platform/runtime/network/node-local-ports.ts';
+import { NodeRandom } from '../../platform/runtime/secrets/node-random.ts';
+import { getRuntimeWarning } from '../../platform/runtime/program/patched-runtime.ts';
+import { detectProcessManager } from '../../platform/runtime/process/process-manager.ts';
+import { ProcessTerminal } from '../../platform/runtime/process/process-terminal.ts';
+import { getProgramCommand } from '../../platform/runtime/program/program-command.ts';
+import { readProgramVersion } from '../../platform/runtime/program/program-version.ts';
+import { ServerRegistry } from '../../platform/runtime/network/server-registry.ts';
+import { trustAuthorities } from '../../platform/runtime/http/trust-store.ts';
 import { describeLocalServer } from './local-server.ts';
 import { createServerFiles } from './server-files.ts';
 

@@ -1,24 +1,24 @@
 /** Loads a node's cluster secret, root key and TLS certificate. The certificate is reloaded when its files change. */
 import { dirname } from 'node:path';
-import { getErrnoCode } from '../../common/domain/caught-errors.ts';
+import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { ACCESS_KEY, SECRET_KEY } from '../../config/value-types.ts';
-import { assertDefined } from '../../common/domain/assert.ts';
-import type { KeyPairFiles } from '../../common/domain/certificate-settings.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
+import type { KeyPairFiles } from '../../common/domain/settings/certificate-settings.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { Installation } from '../../platform/kubernetes/installation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
-import type { ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
+import type { ClusterSecret } from '../../platform/runtime/secrets/cluster-secret.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
-import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
-import { NodeRandom } from '../../platform/runtime/node-random.ts';
-import { loadLocalSecret } from '../../platform/runtime/local-secret.ts';
-import { type FileReloaderDeps, watchFiles } from '../../platform/runtime/file-reloader.ts';
-import { SettingFiles } from '../../platform/runtime/setting-files.ts';
-import { withReadTimeout } from '../../platform/runtime/read-timeout.ts';
-import { checkTls, type TlsIdentity } from '../../platform/runtime/tls-identity.ts';
-import { NodeSecretFile } from '../../platform/runtime/secret-file.ts';
+import { NodeLocalFiles } from '../../platform/runtime/cli-files/node-local-files.ts';
+import { NodeRandom } from '../../platform/runtime/secrets/node-random.ts';
+import { loadLocalSecret } from '../../platform/runtime/secrets/local-secret.ts';
+import { type FileReloaderDeps, watchFiles } from '../../platform/runtime/settings/file-reloader.ts';
+import { SettingFiles } from '../../platform/runtime/settings/setting-files.ts';
+import { withReadTimeout } from '../../platform/runtime/settings/read-timeout.ts';
+import { checkTls, type TlsIdentity } from '../../platform/runtime/http/tls-identity.ts';
+import { NodeSecretFile } from '../../platform/runtime/secrets/secret-file.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import { generateStoredSecret, parseStoredSecret } from '../../host/stored-secret.ts';
 

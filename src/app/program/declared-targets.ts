@@ -1,10 +1,10 @@
 /** Reads the notification targets of DHT_WEBHOOKS, --webhooks-file, DHT_BROKERS and --brokers-file. */
 import { z } from 'zod';
-import { brokerDefinitionSchema } from '../../common/domain/broker.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { parseJsonSetting } from '../../common/domain/json-setting.ts';
-import { describeTargetId, toTargetId } from '../../common/domain/notification-target.ts';
-import { webhookDefinitionSchema } from '../../common/domain/webhook.ts';
+import { brokerDefinitionSchema } from '../../common/domain/targets/broker.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { parseJsonSetting } from '../../common/domain/settings/json-setting.ts';
+import { describeTargetId, toTargetId } from '../../common/domain/targets/notification-target.ts';
+import { webhookDefinitionSchema } from '../../common/domain/targets/webhook.ts';
 import type { NotificationTarget } from '../../services/notifications/notification-targets.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 

@@ -1,18 +1,18 @@
 /** Connects the supervisor of `dht server` to the other hosts in its arguments. */
-import { assertDefined } from '../../common/domain/assert.ts';
-import { isWildcardHost, formatAddress } from '../../common/domain/node-address.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
+import { isWildcardHost, formatAddress } from '../../common/domain/cluster/node-address.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { HostList, LocateHost } from '../../compat/minio/server/server-drives.ts';
 import { rejectSetting } from '../../compat/minio/server/server-error.ts';
 import { findOwnHosts } from '../../compat/minio/server/server-hosts.ts';
-import { getLocalHostName, isLocalAddress } from '../../platform/runtime/machine-identity.ts';
-import { resolveHost } from '../../platform/runtime/name-resolver.ts';
-import { deriveArgon2Key } from '../../platform/runtime/node-argon2.ts';
+import { getLocalHostName, isLocalAddress } from '../../platform/runtime/network/machine-identity.ts';
+import { resolveHost } from '../../platform/runtime/network/name-resolver.ts';
+import { deriveArgon2Key } from '../../platform/runtime/secrets/node-argon2.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
-import { NodeNetwork } from '../../platform/runtime/node-network.ts';
-import { NodeRandom } from '../../platform/runtime/node-random.ts';
-import type { TransportKeys } from '../../platform/runtime/cluster-secret.ts';
+import { NodeNetwork } from '../../platform/runtime/network/node-network.ts';
+import { NodeRandom } from '../../platform/runtime/secrets/node-random.ts';
+import type { TransportKeys } from '../../platform/runtime/secrets/cluster-secret.ts';
 import { getBindInterfaces, getOwnHost } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { openAudit } from './audit.ts';

@@ -1,7 +1,7 @@
 /** Stops `dht node` from starting empty beside the data of MinIO, of `dht server` or of a drive's own node. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { formatAddress } from '../../common/domain/node-address.ts';
-import { isSystemEntry } from '../../common/domain/system-entries.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { formatAddress } from '../../common/domain/cluster/node-address.ts';
+import { isSystemEntry } from '../../common/domain/drives/system-entries.ts';
 import { rejectNestedVolume, rejectServerVolume } from '../../compat/minio/server/server-volume.ts';
 import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
 import {
@@ -9,11 +9,11 @@ import {
   MANIFEST_FILE,
   readManifestText,
   readVolumeDrive,
-} from '../../platform/runtime/drive-files.ts';
+} from '../../platform/runtime/disk/drive-files.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
-import { NodeDisk } from '../../platform/runtime/node-disk.ts';
-import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
-import { withFileTimeout } from '../../platform/runtime/read-timeout.ts';
+import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
+import { NodeLocalFiles } from '../../platform/runtime/cli-files/node-local-files.ts';
+import { withFileTimeout } from '../../platform/runtime/settings/read-timeout.ts';
 import { hasIdentityFile } from '../../storage/volume/identity-file.ts';
 import { listDataDirectories } from '../../config/data-directories.ts';
 import type { NodeSettings } from '../../config/settings.ts';

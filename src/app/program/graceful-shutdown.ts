@@ -6,7 +6,7 @@ import type { Installation } from '../../platform/kubernetes/installation.ts';
 import { decideShutdown, type ShutdownDecision } from '../../platform/kubernetes/shutdown-decision.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Log } from '../../common/ports/log.ts';
-import type { HttpServer } from '../../platform/runtime/http-server.ts';
+import type { HttpServer } from '../../platform/runtime/http/http-server.ts';
 
 /** By then, a withdrawn join request has expired or this node knows that it was admitted. */
 export const JOIN_EXPIRY_MS = 10_000;

@@ -3,13 +3,13 @@
  * StatefulSet (which recreates pods unless it is scaled down).
  */
 import { dirname, resolve } from 'node:path';
-import { formatShellCommand } from '../../cli/commands/dev-processes.ts';
+import { formatShellCommand } from '../../cli/commands/dev/dev-processes.ts';
 import { getAdvertisedAddress } from '../../config/parse-settings.ts';
 import { DEFAULT_SETTINGS, type NodeSettings } from '../../config/settings.ts';
-import { formatAddress, isLoopback, parseAddress } from '../../common/domain/node-address.ts';
+import { formatAddress, isLoopback, parseAddress } from '../../common/domain/cluster/node-address.ts';
 import type { DeploymentPlatform, NextNode, Removal } from '../../api/admin/membership-changes.ts';
 import { parseOrdinal } from '../../platform/kubernetes/ordinal.ts';
-import { SECRET_FILE } from '../../platform/runtime/drive-files.ts';
+import { SECRET_FILE } from '../../platform/runtime/disk/drive-files.ts';
 
 const PLACEHOLDER_HOST = 'new-node';
 

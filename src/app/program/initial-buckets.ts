@@ -1,6 +1,6 @@
 /** Creates the buckets of --buckets and, for `dht server`, those of the directories in its volumes. */
-import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
+import { DhtError, ERRORS } from '../../common/domain/errors/error-catalog.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { watchBucketDirectories, type BucketDirectoriesDeps } from '../../compat/minio/server/bucket-directories.ts';
 import { ROOT_USER } from '../../iam/access/principal.ts';

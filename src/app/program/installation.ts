@@ -1,7 +1,7 @@
 /** Connects a node to its Kubernetes installation (its StatefulSet and shared Secret). */
 import path from 'node:path';
-import { EXIT } from '../../common/domain/exit-codes.ts';
-import { assertDefined } from '../../common/domain/assert.ts';
+import { EXIT } from '../../common/domain/errors/exit-codes.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { SUPPLIED_ENTRIES, type SuppliedEntries } from '../../platform/kubernetes/cluster-agreement.ts';
@@ -18,11 +18,11 @@ import {
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { exitProcess } from '../../platform/runtime/exit-process.ts';
-import { lookupForSocket } from '../../platform/runtime/name-resolver.ts';
-import { NodeRandom } from '../../platform/runtime/node-random.ts';
-import { isChartPod } from '../../platform/runtime/process-manager.ts';
-import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
+import { exitProcess } from '../../platform/runtime/process/exit-process.ts';
+import { lookupForSocket } from '../../platform/runtime/network/name-resolver.ts';
+import { NodeRandom } from '../../platform/runtime/secrets/node-random.ts';
+import { isChartPod } from '../../platform/runtime/process/process-manager.ts';
+import type { SettingFiles } from '../../platform/runtime/settings/setting-files.ts';
 import { createSettingFiles, readIfPopulated, withRootKey } from './credentials.ts';
 
 /** Short enough for three API calls to finish during the shutdown delay (--drain-delay). */

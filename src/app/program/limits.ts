@@ -6,8 +6,8 @@ import {
   type ConnectionLimits,
   fitConnectionLimits,
   getOpenFileLimit,
-} from '../../platform/runtime/connection-limits.ts';
-import type { ProgressOptions } from '../../platform/runtime/progress-watchdog.ts';
+} from '../../platform/runtime/network/connection-limits.ts';
+import type { ProgressOptions } from '../../platform/runtime/http/progress-watchdog.ts';
 
 /** Grace period for in-flight admin, console and probe requests at shutdown. */
 export const ADMIN_DRAIN_MS = 0;

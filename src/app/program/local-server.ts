@@ -2,12 +2,12 @@
 import { resolve } from 'node:path';
 import type { LocalServer, ServerUrls } from '../../cli/commands/command-context.ts';
 import { CommandFailure, EXIT } from '../../cli/commands/exit-code.ts';
-import { formatAddress, isLoopback, isWildcardHost } from '../../common/domain/node-address.ts';
+import { formatAddress, isLoopback, isWildcardHost } from '../../common/domain/cluster/node-address.ts';
 import { readRootKey } from '../../compat/minio/server/root-credentials.ts';
 import { ServerEnvironment } from '../../compat/minio/server/server-environment.ts';
 import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
-import type { ConnectionVerifier } from '../../platform/runtime/node-http-client.ts';
-import { ServerRegistry, type ServerEndpoints } from '../../platform/runtime/server-registry.ts';
+import type { ConnectionVerifier } from '../../platform/runtime/http/node-http-client.ts';
+import { ServerRegistry, type ServerEndpoints } from '../../platform/runtime/network/server-registry.ts';
 import { getBindInterfaces, type Environment } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 

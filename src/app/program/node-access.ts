@@ -1,5 +1,5 @@
 /** Derives from the settings who can reach a node, and keeps a reachable node from running without authentication. */
-import { isLoopback } from '../../common/domain/node-address.ts';
+import { isLoopback } from '../../common/domain/cluster/node-address.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { needsClusterKey, type AuthModeTracker, type NodeAccess } from '../../iam/identity/auth-mode.ts';

@@ -2,13 +2,13 @@ import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import { resolve } from 'node:path';
 import type { NodeSettings } from '../../config/settings.ts';
 import { getAdvertisedAddress } from '../../config/parse-settings.ts';
-import { truncateDrivePath } from '../../common/domain/member-drive.ts';
-import { formatAddress } from '../../common/domain/node-address.ts';
-import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
+import { truncateDrivePath } from '../../common/domain/drives/member-drive.ts';
+import { formatAddress } from '../../common/domain/cluster/node-address.ts';
+import { PROTOCOL_VERSIONS } from '../../common/domain/cluster/protocol-versions.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import type { NodeOptions } from '../../node/lifecycle/node-options.ts';
-import { fitBodyHandles, getOpenFileLimit } from '../../platform/runtime/connection-limits.ts';
-import { getIndexMemoryBudget } from '../../platform/runtime/memory-limit.ts';
+import { fitBodyHandles, getOpenFileLimit } from '../../platform/runtime/network/connection-limits.ts';
+import { getIndexMemoryBudget } from '../../platform/runtime/process/memory-limit.ts';
 
 /** Converts user-facing settings to the options of a DhtNode. */
 export function toNodeOptions(

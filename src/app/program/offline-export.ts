@@ -1,6 +1,6 @@
 /** Assembles the access to the data directories of stopped nodes, for `dht export` and `dht salvage`. */
 import { resolve } from 'node:path';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { OfflineCluster, OfflineClusterOptions, OfflineExport } from '../../common/ports/offline-export.ts';
@@ -17,10 +17,10 @@ import { ExternalKey } from '../../model/encryption/external-key.ts';
 import { ObjectExport } from '../../maintenance/export/object-export.ts';
 import type { Keyring } from '../../iam/identity/keyring.ts';
 import type { StaticKey } from '../../iam/identity/secret-encryption.ts';
-import { deriveWrappingKey, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
-import { checkExportDirectory, NodeExportDirectory } from '../../platform/runtime/export-directory.ts';
-import { isDirectoryLocked } from '../../platform/runtime/directory-lock.ts';
-import { NodeDisk } from '../../platform/runtime/node-disk.ts';
+import { deriveWrappingKey, parseClusterSecret } from '../../platform/runtime/secrets/cluster-secret.ts';
+import { checkExportDirectory, NodeExportDirectory } from '../../platform/runtime/cli-files/export-directory.ts';
+import { isDirectoryLocked } from '../../platform/runtime/disk/directory-lock.ts';
+import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
 import { createGuardedDisk } from '../../host/guarded-disk.ts';
 import { findSecretCorrection, readLocalSecret, type SecretCorrection } from './secret-correction.ts';
 import { createServerFiles } from './server-files.ts';

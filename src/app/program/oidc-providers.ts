@@ -2,11 +2,11 @@
 import type { NodeSettings } from '../../config/settings.ts';
 import { parseProviders } from '../../iam/oidc/provider-config.ts';
 import { Providers, type ProvidersDeps } from '../../iam/oidc/providers.ts';
-import { type FileReloaderDeps, watchFiles } from '../../platform/runtime/file-reloader.ts';
-import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
-import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
-import { OPENID_PROTOCOL } from '../../platform/runtime/openid-protocol.ts';
-import { withReadTimeout } from '../../platform/runtime/read-timeout.ts';
+import { type FileReloaderDeps, watchFiles } from '../../platform/runtime/settings/file-reloader.ts';
+import { NodeHttpClient } from '../../platform/runtime/http/node-http-client.ts';
+import { NodeLocalFiles } from '../../platform/runtime/cli-files/node-local-files.ts';
+import { OPENID_PROTOCOL } from '../../platform/runtime/secrets/openid-protocol.ts';
+import { withReadTimeout } from '../../platform/runtime/settings/read-timeout.ts';
 
 const MAX_BYTES = 256 * 1024;
 const FILE_TIMEOUT_MS = 5_000;

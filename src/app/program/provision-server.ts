@@ -1,5 +1,5 @@
 /** The steps of a node's startup that depend on optional settings. */
-import { ignoreLost } from '../../common/domain/lost-record.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';

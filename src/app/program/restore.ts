@@ -1,5 +1,5 @@
 /** Holds back clients and background work until a restore from snapshots is complete (src/maintenance/restore). */
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
+import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { reconcileSnapshots } from '../../maintenance/restore/reconciliation.ts';

@@ -1,13 +1,13 @@
 /** Connects the conversion of MinIO's volume to the signals, ports and settings of this process. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { EXIT } from '../../common/domain/exit-codes.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { EXIT } from '../../common/domain/errors/exit-codes.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import { prepareMinioVolume } from '../../migration/conversion/prepare-volume.ts';
 import type { ServerSetup } from '../../migration/conversion/private-cluster.ts';
-import { exitProcess } from '../../platform/runtime/exit-process.ts';
+import { exitProcess } from '../../platform/runtime/process/exit-process.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
-import { onStopSignal } from '../../platform/runtime/process-signals.ts';
+import { onStopSignal } from '../../platform/runtime/process/process-signals.ts';
 import { showProgress } from './conversion-ports.ts';
 import { createSettingFiles, loadRootKey } from './credentials.ts';
 

@@ -1,16 +1,16 @@
 /** Sets up logging and process-level error handling, then runs the node. */
-import { getErrorMessage } from '../../common/domain/caught-errors.ts';
-import { EXIT } from '../../common/domain/exit-codes.ts';
+import { getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
+import { EXIT } from '../../common/domain/errors/exit-codes.ts';
 import type { NodeSettings } from '../../config/settings.ts';
-import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
-import { formatAddress } from '../../common/domain/node-address.ts';
+import { DhtError, ERRORS } from '../../common/domain/errors/error-catalog.ts';
+import { formatAddress } from '../../common/domain/cluster/node-address.ts';
 import { checkCodec } from '../../common/encoding/reed-solomon.ts';
 import type { Log, LogFields } from '../../common/ports/log.ts';
-import { exitProcess } from '../../platform/runtime/exit-process.ts';
-import { createLogger } from '../../platform/runtime/logger.ts';
-import { createLogSink } from '../../platform/runtime/log-output.ts';
-import { getRuntimeWarning } from '../../platform/runtime/patched-runtime.ts';
-import { onHangUp } from '../../platform/runtime/process-signals.ts';
+import { exitProcess } from '../../platform/runtime/process/exit-process.ts';
+import { createLogger } from '../../platform/runtime/logging/logger.ts';
+import { createLogSink } from '../../platform/runtime/logging/log-output.ts';
+import { getRuntimeWarning } from '../../platform/runtime/program/patched-runtime.ts';
+import { onHangUp } from '../../platform/runtime/process/process-signals.ts';
 import { needsSupervisor, supervise } from './supervise.ts';
 import type { SupervisorLink } from '../../host/drives/supervisor-link.ts';
 import { rejectForeignVolumes } from './foreign-volume.ts';

@@ -1,7 +1,7 @@
 /** `dht server`: runs one node per drive with the arguments and variables of MinIO; see src/compat/minio/server. */
-import { EXIT } from '../../common/domain/exit-codes.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { formatAddress } from '../../common/domain/node-address.ts';
+import { EXIT } from '../../common/domain/errors/exit-codes.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { formatAddress } from '../../common/domain/cluster/node-address.ts';
 import type { Log, LogFields } from '../../common/ports/log.ts';
 import {
   formatServerHelp,
@@ -10,12 +10,12 @@ import {
 } from '../../compat/minio/server/server-arguments.ts';
 import { rejectSetting } from '../../compat/minio/server/server-error.ts';
 import { planServer, type ServerPlan } from '../../compat/minio/server/server-plan.ts';
-import { exitProcess } from '../../platform/runtime/exit-process.ts';
+import { exitProcess } from '../../platform/runtime/process/exit-process.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
-import { onStopSignal } from '../../platform/runtime/process-signals.ts';
-import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
-import { connectToParent } from '../../platform/runtime/supervised-process.ts';
-import { findWebsiteConflict } from '../../common/domain/website-hosts.ts';
+import { onStopSignal } from '../../platform/runtime/process/process-signals.ts';
+import { ProcessTerminal } from '../../platform/runtime/process/process-terminal.ts';
+import { connectToParent } from '../../platform/runtime/process/supervised-process.ts';
+import { findWebsiteConflict } from '../../common/domain/http/website-hosts.ts';
 import { getWebsiteHosts } from '../../config/website-settings.ts';
 import { parseSettings } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';

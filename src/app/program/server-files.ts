@@ -1,9 +1,9 @@
-import { getErrnoCode } from '../../common/domain/caught-errors.ts';
+import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
-import { NodeDisk } from '../../platform/runtime/node-disk.ts';
-import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
-import { withFileTimeout } from '../../platform/runtime/read-timeout.ts';
+import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
+import { NodeLocalFiles } from '../../platform/runtime/cli-files/node-local-files.ts';
+import { withFileTimeout } from '../../platform/runtime/settings/read-timeout.ts';
 
 const LIST_TIMEOUT_MS = 15_000;
 

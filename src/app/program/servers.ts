@@ -1,10 +1,10 @@
 /** Starts the HTTP servers before the node itself, so that clients and probes get a "not ready" response. */
-import { assertDefined } from '../../common/domain/assert.ts';
-import { getErrnoCode } from '../../common/domain/caught-errors.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
+import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { getWebsiteHosts } from '../../config/website-settings.ts';
 import { getAdvertisedAddress, getBindInterfaces, LOOPBACK } from '../../config/parse-settings.ts';
-import { formatAddress, isLoopback } from '../../common/domain/node-address.ts';
+import { formatAddress, isLoopback } from '../../common/domain/cluster/node-address.ts';
 import { MAX_OBJECT_BYTES } from '../../common/domain/limits.ts';
 import { createAdminApp } from '../../api/admin/admin-app.ts';
 import { createHealthChecks, type HealthDeps } from '../../api/admin/health.ts';
@@ -14,43 +14,43 @@ import { SignInLinks } from '../../api/console/sign-in-links.ts';
 import { createGatewayApp, type RouteHandler } from '../../api/gateway-app.ts';
 import { createHostBucketResolver } from '../../api/s3/host-bucket.ts';
 import { createWebsiteApp, rejectWebsiteHosts } from '../../api/website/website-app.ts';
-import { Authenticator } from '../../api/http/authenticator.ts';
-import type { AuditLog } from '../../api/http/audit-log.ts';
-import { encodeRawProblem } from '../../api/http/problem.ts';
-import { resolveClient } from '../../api/http/remote-client.ts';
-import { RequestIds } from '../../api/http/request-ids.ts';
-import { SignInThrottle } from '../../api/http/sign-in-throttle.ts';
+import { Authenticator } from '../../api/http/auth/authenticator.ts';
+import type { AuditLog } from '../../api/http/telemetry/audit-log.ts';
+import { encodeRawProblem } from '../../api/http/errors/problem.ts';
+import { resolveClient } from '../../api/http/request/remote-client.ts';
+import { RequestIds } from '../../api/http/request/request-ids.ts';
+import { SignInThrottle } from '../../api/http/auth/sign-in-throttle.ts';
 import { MetricsRoute } from '../../compat/minio/metrics-route.ts';
 import { MinioRoutes, reserveMinioHost } from '../../compat/minio/minio-routes.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
-import type { OperationMetrics } from '../../api/http/operation-metrics.ts';
+import type { OperationMetrics } from '../../api/http/telemetry/operation-metrics.ts';
 import {
   withRequestContext,
   getContext,
   MAX_OPERATIONS,
   type RequestContextDeps,
-} from '../../api/http/request-context.ts';
-import { MemoryBudget } from '../../api/http/memory-budget.ts';
+} from '../../api/http/request/request-context.ts';
+import { MemoryBudget } from '../../api/http/admission/memory-budget.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { AdminServices } from '../../compat/minio/admin/admin-call.ts';
 import { createLazyAdminApi } from '../../compat/minio/admin/lazy-admin-api.ts';
 import { extendExclusions } from '../../compat/minio/admin/policy-exclusions.ts';
-import { deriveArgon2Key } from '../../platform/runtime/node-argon2.ts';
+import { deriveArgon2Key } from '../../platform/runtime/secrets/node-argon2.ts';
 import type { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { createAdminUser, ROOT_USER } from '../../iam/access/principal.ts';
 import { needsClusterKey } from '../../iam/identity/auth-mode.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
-import { LOCK_WAIT_REASON } from '../../common/domain/lock-files.ts';
+import { LOCK_WAIT_REASON } from '../../common/domain/drives/lock-files.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { listPlausibleTimes, replaceWallTime } from '../../common/ports/cluster-time.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { capConcurrentRequests, type ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
-import { readConsolePage } from '../../platform/runtime/console-page.ts';
-import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-server.ts';
-import { NODE_HEAP } from '../../platform/runtime/node-heap.ts';
-import { getProgramCommand } from '../../platform/runtime/program-command.ts';
-import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
+import { capConcurrentRequests, type ConnectionLimits } from '../../platform/runtime/network/connection-limits.ts';
+import { readConsolePage } from '../../platform/runtime/program/console-page.ts';
+import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http/http-server.ts';
+import { NODE_HEAP } from '../../platform/runtime/process/node-heap.ts';
+import { getProgramCommand } from '../../platform/runtime/program/program-command.ts';
+import type { TlsIdentity } from '../../platform/runtime/http/tls-identity.ts';
 import { createMinioFilesReader } from '../../migration/conversion/state-files.ts';
 import type { DisruptionGuard } from '../../platform/kubernetes/disruption-guard.ts';
 import { createSupervisorMetrics } from '../../host/drives/drive-metrics.ts';

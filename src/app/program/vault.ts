@@ -1,15 +1,15 @@
 /** Connects the Vault client to the --vault settings, their files and the network. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { isCertificateBundle } from '../../common/domain/webhook.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { isCertificateBundle } from '../../common/domain/targets/webhook.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { HttpClient } from '../../common/ports/http-client.ts';
 import type { KeyServiceSetting } from '../../common/ports/key-service.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { toVariableName } from '../../common/domain/setting-names.ts';
-import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
-import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
-import type { VaultTransit } from '../../platform/runtime/vault-transit.ts';
+import { toVariableName } from '../../common/domain/settings/setting-names.ts';
+import { NodeHttpClient } from '../../platform/runtime/http/node-http-client.ts';
+import type { SettingFiles } from '../../platform/runtime/settings/setting-files.ts';
+import type { VaultTransit } from '../../platform/runtime/secrets/vault-transit.ts';
 import { parseSettings, type Environment } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { createSettingFiles } from './credentials.ts';
@@ -51,7 +51,7 @@ export async function loadKeyService(settings: NodeSettings, deps: VaultDeps): P
   scope?.run('vault-token-check', async () => {
     await readCredential().catch((error: Error) => log.warn('Vault token is unavailable', { detail: error.message }));
   });
-  const { VaultTransit } = await import('../../platform/runtime/vault-transit.ts');
+  const { VaultTransit } = await import('../../platform/runtime/secrets/vault-transit.ts');
   const { vaultNamespace: namespace, vaultMount: mount, vaultKey: key } = settings;
   const kubernetes = role === null ? null : { mount: settings.vaultKubernetesMount, role };
   const service = new VaultTransit(

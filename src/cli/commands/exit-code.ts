@@ -1,4 +1,4 @@
-import { EXIT, type ExitCode } from '../../common/domain/exit-codes.ts';
+import { EXIT, type ExitCode } from '../../common/domain/errors/exit-codes.ts';
 
 export { EXIT, type ExitCode };
 

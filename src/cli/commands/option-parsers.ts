@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from 'commander';
-import { CODE_SYNTAX, parseCode, type ErasureCode } from '../../common/domain/erasure-code.ts';
+import { CODE_SYNTAX, parseCode, type ErasureCode } from '../../common/domain/bodies/erasure-code.ts';
 
 export const MAX_PORT = 65_535;
 

@@ -1,4 +1,4 @@
-import { formatBytes } from '../../common/domain/byte-text.ts';
+import { formatBytes } from '../../common/domain/formatting/byte-text.ts';
 import type { Terminal } from '../../common/ports/terminal.ts';
 import type { CommandContext } from './command-context.ts';
 

@@ -10,8 +10,8 @@
  * protocol L10, R14.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { TokenRange } from '../../common/domain/ring-position.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import type { TokenRange } from '../../common/domain/cluster/ring-position.ts';
 import { compareLineage } from './lineage.ts';
 import { filterRanges } from '../ring/replicated-ranges.ts';
 

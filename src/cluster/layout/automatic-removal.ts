@@ -16,10 +16,10 @@
  * and a member removed by mistake rejoins. A mistake costs data transfer but never loses data.
  * Source: protocol L11; the delay follows Ceph's mon_osd_down_out_interval.
  */
-import { assertNever } from '../../common/domain/assert.ts';
+import { assertNever } from '../../common/domain/errors/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
+import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
+import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
 import { countMachines, describeZone } from '../ring/failure-domains.ts';
 import { isRemoved } from '../ring/placement.ts';
 

@@ -3,9 +3,9 @@
  * by Paxos; see protocol#bootstrap. Tokens are allocated one member at a time, as if the nodes had joined one by one,
  * and then balanced if that is not enough.
  */
-import { getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
+import { getCodeWidth, type ErasureCode } from '../../common/domain/bodies/erasure-code.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
 import { runToEnd, type Steps } from '../../common/domain/steps.ts';
 import { getMachineKey } from '../ring/failure-domains.ts';
 import { allocateTokensInSteps, isWeighted, type TokenAllocationOptions } from '../ring/token-allocation.ts';

@@ -7,10 +7,10 @@
  * layout is newer, the node returns it in the reply. The caller executes each step and must persist the slot before
  * sending the reply. Source: [PaxosSimple] "Choosing a Value"; protocol L1.
  */
-import { assert, assertNever } from '../../common/domain/assert.ts';
-import { compareBallots, type Ballot } from '../../common/domain/ballot.ts';
+import { assert, assertNever } from '../../common/domain/errors/assert.ts';
+import { compareBallots, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutPaxosVote, LayoutSlot } from '../../common/domain/layout.ts';
+import type { Layout, LayoutPaxosVote, LayoutSlot } from '../../common/domain/cluster/layout.ts';
 
 /** In both requests, `layout` is the current layout, whose voters choose the next one. */
 export type LayoutPaxosRequest =

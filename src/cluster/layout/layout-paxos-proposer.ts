@@ -12,10 +12,10 @@
  * starts another with a higher ballot.
  * Source: [PaxosSimple] "Choosing a Value"; protocol L2.
  */
-import { assert, assertNever } from '../../common/domain/assert.ts';
-import { compareBallots, type Ballot } from '../../common/domain/ballot.ts';
+import { assert, assertNever } from '../../common/domain/errors/assert.ts';
+import { compareBallots, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutPaxosVote } from '../../common/domain/layout.ts';
+import type { Layout, LayoutPaxosVote } from '../../common/domain/cluster/layout.ts';
 import type { LayoutPaxosReply, LayoutPaxosRequest } from './layout-paxos-acceptor.ts';
 
 export interface ProposerState {

@@ -17,9 +17,9 @@ import {
   type Layout,
   type LayoutRange,
   type LayoutMember,
-} from '../../common/domain/layout.ts';
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import type { Position } from '../../common/domain/ring-position.ts';
+} from '../../common/domain/cluster/layout.ts';
+import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
+import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
 import { runToEnd, type Steps } from '../../common/domain/steps.ts';
 import { findReplicaSets, type ReplicaSets } from '../ring/placement.ts';

@@ -9,10 +9,10 @@
  * their shards; a second update lowers the factor once they are recoded. Source: protocol L13.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { formatCode, getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
+import { formatCode, getCodeWidth, type ErasureCode } from '../../common/domain/bodies/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import { getMinVersion } from '../../common/domain/protocol-versions.ts';
+import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
+import { getMinVersion } from '../../common/domain/cluster/protocol-versions.ts';
 import { runToEnd, type Steps } from '../../common/domain/steps.ts';
 import { balanceTokens, hasUnequalWeights, needsBalancing } from '../ring/token-balancing.ts';
 import { inheritRecoveries } from './lineage.ts';

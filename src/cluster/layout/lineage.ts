@@ -14,7 +14,7 @@
  * Rejected alternative: a new clusterId per recovery. A node that was offline during the recovery would then mistake
  * its own cluster for a foreign cluster.
  */
-import type { Layout, LayoutMember, RecoveryRecord } from '../../common/domain/layout.ts';
+import type { Layout, LayoutMember, RecoveryRecord } from '../../common/domain/cluster/layout.ts';
 
 /**
  * A layout counts as its own ancestor. `recovered`: a descendant through a forced recovery instead of consensus.

@@ -27,13 +27,13 @@
  * rebalance, which a pending join then aborts; see `waitsForSpace`. While any member is full, the ranges that have
  * caught up are handed over early, so that it can delete them; see `planCommit`.
  */
-import { getDataShardsFor, listRequiredDomains, survivesLoss } from '../../common/domain/domain-survival.ts';
+import { getDataShardsFor, listRequiredDomains, survivesLoss } from '../../common/domain/cluster/domain-survival.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutMember, LayoutRange, MemberState } from '../../common/domain/layout.ts';
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import type { Position } from '../../common/domain/ring-position.ts';
+import type { Layout, LayoutMember, LayoutRange, MemberState } from '../../common/domain/cluster/layout.ts';
+import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
+import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
-import { isMajority } from '../../common/domain/quorum.ts';
+import { isMajority } from '../../common/domain/cluster/quorum.ts';
 import { runToEnd, type Steps } from '../../common/domain/steps.ts';
 import {
   findMember,

@@ -1,7 +1,7 @@
 /** Estimates whether the data of a rebalance fits, assuming that keys are uniformly distributed over the ring. */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import { computeByteLevel, isAtLeast, type VolumeSpace } from '../../common/domain/space-level.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import { computeByteLevel, isAtLeast, type VolumeSpace } from '../../common/domain/drives/space-level.ts';
 import { sumShares } from '../ring/shares.ts';
 
 export interface MemberVolume extends VolumeSpace {

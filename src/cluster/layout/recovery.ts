@@ -21,13 +21,13 @@
  * Source: protocol L12; similar to quorum-loss recovery in etcd and Consul.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutRange, RecoveryRecord } from '../../common/domain/layout.ts';
+import type { Layout, LayoutRange, RecoveryRecord } from '../../common/domain/cluster/layout.ts';
 import { MIN_CODED_BODY_BYTES } from '../../common/domain/limits.ts';
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
+import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
 import { getAllReplicaSets, findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../ring/placement.ts';
-import { getRingSize } from '../../common/domain/ring-position.ts';
-import { isMajority } from '../../common/domain/quorum.ts';
+import { getRingSize } from '../../common/domain/cluster/ring-position.ts';
+import { isMajority } from '../../common/domain/cluster/quorum.ts';
 import { isRecoveryLayout } from './lineage.ts';
 import { computeRecoveryRanges } from './layout-ranges.ts';
 import { canTakeOver } from './next-layout.ts';

@@ -4,7 +4,7 @@
  * that wants it, until it asks for its own. Source: protocol#renaming.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { LayoutMember } from '../../common/domain/layout.ts';
+import type { LayoutMember } from '../../common/domain/cluster/layout.ts';
 
 export interface MemberRename {
   readonly nodeId: NodeId;

@@ -10,11 +10,11 @@
  * Source: protocol#snapshot-restore.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
 import { MAX_RECOVERIES } from '../../common/domain/limits.ts';
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import { formatRestoreAuthor } from '../../common/domain/restore.ts';
-import type { TokenRange } from '../../common/domain/ring-position.ts';
+import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
+import { formatRestoreAuthor } from '../../common/domain/cluster/restore.ts';
+import type { TokenRange } from '../../common/domain/cluster/ring-position.ts';
 import { findMember, findReplicaSets } from '../ring/placement.ts';
 import { filterRanges } from '../ring/replicated-ranges.ts';
 import { compareByNodeId } from './initial-layout.ts';

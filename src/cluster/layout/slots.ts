@@ -3,7 +3,7 @@
  * changed its slot would lose all its shards of the range at once. Source: docs/internals/erasure-coding.md#c5.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { LayoutRange } from '../../common/domain/layout.ts';
+import type { LayoutRange } from '../../common/domain/cluster/layout.ts';
 import type { ReplicaSets } from '../ring/placement.ts';
 
 type Slots = ReadonlyMap<NodeId, number>;

@@ -4,7 +4,7 @@
  * Source: protocol L1, L3.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import {
   chooseGroupSize,
   getSpreadCost,

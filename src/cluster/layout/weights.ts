@@ -5,9 +5,9 @@
  * reports its volume instead, and the bootstrap node or the layout leader decides. Source: protocol#weights-by-size.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import type { MemberDrive } from '../../common/domain/member-drive.ts';
-import { getVolumeWeight, roundWeight, type WeightRequest } from '../../common/domain/topology.ts';
+import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
+import type { MemberDrive } from '../../common/domain/drives/member-drive.ts';
+import { getVolumeWeight, roundWeight, type WeightRequest } from '../../common/domain/cluster/topology.ts';
 import type { JoiningNode } from './initial-layout.ts';
 
 /** Weights within this factor become equal. It covers the drives of one class, such as 3.84 TB and 4 TB. */

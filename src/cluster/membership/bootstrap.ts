@@ -20,8 +20,8 @@
  */
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import { isSameAddress } from '../../common/domain/node-address.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import { isSameAddress } from '../../common/domain/cluster/node-address.ts';
 import { runSlice, type Steps } from '../../common/domain/steps.ts';
 import {
   createInitialLayout,

@@ -5,10 +5,10 @@
  *
  * Each callback runs at most once. The driver applies a timeout to every request, so no request waits forever.
  */
-import { assertDefined } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
 import { isReplyTo, type PeerReply, type ReplyByRequest } from '../../rpc/protocol/message.ts';
 import type { MembershipEffect } from './membership-effect.ts';
 import type { CallFailureKind, OutgoingRequest } from './membership-event.ts';

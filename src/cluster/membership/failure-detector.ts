@@ -10,8 +10,8 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
+import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
 import { LocalHealth } from '../liveness/local-health.ts';
 import { PingDetector } from '../liveness/ping-detector.ts';
 import type { Random } from '../../common/ports/random.ts';

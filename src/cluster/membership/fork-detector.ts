@@ -12,7 +12,7 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
 import { compareLineage } from '../layout/lineage.ts';
 import { hasQuorumWithout } from '../layout/recovery.ts';
 import type { NodeRef } from '../../rpc/protocol/message.ts';

@@ -2,7 +2,7 @@
  * Finds `localhost` settings with which a join across machines would hang or replace the wrong member. Each function
  * returns a description that names the flag to set, or null if the join may proceed.
  */
-import { isLoopback, parseAddress } from '../../common/domain/node-address.ts';
+import { isLoopback, parseAddress } from '../../common/domain/cluster/node-address.ts';
 import type { NodeRef } from '../../rpc/protocol/message.ts';
 
 /** @param dialed - The address at which `seed` replied. */

@@ -16,15 +16,15 @@
  * other.
  * Source: [Chord] "Node Joins"; protocol#liveness, protocol#bootstrap.
  */
-import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import { parseAddress } from '../../common/domain/node-address.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import { isMajority } from '../../common/domain/quorum.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import { parseAddress } from '../../common/domain/cluster/node-address.ts';
+import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
+import { isMajority } from '../../common/domain/cluster/quorum.ts';
 import type { NodeRef, WhoAreYouReply } from '../../rpc/protocol/message.ts';
-import { computeNodeKey } from '../../common/domain/hasher.ts';
+import { computeNodeKey } from '../../common/domain/cluster/hasher.ts';
 import { findMember } from '../ring/placement.ts';
 import type { Bootstrap } from './bootstrap.ts';
 import type { EffectTracker } from './effect-tracker.ts';

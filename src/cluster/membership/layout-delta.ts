@@ -6,7 +6,7 @@
  */
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { Layout, LayoutDelta } from '../../common/domain/layout.ts';
+import type { Layout, LayoutDelta } from '../../common/domain/cluster/layout.ts';
 import { MAX_LAYOUT_LIST_LENGTH, serializeLayout, tryDecodeLayout } from '../../rpc/protocol/message-fields.ts';
 import { compareByNodeId } from '../layout/initial-layout.ts';
 import { isEqualRange } from '../layout/layout-ranges.ts';

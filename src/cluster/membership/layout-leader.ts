@@ -11,10 +11,10 @@
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
 import { MAX_MEMBERS, MAX_PENDING_JOINS } from '../../common/domain/limits.ts';
-import { getMinVersion } from '../../common/domain/protocol-versions.ts';
-import type { Position } from '../../common/domain/ring-position.ts';
+import { getMinVersion } from '../../common/domain/cluster/protocol-versions.ts';
+import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import {
   findMembersDueForRemoval,

@@ -12,12 +12,12 @@
  *
  * Source: protocol L1, L2; [PaxosSimple] "Choosing a Value", "Progress".
  */
-import { assertNever } from '../../common/domain/assert.ts';
-import type { Ballot } from '../../common/domain/ballot.ts';
+import { assertNever } from '../../common/domain/errors/assert.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout, LayoutDelta } from '../../common/domain/layout.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { Layout, LayoutDelta } from '../../common/domain/cluster/layout.ts';
+import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { computeLayoutDelta } from './layout-delta.ts';
 import { stepLayoutAcceptor, type LayoutPaxosReply, type LayoutPaxosRequest } from '../layout/layout-paxos-acceptor.ts';

@@ -8,10 +8,10 @@
  *
  * Invariant I1: the epoch never decreases, unless the node abandons its single-node cluster to join another cluster.
  */
-import { assertNever } from '../../common/domain/assert.ts';
+import { assertNever } from '../../common/domain/errors/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import { EMPTY_SLOT, type Layout, type LayoutSlot } from '../../common/domain/layout.ts';
+import { EMPTY_SLOT, type Layout, type LayoutSlot } from '../../common/domain/cluster/layout.ts';
 import { planAdoption, isNewerLayout } from '../layout/adoption.ts';
 import { compareLineage } from '../layout/lineage.ts';
 import { findMember } from '../ring/placement.ts';

@@ -15,13 +15,13 @@
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import { parseAddress } from '../../common/domain/node-address.ts';
+import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
+import { parseAddress } from '../../common/domain/cluster/node-address.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { canSpareMember } from '../layout/next-layout.ts';
 import type { NodeRef } from '../../rpc/protocol/message.ts';
-import { computeNodeKey } from '../../common/domain/hasher.ts';
-import { isMajority } from '../../common/domain/quorum.ts';
+import { computeNodeKey } from '../../common/domain/cluster/hasher.ts';
+import { isMajority } from '../../common/domain/cluster/quorum.ts';
 import { findMember } from '../ring/placement.ts';
 import { computeNeighbors, findSuccessor } from '../ring/neighbors.ts';
 import type { EffectTracker } from './effect-tracker.ts';

@@ -5,13 +5,13 @@
  * If no connected member is at its old address, the cluster may be a restored copy whose original still runs there. The
  * update then replaces every address, so that no later layout leads to the original. Source: protocol#address-changes.
  */
-import { hasNodeMoved } from '../../common/domain/address-change.ts';
+import { hasNodeMoved } from '../../common/domain/cluster/address-change.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import type { PeerIdentity } from '../../common/domain/cluster/peer-identity.ts';
 import { EMPTY_UPDATE, isSameLocation, type LayoutUpdate, type MemberLocation } from '../layout/layout-update.ts';
-import { isMajority } from '../../common/domain/quorum.ts';
+import { isMajority } from '../../common/domain/cluster/quorum.ts';
 import { findMember } from '../ring/placement.ts';
 import type { LayoutLeader } from './layout-leader.ts';
 import type { LayoutState } from './layout-state.ts';

@@ -8,7 +8,7 @@
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import type { DownMember } from '../layout/automatic-removal.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { getIncarnationBootCount } from '../liveness/incarnation.ts';

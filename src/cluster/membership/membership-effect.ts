@@ -2,11 +2,11 @@
  * Side effects requested by the membership state machine. Its driver executes them in order and reports each result as
  * an event with the same `effectId`.
  */
-import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutSlot } from '../../common/domain/layout.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import type { TokenRange } from '../../common/domain/ring-position.ts';
+import type { Layout, LayoutSlot } from '../../common/domain/cluster/layout.ts';
+import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
+import type { TokenRange } from '../../common/domain/cluster/ring-position.ts';
 import type { LogFields } from '../../common/ports/log.ts';
 import type { PeerReply } from '../../rpc/protocol/message.ts';
 import type { OutgoingRequest } from './membership-event.ts';

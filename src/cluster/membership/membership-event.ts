@@ -3,9 +3,9 @@
  * commands.
  */
 import type { ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
-import type { Position } from '../../common/domain/ring-position.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import type { PeerIdentity } from '../../common/domain/cluster/peer-identity.ts';
+import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import type { DiskHealth, PeerReply, PeerRequest } from '../../rpc/protocol/message.ts';
 import type { LayoutUpdate } from '../layout/layout-update.ts';
 

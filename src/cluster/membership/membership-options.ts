@@ -1,10 +1,10 @@
 /** Identity, ring parameters and timing of the membership state machine. */
 import { PING_INTERVAL_MS, MAX_PING_MISSES, PING_TIMEOUT_MS } from '../../common/domain/limits.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutSlot } from '../../common/domain/layout.ts';
-import type { MemberDrive } from '../../common/domain/member-drive.ts';
-import type { WeightRequest } from '../../common/domain/topology.ts';
-import type { Position } from '../../common/domain/ring-position.ts';
+import type { Layout, LayoutSlot } from '../../common/domain/cluster/layout.ts';
+import type { MemberDrive } from '../../common/domain/drives/member-drive.ts';
+import type { WeightRequest } from '../../common/domain/cluster/topology.ts';
+import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { BootstrapRingOptions } from '../layout/initial-layout.ts';
 import type { NodeRef } from '../../rpc/protocol/message.ts';

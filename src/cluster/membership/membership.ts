@@ -15,10 +15,10 @@
  * deterministically (test/simulation/harness/membership).
  * Source: protocol#identities, protocol#liveness, protocol#layouts, protocol#bootstrap.
  */
-import { assertNever } from '../../common/domain/assert.ts';
+import { assertNever } from '../../common/domain/errors/assert.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout, LayoutDelta } from '../../common/domain/layout.ts';
+import type { Layout, LayoutDelta } from '../../common/domain/cluster/layout.ts';
 import { isNewerLayout } from '../layout/adoption.ts';
 import type { DownMember, RemovalDecision } from '../layout/automatic-removal.ts';
 import { applyLayoutDelta } from './layout-delta.ts';

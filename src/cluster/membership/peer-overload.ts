@@ -6,7 +6,7 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { isAtLeast } from '../../common/domain/space-level.ts';
+import { isAtLeast } from '../../common/domain/drives/space-level.ts';
 import type { DiskHealth } from '../../rpc/protocol/message.ts';
 import { NO_OVERLOAD, type Overload } from '../ring/cluster-view.ts';
 

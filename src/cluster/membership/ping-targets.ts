@@ -4,7 +4,7 @@
  * Source: protocol#liveness.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
 
 const MAX_UNREACHABLE_TARGETS = 8;
 

@@ -16,11 +16,11 @@
  * which fork-detector.ts detects.
  * Source: protocol L12; [PaxosSimple] "Choosing a Value", with all survivors as the only quorum.
  */
-import type { Ballot } from '../../common/domain/ballot.ts';
-import { compareBallots } from '../../common/domain/ballot.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
+import { compareBallots } from '../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
 import { MAX_RECOVERIES } from '../../common/domain/limits.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { assessRecovery, describeRecoveryCost, buildRecoveryLayout, drawRecoveryEpoch } from '../layout/recovery.ts';

@@ -6,7 +6,7 @@
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { runSlice, type Steps } from '../../common/domain/steps.ts';
 import type { RemovalDecision } from '../layout/automatic-removal.ts';
 import { previewRemoval } from '../layout/next-layout.ts';

@@ -1,8 +1,8 @@
 /** Selects the clocks that a node consults, and derives what a majority of them confirms. Source: protocol#time. */
-import type { LayoutMember } from '../../common/domain/layout.ts';
+import type { LayoutMember } from '../../common/domain/cluster/layout.ts';
 import { MAX_CLOCK_ERROR_MS } from '../../common/domain/limits.ts';
-import { parseAddress } from '../../common/domain/node-address.ts';
-import { majoritySize } from '../../common/domain/quorum.ts';
+import { parseAddress } from '../../common/domain/cluster/node-address.ts';
+import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import type { ClusterView } from './cluster-view.ts';
 
 /** Bounds on a wall clock minus the local monotonic clock, in milliseconds. They differ by the round-trip time. */

@@ -3,7 +3,7 @@
  * receives one snapshot, so its placement decisions are deterministic.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 
 /** Nodes that reported an overloaded disk, possibly including this node. */
 export interface Overload {

@@ -5,8 +5,8 @@
  * shares its zone, and then its machine, with the fewest members already selected. The domains are nested, so this
  * gives the most even spread over zones and, subject to that, over machines. Source: protocol#placement.
  */
-import { getMachineKey } from '../../common/domain/domain-survival.ts';
-import type { LayoutMember } from '../../common/domain/layout.ts';
+import { getMachineKey } from '../../common/domain/cluster/domain-survival.ts';
+import type { LayoutMember } from '../../common/domain/cluster/layout.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 
 export type LocatedMember = Pick<LayoutMember, 'nodeId' | 'zone' | 'machine'>;

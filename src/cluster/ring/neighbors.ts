@@ -10,9 +10,9 @@
  * Source: [Chord] "Stabilization and Failures", but derived instead of stored; see docs/internals/divergences.md.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
 import { MAX_SUCCESSORS } from '../../common/domain/limits.ts';
-import type { Position } from '../../common/domain/ring-position.ts';
+import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import { findMember } from './placement.ts';
 
 export interface RingNeighbors {

@@ -4,7 +4,7 @@
  * Source: protocol#liveness, protocol#layouts; [Dynamo] "Execution of get () and put () operations" (coordinator).
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Position } from '../../common/domain/ring-position.ts';
+import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import type { ClusterView } from './cluster-view.ts';
 import { findOrdinaryReplicas } from './placement.ts';
 

@@ -6,8 +6,8 @@
  * data transfer and no joint quorum. A range whose system records are being restored is always moving, so that the
  * recovery waits for it.
  */
-import { assertDefined } from '../../common/domain/assert.ts';
-import { getNamePosition } from '../../common/domain/hasher.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
+import { getNamePosition } from '../../common/domain/cluster/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import {
   isEqualList,
@@ -15,10 +15,10 @@ import {
   type Layout,
   type LayoutRange,
   type LayoutMember,
-} from '../../common/domain/layout.ts';
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import { getKeyPosition, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
+} from '../../common/domain/cluster/layout.ts';
+import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
+import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
+import { getKeyPosition, type ObjectKey, type Position } from '../../common/domain/cluster/ring-position.ts';
 
 /** The token range (from, end] and its replica sets. If from === end, it covers the whole ring. */
 export interface ReplicaSets {

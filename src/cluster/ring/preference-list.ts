@@ -12,7 +12,7 @@
  * Source: [Dynamo] "Replication", extended with failure domains; see docs/internals/divergences.md.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Position } from '../../common/domain/ring-position.ts';
+import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import { findTokenIndex, type TokenRing } from './token-ring.ts';
 
 /** Returns the first min(count, members) nodes for the position. */

@@ -3,8 +3,8 @@
  * ranges are merged, even where the ring wraps around.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { TokenRange } from '../../common/domain/ring-position.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import type { TokenRange } from '../../common/domain/cluster/ring-position.ts';
 import { getAllReplicaSets, type ReplicaSets } from './placement.ts';
 
 /** Returns the ranges that the node replicates before or after the current rebalance. */

@@ -1,7 +1,7 @@
 /** Computes the fraction of the ring that each member owns and replicates. */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import { clockwiseDistance, getRingSize } from '../../common/domain/ring-position.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import { clockwiseDistance, getRingSize } from '../../common/domain/cluster/ring-position.ts';
 import { getAllReplicaSets, type ReplicaSets } from './placement.ts';
 
 export interface RingShare {

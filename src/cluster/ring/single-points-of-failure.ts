@@ -1,8 +1,8 @@
 /** Finds the zones and machines whose loss alone would cost a quorum or coded data. Source: protocol#placement. */
-import { getDataShardsFor } from '../../common/domain/domain-survival.ts';
-import type { ErasureCode } from '../../common/domain/erasure-code.ts';
+import { getDataShardsFor } from '../../common/domain/cluster/domain-survival.ts';
+import type { ErasureCode } from '../../common/domain/bodies/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { findCriticalDomains, getMachineKey, type LocatedMember } from './failure-domains.ts';
 
 export interface SinglePointsOfFailure {

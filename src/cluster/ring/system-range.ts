@@ -6,8 +6,8 @@
  * the position too, and they keep their usual owner and backups. Source: protocol#placement.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import { SYSTEM_POSITION, SYSTEM_REPLICAS } from '../../common/domain/partition.ts';
-import { getRingSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
+import { SYSTEM_POSITION, SYSTEM_REPLICAS } from '../../common/domain/registers/partition.ts';
+import { getRingSize, type Position, type TokenRange } from '../../common/domain/cluster/ring-position.ts';
 import { chooseGroupSize, MIN_FAULT_TOLERANT_SIZE } from './failure-domains.ts';
 import { buildPreferenceList } from './preference-list.ts';
 import { buildTokenRing, type TokenOwner } from './token-ring.ts';

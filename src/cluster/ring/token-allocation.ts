@@ -15,12 +15,12 @@
  * nodes; trying more candidates instead of making more passes.
  * Source: [Dynamo] "Ensuring Uniform Load distribution"; [Cassandra] "Token allocation".
  */
-import { assertDefined } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import { parseAddress } from '../../common/domain/node-address.ts';
-import { getRingSize, type Position } from '../../common/domain/ring-position.ts';
-import { hasher, computeNodeKey } from '../../common/domain/hasher.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import { parseAddress } from '../../common/domain/cluster/node-address.ts';
+import { getRingSize, type Position } from '../../common/domain/cluster/ring-position.ts';
+import { hasher, computeNodeKey } from '../../common/domain/cluster/hasher.ts';
 import { runToEnd, type Steps } from '../../common/domain/steps.ts';
 import { walkPreferenceList } from './preference-list.ts';
 import { findTokenIndex, buildTokenRing, type TokenOwner, type TokenRing } from './token-ring.ts';

@@ -9,7 +9,7 @@
  * Invariants: the result is deterministic, and every member keeps its first token (its Chord key).
  * Cost: bounded by `MAX_ATTEMPTS_PER_MEMBER`.
  */
-import type { Position } from '../../common/domain/ring-position.ts';
+import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import type { Steps } from '../../common/domain/steps.ts';
 import { countMachines, type LocatedMember } from './failure-domains.ts';
 import {

@@ -5,7 +5,7 @@
  * empty range. Members are indexed in nodeId order so that lookups need no string comparisons.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Position } from '../../common/domain/ring-position.ts';
+import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import { getMachineKey, listSelectionCosts, SHARED_ZONE_COST } from './failure-domains.ts';
 
 export interface TokenOwner {

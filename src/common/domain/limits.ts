@@ -2,7 +2,7 @@
  * Limits shared between modules. A limit used by only one module belongs in its options. `assertLimits` checks their
  * consistency at startup.
  */
-import { assert } from './assert.ts';
+import { assert } from './errors/assert.ts';
 
 /** Maximum UTF-8 length of an S3 object key. */
 export const MAX_OBJECT_KEY_BYTES = 1024;

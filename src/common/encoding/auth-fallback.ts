@@ -1,11 +1,11 @@
 /** The record that requires authentication after a loss that may have included the real one. */
 import { hash } from 'node:crypto';
-import { ZERO_BALLOT, type Ballot } from '../domain/ballot.ts';
-import { objectKey } from '../domain/hasher.ts';
-import type { Layout } from '../domain/layout.ts';
-import { AUTH_REQUIRED_NAME } from '../domain/partition.ts';
+import { ZERO_BALLOT, type Ballot } from '../domain/registers/ballot.ts';
+import { objectKey } from '../domain/cluster/hasher.ts';
+import type { Layout } from '../domain/cluster/layout.ts';
+import { AUTH_REQUIRED_NAME } from '../domain/registers/partition.ts';
 import type { SystemRecord } from './system-record-encoding.ts';
-import { describeEmptyBody } from '../domain/stored-object.ts';
+import { describeEmptyBody } from '../domain/registers/stored-object.ts';
 
 /** Below every real write, so that the real record wins if a survivor has it. */
 const FALLBACK_BALLOT: Ballot = { ...ZERO_BALLOT, hlc: 1 };

@@ -2,7 +2,7 @@
  * Decodes BinaryWriter output from untrusted input. Every read is bounds-checked, and counts are validated before
  * allocating. All failures throw DecodeError.
  */
-import { HLC_STEPS_PER_MS, type Ballot } from '../domain/ballot.ts';
+import { HLC_STEPS_PER_MS, type Ballot } from '../domain/registers/ballot.ts';
 import type { Epoch } from '../domain/ids.ts';
 import { MAX_EPOCH } from '../domain/limits.ts';
 import { getU16, getU32, getU64 } from './bytes.ts';

@@ -2,7 +2,7 @@
  * Appends big-endian, untagged fields to a growable buffer. 64-bit fields hold safe integers, so their upper 11 bits
  * are zero. Typical messages need a single allocation.
  */
-import type { Ballot } from '../domain/ballot.ts';
+import type { Ballot } from '../domain/registers/ballot.ts';
 import { setU32, setU64 } from './bytes.ts';
 
 /** Up to this length, a loop copies text faster than a call into C++. */

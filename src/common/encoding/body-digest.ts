@@ -4,8 +4,8 @@
  * must match. Source: protocol#body-digests.
  */
 import { createHash, hash, type Hash } from 'node:crypto';
-import type { BodyAlgorithm } from '../domain/digests.ts';
-import { UNKNOWN_DIGEST } from '../domain/stored-object.ts';
+import type { BodyAlgorithm } from '../domain/bodies/digests.ts';
+import { UNKNOWN_DIGEST } from '../domain/registers/stored-object.ts';
 import { PortableBlake3, startBlake3, type Blake3 } from './blake3.ts';
 import type { Codec } from './field-codecs.ts';
 

@@ -1,6 +1,6 @@
 /** Computes digests on the calling thread. */
 import { createHash, hash } from 'node:crypto';
-import type { DigestAlgorithm, Digests } from '../domain/digests.ts';
+import type { DigestAlgorithm, Digests } from '../domain/bodies/digests.ts';
 import { startBlake3 } from './blake3.ts';
 import { createCrc, type CrcAlgorithm } from './crc.ts';
 

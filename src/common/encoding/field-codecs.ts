@@ -1,5 +1,5 @@
 /** Composable binary codecs, shared by peer messages and log records. */
-import type { Ballot } from '../domain/ballot.ts';
+import type { Ballot } from '../domain/registers/ballot.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';
 import type { BinaryWriter } from './binary-writer.ts';
 

@@ -6,7 +6,7 @@
  * replica to the epoch in which it gained the range. A coded layout has its own encoding version, which adds the code
  * and one byte for each slot.
  */
-import { getCodeWidth, MAX_CODE_WIDTH, type ErasureCode } from '../domain/erasure-code.ts';
+import { getCodeWidth, MAX_CODE_WIDTH, type ErasureCode } from '../domain/bodies/erasure-code.ts';
 import type { ClusterId, NodeId } from '../domain/ids.ts';
 import {
   isEqualList,
@@ -16,9 +16,9 @@ import {
   type LayoutMember,
   type MemberState,
   type RecoveryRecord,
-} from '../domain/layout.ts';
+} from '../domain/cluster/layout.ts';
 import { MAX_LAYOUT_MEMBERS, MAX_MEMBERS, MAX_RECOVERIES } from '../domain/limits.ts';
-import { MAX_KEY_BITS, MIN_KEY_BITS, type Position } from '../domain/ring-position.ts';
+import { MAX_KEY_BITS, MIN_KEY_BITS, type Position } from '../domain/cluster/ring-position.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';
 import { BinaryWriter } from './binary-writer.ts';
 import type { Codec } from './field-codecs.ts';

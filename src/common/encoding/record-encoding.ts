@@ -5,7 +5,7 @@
  * A record includes the key's recent writes (`ops`), which are used to deduplicate retries. `historyWatermark` marks
  * the point at which that history was truncated.
  */
-import { MAX_CODE_WIDTH } from '../domain/erasure-code.ts';
+import { MAX_CODE_WIDTH } from '../domain/bodies/erasure-code.ts';
 import {
   MAX_CONTENT_TYPE_BYTES,
   MAX_META_BYTES,
@@ -14,7 +14,12 @@ import {
   MAX_RECORD_VALUE_BYTES,
 } from '../domain/limits.ts';
 import type { BodyId, OpId } from '../domain/ids.ts';
-import { MAX_OP_HISTORY, type ObjectRecord, type OpResult, type RecordBody } from '../domain/stored-object.ts';
+import {
+  MAX_OP_HISTORY,
+  type ObjectRecord,
+  type OpResult,
+  type RecordBody,
+} from '../domain/registers/stored-object.ts';
 import { bodyDigest } from './body-digest.ts';
 import type { BinaryWriter } from './binary-writer.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';

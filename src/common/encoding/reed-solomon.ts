@@ -5,8 +5,8 @@
  * Source: docs/internals/erasure-coding.md#format.
  */
 import { hash } from 'node:crypto';
-import { assert } from '../domain/assert.ts';
-import { POOL_SCRATCH_OFFSET, poolMemory } from '../domain/body-memory.ts';
+import { assert } from '../domain/errors/assert.ts';
+import { POOL_SCRATCH_OFFSET, poolMemory } from '../domain/bodies/body-memory.ts';
 import { KERNEL_HEX } from './reed-solomon-kernel.ts';
 
 /** One shard's part of a stripe, or the same byte range of it. */

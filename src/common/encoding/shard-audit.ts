@@ -9,7 +9,7 @@
  * Source: docs/internals/erasure-coding.md#verification.
  */
 import { hash } from 'node:crypto';
-import { findStripe, type Stripe } from '../domain/erasure-code.ts';
+import { findStripe, type Stripe } from '../domain/bodies/erasure-code.ts';
 import { BodyHasher, type CopyableHasher } from './body-digest.ts';
 import { locateErrors } from './error-locator.ts';
 import { computeCell, decodeStripe, type Cell } from './reed-solomon.ts';

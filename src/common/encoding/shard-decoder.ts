@@ -1,7 +1,7 @@
 /** Computes one shard from any k cells of each stripe, and verifies the body. Runs on any thread. */
-import { allocateChunk, freeBody } from '../domain/body-memory.ts';
-import type { ShardSpec } from '../domain/erasure-code.ts';
-import { UNKNOWN_DIGEST } from '../domain/stored-object.ts';
+import { allocateChunk, freeBody } from '../domain/bodies/body-memory.ts';
+import type { ShardSpec } from '../domain/bodies/erasure-code.ts';
+import { UNKNOWN_DIGEST } from '../domain/registers/stored-object.ts';
 import { BodyHasher } from './body-digest.ts';
 import { computeCell, type Cell } from './reed-solomon.ts';
 

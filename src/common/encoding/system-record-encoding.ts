@@ -3,10 +3,10 @@
  * non-voting copy. Records are grouped into slices by key, and a slice is the unit of comparison and of storage.
  */
 import { hash } from 'node:crypto';
-import { formatBallot } from '../domain/ballot.ts';
+import { formatBallot } from '../domain/registers/ballot.ts';
 import { MAX_INLINE_BODY_BYTES, MAX_NAME_BYTES } from '../domain/limits.ts';
-import { parseHexDigits, type ObjectKey } from '../domain/ring-position.ts';
-import type { ObjectRecord } from '../domain/stored-object.ts';
+import { parseHexDigits, type ObjectKey } from '../domain/cluster/ring-position.ts';
+import type { ObjectRecord } from '../domain/registers/stored-object.ts';
 import { ballot, hex, struct, text, u8, type Codec, type ValueOf } from './field-codecs.ts';
 import { readRecord, writeRecord } from './record-encoding.ts';
 

@@ -1,10 +1,10 @@
 /** Node and cluster management. As in Chord, the routes call the cluster a "ring". */
 import { z } from 'zod';
-import * as api from '../domain/api-types.ts';
-import { CODE_SYNTAX, parseCode } from '../domain/erasure-code.ts';
+import * as api from '../domain/http/api-types.ts';
+import { CODE_SYNTAX, parseCode } from '../domain/bodies/erasure-code.ts';
 import { MAX_FILES_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../domain/limits.ts';
-import { parseAddress } from '../domain/node-address.ts';
-import { MAX_REPLICATION_FACTOR, MAX_WEIGHT, MIN_WEIGHT } from '../domain/topology.ts';
+import { parseAddress } from '../domain/cluster/node-address.ts';
+import { MAX_REPLICATION_FACTOR, MAX_WEIGHT, MIN_WEIGHT } from '../domain/cluster/topology.ts';
 import { dryRunQuery, flag, pageSize, boundedText } from './inputs.ts';
 import { AUTHENTICATED, defineOperation, DIRECT, PERMANENT_DIRECT } from './operation.ts';
 

@@ -1,9 +1,9 @@
 /** Cluster-wide configuration: webhooks, replication targets, KMS keys, declarations, and export and import. */
 import { z } from 'zod';
-import * as api from '../domain/api-types.ts';
+import * as api from '../domain/http/api-types.ts';
 import { MAX_CONFIG_FILE_BYTES, MAX_DECLARATION_BYTES } from '../domain/limits.ts';
-import { TARGET_FIELDS } from '../domain/replication-target.ts';
-import { WEBHOOK_FIELDS } from '../domain/webhook.ts';
+import { TARGET_FIELDS } from '../domain/targets/replication-target.ts';
+import { WEBHOOK_FIELDS } from '../domain/targets/webhook.ts';
 import { dryRunQuery, pageQuery } from './inputs.ts';
 import { ADMIN_READ, ADMIN_WRITE, defineOperation } from './operation.ts';
 

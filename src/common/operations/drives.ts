@@ -1,6 +1,6 @@
 /** Servicing the drives of a supervisor, through any node of the cluster. */
 import { z } from 'zod';
-import { driveServiceSchema } from '../domain/api-types.ts';
+import { driveServiceSchema } from '../domain/http/api-types.ts';
 import { boundedText } from './inputs.ts';
 import { AUTHENTICATED, defineOperation } from './operation.ts';
 

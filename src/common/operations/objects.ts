@@ -3,7 +3,7 @@
  * themselves.
  */
 import { z } from 'zod';
-import { listPageSchema, problemSchema, receiptSchema } from '../domain/api-types.ts';
+import { listPageSchema, problemSchema, receiptSchema } from '../domain/http/api-types.ts';
 import { MAX_LIST_PAGE_SIZE, MAX_OBJECT_BYTES } from '../domain/limits.ts';
 import { pageSize } from './inputs.ts';
 import { ANYONE, AUTHENTICATED, defineOperation } from './operation.ts';

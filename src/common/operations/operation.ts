@@ -5,9 +5,9 @@
  * This file is part of the console's bundle, so it may import only types.
  */
 import type { z } from 'zod';
-import type { InferJson } from '../domain/api-types.ts';
-import type { ErrorCode } from '../domain/error-catalog.ts';
-import type { Role } from '../domain/permissions.ts';
+import type { InferJson } from '../domain/http/api-types.ts';
+import type { ErrorCode } from '../domain/errors/error-catalog.ts';
+import type { Role } from '../domain/identity/permissions.ts';
 
 export type Port = 'gateway' | 'admin' | 'console';
 export type Method = 'GET' | 'HEAD' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';

@@ -1,6 +1,6 @@
 /** The live trace of the cluster's requests. */
 import { z } from 'zod';
-import { traceMessageSchema } from '../domain/trace.ts';
+import { traceMessageSchema } from '../domain/status/trace.ts';
 import { flag } from './inputs.ts';
 import { ADMIN_READ, defineOperation } from './operation.ts';
 

@@ -1,5 +1,5 @@
 /** A bounded set of keys, each of which is attempted with exponential backoff until an attempt succeeds. */
-import { DhtError } from '../domain/error-catalog.ts';
+import { DhtError } from '../domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../domain/instant.ts';
 import type { Timer } from '../ports/clock.ts';
 import type { Random } from '../ports/random.ts';

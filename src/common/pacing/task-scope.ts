@@ -1,5 +1,5 @@
 /** The owner of background tasks and their timers. Stopping a scope ends them all. */
-import { DhtError, ERRORS } from '../domain/error-catalog.ts';
+import { DhtError, ERRORS } from '../domain/errors/error-catalog.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { Log } from '../ports/log.ts';
 import { Sleeper } from './sleeper.ts';

@@ -1,5 +1,5 @@
 /** Publishes bucket events to a message broker. */
-import type { BrokerDefinition } from '../domain/broker.ts';
+import type { BrokerDefinition } from '../domain/targets/broker.ts';
 
 /** `publish` settles within this time, including any connection setup. */
 export const PUBLISH_TIMEOUT_MS = 10_000;

@@ -2,8 +2,8 @@
  * Interface for authenticated byte streams. The implementation handles TLS. The simulator replaces only this layer, so
  * simulations exercise the real framing, pooling, timeouts and backpressure.
  */
-import type { DhtError } from '../domain/error-catalog.ts';
-import type { NodeAddress } from '../domain/node-address.ts';
+import type { DhtError } from '../domain/errors/error-catalog.ts';
+import type { NodeAddress } from '../domain/cluster/node-address.ts';
 
 export interface ByteStreamHandlers {
   /** Delivers bytes in order, with arbitrary chunk boundaries. The buffer is valid only during the call. */

@@ -1,6 +1,6 @@
 /** Hashes large bodies and decodes rebuilds off the main thread. The simulator does both in place. */
-import type { DigestAlgorithm, Digests } from '../domain/digests.ts';
-import type { ShardSpec } from '../domain/erasure-code.ts';
+import type { DigestAlgorithm, Digests } from '../domain/bodies/digests.ts';
+import type { ShardSpec } from '../domain/bodies/erasure-code.ts';
 
 /** The running digests of one body. Calls must not overlap. */
 export interface DigestStream {

@@ -1,5 +1,5 @@
 /** The HTTP client interface of the CLI and bucket replication. Streams apply backpressure. */
-import type { BodyReader, BodySource } from '../domain/object-operation.ts';
+import type { BodyReader, BodySource } from '../domain/registers/object-operation.ts';
 
 export interface HttpRequest {
   readonly method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'PATCH' | 'DELETE';

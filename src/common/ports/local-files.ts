@@ -1,5 +1,5 @@
 /** Interface to the CLI user's files. All errors have user-facing messages. */
-import type { BodySource } from '../domain/object-operation.ts';
+import type { BodySource } from '../domain/registers/object-operation.ts';
 
 /** The file was modified while being read, so the data is inconsistent. */
 export class FileChangedError extends Error {

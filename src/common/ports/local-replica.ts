@@ -2,8 +2,8 @@
  * The registers that this node stores, as the object model's background jobs see them. Local records can be stale or
  * not chosen, so they only tell a job where to look. A job changes nothing without a quorum read.
  */
-import type { Ballot } from '../domain/ballot.ts';
-import type { LiveRecord } from '../domain/stored-object.ts';
+import type { Ballot } from '../domain/registers/ballot.ts';
+import type { LiveRecord } from '../domain/registers/stored-object.ts';
 
 /** The ring positions from `start` up to, but excluding, `end`. A span never wraps around. */
 export type Span = readonly [start: number, end: number];

@@ -1,5 +1,5 @@
 /** Interfaces of `dht export`: the data directories of stopped nodes, and the directory that receives the files. */
-import type { BodyReader, Meta } from '../domain/object-operation.ts';
+import type { BodyReader, Meta } from '../domain/registers/object-operation.ts';
 import type { KeyServiceSetting } from './key-service.ts';
 import type { Salvage, SkippedLogRange } from './offline-salvage.ts';
 

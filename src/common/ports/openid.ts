@@ -1,5 +1,5 @@
 /** The cryptography and protocol messages of OpenID Connect. They need WebCrypto, which runs on the thread pool. */
-import type { JsonObject } from '../domain/json-values.ts';
+import type { JsonObject } from '../domain/http/json-values.ts';
 import type { HttpRequest, HttpResponse } from './http-client.ts';
 
 /** A client of a provider, and the secrets of one authorization code flow. */

@@ -1,6 +1,6 @@
 /** Asks each replica of a register what it stores, without a quorum. */
-import type { ByteRange } from '../domain/object-operation.ts';
-import type { LiveRecord } from '../domain/stored-object.ts';
+import type { ByteRange } from '../domain/registers/object-operation.ts';
+import type { LiveRecord } from '../domain/registers/stored-object.ts';
 
 export interface ReplicaReport {
   /** The member's name, "host:port". */

@@ -1,7 +1,7 @@
 /** Sends a browser that opens the S3 endpoint to the console, as MinIO does. */
 import type { IncomingMessage } from 'node:http';
-import { hasRequestBody } from '../../api/http/body-collector.ts';
-import { getRequestHost } from '../../api/http/request-target.ts';
+import { hasRequestBody } from '../../api/http/bodies/body-collector.ts';
+import { getRequestHost } from '../../api/http/request/request-target.ts';
 
 export interface ConsoleRedirect {
   /** The console's public URL. If null, it is the request's host with the console's port. */

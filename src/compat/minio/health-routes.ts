@@ -5,8 +5,8 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { coalesce } from '../../api/admin/coalesce.ts';
-import { hasRequestBody } from '../../api/http/body-collector.ts';
-import { parseRequestTarget } from '../../api/http/request-target.ts';
+import { hasRequestBody } from '../../api/http/bodies/body-collector.ts';
+import { parseRequestTarget } from '../../api/http/request/request-target.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { RingView } from '../../node/status/node-service.ts';

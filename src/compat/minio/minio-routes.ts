@@ -6,8 +6,8 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { RouteHandler } from '../../api/gateway-app.ts';
-import { parseRequestTarget } from '../../api/http/request-target.ts';
-import { getContext } from '../../api/http/request-context.ts';
+import { parseRequestTarget } from '../../api/http/request/request-target.ts';
+import { getContext } from '../../api/http/request/request-context.ts';
 import { findConsoleLocation, type ConsoleRedirect } from './console-redirect.ts';
 import { HealthRoutes, type HealthRoutesDeps } from './health-routes.ts';
 

@@ -4,8 +4,8 @@
  */
 import { createHmac } from 'node:crypto';
 import { z } from 'zod';
-import type { DelegatedCredential } from '../../api/http/authenticator.ts';
-import { isSameToken } from '../../api/http/credentials.ts';
+import type { DelegatedCredential } from '../../api/http/auth/authenticator.ts';
+import { isSameToken } from '../../api/http/auth/credentials.ts';
 import { parseJsonObject } from '../../iam/oidc/jwt.ts';
 
 const BEARER_JWT = /^Bearer +(([\w-]+)\.([\w-]+))\.([\w-]+) *$/i;

@@ -1,7 +1,7 @@
 /** Decides whether the drive at a path may be brought online or accepted as a replacement. Does no I/O. */
-import { CONFIRMATION_FILE } from '../../common/domain/drive-confirmation.ts';
-import type { DriveContents } from '../../platform/runtime/drive-files.ts';
-import { isWithinDirectory } from '../../platform/runtime/file-walk.ts';
+import { CONFIRMATION_FILE } from '../../common/domain/drives/drive-confirmation.ts';
+import type { DriveContents } from '../../platform/runtime/disk/drive-files.ts';
+import { isWithinDirectory } from '../../platform/runtime/cli-files/file-walk.ts';
 import { hasDataDrive, type Inspection } from './drive-plan.ts';
 
 const MAX_LISTED_ENTRIES = 3;

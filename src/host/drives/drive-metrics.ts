@@ -1,9 +1,9 @@
 import type { MetricsSource } from '../../api/admin/metrics-handler.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { isWildcardHost, formatAddress } from '../../common/domain/node-address.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { isWildcardHost, formatAddress } from '../../common/domain/cluster/node-address.ts';
 import { GetMetrics } from '../../common/operations/process.ts';
 import type { Meter } from '../../common/ports/meter.ts';
-import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
+import { NodeHttpClient } from '../../platform/runtime/http/node-http-client.ts';
 import { LOOPBACK } from '../../config/parse-settings.ts';
 import type { DriveStatus } from './drive-state.ts';
 

@@ -10,13 +10,13 @@
 import { z } from 'zod';
 import { getAdvertisedAddress } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
-import { parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
+import { parseAddress, type NodeAddress } from '../../common/domain/cluster/node-address.ts';
 import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
 import type { StaticKey } from '../../iam/identity/secret-encryption.ts';
-import { EXTERNAL_SECRET_MARKER } from '../../platform/runtime/local-secret.ts';
+import { EXTERNAL_SECRET_MARKER } from '../../platform/runtime/secrets/local-secret.ts';
 import { parseStoredSecret } from '../stored-secret.ts';
-import { CONFIRMATION_FILE, KEEP_DRIVE_ADVICE } from '../../common/domain/drive-confirmation.ts';
-import { MANIFEST_FILE, type DriveContents } from '../../platform/runtime/drive-files.ts';
+import { CONFIRMATION_FILE, KEEP_DRIVE_ADVICE } from '../../common/domain/drives/drive-confirmation.ts';
+import { MANIFEST_FILE, type DriveContents } from '../../platform/runtime/disk/drive-files.ts';
 
 const MIN_INDEX_MIB = 16;
 const MAX_PORT = 65_535;

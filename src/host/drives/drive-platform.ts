@@ -5,10 +5,10 @@ import {
   renameNodeDirectory,
   setUpDrive,
   writeDrive,
-} from '../../platform/runtime/drive-files.ts';
-import { isDirectoryLocked, revalidate } from '../../platform/runtime/directory-lock.ts';
-import { NodeDisk } from '../../platform/runtime/node-disk.ts';
-import { SupervisedProcess } from '../../platform/runtime/supervised-process.ts';
+} from '../../platform/runtime/disk/drive-files.ts';
+import { isDirectoryLocked, revalidate } from '../../platform/runtime/disk/directory-lock.ts';
+import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
+import { SupervisedProcess } from '../../platform/runtime/process/supervised-process.ts';
 import { readIdentity } from '../../storage/volume/identity-file.ts';
 import { lockStartupDirectory } from '../startup-lock.ts';
 import type { NodeCommand, NodeReport } from './drive-state.ts';

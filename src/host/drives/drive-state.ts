@@ -1,7 +1,7 @@
 /** The messages between the supervisor and its nodes, and the routing and restart decisions. Does no I/O. */
 import { dirname, resolve } from 'node:path';
-import type { DriveRequest, SupervisedDrive } from '../../common/domain/drive-control.ts';
-import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { DriveRequest, SupervisedDrive } from '../../common/domain/drives/drive-control.ts';
+import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import type { ExternalKeyId } from '../../model/encryption/object-cipher.ts';
 import { MAX_FAULT_TEXT_BYTES, MAX_FAULTS, type DriveFault } from '../../rpc/protocol/health-messages.ts';

@@ -1,18 +1,18 @@
 /** One drive of the supervisor: its files, its node process and its restart backoff. */
 import { dirname, resolve as resolvePath } from 'node:path';
-import { getErrnoCode } from '../../common/domain/caught-errors.ts';
+import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import type { NodeSettings } from '../../config/settings.ts';
-import type { DriveRequest, SupervisedDrive } from '../../common/domain/drive-control.ts';
-import { formatAddress } from '../../common/domain/node-address.ts';
+import type { DriveRequest, SupervisedDrive } from '../../common/domain/drives/drive-control.ts';
+import { formatAddress } from '../../common/domain/cluster/node-address.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import { encryptSecret } from '../../iam/identity/secret-encryption.ts';
 import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
-import type { DriveContents } from '../../platform/runtime/drive-files.ts';
-import { withFileTimeout } from '../../platform/runtime/read-timeout.ts';
-import type { Connection, ProcessExit } from '../../platform/runtime/supervised-process.ts';
+import type { DriveContents } from '../../platform/runtime/disk/drive-files.ts';
+import { withFileTimeout } from '../../platform/runtime/settings/read-timeout.ts';
+import type { Connection, ProcessExit } from '../../platform/runtime/process/supervised-process.ts';
 import { releaseIfConfirmed, type EnrollmentGrant } from '../enrollment/enrollment-rules.ts';
 import type { Inspection } from './drive-plan.ts';
 import { DRIVE_PLATFORM, type DrivePlatform, type NodeProcess } from './drive-platform.ts';

@@ -7,8 +7,8 @@
  *
  * @see docs/internals/protocol.md#renaming
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { parseAddress, type NodeAddress } from '../../common/domain/cluster/node-address.ts';
 import type { HostList } from '../../compat/minio/server/server-drives.ts';
 import { MAX_DRIVES_PER_HOST } from '../../compat/minio/server/server-hosts.ts';
 import type { NodeSettings } from '../../config/settings.ts';

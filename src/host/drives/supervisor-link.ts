@@ -1,11 +1,11 @@
 /** A supervised node's connection to the drive supervisor. */
-import { isSameToken } from '../../api/http/credentials.ts';
+import { isSameToken } from '../../api/http/auth/credentials.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../../config/settings.ts';
-import { assertNever } from '../../common/domain/assert.ts';
-import type { DriveControl } from '../../common/domain/drive-control.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
+import { assertNever } from '../../common/domain/errors/assert.ts';
+import type { DriveControl } from '../../common/domain/drives/drive-control.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import type { SiblingDrives } from '../../common/ports/sibling-drives.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import type { AuthRequirement } from '../../iam/identity/auth-requirement.ts';
@@ -13,11 +13,11 @@ import type { SecretProtection } from '../../iam/identity/secret-protection.ts';
 import type { ExternalKey } from '../../model/encryption/external-key.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { NodeTermination } from '../../node/lifecycle/node-options.ts';
-import { exitProcess } from '../../platform/runtime/exit-process.ts';
-import type { HttpServer } from '../../platform/runtime/http-server.ts';
-import { POOL_THREADS } from '../../platform/runtime/read-limit.ts';
-import { openSiblingFile } from '../../platform/runtime/sibling-file.ts';
-import { connectToParent, type Connection } from '../../platform/runtime/supervised-process.ts';
+import { exitProcess } from '../../platform/runtime/process/exit-process.ts';
+import type { HttpServer } from '../../platform/runtime/http/http-server.ts';
+import { POOL_THREADS } from '../../platform/runtime/disk/read-limit.ts';
+import { openSiblingFile } from '../../platform/runtime/disk/sibling-file.ts';
+import { connectToParent, type Connection } from '../../platform/runtime/process/supervised-process.ts';
 import type { DriveFault } from '../../rpc/protocol/health-messages.ts';
 import { getParity } from '../refusal.ts';
 import {

@@ -1,14 +1,14 @@
 /** Runs one node process per drive, restarts those that fail, and hands each connection to one that can serve it. */
 import { resolve } from 'node:path';
-import { EXIT } from '../../common/domain/exit-codes.ts';
+import { EXIT } from '../../common/domain/errors/exit-codes.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import { findDirectoryOverlap, listDataDirectories } from '../../config/data-directories.ts';
 import type { NodeSettings } from '../../config/settings.ts';
-import { assertDefined } from '../../common/domain/assert.ts';
-import type { DriveRequest } from '../../common/domain/drive-control.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { LOCK_WAIT_REASON } from '../../common/domain/lock-files.ts';
-import { formatAddress } from '../../common/domain/node-address.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
+import type { DriveRequest } from '../../common/domain/drives/drive-control.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { LOCK_WAIT_REASON } from '../../common/domain/drives/lock-files.ts';
+import { formatAddress } from '../../common/domain/cluster/node-address.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -18,8 +18,8 @@ import type { ServerOptions } from '../../compat/minio/server/server-options.ts'
 import { selectVolume } from '../../compat/minio/server/server-plan.ts';
 import { decryptSecret, type StaticKey } from '../../iam/identity/secret-encryption.ts';
 import { identifyKey } from '../../model/encryption/external-key.ts';
-import { getIndexMemoryBudget } from '../../platform/runtime/memory-limit.ts';
-import type { Connection } from '../../platform/runtime/supervised-process.ts';
+import { getIndexMemoryBudget } from '../../platform/runtime/process/memory-limit.ts';
+import type { Connection } from '../../platform/runtime/process/supervised-process.ts';
 import type { GrantedSecret, EnrollmentGrant } from '../enrollment/enrollment-rules.ts';
 import type { EnrollingDrives, EnrollmentOptions } from '../enrollment/enrollment.ts';
 import { checkKmsKey, checkParity } from '../refusal.ts';

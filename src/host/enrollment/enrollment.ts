@@ -5,15 +5,15 @@
  * @see docs/internals/protocol.md#enrollment
  */
 import { hash } from 'node:crypto';
-import type { AuditLog } from '../../api/http/audit-log.ts';
-import { getErrnoCode } from '../../common/domain/caught-errors.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { AuditLog } from '../../api/http/telemetry/audit-log.ts';
+import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ByteNetwork, ByteStream, RejectedConnection } from '../../common/ports/byte-network.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { HostList, ListedHost } from '../../compat/minio/server/server-drives.ts';
 import type { Credential } from '../../iam/identity/identities.ts';
-import { parseClusterSecret, type TransportKeys } from '../../platform/runtime/cluster-secret.ts';
+import { parseClusterSecret, type TransportKeys } from '../../platform/runtime/secrets/cluster-secret.ts';
 import { RefusalError } from '../refusal.ts';
 import { generateStoredSecret, parseStoredSecret, type SecretOptions } from '../stored-secret.ts';
 import {

@@ -2,7 +2,7 @@
  * Maps each S3 action to the user permission that it requires. The native /v1 API uses the same actions. For example,
  * `GET /v1/objects/photos/a.jpg` is s3:GetObject on key a.jpg in bucket photos.
  */
-import type { UserPermission } from '../../common/domain/permissions.ts';
+import type { UserPermission } from '../../common/domain/identity/permissions.ts';
 
 const ACTIONS = {
   's3:ListAllMyBuckets': 'list',

@@ -2,7 +2,7 @@
  * The supported condition keys and the actions that each applies to.
  * Source: [IAM] "Actions, resources, and condition keys for Amazon S3".
  */
-import { JWT_CLAIMS } from '../../common/domain/jwt-claims.ts';
+import { JWT_CLAIMS } from '../../common/domain/identity/jwt-claims.ts';
 import { getResourceType } from './actions.ts';
 
 /** Returns the request's values for a condition key: an empty list if there are none, or undefined if not yet known. */

@@ -1,6 +1,6 @@
 /** Expands a user's grants, which are shorthand for the Allow statements of an identity policy. */
 import { listActions, type Action } from './actions.ts';
-import type { UserPermission } from '../../common/domain/permissions.ts';
+import type { UserPermission } from '../../common/domain/identity/permissions.ts';
 import { IS_UPLOAD_OPTION, IS_VERSIONED } from './condition-keys.ts';
 import { createLikeCondition, type Condition } from './policy-condition.ts';
 import { ARN_PREFIX, type Policy, type Statement } from './policy-parser.ts';

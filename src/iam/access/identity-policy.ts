@@ -6,7 +6,7 @@
  *
  * Source: [IAM] "Identity-based policies and resource-based policies".
  */
-import type { JsonObject } from '../../common/domain/json-values.ts';
+import type { JsonObject } from '../../common/domain/http/json-values.ts';
 import { KNOWN_ACTIONS, MINIO_ACTIONS, toEnforcedAction } from './actions.ts';
 import {
   ARN_PREFIX,

@@ -1,5 +1,5 @@
 /** Maps an action of a MinIO policy to the other actions that it covers there, but not on AWS or in dht. */
-import type { JsonObject } from '../../common/domain/json-values.ts';
+import type { JsonObject } from '../../common/domain/http/json-values.ts';
 import { RESOURCE_ACTIONS, toVersionedAction, type Action } from './actions.ts';
 import { matchesWildcard, parsePattern } from './wildcard.ts';
 

@@ -3,7 +3,7 @@
  * policy protects less than its author expects.
  * Source: [IAM] "IAM JSON policy element reference".
  */
-import { isJsonObject, type JsonObject } from '../../common/domain/json-values.ts';
+import { isJsonObject, type JsonObject } from '../../common/domain/http/json-values.ts';
 import { KNOWN_ACTIONS, MINIO_ACTIONS, getResourceType, toEnforcedAction, type Action } from './actions.ts';
 import { appliesTo, canonicalizeConditionKey, REQUEST_TAG_KEYS } from './condition-keys.ts';
 import { createLikeCondition, parseCondition, type Condition } from './policy-condition.ts';

@@ -1,5 +1,5 @@
 /** The identity behind a request: a user, with grants, policies and roles, or an anonymous client. */
-import type { Role, UserPermission } from '../../common/domain/permissions.ts';
+import type { Role, UserPermission } from '../../common/domain/identity/permissions.ts';
 import { deniesService } from './identity-policy.ts';
 import type { Policy } from './policy-parser.ts';
 import type { Claims, FederatedIdentity } from './web-identity.ts';

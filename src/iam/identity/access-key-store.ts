@@ -3,7 +3,7 @@
  * every key is indexed. A crash can leave an entry without a key, which readers skip.
  */
 import pMap from 'p-map';
-import { FEDERATED_USER_ID } from '../../common/domain/identity-names.ts';
+import { FEDERATED_USER_ID } from '../../common/domain/identity/identity-names.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../../documents/document-cache.ts';

@@ -1,6 +1,6 @@
 /** Groups, which attach policies to many users at once. Membership is stored with each user. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import type { IsClientWaiting } from '../../common/domain/registers/object-operation.ts';
 import { Collection, type CollectionDeps, type NamedRecord, type SaveMode } from '../../documents/collection.ts';
 import { COLLECTIONS, type RecordOf } from '../../documents/collections.ts';
 import { MAX_ATTACHED_POLICIES, mergePermissions, NO_ACCESS, type Permissions, type Policies } from './policies.ts';

@@ -21,9 +21,13 @@ import {
   type User,
 } from '../access/principal.ts';
 import { toFederatedUserId, type FederatedIdentity, type WebIdentity } from '../access/web-identity.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ALL_FEDERATED_USERS, FEDERATED_USER_ID, isFederatedName } from '../../common/domain/identity-names.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import {
+  ALL_FEDERATED_USERS,
+  FEDERATED_USER_ID,
+  isFederatedName,
+} from '../../common/domain/identity/identity-names.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import { mergeRecord, type NamedRecord, type SaveMode } from '../../documents/collection.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../../documents/document-cache.ts';
 import {

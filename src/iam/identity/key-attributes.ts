@@ -1,5 +1,5 @@
 /** Validates and changes the optional properties of an access key. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { KeyAttributes } from './access-key-store.ts';
 import { requireValidPolicy } from './policies.ts';
 

@@ -3,9 +3,9 @@
  * instead. Secrets are encrypted with AES-256-GCM under a random master key, which is wrapped with a key derived from
  * the cluster secret (stored-keyring.ts). Every ciphertext names its master key, so replacing that rewrites nothing.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
-import { KEY_PROTECTION_VERSION } from '../../common/domain/protocol-versions.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
+import { KEY_PROTECTION_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { VersionGate } from '../../common/ports/version-gate.ts';
 import { ifUnchanged, type Document, type Documents } from '../../documents/documents.ts';

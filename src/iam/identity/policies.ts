@@ -1,11 +1,11 @@
 /** Named identity policies, which are attached to users and groups. */
 import { hash } from 'node:crypto';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { describeEditableClaims } from '../../common/domain/jwt-claims.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { describeEditableClaims } from '../../common/domain/identity/jwt-claims.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { DENY_EVERYTHING, parseIdentityPolicy, parseStoredIdentityPolicy } from '../access/identity-policy.ts';
 import type { Policy } from '../access/policy-parser.ts';
-import type { Role } from '../../common/domain/permissions.ts';
+import type { Role } from '../../common/domain/identity/permissions.ts';
 import { Collection, type CollectionDeps, type DeleteOptions, type SaveMode } from '../../documents/collection.ts';
 import { COLLECTIONS, type RecordOf } from '../../documents/collections.ts';
 

@@ -8,7 +8,7 @@
  * @see docs/internals/protocol.md#root-key-exchange
  */
 import { createECDH } from 'node:crypto';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { DocumentCache, SETTINGS_CACHE } from '../../documents/document-cache.ts';

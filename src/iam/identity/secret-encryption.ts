@@ -2,7 +2,7 @@
  * Encrypts the text of a cluster secret file with the static KMS key. Each line is encrypted by itself, as
  * `kms:KEY_ID:CIPHERTEXT`, so that an operator can add and swap lines during a rotation.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { deriveKey, unwrap, wrap } from './key-wrapping.ts';
 
 /** The value of MINIO_KMS_SECRET_KEY. */

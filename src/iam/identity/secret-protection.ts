@@ -5,9 +5,9 @@
  * @see docs/guides/encryption.md#what-a-drive-yields
  */
 import pMap from 'p-map';
-import type { ClusterSecretJson, SecretState } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
+import type { ClusterSecretJson, SecretState } from '../../common/domain/http/api-types.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Documents } from '../../documents/documents.ts';
 import { SECRET_STATE_PREFIX } from '../../documents/reserved-names.ts';

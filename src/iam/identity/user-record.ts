@@ -1,7 +1,7 @@
 /** The stored form of a user. It is not a principal, because its policies and groups are only names. */
 import { hash } from 'node:crypto';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { USER_PERMISSIONS, type UserPermission, ROLES, type Role } from '../../common/domain/permissions.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { USER_PERMISSIONS, type UserPermission, ROLES, type Role } from '../../common/domain/identity/permissions.ts';
 import { MAX_WEB_IDENTITIES } from '../../common/domain/limits.ts';
 import type { Grant, User } from '../access/principal.ts';
 import { isSameWebIdentity, type WebIdentity } from '../access/web-identity.ts';

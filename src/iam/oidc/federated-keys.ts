@@ -5,8 +5,8 @@
  * @see docs/reference/single-sign-on.md
  */
 import { isDeepStrictEqual } from 'node:util';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
 import type { DocumentList } from '../../documents/documents.ts';
 import type { User } from '../access/principal.ts';

@@ -1,6 +1,6 @@
 /** Maps the identities that providers vouch for to users, groups and policies. */
 import { hash } from 'node:crypto';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { deniesService } from '../access/identity-policy.ts';
 import type { User } from '../access/principal.ts';
 import { formatFederatedName, isSameWebIdentity, toFederatedUserId, type WebIdentity } from '../access/web-identity.ts';

@@ -3,9 +3,9 @@
  *
  * @see [RFC 7519] "Registered Claim Names"; [RFC 8725] "Best Practices"
  */
-import { SUBJECT } from '../../common/domain/identity-names.ts';
-import { isJsonObject, type JsonObject } from '../../common/domain/json-values.ts';
-import { JWT_CLAIMS } from '../../common/domain/jwt-claims.ts';
+import { SUBJECT } from '../../common/domain/identity/identity-names.ts';
+import { isJsonObject, type JsonObject } from '../../common/domain/http/json-values.ts';
+import { JWT_CLAIMS } from '../../common/domain/identity/jwt-claims.ts';
 import type { Claims } from '../access/web-identity.ts';
 import { OidcError } from './oidc-error.ts';
 

@@ -1,6 +1,6 @@
 /** Sends requests to one provider, with limits on their time and size. Redirects are not followed. */
-import { getErrorMessage } from '../../common/domain/caught-errors.ts';
-import type { JsonObject } from '../../common/domain/json-values.ts';
+import { getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
+import type { JsonObject } from '../../common/domain/http/json-values.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { HttpClient, HttpDownload, HttpRequest, HttpResponse } from '../../common/ports/http-client.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';

@@ -4,9 +4,9 @@
  * @see docs/guides/single-sign-on.md
  */
 import { z } from 'zod';
-import { parseJsonSetting } from '../../common/domain/json-setting.ts';
-import { isLoopback } from '../../common/domain/node-address.ts';
-import { PROVIDER_NAME } from '../../common/domain/identity-names.ts';
+import { parseJsonSetting } from '../../common/domain/settings/json-setting.ts';
+import { isLoopback } from '../../common/domain/cluster/node-address.ts';
+import { PROVIDER_NAME } from '../../common/domain/identity/identity-names.ts';
 
 const MAX_PROVIDERS = 20;
 export const MAX_SESSION_SECONDS = 12 * 3600;

@@ -4,9 +4,9 @@
  * @see [OpenID Connect Core 1.0] "ID Token Validation"; [OpenID Connect Discovery 1.0]
  */
 import { createHmac } from 'node:crypto';
-import { getErrorMessage } from '../../common/domain/caught-errors.ts';
-import { SUBJECT } from '../../common/domain/identity-names.ts';
-import { isJsonObject, type JsonObject } from '../../common/domain/json-values.ts';
+import { getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
+import { SUBJECT } from '../../common/domain/identity/identity-names.ts';
+import { isJsonObject, type JsonObject } from '../../common/domain/http/json-values.ts';
 import { FairShares } from '../../common/pacing/fair-shares.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Counter } from '../../common/ports/meter.ts';

@@ -4,8 +4,8 @@
  * once, and a sign-in updates the groups of all of its sessions and keys.
  */
 import { createHmac, hash, timingSafeEqual } from 'node:crypto';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Random } from '../../common/ports/random.ts';

@@ -3,7 +3,7 @@
  * may have left the cluster, or may have been down when the loss was established. Source: protocol#lost-bodies, R15.
  */
 import { LRUCache } from 'lru-cache';
-import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import type { PeerIdentity } from '../../common/domain/cluster/peer-identity.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/corrupt-copy.ts';

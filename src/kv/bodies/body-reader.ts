@@ -9,11 +9,11 @@
  * consumed, so many slow readers cannot exhaust memory. A consumer must therefore read to the end or cancel.
  * Source: protocol#reads, R8.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { freeBody } from '../../common/domain/body-memory.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { freeBody } from '../../common/domain/bodies/body-memory.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { BODY_LINGER_MS } from '../../common/domain/limits.ts';
-import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/registers/object-operation.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 
 /** Read-ahead memory budget, in bytes, shared by a group of streams. */
@@ -47,7 +47,7 @@ export interface RemoteBodyReaderOptions {
   readonly chunkBytes: number;
   /**
    * Bytes per fetch: a multiple of `chunkBytes`, at most one frame body. Larger fetches need fewer RPCs, but only
-   * single-chunk fetches use pooled buffers (domain/body-memory.ts).
+   * single-chunk fetches use pooled buffers (domain/bodies/body-memory.ts).
    */
   readonly fetchBytes: number;
   /** Maximum bytes in flight or buffered per reader. At least `fetchBytes`. */

@@ -20,18 +20,18 @@
  * their register, so each member scans its index for those. Source: protocol#sweeping, R7.
  */
 import { isRecoveryLayout } from '../../cluster/layout/lineage.ts';
-import { isMajority } from '../../common/domain/quorum.ts';
+import { isMajority } from '../../common/domain/cluster/quorum.ts';
 import { findReplicasOf, isRemoved } from '../../cluster/ring/placement.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { listProtectedDomains, survivesLoss } from '../../common/domain/domain-survival.ts';
-import { getShardSize } from '../../common/domain/erasure-code.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { objectKey } from '../../common/domain/hasher.ts';
+import { listProtectedDomains, survivesLoss } from '../../common/domain/cluster/domain-survival.ts';
+import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { objectKey } from '../../common/domain/cluster/hasher.ts';
 import { getLinkPrefix, type BodyId, type Epoch, type NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { SpaceLevel } from '../../common/domain/space-level.ts';
+import type { SpaceLevel } from '../../common/domain/drives/space-level.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { fetchChunks } from '../../rpc/peer/chunk-fetches.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';

@@ -8,12 +8,12 @@
  *
  * Source: docs/internals/erasure-coding.md#reads.
  */
-import { freeBody } from '../../common/domain/body-memory.ts';
-import { getShardSize } from '../../common/domain/erasure-code.ts';
+import { freeBody } from '../../common/domain/bodies/body-memory.ts';
+import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { ByteRange } from '../../common/domain/object-operation.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Cell } from '../../common/encoding/reed-solomon.ts';
 import type { HeldCell, WrongCellTest } from '../../common/encoding/shard-audit.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';

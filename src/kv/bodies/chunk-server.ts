@@ -1,5 +1,5 @@
 /** Serves this node's copy or shards of a body. Source: protocol#reads; docs/internals/erasure-coding.md#reads. */
-import type { ShardId } from '../../common/domain/erasure-code.ts';
+import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { ABSENT_REPLY, type ChunkFetchReply, type ChunkFetchRequest } from '../../rpc/peer/chunk-fetches.ts';

@@ -4,9 +4,9 @@
  *
  * Source: protocol#reads, R8.
  */
-import { freeBody } from '../../common/domain/body-memory.ts';
+import { freeBody } from '../../common/domain/bodies/body-memory.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { fetchChunks } from '../../rpc/peer/chunk-fetches.ts';
 import { getReply, type CallOutcome, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ChunkSource, FetchMiss, RemoteBodyReaderOptions } from './body-reader.ts';

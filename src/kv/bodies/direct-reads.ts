@@ -7,11 +7,11 @@
  *
  * Source: docs/internals/erasure-coding.md#direct-reads.
  */
-import { allocateBuffer, allocateChunk, freeBody } from '../../common/domain/body-memory.ts';
-import { isSameShard, type ShardId } from '../../common/domain/erasure-code.ts';
+import { allocateBuffer, allocateChunk, freeBody } from '../../common/domain/bodies/body-memory.ts';
+import { isSameShard, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { ByteRange } from '../../common/domain/object-operation.ts';
+import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
 import { crc32 } from '../../common/encoding/crc32.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { SiblingDrives, SiblingFile } from '../../common/ports/sibling-drives.ts';

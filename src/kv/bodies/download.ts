@@ -15,14 +15,14 @@
  * Source: protocol#catch-up, R6, R10.
  */
 import { LRUCache } from 'lru-cache';
-import { freeBody } from '../../common/domain/body-memory.ts';
-import { getShardSize, MAX_CODE_WIDTH, type ShardId } from '../../common/domain/erasure-code.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { freeBody } from '../../common/domain/bodies/body-memory.ts';
+import { getShardSize, MAX_CODE_WIDTH, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import { UNKNOWN_DIGEST } from '../../common/domain/stored-object.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/registers/object-operation.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { UNKNOWN_DIGEST } from '../../common/domain/registers/stored-object.ts';
 import { getDigestAlgorithm } from '../../common/encoding/body-digest.ts';
 import type { WrongCellTest } from '../../common/encoding/shard-audit.ts';
 import type { DecoderWorkers } from '../../common/ports/digest-workers.ts';

@@ -2,8 +2,8 @@
  * Result of buffering the start of an object body. A small body fits within the limit for inline storage in the log. A
  * large body is returned as a source that replays the buffered chunks first, so nothing is copied or read twice.
  */
-import { poolMemory } from '../../common/domain/body-memory.ts';
-import type { BodySource } from '../../common/domain/object-operation.ts';
+import { poolMemory } from '../../common/domain/bodies/body-memory.ts';
+import type { BodySource } from '../../common/domain/registers/object-operation.ts';
 
 export type CollectedBody =
   | { readonly kind: 'small'; readonly bytes: Buffer }

@@ -5,9 +5,9 @@
  * Of a coded body, each replica links its shard. The round counts these links, and restages the body if they are too
  * few (C1). Source: protocol#large-bodies.
  */
-import type { FailureDomain } from '../../common/domain/domain-survival.ts';
+import type { FailureDomain } from '../../common/domain/cluster/domain-survival.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { findMember, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { LinkRequest } from '../../rpc/protocol/message.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';

@@ -12,10 +12,10 @@
  * Source: protocol#lost-bodies, R6; docs/internals/erasure-coding.md#lost-bodies.
  */
 import { LRUCache } from 'lru-cache';
-import { equalBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';
+import { equalBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
-import type { LostItems } from '../../common/domain/lost-items.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { LostItems } from '../../common/domain/status/lost-items.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicasOf, isRemoved } from '../../cluster/ring/placement.ts';

@@ -6,7 +6,7 @@
  *
  * Source: docs/internals/erasure-coding.md#reads, docs/internals/erasure-coding.md#direct-reads.
  */
-import { allocateBuffer, freeBody } from '../../common/domain/body-memory.ts';
+import { allocateBuffer, freeBody } from '../../common/domain/bodies/body-memory.ts';
 import type { ChunkSource, FetchMiss } from './body-reader.ts';
 import type { DirectReader } from './direct-reads.ts';
 import type { StripeSource } from './stripe-source.ts';

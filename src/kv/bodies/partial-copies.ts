@@ -10,9 +10,9 @@
  *
  * Cost: one read of the local copy, and another if it is replaced. Source: protocol#lost-bodies.
  */
-import { getShardSize, isSameShard, type ShardId } from '../../common/domain/erasure-code.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { getShardSize, isSameShard, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { getDigestHex } from '../../common/encoding/body-digest.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';

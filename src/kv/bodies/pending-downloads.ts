@@ -7,11 +7,11 @@
  * There is one task per body. Each task keeps only the ACCEPT with the highest ballot. Source: protocol#large-bodies,
  * R6.
  */
-import { compareBallots } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { compareBallots } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import type { AcceptRequest } from '../../rpc/protocol/message.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import type { AwaitedBody, BodyDownloads } from './download.ts';

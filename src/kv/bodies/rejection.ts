@@ -1,5 +1,5 @@
 /** The error returned to the client for a write that was rejected before its Paxos round started. */
-import { ERRORS, type DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import { ERRORS, type DhtError, type ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { getReply, type CallOutcome } from '../../rpc/peer/peer-caller.ts';
 import type { FaultReply, PeerReply } from '../../rpc/protocol/message.ts';
 

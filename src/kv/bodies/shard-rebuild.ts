@@ -5,13 +5,13 @@
  * that is wrong despite its checksums never spreads to another. Source: docs/internals/erasure-coding.md#rebuild.
  */
 import { LRUCache } from 'lru-cache';
-import { allocateBuffer, allocateChunk, freeBody } from '../../common/domain/body-memory.ts';
-import { getShardSize, type ShardId, type ShardSpec } from '../../common/domain/erasure-code.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { allocateBuffer, allocateChunk, freeBody } from '../../common/domain/bodies/body-memory.ts';
+import { getShardSize, type ShardId, type ShardSpec } from '../../common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { BodyReader } from '../../common/domain/object-operation.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { BodyReader } from '../../common/domain/registers/object-operation.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Cell } from '../../common/encoding/reed-solomon.ts';
 import {
   auditBody,

@@ -5,11 +5,11 @@
  */
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import { getDataShardsFor } from '../../common/domain/domain-survival.ts';
+import { getDataShardsFor } from '../../common/domain/cluster/domain-survival.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
-import { majoritySize } from '../../common/domain/quorum.ts';
+import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
+import { getKeyPosition, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 
 /**
  * Returns the slow replicas of a coded range if the others are healthy and can do without them, and otherwise none.

@@ -2,11 +2,11 @@
  * Fetches a small object body by ID from any replica that has it, using hedged requests. The size and digest must
  * match the object's metadata record; a replica that returns other bytes is skipped. Source: protocol R6, R8.
  */
-import { objectKey } from '../../common/domain/hasher.ts';
+import { objectKey } from '../../common/domain/cluster/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { matchesDigest } from '../../common/encoding/body-digest.ts';
 import { fetchChunks } from '../../rpc/peer/chunk-fetches.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';

@@ -3,9 +3,9 @@
  * PREPARE.
  * Source: docs/internals/erasure-coding.md#small-bodies.
  */
-import { freeBuffer } from '../../common/domain/body-memory.ts';
-import { getShardSize } from '../../common/domain/erasure-code.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { freeBuffer } from '../../common/domain/bodies/body-memory.ts';
+import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
 import { getReply, type CallOutcome, type PeerCaller, type PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { PrepareRequest } from '../../rpc/protocol/message.ts';

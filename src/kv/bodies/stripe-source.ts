@@ -4,8 +4,8 @@
  *
  * Source: docs/internals/erasure-coding.md#reads.
  */
-import { allocateChunk } from '../../common/domain/body-memory.ts';
-import { findStripe } from '../../common/domain/erasure-code.ts';
+import { allocateChunk } from '../../common/domain/bodies/body-memory.ts';
+import { findStripe } from '../../common/domain/bodies/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
 import type { ChunkSource, FetchMiss, RemoteBodyReaderOptions } from './body-reader.ts';

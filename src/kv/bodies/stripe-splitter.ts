@@ -2,8 +2,8 @@
  * Copies buffers of any length into stripes of k equal cells, which are the data shards' chunks. With k = 1, a stripe
  * is simply a chunk. The caller owns the cells. Source: docs/internals/erasure-coding.md#format.
  */
-import { allocateChunk, freeBody } from '../../common/domain/body-memory.ts';
-import { getShardSize } from '../../common/domain/erasure-code.ts';
+import { allocateChunk, freeBody } from '../../common/domain/bodies/body-memory.ts';
+import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
 
 export class StripeSplitter {
   readonly #chunkBytes: number;

@@ -1,7 +1,7 @@
 /** State shared by all background transfers between replicas: downloads, rate limiter, byte counters and timers. */
-import type { BodyLimits } from '../../common/domain/body-limits.ts';
+import type { BodyLimits } from '../../common/domain/bodies/body-limits.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
-import type { LostItems } from '../../common/domain/lost-items.ts';
+import type { LostItems } from '../../common/domain/status/lost-items.ts';
 import { BackgroundThrottle, type BackgroundRateOptions } from '../../common/pacing/background-throttle.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';

@@ -18,16 +18,16 @@
  * The replica set is fixed at the start. A replica that is added later downloads the body when it receives the ACCEPT
  * (R6). Source: protocol#large-bodies, R4; docs/internals/erasure-coding.md#writes.
  */
-import { assert, assertDefined } from '../../common/domain/assert.ts';
-import type { FailureDomain } from '../../common/domain/domain-survival.ts';
+import { assert, assertDefined } from '../../common/domain/errors/assert.ts';
+import type { FailureDomain } from '../../common/domain/cluster/domain-survival.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
-import { allocateChunk, freeBody } from '../../common/domain/body-memory.ts';
-import type { BodyAlgorithm } from '../../common/domain/digests.ts';
+import { allocateChunk, freeBody } from '../../common/domain/bodies/body-memory.ts';
+import type { BodyAlgorithm } from '../../common/domain/bodies/digests.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { BodySource } from '../../common/domain/object-operation.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import type { BodySource } from '../../common/domain/registers/object-operation.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';

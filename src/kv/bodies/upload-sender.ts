@@ -8,10 +8,10 @@
  *
  * Chunk buffers are shared by all senders of the same bytes and must not be modified. Source: protocol#large-bodies.
  */
-import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
+import { getShardSize, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
 import { getReply, type CallOutcome, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { RequestOf, StageReply } from '../../rpc/protocol/message.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';

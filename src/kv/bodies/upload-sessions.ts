@@ -8,8 +8,8 @@
  * Uploads are accepted regardless of the sender's layout epoch, because a body is immutable and has no effect until an
  * object record references it. Source: protocol#large-bodies, protocol#connections, R3, R6.
  */
-import { getShardSize } from '../../common/domain/erasure-code.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Timer } from '../../common/ports/clock.ts';
@@ -25,11 +25,11 @@ import type {
   StageReply,
   StageRequest,
 } from '../../rpc/protocol/message.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { objectKey } from '../../common/domain/hasher.ts';
+import { objectKey } from '../../common/domain/cluster/hasher.ts';
 import type { BodyWriter, RegisterStore, WriteOrigin } from '../../storage/register-store.ts';
-import { BatchQueue } from '../../common/pacing/batch-queue.ts';
+import { BatchQueue } from './batch-queue.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { LostBodies } from './lost-bodies.ts';

@@ -5,10 +5,10 @@
  * Bytes can be wrong although their checksums match, and the digest shows that only at the end, when it is too late to
  * choose another file. The reader therefore first finds files that decode to the digest, and then reads them again.
  */
-import { findStripe, type Stripe } from '../../common/domain/erasure-code.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { findStripe, type Stripe } from '../../common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/registers/object-operation.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import { decodeStripe } from '../../common/encoding/reed-solomon.ts';
 import {

@@ -8,12 +8,12 @@ import {
   formatBallot,
   getBallotWallMs,
   ZERO_BALLOT,
-} from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
-import { encodeCursor, getResumeBound, parseCursor } from '../../common/domain/list-cursor.ts';
-import { describeUnreadableRecord, isLostRecord } from '../../common/domain/lost-record.ts';
-import { compareNames } from '../../common/domain/name-order.ts';
+} from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { getNamePosition, objectKey } from '../../common/domain/cluster/hasher.ts';
+import { encodeCursor, getResumeBound, parseCursor } from '../../common/domain/registers/list-cursor.ts';
+import { describeUnreadableRecord, isLostRecord } from '../../common/domain/registers/lost-record.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type {
   BodyReader,
   ByteRange,
@@ -22,10 +22,10 @@ import type {
   ListedObject,
   ListOutcome,
   ListRequest,
-} from '../../common/domain/object-operation.ts';
-import { isSystemName } from '../../common/domain/partition.ts';
-import type { NotApplied, Registers } from '../../common/domain/register-update.ts';
-import type { LiveRecord, ObjectRecord } from '../../common/domain/stored-object.ts';
+} from '../../common/domain/registers/object-operation.ts';
+import { isSystemName } from '../../common/domain/registers/partition.ts';
+import type { NotApplied, Registers } from '../../common/domain/registers/register-update.ts';
+import type { LiveRecord, ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import { getSlice } from '../../common/encoding/system-record-encoding.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { toMemoryCopy, type OpenCopy } from '../../storage/read-only-store.ts';

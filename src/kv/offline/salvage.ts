@@ -7,20 +7,20 @@
  *
  * Source: protocol#salvage.
  */
-import { compareBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { objectKey } from '../../common/domain/hasher.ts';
+import { compareBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { objectKey } from '../../common/domain/cluster/hasher.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import {
   AUTH_REQUIRED_NAME,
   findPartitionKey,
   isSystemName,
   SYSTEM_PREFIX,
   USAGE_PREFIX,
-} from '../../common/domain/partition.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+} from '../../common/domain/registers/partition.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import type { ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import { getSlice, SLICE_COUNT, type SystemRecord } from '../../common/encoding/system-record-encoding.ts';
 import type { DiskFile } from '../../common/ports/disk.ts';
 import type { SalvageFinding, SalvageOptions, SalvageResult } from '../../common/ports/offline-salvage.ts';

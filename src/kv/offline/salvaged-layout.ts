@@ -1,9 +1,9 @@
 /** Decides which layout a node has after it has lost part of its log. Source: protocol#salvage. */
 import { createInitialLayout } from '../../cluster/layout/initial-layout.ts';
 import type { ClusterId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import { SALVAGE_AUTHOR } from '../../common/domain/restore.ts';
-import type { TokenRange } from '../../common/domain/ring-position.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import { SALVAGE_AUTHOR } from '../../common/domain/cluster/restore.ts';
+import type { TokenRange } from '../../common/domain/cluster/ring-position.ts';
 import type { ReadOnlyStore } from '../../storage/read-only-store.ts';
 
 /** The default settings. They have no effect until a second node joins. */

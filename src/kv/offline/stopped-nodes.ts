@@ -2,19 +2,19 @@
 import { compareLineage, isRecoveryLayout } from '../../cluster/layout/lineage.ts';
 import { findReplicaSets, getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { getRangeShare } from '../../cluster/ring/shares.ts';
-import { compareBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { getErrnoCode } from '../../common/domain/caught-errors.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { Position } from '../../common/domain/ring-position.ts';
+import { compareBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
+import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { getNamePosition, objectKey } from '../../common/domain/cluster/hasher.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { RingCoverage } from '../../common/ports/offline-export.ts';
 import { formatDiskError } from '../../storage/bodies/disk-errors.ts';
 import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
 import { describeUnmigrated, hasIdentityFile, listLogs } from '../../storage/volume/identity-file.ts';
-import { majoritySize } from '../../common/domain/quorum.ts';
-import { isSystemEntry } from '../../common/domain/system-entries.ts';
+import { majoritySize } from '../../common/domain/cluster/quorum.ts';
+import { isSystemEntry } from '../../common/domain/drives/system-entries.ts';
 import { findSoleLayout } from './salvaged-layout.ts';
 
 export interface StoppedNodesDeps extends ReadOnlyStoreDeps {

@@ -10,7 +10,13 @@
  *
  * Tests use `rules` to disable individual safety checks. Source: [CASPaxos] "Acceptor"; protocol R5, R6.
  */
-import { compareBallots, equalBallots, isZeroBallot, maxBallot, type Ballot } from '../../common/domain/ballot.ts';
+import {
+  compareBallots,
+  equalBallots,
+  isZeroBallot,
+  maxBallot,
+  type Ballot,
+} from '../../common/domain/registers/ballot.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 
 export interface AcceptorState {

@@ -20,7 +20,7 @@
  * The `rules` flags are always true in production; tests disable them to show that each check is needed. Source:
  * protocol R10, R11, R12; [Reconfig] on state transfer.
  */
-import { compareBallots, isZeroBallot, maxBallot, type Ballot } from '../../common/domain/ballot.ts';
+import { compareBallots, isZeroBallot, maxBallot, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { AcceptorState } from './acceptor.ts';

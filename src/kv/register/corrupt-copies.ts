@@ -10,11 +10,11 @@
  * A stored lost record is treated in the same way, because a replica that kept the corrupt bytes may be able to read
  * them again. Source: protocol#lost-records.
  */
-import { compareBallots, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
+import { compareBallots, equalBallots, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import { isCorruptCopy, isLostRecord, toLostRecord } from '../../common/domain/lost-record.ts';
+import { isCorruptCopy, isLostRecord, toLostRecord } from '../../common/domain/registers/lost-record.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { UNKNOWN_DIGEST, type LiveRecord, type ObjectRecord } from '../../common/domain/stored-object.ts';
+import { UNKNOWN_DIGEST, type LiveRecord, type ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import { listAllReplicas, type VotingSets } from './joint-quorum.ts';
 import type { AcceptedValue } from './read-decision.ts';
 

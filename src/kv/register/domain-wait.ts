@@ -4,7 +4,7 @@
  * The write waits while one domain holds all accepted copies and has a usable replica outside it. Every exception to
  * that rule has a reason here. Source: docs/internals/erasure-coding.md#c1.
  */
-import { survivesLoss, type FailureDomain } from '../../common/domain/domain-survival.ts';
+import { survivesLoss, type FailureDomain } from '../../common/domain/cluster/domain-survival.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 
 export interface DomainWaitInput {

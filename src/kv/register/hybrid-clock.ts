@@ -7,7 +7,7 @@
  * harmless, because acceptors require a PREPARE to be strictly above their promise (see acceptor.ts).
  * Source: [HLC] "Hybrid Logical Clocks"; protocol R2.
  */
-import { FAR_AHEAD_MS, HLC_STEPS_PER_MS } from '../../common/domain/ballot.ts';
+import { FAR_AHEAD_MS, HLC_STEPS_PER_MS } from '../../common/domain/registers/ballot.ts';
 import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
 
 export class HybridClock {

@@ -5,11 +5,11 @@
  * Duplicate votes count once, and nodes outside both sets never count. Cost: O(n) per reply, with n <= 6. Source:
  * [Raft] "Cluster membership changes" (joint consensus); protocol R4, L7.
  */
-import { survivesLoss, type FailureDomain } from '../../common/domain/domain-survival.ts';
+import { survivesLoss, type FailureDomain } from '../../common/domain/cluster/domain-survival.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import { listReplicas } from '../../common/domain/layout.ts';
+import { listReplicas } from '../../common/domain/cluster/layout.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { majoritySize } from '../../common/domain/quorum.ts';
+import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 
 /** A key's replicas before (`old`) and after (`new`) a rebalance. Unless `isMoving` is true, only `old` votes. */
 export interface VotingSets {

@@ -3,8 +3,8 @@
  * MAX_OP_HISTORY of them, which covers less than a second on a hot key. A replica builds a longer history by joining
  * the overlapping histories of successive records.
  */
-import { equalBallots } from '../../common/domain/ballot.ts';
-import type { OpResult } from '../../common/domain/stored-object.ts';
+import { equalBallots } from '../../common/domain/registers/ballot.ts';
+import type { OpResult } from '../../common/domain/registers/stored-object.ts';
 
 /**
  * Extends `history` in place so that it ends with `ops`. Entries after the last common operation are dropped, because a

@@ -8,7 +8,7 @@
  *
  * Source: [CASPaxos] "Change functions"; protocol#registers, protocol#retries.
  */
-import { getBallotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { getBallotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { OpId } from '../../common/domain/ids.ts';
 import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES, MAX_RECORD_VALUE_BYTES } from '../../common/domain/limits.ts';
 import type {
@@ -17,14 +17,14 @@ import type {
   RegisterState,
   RegisterWrite,
   UpdateRequest,
-} from '../../common/domain/register-update.ts';
+} from '../../common/domain/registers/register-update.ts';
 import {
   describeEmptyBody,
   MAX_OP_HISTORY,
   type ObjectRecord,
   type OpResult,
   type RecordBody,
-} from '../../common/domain/stored-object.ts';
+} from '../../common/domain/registers/stored-object.ts';
 
 export interface UpdateIntent {
   readonly kind: 'update';

@@ -6,10 +6,10 @@
  *
  * Cost: O(n) per reply. Source: [CASPaxos] "Optimizations" (one-round reads); protocol R8.
  */
-import { compareBallots, equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { compareBallots, equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+import type { ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import { JointQuorum, getVotingSets, type VotingSets } from './joint-quorum.ts';
 
 export interface AcceptedValue {

@@ -9,10 +9,10 @@
  * `not-applied` permits a new proposal. That result is not final until the new proposal is chosen, because a replica
  * outside the quorum may still hold the earlier proposal. Source: protocol R9.
  */
-import { compareBallots, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
+import { compareBallots, equalBallots, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { OpId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { MAX_OP_HISTORY, type ObjectRecord, type OpResult } from '../../common/domain/stored-object.ts';
+import { MAX_OP_HISTORY, type ObjectRecord, type OpResult } from '../../common/domain/registers/stored-object.ts';
 
 /** The ballot of the operation's first ACCEPT, and the version on which its latest proposal was based. */
 export interface SentProposal {

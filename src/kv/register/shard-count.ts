@@ -1,6 +1,6 @@
 /** How many shards a new coded body is given, and how many it needs before a round may propose it (C1). */
-import type { FailureDomain } from '../../common/domain/domain-survival.ts';
-import type { ErasureCode } from '../../common/domain/erasure-code.ts';
+import type { FailureDomain } from '../../common/domain/cluster/domain-survival.ts';
+import type { ErasureCode } from '../../common/domain/bodies/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { JointQuorum, type VotingSets } from './joint-quorum.ts';

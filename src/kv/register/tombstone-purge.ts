@@ -18,7 +18,7 @@ import {
   getBallotWallMs,
   isFarAhead,
   type Ballot,
-} from '../../common/domain/ballot.ts';
+} from '../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { AcceptorState } from './acceptor.ts';

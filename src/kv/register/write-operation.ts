@@ -17,13 +17,19 @@
  *
  * Source: [CASPaxos] "The protocol"; protocol#writes, R4 to R9.
  */
-import { compareBallots, maxBallot, toUpperBoundBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import type { FailureDomain } from '../../common/domain/domain-survival.ts';
+import {
+  compareBallots,
+  maxBallot,
+  toUpperBoundBallot,
+  ZERO_BALLOT,
+  type Ballot,
+} from '../../common/domain/registers/ballot.ts';
+import type { FailureDomain } from '../../common/domain/cluster/domain-survival.ts';
 import { getOperationPrefix, type NodeId, type OpId } from '../../common/domain/ids.ts';
-import { isLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
-import { KEEP, type NotApplied, type RegisterState } from '../../common/domain/register-update.ts';
+import { isLostRecord, RECORD_LOST } from '../../common/domain/registers/lost-record.ts';
+import { KEEP, type NotApplied, type RegisterState } from '../../common/domain/registers/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/stored-object.ts';
+import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { decideDomainWait, listExposedDomains, type DomainWaitInput } from './domain-wait.ts';
 import { JointQuorum, getVotingSets, type VotingSets } from './joint-quorum.ts';
 import {

@@ -13,11 +13,11 @@
  * Cost: about 100 bytes per identical peer; otherwise 2 KiB, plus 2 KiB per differing page and 1.5 KiB per differing
  * hash bucket. Source: [Dynamo07] "Handling permanent failures: Replica synchronization"; protocol#anti-entropy, R12.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -25,7 +25,7 @@ import { MAX_DIGEST_PAGES } from '../../rpc/protocol/repair-messages.ts';
 import { findReplicaPeers, findSharedRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { findMember, getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { BUCKETS_PER_PAGE } from '../../storage/index/hash-tree.ts';
-import { isMajority, majoritySize } from '../../common/domain/quorum.ts';
+import { isMajority, majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { RangeSync, type RangeSyncDeps, type RangeSyncOptions, type RangeSyncTask } from './range-sync.ts';
 import type { SyncOutcome } from './range-sync.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';

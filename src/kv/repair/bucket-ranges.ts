@@ -2,7 +2,12 @@
  * Number of ring positions per hash bucket (a leaf of the anti-entropy Merkle tree), with positions scaled to
  * MAX_KEY_BITS.
  */
-import { MAX_KEY_BITS, getRingSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
+import {
+  MAX_KEY_BITS,
+  getRingSize,
+  type Position,
+  type TokenRange,
+} from '../../common/domain/cluster/ring-position.ts';
 import { toSpans, type InclusiveSpan } from '../../storage/index/bucket-table.ts';
 
 const BUCKET_SPAN = 2 ** 32;

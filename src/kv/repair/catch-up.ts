@@ -9,18 +9,18 @@
  * Failed ranges are retried after `retryMs`. Writes missed during an outage are repaired by anti-entropy, not here.
  * Source: protocol#anti-entropy, protocol#catch-up, L4, L5, L8, R11.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import {
   clockwiseDistance,
   getKeyPosition,
   getRingSize,
   type ObjectKey,
   type Position,
-} from '../../common/domain/ring-position.ts';
-import { majoritySize } from '../../common/domain/quorum.ts';
+} from '../../common/domain/cluster/ring-position.ts';
+import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { NodeStateStore } from '../../storage/register-store.ts';

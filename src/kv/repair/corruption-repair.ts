@@ -10,9 +10,9 @@
  * is not counted, so it cannot crowd out keys that can be repaired. Source: protocol#corruption, R5, R6, R8, R16;
  * [Amnesia17].
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { MAX_LOST_ITEMS, type LostItems } from '../../common/domain/lost-items.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { MAX_LOST_ITEMS, type LostItems } from '../../common/domain/status/lost-items.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { RetryQueue, type RetryQueueOptions } from '../../common/pacing/retry-queue.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';

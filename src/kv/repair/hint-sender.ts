@@ -4,13 +4,13 @@
  *
  * Each node has at most one RPC in flight, of up to 52 KiB. Source: protocol#hints.
  */
-import type { Ballot } from '../../common/domain/ballot.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import { MAX_HINTS_PER_MESSAGE } from '../../rpc/protocol/repair-messages.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { objectKey } from '../../common/domain/hasher.ts';
+import { objectKey } from '../../common/domain/cluster/hasher.ts';
 import { findMember, toTarget, type MemberTarget } from '../../cluster/ring/placement.ts';
 import type { HintStore, HintCause } from './hint-store.ts';
 

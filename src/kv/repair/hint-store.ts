@@ -7,11 +7,11 @@
  * second store to keep consistent. They are not persisted, which would cost an fsync per write during an outage and
  * save only seconds of anti-entropy. Source: [Dynamo07] "Hinted handoff"; protocol#hints.
  */
-import type { Ballot } from '../../common/domain/ballot.ts';
-import { compareBallots } from '../../common/domain/ballot.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
+import { compareBallots } from '../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { WallMs } from '../../common/domain/instant.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { HintsRequest } from '../../rpc/protocol/message.ts';
 
 export type HintCause = HintsRequest['cause'];

@@ -10,21 +10,21 @@
  *
  * Source: protocol#large-bodies, protocol#hints, protocol#anti-entropy, R10, R12.
  */
-import type { Ballot } from '../../common/domain/ballot.ts';
-import { compareBallots, ZERO_BALLOT } from '../../common/domain/ballot.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
+import { compareBallots, ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { LostItems } from '../../common/domain/lost-items.ts';
+import type { LostItems } from '../../common/domain/status/lost-items.ts';
 import {
   getKeyPosition,
   getRingSize,
   type ObjectKey,
   type Position,
   type TokenRange,
-} from '../../common/domain/ring-position.ts';
+} from '../../common/domain/cluster/ring-position.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { HintsReply, HintsRequest } from '../../rpc/protocol/message.ts';
-import { majoritySize } from '../../common/domain/quorum.ts';
+import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { findReplicaSets, findReplicasOf, toTarget } from '../../cluster/ring/placement.ts';
 import { RetryQueue, type RetryQueueOptions } from '../../common/pacing/retry-queue.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';

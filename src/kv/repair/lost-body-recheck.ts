@@ -2,13 +2,13 @@
  * Checks lost bodies again, one at a time, so that the state clears when good bytes return: in a file that an operator
  * has restored, or on any reachable member, such as a previous replica. Source: protocol#lost-bodies.
  */
-import { MAX_LOST_ITEMS, type LostItem, type LostItems } from '../../common/domain/lost-items.ts';
+import { MAX_LOST_ITEMS, type LostItem, type LostItems } from '../../common/domain/status/lost-items.ts';
 import { RetryQueue } from '../../common/pacing/retry-queue.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicasOf } from '../../cluster/ring/placement.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 

@@ -18,7 +18,7 @@
  * hold the last copy. The record is then kept on disk but never served, and it does not block the node from leaving.
  * Source: protocol#cleanup, R11, R13, R15.
  */
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
 
 /**

@@ -5,11 +5,11 @@
  * Its sources are the old replicas that all its ranges share. The old sets have the same size, so a majority of one
  * that consists of such replicas is a majority of each. Source: protocol#catch-up.
  */
-import { assertDefined } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import { majoritySize } from '../../common/domain/quorum.ts';
-import { isInTokenRange, type TokenRange } from '../../common/domain/ring-position.ts';
+import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
+import { majoritySize } from '../../common/domain/cluster/quorum.ts';
+import { isInTokenRange, type TokenRange } from '../../common/domain/cluster/ring-position.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';

@@ -24,20 +24,20 @@ import {
   maxBallot,
   ZERO_BALLOT,
   type Ballot,
-} from '../../common/domain/ballot.ts';
-import { getShardSize } from '../../common/domain/erasure-code.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+} from '../../common/domain/registers/ballot.ts';
+import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
-import { isCorruptCopy } from '../../common/domain/lost-record.ts';
-import { compareNames } from '../../common/domain/name-order.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import type { ObjectKey, TokenRange } from '../../common/domain/ring-position.ts';
-import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+import { isCorruptCopy } from '../../common/domain/registers/lost-record.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
+import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
+import type { ObjectKey, TokenRange } from '../../common/domain/cluster/ring-position.ts';
+import type { ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PageReply, RecordsReply, TransferredRecord } from '../../rpc/protocol/message.ts';
 import { decideCatchUp, decideRepair, type CatchUpDecision } from '../register/copy-decision.ts';
-import { majoritySize } from '../../common/domain/quorum.ts';
+import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, findReplicasOf } from '../../cluster/ring/placement.ts';
 import { isBodyStored, type RegisterStore } from '../../storage/register-store.ts';

@@ -9,23 +9,28 @@
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, findReplicasOf } from '../../cluster/ring/placement.ts';
 import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
-import { getCodeWidth } from '../../common/domain/erasure-code.ts';
-import { DhtError, ignoreDhtError } from '../../common/domain/error-catalog.ts';
+import { getCodeWidth } from '../../common/domain/bodies/erasure-code.ts';
+import { DhtError, ignoreDhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { LostItems } from '../../common/domain/lost-items.ts';
-import { findPartitionKey, SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import { KEEP, type Registers, type StagedBody, type UpdateRequest } from '../../common/domain/register-update.ts';
+import type { LostItems } from '../../common/domain/status/lost-items.ts';
+import { findPartitionKey, SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
+import {
+  KEEP,
+  type Registers,
+  type StagedBody,
+  type UpdateRequest,
+} from '../../common/domain/registers/register-update.ts';
 import {
   getKeyPosition,
   getRingSize,
   type ObjectKey,
   type Position,
   type TokenRange,
-} from '../../common/domain/ring-position.ts';
+} from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { isAtLeast } from '../../common/domain/space-level.ts';
-import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.ts';
+import { isAtLeast } from '../../common/domain/drives/space-level.ts';
+import type { LiveRecord, RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Log } from '../../common/ports/log.ts';

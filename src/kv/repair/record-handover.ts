@@ -5,11 +5,11 @@
  * its cleanup (R15) or its rejoin (L10) would delete. Source: protocol#lost-records.
  */
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import { MAX_CORRUPT_KEYS } from '../../rpc/protocol/lost-body-messages.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';

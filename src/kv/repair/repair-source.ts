@@ -3,7 +3,7 @@
  * checks that this node stores records before the sender drops its own replicas. `tombstones` and `erase` compare and
  * purge tombstones. These names are public metric label values.
  */
-import { assertNever } from '../../common/domain/assert.ts';
+import { assertNever } from '../../common/domain/errors/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
 import { SyncSource, type SyncSourceDeps, type SyncSourceOptions } from './sync-source.ts';

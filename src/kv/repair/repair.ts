@@ -8,15 +8,15 @@
  * Tombstone GC purges old tombstones.
  */
 import type { Transfers } from '../bodies/transfers.ts';
-import { ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { LostItems } from '../../common/domain/lost-items.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
-import type { ObjectKey, Position } from '../../common/domain/ring-position.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import type { LostItems } from '../../common/domain/status/lost-items.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
+import type { ObjectKey, Position } from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { acceptsRepairs, type SpaceLevel } from '../../common/domain/space-level.ts';
+import { acceptsRepairs, type SpaceLevel } from '../../common/domain/drives/space-level.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';

@@ -18,19 +18,19 @@
  * it. A leaving node exits once cleanup is complete. Source: protocol#cleanup, R15, I19.
  */
 import pMap from 'p-map';
-import { compareBallots, isZeroBallot } from '../../common/domain/ballot.ts';
-import { getShardSize } from '../../common/domain/erasure-code.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { compareBallots, isZeroBallot } from '../../common/domain/registers/ballot.ts';
+import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ID_HEX_LENGTH, type BodyId, type NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { ObjectKey, TokenRange } from '../../common/domain/ring-position.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import type { ObjectKey, TokenRange } from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { isRecoveryLayout } from '../../cluster/layout/lineage.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { majoritySize } from '../../common/domain/quorum.ts';
+import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
 import type { BodySweeper } from '../bodies/body-sweeper.ts';

@@ -5,10 +5,10 @@
  */
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicasOf } from '../../cluster/ring/placement.ts';
-import { compareBallots, equalBallots } from '../../common/domain/ballot.ts';
-import { isCorruptCopy, isLostRecord } from '../../common/domain/lost-record.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { LiveRecord, ObjectRecord } from '../../common/domain/stored-object.ts';
+import { compareBallots, equalBallots } from '../../common/domain/registers/ballot.ts';
+import { isCorruptCopy, isLostRecord } from '../../common/domain/registers/lost-record.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import type { LiveRecord, ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { RegisterStore, RegisterSummary } from '../../storage/register-store.ts';
 

@@ -8,13 +8,19 @@
  *
  * Source: docs/internals/erasure-coding.md#c6.
  */
-import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { objectKey } from '../../common/domain/hasher.ts';
+import {
+  compareBallots,
+  equalBallots,
+  isZeroBallot,
+  ZERO_BALLOT,
+  type Ballot,
+} from '../../common/domain/registers/ballot.ts';
+import { objectKey } from '../../common/domain/cluster/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { isRecoveryLayout } from '../../cluster/layout/lineage.ts';
 import { findReplicasOf, isRemoved, isShardRecipient, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { MAX_KEY_NAMES } from '../../rpc/protocol/transfer-messages.ts';

@@ -20,15 +20,15 @@ import {
   getBallotWallMs,
   isZeroBallot,
   ZERO_BALLOT,
-} from '../../common/domain/ballot.ts';
-import type { Ballot } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { objectKey } from '../../common/domain/hasher.ts';
+} from '../../common/domain/registers/ballot.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { objectKey } from '../../common/domain/cluster/hasher.ts';
 import { deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutMember, RecoveryRecord } from '../../common/domain/layout.ts';
-import { isCorruptCopy, isLostRecord } from '../../common/domain/lost-record.ts';
-import { findPartitionKey, PARTITION_KEY_END } from '../../common/domain/partition.ts';
-import { isReservedName } from '../../common/domain/reserved-name.ts';
+import type { Layout, LayoutMember, RecoveryRecord } from '../../common/domain/cluster/layout.ts';
+import { isCorruptCopy, isLostRecord } from '../../common/domain/registers/lost-record.ts';
+import { findPartitionKey, PARTITION_KEY_END } from '../../common/domain/registers/partition.ts';
+import { isReservedName } from '../../common/domain/registers/reserved-name.ts';
 import {
   formatSalvageName,
   getMergeEpoch,
@@ -36,9 +36,9 @@ import {
   SALVAGE_PREFIX,
   SALVAGED_ROW_TAG,
   VERSION_PREFIX,
-} from '../../common/domain/restore.ts';
-import type { ObjectKey, TokenRange } from '../../common/domain/ring-position.ts';
-import type { LiveRecord, ObjectRecord, RecordBody } from '../../common/domain/stored-object.ts';
+} from '../../common/domain/cluster/restore.ts';
+import type { ObjectKey, TokenRange } from '../../common/domain/cluster/ring-position.ts';
+import type { LiveRecord, ObjectRecord, RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { matchesDigest } from '../../common/encoding/body-digest.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';

@@ -6,14 +6,20 @@
  *
  * Source: docs/internals/erasure-coding.md#snapshot-restore.
  */
-import { compareBallots, equalBallots, getBallotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { getShardSize } from '../../common/domain/erasure-code.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import {
+  compareBallots,
+  equalBallots,
+  getBallotWallMs,
+  ZERO_BALLOT,
+  type Ballot,
+} from '../../common/domain/registers/ballot.ts';
+import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
-import type { RecoveryRecord } from '../../common/domain/layout.ts';
-import { describeUnreadableRecord, toCorruptCopy } from '../../common/domain/lost-record.ts';
-import { getMergeEpoch, mayFollowFirstSnapshot } from '../../common/domain/restore.ts';
-import { MAX_OP_HISTORY, type LiveRecord, type ObjectRecord } from '../../common/domain/stored-object.ts';
+import type { RecoveryRecord } from '../../common/domain/cluster/layout.ts';
+import { describeUnreadableRecord, toCorruptCopy } from '../../common/domain/registers/lost-record.ts';
+import { getMergeEpoch, mayFollowFirstSnapshot } from '../../common/domain/cluster/restore.ts';
+import { MAX_OP_HISTORY, type LiveRecord, type ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { buildChunkFetch } from '../../rpc/peer/chunk-fetches.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
@@ -21,7 +27,7 @@ import type { LocalStore } from '../../storage/local-store.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
 import { serveChunkFetch } from '../bodies/chunk-server.ts';
-import { majoritySize } from '../../common/domain/quorum.ts';
+import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import type { SyncSource } from './sync-source.ts';
 
 /**

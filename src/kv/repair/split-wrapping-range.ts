@@ -2,7 +2,7 @@
  * Splits a token range (from, to] that wraps around zero into two non-wrapping ranges. Keys in a non-wrapping range
  * sort in ring order, so a scan cursor can use a plain byte comparison.
  */
-import { getRingSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
+import { getRingSize, type Position, type TokenRange } from '../../common/domain/cluster/ring-position.ts';
 
 export function splitWrappingRange(range: TokenRange, keyBits: number): readonly TokenRange[] {
   const maxPosition = (getRingSize(keyBits) - 1) as Position;

@@ -5,9 +5,9 @@
  *
  * Source: protocol#cleanup, R1, R3, R15; [Dynamo07] "Adding/Removing Storage Nodes".
  */
-import { compareBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';
+import { compareBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
-import { getKeyPosition, MAX_KEY_BITS, type ObjectKey } from '../../common/domain/ring-position.ts';
+import { getKeyPosition, MAX_KEY_BITS, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { MAX_RECORDS_METADATA_BYTES, measureTransferredRecord } from '../../rpc/protocol/transfer-messages.ts';
 import type {

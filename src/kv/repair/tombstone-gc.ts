@@ -15,11 +15,11 @@
  *
  * Source: protocol R13, protocol#time.
  */
-import { getBallotWallMs, isFarAhead, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getBallotWallMs, isFarAhead, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { TokenRange } from '../../common/domain/ring-position.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import type { TokenRange } from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import { getDeletedMs, PurgeTally } from '../register/tombstone-purge.ts';

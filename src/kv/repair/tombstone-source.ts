@@ -7,9 +7,14 @@
  *
  * Source: protocol R13; register/tombstone-purge.ts. The `rules` flags are always true, except in tests.
  */
-import { getBallotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { getBallotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { getKeyPosition, getRingSize, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
+import {
+  getKeyPosition,
+  getRingSize,
+  type ObjectKey,
+  type Position,
+} from '../../common/domain/cluster/ring-position.ts';
 import type {
   PurgeReply,
   PurgeRequest,

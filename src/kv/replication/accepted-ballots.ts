@@ -2,11 +2,11 @@
  * Queries other replicas for a key's accepted Paxos ballot. Queries to the same node within one event-loop tick are
  * batched into one RPC, which the replica serves from its in-memory index.
  */
-import type { Ballot } from '../../common/domain/ballot.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { MAX_BALLOT_KEYS } from '../../rpc/protocol/register-messages.ts';

@@ -6,15 +6,20 @@
  * All uploads share one memory budget for lagging replicas. With more concurrent uploads, a lagging replica is dropped
  * sooner. Source: protocol#large-bodies, R6.
  */
-import { getMinCodedBytes } from '../../common/domain/body-limits.ts';
-import type { BodyAlgorithm } from '../../common/domain/digests.ts';
-import { getDataShardsFor } from '../../common/domain/domain-survival.ts';
-import { getNamePosition } from '../../common/domain/hasher.ts';
+import { getMinCodedBytes } from '../../common/domain/bodies/body-limits.ts';
+import type { BodyAlgorithm } from '../../common/domain/bodies/digests.ts';
+import { getDataShardsFor } from '../../common/domain/cluster/domain-survival.ts';
+import { getNamePosition } from '../../common/domain/cluster/hasher.ts';
 import { createFileBodyId, deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { BodySource } from '../../common/domain/object-operation.ts';
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import type { CopyBodyRequest, NotApplied, StagedBody, StageOutcome } from '../../common/domain/register-update.ts';
+import type { BodySource } from '../../common/domain/registers/object-operation.ts';
+import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
+import type {
+  CopyBodyRequest,
+  NotApplied,
+  StagedBody,
+  StageOutcome,
+} from '../../common/domain/registers/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { computeBodyDigest, getDigestAlgorithm } from '../../common/encoding/body-digest.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';

@@ -5,9 +5,9 @@
  * At most `operationsMax` operations are in flight; additional operations are rejected before anything is sent.
  * Source: protocol#writes; [CASPaxos] "The protocol".
  */
-import { ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { getMinCodedBytes } from '../../common/domain/body-limits.ts';
-import type { BodyAlgorithm } from '../../common/domain/digests.ts';
+import { ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
+import { getMinCodedBytes } from '../../common/domain/bodies/body-limits.ts';
+import type { BodyAlgorithm } from '../../common/domain/bodies/digests.ts';
 import type { BodyId, Epoch } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type {
@@ -16,7 +16,7 @@ import type {
   GetRequest,
   ListOutcome,
   ListRequest,
-} from '../../common/domain/object-operation.ts';
+} from '../../common/domain/registers/object-operation.ts';
 import type {
   CopyBodyRequest,
   NotApplied,
@@ -26,9 +26,9 @@ import type {
   StageOutcome,
   UpdateOutcome,
   UpdateRequest,
-} from '../../common/domain/register-update.ts';
+} from '../../common/domain/registers/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { UNKNOWN_DIGEST, type RecordBody } from '../../common/domain/stored-object.ts';
+import { UNKNOWN_DIGEST, type RecordBody } from '../../common/domain/registers/stored-object.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';

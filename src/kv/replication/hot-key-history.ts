@@ -3,7 +3,7 @@
  * operations, which may be too few for a client retry to find its earlier result. This history is lost on restart, and
  * the least recently written keys are evicted first.
  */
-import { MAX_OP_HISTORY, type OpResult } from '../../common/domain/stored-object.ts';
+import { MAX_OP_HISTORY, type OpResult } from '../../common/domain/registers/stored-object.ts';
 import { appendOperations } from '../register/operation-history.ts';
 
 export interface HotKeyHistoryOptions {

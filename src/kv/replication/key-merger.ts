@@ -6,14 +6,14 @@
  * For each key, the record with the highest Paxos ballot wins, so no acknowledged write is missed. If no quorum holds
  * that record, the key is marked as unresolved, because the write may still fail.
  */
-import { compareBallots, type Ballot } from '../../common/domain/ballot.ts';
+import { compareBallots, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import { compareNames } from '../../common/domain/name-order.ts';
-import type { SkippedRange } from '../../common/domain/object-operation.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
+import type { SkippedRange } from '../../common/domain/registers/object-operation.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
 import { JointQuorum, getVotingSets, listAllReplicas, type VotingSets } from '../register/joint-quorum.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { findPartitionPosition } from '../../common/domain/hasher.ts';
+import { findPartitionPosition } from '../../common/domain/cluster/hasher.ts';
 import {
   findMember,
   findReplicaSets,
@@ -23,8 +23,8 @@ import {
 } from '../../cluster/ring/placement.ts';
 import { computeRingShares, getRangeShare } from '../../cluster/ring/shares.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
-import type { ListLowerBound } from '../../common/domain/list-cursor.ts';
-import { majoritySize } from '../../common/domain/quorum.ts';
+import type { ListLowerBound } from '../../common/domain/registers/list-cursor.ts';
+import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { NameStream, type NameSelection } from './name-stream.ts';
 import type { OperationContext } from './operation-context.ts';
 import { RingQuorum } from './ring-quorum.ts';

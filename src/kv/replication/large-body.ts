@@ -7,17 +7,17 @@
  * If no replica has the body, the object was replaced after its metadata was read, and the caller must read the
  * metadata again. Source: protocol#reads, R8.
  */
-import { assertDefined } from '../../common/domain/assert.ts';
-import { getMinCodedBytes } from '../../common/domain/body-limits.ts';
-import { freeBody } from '../../common/domain/body-memory.ts';
-import { getShardSize } from '../../common/domain/erasure-code.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
+import { getMinCodedBytes } from '../../common/domain/bodies/body-limits.ts';
+import { freeBody } from '../../common/domain/bodies/body-memory.ts';
+import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/registers/object-operation.ts';
+import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import type { LiveRecord, RecordBody } from '../../common/domain/registers/stored-object.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { objectKey } from '../../common/domain/hasher.ts';
+import { objectKey } from '../../common/domain/cluster/hasher.ts';
 import { findMember, findReplicasOfName, isRemoved } from '../../cluster/ring/placement.ts';
 import { fetchChunks } from '../../rpc/peer/chunk-fetches.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';

@@ -3,7 +3,7 @@
  * layout to the node that is behind. The operation then continues under its original deadline. Source: protocol R3.
  */
 import type { Epoch } from '../../common/domain/ids.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
 import type { StaleEpochReply } from '../../rpc/protocol/message.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';
 import type { OperationContext } from './operation-context.ts';

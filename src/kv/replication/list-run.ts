@@ -5,15 +5,20 @@
  * If the cluster layout changes or a quorum is temporarily unavailable, the scan resumes after the last resolved key.
  * At the deadline, it returns a partial page with a cursor, or fails if no key was resolved.
  */
-import { equalBallots, formatBallot, getBallotWallMs } from '../../common/domain/ballot.ts';
-import type { ErrorCode } from '../../common/domain/error-catalog.ts';
-import { findPartitionPosition } from '../../common/domain/hasher.ts';
+import { equalBallots, formatBallot, getBallotWallMs } from '../../common/domain/registers/ballot.ts';
+import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
+import { findPartitionPosition } from '../../common/domain/cluster/hasher.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { MAX_LIST_PAGE_SIZE, MAX_NAME_BYTES } from '../../common/domain/limits.ts';
-import { compareNames } from '../../common/domain/name-order.ts';
-import type { ListedObject, ListOutcome, ListRequest, SkippedRange } from '../../common/domain/object-operation.ts';
-import { isPartitionPrefix } from '../../common/domain/partition.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
+import type {
+  ListedObject,
+  ListOutcome,
+  ListRequest,
+  SkippedRange,
+} from '../../common/domain/registers/object-operation.ts';
+import { isPartitionPrefix } from '../../common/domain/registers/partition.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import { isVisibleEntry } from '../../rpc/protocol/list-messages.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
@@ -26,8 +31,8 @@ import {
   parseCursor,
   type ListLowerBound,
   type ListPosition,
-} from '../../common/domain/list-cursor.ts';
-import { isCorruptCopy, isLostRecord, RECORD_LOST, toLostRecord } from '../../common/domain/lost-record.ts';
+} from '../../common/domain/registers/list-cursor.ts';
+import { isCorruptCopy, isLostRecord, RECORD_LOST, toLostRecord } from '../../common/domain/registers/lost-record.ts';
 import { takeBackoffDelayMs, getRemainingMs, type OperationContext } from './operation-context.ts';
 import { getListedRecord, loadListedRecords, type ReadRecordByName, type RecordRef } from './listed-records.ts';
 import { ListQueue } from './list-queue.ts';

@@ -9,10 +9,10 @@
  * position. With a delimiter, the keys after the first visible one of each common prefix are skipped by a seek.
  * Source: protocol R1, R3.
  */
-import { equalBallots } from '../../common/domain/ballot.ts';
+import { equalBallots } from '../../common/domain/registers/ballot.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import type { ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import {
   isVisibleEntry,
   MAX_DESCRIBE_REPLY_BYTES,
@@ -29,11 +29,11 @@ import type {
   StaleEpochReply,
 } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { objectKey } from '../../common/domain/hasher.ts';
+import { objectKey } from '../../common/domain/cluster/hasher.ts';
 import { findReplicasOf } from '../../cluster/ring/placement.ts';
 import type { NamedEntry, RegisterStore } from '../../storage/register-store.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
-import { getResumeBound, findCommonPrefix, type ListLowerBound } from '../../common/domain/list-cursor.ts';
+import { getResumeBound, findCommonPrefix, type ListLowerBound } from '../../common/domain/registers/list-cursor.ts';
 
 export interface ListSourceDeps {
   readonly store: Pick<RegisterStore, 'scanNames' | 'waitForFlush' | 'getSummary' | 'load'>;

@@ -3,13 +3,13 @@
  * stores, unless each takes a seek. The others are spread evenly over the replicas that listed them. Falls back
  * to a linearizable read if a record has been replaced since or the replica does not reply.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { objectKey } from '../../common/domain/hasher.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { objectKey } from '../../common/domain/cluster/hasher.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import { toCorruptCopy } from '../../common/domain/lost-record.ts';
-import type { GetOutcome } from '../../common/domain/object-operation.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { toCorruptCopy } from '../../common/domain/registers/lost-record.ts';
+import type { GetOutcome } from '../../common/domain/registers/object-operation.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import { MAX_DESCRIBE_ENTRIES } from '../../rpc/protocol/list-messages.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';

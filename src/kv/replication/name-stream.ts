@@ -4,11 +4,11 @@
  * With a delimiter, the node returns only a sample of each common prefix: its keys up to the first visible one. Once
  * the sample is consumed, the caller must either skip the prefix or refill the stream.
  */
-import { compareNames } from '../../common/domain/name-order.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { isVisibleEntry } from '../../rpc/protocol/list-messages.ts';
 import type { ListedEntry, ListReply, PeerListRequest } from '../../rpc/protocol/message.ts';
-import { getResumeBound, findCommonPrefix, type ListLowerBound } from '../../common/domain/list-cursor.ts';
+import { getResumeBound, findCommonPrefix, type ListLowerBound } from '../../common/domain/registers/list-cursor.ts';
 
 export interface NameSelection {
   readonly prefix: string;

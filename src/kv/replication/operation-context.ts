@@ -2,16 +2,16 @@
  * Dependencies and timeouts shared by all operations. They are passed as one context object to keep per-operation
  * allocation low.
  */
-import type { Ballot } from '../../common/domain/ballot.ts';
-import type { BodyLimits } from '../../common/domain/body-limits.ts';
-import { listRequiredDomains, type FailureDomain } from '../../common/domain/domain-survival.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
+import type { BodyLimits } from '../../common/domain/bodies/body-limits.ts';
+import { listRequiredDomains, type FailureDomain } from '../../common/domain/cluster/domain-survival.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import type { NotApplied } from '../../common/domain/register-update.ts';
-import type { Position } from '../../common/domain/ring-position.ts';
+import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
+import type { NotApplied } from '../../common/domain/registers/register-update.ts';
+import type { Position } from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';

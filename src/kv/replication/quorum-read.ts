@@ -13,21 +13,27 @@
  * body, the read restarts, and fails once the same body has repeatedly been missing on every replica.
  * Source: protocol#reads, R8.
  */
-import { assertNever } from '../../common/domain/assert.ts';
-import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { assertNever } from '../../common/domain/errors/assert.ts';
+import {
+  compareBallots,
+  equalBallots,
+  isZeroBallot,
+  ZERO_BALLOT,
+  type Ballot,
+} from '../../common/domain/registers/ballot.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { GetOutcome, GetRequest } from '../../common/domain/object-operation.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import type { GetOutcome, GetRequest } from '../../common/domain/registers/object-operation.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { ReadReply, ReadRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import { CorruptCopies, type CopyReport } from '../register/corrupt-copies.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import { ReadTally, type AcceptedValue } from '../register/read-decision.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { objectKey } from '../../common/domain/hasher.ts';
-import { isLostRecord, RECORD_LOST, RECORD_UNAVAILABLE } from '../../common/domain/lost-record.ts';
-import { majoritySize } from '../../common/domain/quorum.ts';
+import { objectKey } from '../../common/domain/cluster/hasher.ts';
+import { isLostRecord, RECORD_LOST, RECORD_UNAVAILABLE } from '../../common/domain/registers/lost-record.ts';
+import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { findReplicasOfName, isRemoved, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';
 import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';

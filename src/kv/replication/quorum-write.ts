@@ -12,15 +12,15 @@
  * If the rounds find too few shards of a coded body (C1), the body is restaged, and the same operation continues.
  * Source: protocol#writes, R2, R3, R9.
  */
-import { assertNever } from '../../common/domain/assert.ts';
-import { ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { survivesLoss, type FailureDomain } from '../../common/domain/domain-survival.ts';
+import { assertNever } from '../../common/domain/errors/assert.ts';
+import { ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
+import { survivesLoss, type FailureDomain } from '../../common/domain/cluster/domain-survival.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
-import type { Position } from '../../common/domain/ring-position.ts';
-import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/stored-object.ts';
-import { getNamePosition } from '../../common/domain/hasher.ts';
+import type { IsClientWaiting } from '../../common/domain/registers/object-operation.ts';
+import type { Position } from '../../common/domain/cluster/ring-position.ts';
+import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/registers/stored-object.ts';
+import { getNamePosition } from '../../common/domain/cluster/hasher.ts';
 import { NO_OVERLOAD, type ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets, isRemoved, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { AcceptRequest, PrepareRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';

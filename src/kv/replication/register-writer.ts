@@ -5,16 +5,21 @@
  * did not take effect. Any other incomplete update is reported as `unknown` and is resolved in the background.
  * Source: protocol#writes; [CASPaxos] "The protocol".
  */
-import { assertNever } from '../../common/domain/assert.ts';
-import { formatBallot, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import { assertNever } from '../../common/domain/errors/assert.ts';
+import { formatBallot, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
+import { DhtError, type ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { withFingerprint, type NodeId, type OpId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import { MAX_CLIENT_CLOCK_SKEW_MS, MAX_NAME_BYTES } from '../../common/domain/limits.ts';
-import { CLIENT_ALWAYS_WAITING, type WriteReceipt } from '../../common/domain/object-operation.ts';
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import { KEEP, type NotApplied, type UpdateOutcome, type UpdateRequest } from '../../common/domain/register-update.ts';
-import { describeEmptyBody, type RecordBody } from '../../common/domain/stored-object.ts';
+import { CLIENT_ALWAYS_WAITING, type WriteReceipt } from '../../common/domain/registers/object-operation.ts';
+import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
+import {
+  KEEP,
+  type NotApplied,
+  type UpdateOutcome,
+  type UpdateRequest,
+} from '../../common/domain/registers/register-update.ts';
+import { describeEmptyBody, type RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { getDigestAlgorithm } from '../../common/encoding/body-digest.ts';
 import { RetryQueue, type RetryQueueOptions } from '../../common/pacing/retry-queue.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';

@@ -11,17 +11,17 @@
  * [CASPaxos] "Acceptor".
  */
 import { createHash } from 'node:crypto';
-import { assertNever } from '../../common/domain/assert.ts';
-import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { getShardSize } from '../../common/domain/erasure-code.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { assertNever } from '../../common/domain/errors/assert.ts';
+import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
+import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyId, Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { buildChunkFetch, type ChunkFetchReply, type ChunkFetchRequest } from '../../rpc/peer/chunk-fetches.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import {
@@ -50,8 +50,8 @@ import {
 import { getBallotToExceed, decideAccept, decidePrepare, type AcceptorState } from '../register/acceptor.ts';
 import type { AcceptedValue } from '../register/read-decision.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { objectKey } from '../../common/domain/hasher.ts';
-import { isCorruptCopy } from '../../common/domain/lost-record.ts';
+import { objectKey } from '../../common/domain/cluster/hasher.ts';
+import { isCorruptCopy } from '../../common/domain/registers/lost-record.ts';
 import { findReplicasOf, isRemoved } from '../../cluster/ring/placement.ts';
 import {
   isBodyStored,

@@ -4,7 +4,7 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { hasQuorum } from '../../common/domain/quorum.ts';
+import { hasQuorum } from '../../common/domain/cluster/quorum.ts';
 import { getVotingSets, type VotingSets } from '../register/joint-quorum.ts';
 
 export class RingQuorum {

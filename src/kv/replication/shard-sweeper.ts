@@ -12,14 +12,20 @@
  */
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicasOf, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import { compareBallots, equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import {
+  compareBallots,
+  equalBallots,
+  maxBallot,
+  ZERO_BALLOT,
+  type Ballot,
+} from '../../common/domain/registers/ballot.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import { isLostRecord } from '../../common/domain/lost-record.ts';
-import { isReservedName } from '../../common/domain/reserved-name.ts';
-import { holdsVersionWithId, PART_PREFIX, VERSION_PREFIX } from '../../common/domain/restore.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { isLostRecord } from '../../common/domain/registers/lost-record.ts';
+import { isReservedName } from '../../common/domain/registers/reserved-name.ts';
+import { holdsVersionWithId, PART_PREFIX, VERSION_PREFIX } from '../../common/domain/cluster/restore.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { SpaceLevel } from '../../common/domain/space-level.ts';
+import type { SpaceLevel } from '../../common/domain/drives/space-level.ts';
 import { RetryQueue } from '../../common/pacing/retry-queue.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { LocalStore } from '../../storage/local-store.ts';

@@ -5,15 +5,15 @@
  *
  * Source: docs/internals/erasure-coding.md#small-bodies.
  */
-import type { Ballot } from '../../common/domain/ballot.ts';
-import type { BodyLimits } from '../../common/domain/body-limits.ts';
-import { allocateBuffer, freeBody } from '../../common/domain/body-memory.ts';
-import { getShardSize } from '../../common/domain/erasure-code.ts';
-import { objectKey } from '../../common/domain/hasher.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
+import type { BodyLimits } from '../../common/domain/bodies/body-limits.ts';
+import { allocateBuffer, freeBody } from '../../common/domain/bodies/body-memory.ts';
+import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
+import { objectKey } from '../../common/domain/cluster/hasher.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';

@@ -3,13 +3,13 @@
  * *restaged*: read from the shards that it has, and uploaded again under a new ID, usually with a lower k.
  * Source: docs/internals/erasure-coding.md#writes.
  */
-import type { BodyAlgorithm } from '../../common/domain/digests.ts';
+import type { BodyAlgorithm } from '../../common/domain/bodies/digests.ts';
 import { findReplicasOfName, isRemoved, toTarget } from '../../cluster/ring/placement.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { objectKey } from '../../common/domain/hasher.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { objectKey } from '../../common/domain/cluster/hasher.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
-import type { BodySource } from '../../common/domain/object-operation.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
+import type { BodySource } from '../../common/domain/registers/object-operation.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { getDigestAlgorithm } from '../../common/encoding/body-digest.ts';
 import type { BodyReport } from '../../rpc/protocol/lost-body-messages.ts';
 import { getReply } from '../../rpc/peer/peer-caller.ts';

@@ -3,7 +3,7 @@
  * node in a queue has the turn. The queues exist only in memory and every entry expires. That is enough, because turns
  * only reduce conflicts: Paxos stays safe if two nodes write at once. Source: protocol#hot-keys.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';

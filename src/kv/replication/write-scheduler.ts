@@ -7,13 +7,13 @@
  * time they take a turn before each change. A change that cannot get a turn proceeds without one.
  * Source: protocol#hot-keys.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { getNamePosition } from '../../common/domain/hasher.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { getNamePosition } from '../../common/domain/cluster/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { findPartitionKey } from '../../common/domain/partition.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import type { SerializedWork } from '../../common/domain/register-update.ts';
+import { findPartitionKey } from '../../common/domain/registers/partition.ts';
+import type { PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
+import type { SerializedWork } from '../../common/domain/registers/register-update.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
 import { toTarget } from '../../cluster/ring/placement.ts';
 import { getRemainingMs, type OperationContext } from './operation-context.ts';

@@ -1,13 +1,13 @@
 /** The plaintext of a configuration file. All property names are part of the file format. */
 import { z } from 'zod';
-import { TARGET_FIELDS } from '../../common/domain/replication-target.ts';
-import { NOTIFICATION_TARGET_ID } from '../../common/domain/notification-target.ts';
+import { TARGET_FIELDS } from '../../common/domain/targets/replication-target.ts';
+import { NOTIFICATION_TARGET_ID } from '../../common/domain/targets/notification-target.ts';
 import { PERMISSIONS } from '../../iam/access/acl.ts';
-import { USER_PERMISSIONS } from '../../common/domain/permissions.ts';
+import { USER_PERMISSIONS } from '../../common/domain/identity/permissions.ts';
 import { isBucketName, OBJECT_OWNERSHIPS, type Bucket, type BucketSettings } from '../../model/buckets/bucket.ts';
 import { REDIRECT_PROTOCOLS } from '../../model/buckets/website.ts';
 import { COLLECTIONS, type CollectionName, type RecordOf } from '../../documents/collections.ts';
-import { RECORD_NAME } from '../../common/domain/identity-names.ts';
+import { RECORD_NAME } from '../../common/domain/identity/identity-names.ts';
 import {
   DECLARATION_PREFIX,
   PROVISIONED_PREFIX,

@@ -1,9 +1,9 @@
 /** Decides on each entry of a configuration file, and creates it if the cluster neither has nor has revoked it. */
 import { isDeepStrictEqual } from 'node:util';
-import type { ConfigImportJson } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
+import type { ConfigImportJson } from '../../common/domain/http/api-types.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { BucketReplication } from '../../services/bucket-replication/bucket-replication.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import { toNotificationSettings } from '../../model/buckets/bucket.ts';

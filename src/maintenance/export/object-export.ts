@@ -2,14 +2,14 @@
  * Enumerates and opens every object through reads alone. Unlike a listing, it continues after a damaged key, and it
  * includes the objects of a bucket whose record is lost.
  */
-import { getErrorMessage } from '../../common/domain/caught-errors.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { decodeHeaderText } from '../../common/domain/header-text.ts';
+import { getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { decodeHeaderText } from '../../common/domain/http/header-text.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import { getLostRecord, RecordLostError } from '../../common/domain/lost-record.ts';
-import type { BodyReader, ListRequest } from '../../common/domain/object-operation.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { getLostRecord, RecordLostError } from '../../common/domain/registers/lost-record.ts';
+import type { BodyReader, ListRequest } from '../../common/domain/registers/object-operation.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ExportEntry, ExportSource } from '../../common/ports/offline-export.ts';

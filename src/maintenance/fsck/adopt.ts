@@ -3,13 +3,18 @@
  * with it the version ID, metadata and lock. Source: protocol#adopt-and-discard.
  */
 import { LRUCache } from 'lru-cache';
-import type { AdoptionJson } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { AdoptionJson } from '../../common/domain/http/api-types.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
-import type { BodySource } from '../../common/domain/object-operation.ts';
-import { KEEP, type Registers, type StagedBody, type UpdateRequest } from '../../common/domain/register-update.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
+import type { BodySource } from '../../common/domain/registers/object-operation.ts';
+import {
+  KEEP,
+  type Registers,
+  type StagedBody,
+  type UpdateRequest,
+} from '../../common/domain/registers/register-update.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import { BodyHasher, getDigestAlgorithm, getDigestHex, matchesDigest } from '../../common/encoding/body-digest.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import type { Ciphers, ObjectCipher } from '../../model/encryption/object-cipher.ts';

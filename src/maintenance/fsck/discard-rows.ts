@@ -1,5 +1,5 @@
 /** Resolves a key's lost rows that hold no version. Source: protocol#adopt-and-discard. */
-import type { RegisterChange, Registers } from '../../common/domain/register-update.ts';
+import type { RegisterChange, Registers } from '../../common/domain/registers/register-update.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import { decodeVersionRow, encodeRow } from '../../model/records/record-codec.ts';
 import { formatRowName, toAliasRow } from '../../model/records/row-names.ts';

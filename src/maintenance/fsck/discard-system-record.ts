@@ -2,16 +2,16 @@
  * Replaces a lost system record at an operator's request, with the value that grants and deletes the least.
  * Source: docs/operations/lost-data.md.
  */
-import type { RecordDiscardJson } from '../../common/domain/api-types.ts';
-import { getBallotWallMs, HLC_STEPS_PER_MS } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { RecordDiscardJson } from '../../common/domain/http/api-types.ts';
+import { getBallotWallMs, HLC_STEPS_PER_MS } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import { SYSTEM_PREFIX } from '../../common/domain/partition.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
-import { UNKNOWN_DIGEST, type LiveRecord } from '../../common/domain/stored-object.ts';
+import { SYSTEM_PREFIX } from '../../common/domain/registers/partition.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
+import { UNKNOWN_DIGEST, type LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { DOCUMENT_RECORD } from '../../documents/documents.ts';
-import { PLACEHOLDER_POLICIES } from '../../common/domain/placeholder-policy.ts';
+import { PLACEHOLDER_POLICIES } from '../../common/domain/identity/placeholder-policy.ts';
 import { ROOT_USER } from '../../iam/access/principal.ts';
 import { newBucket, type BucketRecord } from '../../model/buckets/bucket.ts';
 import { EMPTY_SSE_KEY } from '../../model/encryption/sse-key.ts';

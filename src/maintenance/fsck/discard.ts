@@ -2,10 +2,10 @@
  * Removes a lost version at an operator's request. A discard publishes no event, so replication keeps the off-site
  * copy. Source: protocol#adopt-and-discard.
  */
-import type { DiscardJson } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { Registers, UpdateRequest } from '../../common/domain/register-update.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import type { DiscardJson } from '../../common/domain/http/api-types.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import type { Registers, UpdateRequest } from '../../common/domain/registers/register-update.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';

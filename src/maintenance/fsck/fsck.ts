@@ -3,13 +3,18 @@
  * any node can serve the next page. Source: docs/operations/fsck.md.
  */
 import pMap from 'p-map';
-import type { FsckFindingJson, FsckPageJson } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { FsckFindingJson, FsckPageJson } from '../../common/domain/http/api-types.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import { parseCursor } from '../../common/domain/list-cursor.ts';
-import { getLostRecord, ignoreLost, RECORD_LOST, RECORD_UNAVAILABLE } from '../../common/domain/lost-record.ts';
-import type { ListedObject } from '../../common/domain/object-operation.ts';
-import { SYSTEM_PREFIX } from '../../common/domain/partition.ts';
+import { parseCursor } from '../../common/domain/registers/list-cursor.ts';
+import {
+  getLostRecord,
+  ignoreLost,
+  RECORD_LOST,
+  RECORD_UNAVAILABLE,
+} from '../../common/domain/registers/lost-record.ts';
+import type { ListedObject } from '../../common/domain/registers/object-operation.ts';
+import { SYSTEM_PREFIX } from '../../common/domain/registers/partition.ts';
 import { splitName } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import { FIRST_CLIENT_NAME } from '../../documents/reserved-names.ts';

@@ -1,10 +1,10 @@
 /** Translates lost registers to the buckets, keys and versions that users know. */
 import pMap from 'p-map';
-import type { LostItemJson } from '../../common/domain/api-types.ts';
-import { ignoreDhtError } from '../../common/domain/error-catalog.ts';
-import type { LostItem } from '../../common/domain/lost-items.ts';
-import { SYSTEM_PREFIX } from '../../common/domain/partition.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import type { LostItemJson } from '../../common/domain/http/api-types.ts';
+import { ignoreDhtError } from '../../common/domain/errors/error-catalog.ts';
+import type { LostItem } from '../../common/domain/status/lost-items.ts';
+import { SYSTEM_PREFIX } from '../../common/domain/registers/partition.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 import { splitName } from '../../model/buckets/bucket.ts';
 import { VersionRowScanner } from '../../model/objects/noncurrent-versions.ts';
 import type { Version } from '../../model/records/object-version.ts';

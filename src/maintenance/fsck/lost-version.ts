@@ -1,9 +1,14 @@
 /** Establishes which registers of a version are lost right now, by reading them. Source: protocol#adopt-and-discard. */
-import { equalBallots } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { isDataLost, isLostRecord } from '../../common/domain/lost-record.ts';
-import { KEEP, type Registers, type StagedBody, type UpdateRequest } from '../../common/domain/register-update.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { equalBallots } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { isDataLost, isLostRecord } from '../../common/domain/registers/lost-record.ts';
+import {
+  KEEP,
+  type Registers,
+  type StagedBody,
+  type UpdateRequest,
+} from '../../common/domain/registers/register-update.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import { BUILT_IN_BUCKET, splitName, type Bucket } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';

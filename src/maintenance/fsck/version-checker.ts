@@ -4,11 +4,11 @@
  * Clients keep writing meanwhile, so an observation counts only if a later linearizable read shows that the register
  * is unchanged and, for damage, that the version still exists.
  */
-import { equalBallots, getBallotWallMs } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { getLostRecord, ignoreLost, RecordLostError } from '../../common/domain/lost-record.ts';
-import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import { equalBallots, getBallotWallMs } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { getLostRecord, ignoreLost, RecordLostError } from '../../common/domain/registers/lost-record.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/registers/object-operation.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 import { sleep, type Clock } from '../../common/ports/clock.ts';
 import type { ReplicaChecker } from '../../common/ports/replica-checker.ts';
 import { getCiphertextSize } from '../../model/encryption/chunked-gcm.ts';

@@ -6,9 +6,9 @@
  * Corrupt registers are skipped one by one, because the references must be recounted regardless.
  * Source: protocol#snapshot-restore.
  */
-import { equalBallots, formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { RecoveryRecord } from '../../common/domain/layout.ts';
+import { equalBallots, formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import type { RecoveryRecord } from '../../common/domain/cluster/layout.ts';
 import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
 import {
   KEEP,
@@ -16,9 +16,9 @@ import {
   type Registers,
   type RegisterState,
   type StagedBody,
-} from '../../common/domain/register-update.ts';
-import { formatSalvageName, mayFollowFirstSnapshot, SALVAGED_ROW_TAG } from '../../common/domain/restore.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+} from '../../common/domain/registers/register-update.ts';
+import { formatSalvageName, mayFollowFirstSnapshot, SALVAGED_ROW_TAG } from '../../common/domain/cluster/restore.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Version } from '../../model/records/object-version.ts';
 import { decodeHead, decodeRow, decodeVersionRow, encodeHead, encodeRow } from '../../model/records/record-codec.ts';

@@ -4,11 +4,11 @@
  * read that record. Source: protocol#snapshot-restore.
  */
 import pMap from 'p-map';
-import { getBallotWallMs } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { findPartitionKey } from '../../common/domain/partition.ts';
-import { mayFollowFirstSnapshot, SALVAGE_PREFIX } from '../../common/domain/restore.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { getBallotWallMs } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { findPartitionKey } from '../../common/domain/registers/partition.ts';
+import { mayFollowFirstSnapshot, SALVAGE_PREFIX } from '../../common/domain/cluster/restore.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { SNAPSHOT_RESTORE_PREFIX } from '../../documents/reserved-names.ts';

@@ -1,6 +1,6 @@
 /** Keeps a converted cluster from serving if MinIO has changed its own files. Source: docs/internals/conversion.md. */
 import { isDeepStrictEqual } from 'node:util';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
 import { decideChange, hasMinioRun, type DriveFinding, type Observation } from './conversion-rules.ts';

@@ -1,14 +1,14 @@
 /** Copies a MinIO volume into a new cluster on the same drives. Source: docs/internals/conversion.md. */
 import { posix } from 'node:path';
-import { assert } from '../../common/domain/assert.ts';
-import { formatBytes } from '../../common/domain/byte-text.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { assert } from '../../common/domain/errors/assert.ts';
+import { formatBytes } from '../../common/domain/formatting/byte-text.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { DiskLock } from '../../common/ports/disk.ts';
 import { CONVERSION_FILE } from '../../compat/minio/server/server-volume.ts';
 import { createGuardedDisk } from '../../host/guarded-disk.ts';
-import { clearDirectory } from '../../platform/runtime/conversion-files.ts';
-import { isDirectoryLocked } from '../../platform/runtime/directory-lock.ts';
-import { listNodeDirectories } from '../../platform/runtime/drive-files.ts';
+import { clearDirectory } from '../../platform/runtime/conversion/conversion-files.ts';
+import { isDirectoryLocked } from '../../platform/runtime/disk/directory-lock.ts';
+import { listNodeDirectories } from '../../platform/runtime/disk/drive-files.ts';
 import type { Endpoint } from '../copy/endpoint.ts';
 import { ImportAbortedError, isReportable } from '../copy/run.ts';
 import type { MinioVolume } from '../sources/minio-volume/minio-volume.ts';

@@ -1,8 +1,8 @@
 /** Tells the cluster that a conversion has created from any other in .dht. Source: docs/internals/conversion.md. */
 import { posix } from 'node:path';
 import { listRemoteBuckets } from '../../common/s3-client/listing.ts';
-import { listNodeDirectories } from '../../platform/runtime/drive-files.ts';
-import { NodeDisk } from '../../platform/runtime/node-disk.ts';
+import { listNodeDirectories } from '../../platform/runtime/disk/drive-files.ts';
+import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
 import { listLogs, readIdentity } from '../../storage/volume/identity-file.ts';
 import type { Endpoint } from '../copy/endpoint.ts';
 import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';

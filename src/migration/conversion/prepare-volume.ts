@@ -1,10 +1,10 @@
 /** The phase of `dht server` that precedes its nodes on a volume of MinIO. Source: docs/internals/conversion.md. */
 import { resolve } from 'node:path';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { isInUseError, LOCK_WAIT_REASON } from '../../common/domain/lock-files.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { isInUseError, LOCK_WAIT_REASON } from '../../common/domain/drives/lock-files.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
-import { isDirectoryLocked } from '../../platform/runtime/directory-lock.ts';
+import { isDirectoryLocked } from '../../platform/runtime/disk/directory-lock.ts';
 import { appendSentence, VolumeRefusalError, rejectConversion } from '../sources/minio-volume/volume-refusal.ts';
 import { ChangeCheck } from './change-check.ts';
 import { decideStart, ONLY_COPY, type DriveFinding } from './conversion-rules.ts';

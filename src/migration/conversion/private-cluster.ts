@@ -1,5 +1,5 @@
 /** Runs the cluster for a conversion in a child process, where only the import reaches it. */
-import { formatAddress } from '../../common/domain/node-address.ts';
+import { formatAddress } from '../../common/domain/cluster/node-address.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -7,9 +7,9 @@ import type { ServerPlan } from '../../compat/minio/server/server-plan.ts';
 import { LOOPBACK } from '../../config/parse-settings.ts';
 import { DEFAULT_SETTINGS, type NodeSettings } from '../../config/settings.ts';
 import type { Credential } from '../../iam/identity/identities.ts';
-import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
-import { NodeRandom } from '../../platform/runtime/node-random.ts';
-import { SupervisedProcess, type ProcessExit } from '../../platform/runtime/supervised-process.ts';
+import { NodeHttpClient } from '../../platform/runtime/http/node-http-client.ts';
+import { NodeRandom } from '../../platform/runtime/secrets/node-random.ts';
+import { SupervisedProcess, type ProcessExit } from '../../platform/runtime/process/supervised-process.ts';
 import { readClusterId } from '../copy/cluster-id.ts';
 import { Endpoint } from '../copy/endpoint.ts';
 import { rejectConversion } from '../sources/minio-volume/volume-refusal.ts';

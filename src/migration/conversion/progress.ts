@@ -1,6 +1,6 @@
 /** How far a conversion has come. It holds only counts, because anonymous clients can see it. */
-import { formatBytes } from '../../common/domain/byte-text.ts';
-import { formatDuration } from '../../common/domain/duration-text.ts';
+import { formatBytes } from '../../common/domain/formatting/byte-text.ts';
+import { formatDuration } from '../../common/domain/formatting/duration-text.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 
 const TITLES = {

@@ -1,18 +1,18 @@
 /** Reads and writes the state of a conversion on the drives of this host. */
 import { posix } from 'node:path';
 import { coalesce } from '../../api/admin/coalesce.ts';
-import type { RingJson } from '../../common/domain/api-types.ts';
-import { getErrnoCode } from '../../common/domain/caught-errors.ts';
-import { isInUseError } from '../../common/domain/lock-files.ts';
+import type { RingJson } from '../../common/domain/http/api-types.ts';
+import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
+import { isInUseError } from '../../common/domain/drives/lock-files.ts';
 import { sleep, type Clock } from '../../common/ports/clock.ts';
 import type { DiskLock } from '../../common/ports/disk.ts';
 import { CONVERSION_FILE, DATA_DIRECTORY, MINIO_DIRECTORY } from '../../compat/minio/server/server-volume.ts';
 import { createGuardedDisk } from '../../host/guarded-disk.ts';
-import { replaceFile } from '../../platform/runtime/conversion-files.ts';
-import { listNodeDirectories } from '../../platform/runtime/drive-files.ts';
-import { NodeDisk } from '../../platform/runtime/node-disk.ts';
-import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
-import { withFileTimeout, withReadTimeout } from '../../platform/runtime/read-timeout.ts';
+import { replaceFile } from '../../platform/runtime/conversion/conversion-files.ts';
+import { listNodeDirectories } from '../../platform/runtime/disk/drive-files.ts';
+import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
+import { NodeLocalFiles } from '../../platform/runtime/cli-files/node-local-files.ts';
+import { withFileTimeout, withReadTimeout } from '../../platform/runtime/settings/read-timeout.ts';
 import type { DriveFinding } from './conversion-rules.ts';
 import { decodeState, encodeState, type ConversionState } from './conversion-state.ts';
 

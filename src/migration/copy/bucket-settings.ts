@@ -1,6 +1,6 @@
 /** Copies the settings of a bucket. A setting that dht already has is never replaced. */
 import { z } from 'zod';
-import { canonicalizePolicy } from '../../common/domain/canonical-policy.ts';
+import { canonicalizePolicy } from './canonical-policy.ts';
 import { MAX_BUCKET_POLICY_BYTES } from '../../common/domain/limits.ts';
 import { ignoreStatus, isResponse } from '../../common/s3-client/s3-error.ts';
 import {

@@ -1,5 +1,5 @@
 /** Merges the listings of the source and of dht, so that an unchanged version costs no request. */
-import { compareNames } from '../../common/domain/name-order.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { DetailedVersion, KeyHistory, ListedDetails } from './source.ts';
 
 /** dht's versions of a key, by ID. */

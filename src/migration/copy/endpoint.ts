@@ -1,5 +1,5 @@
 /** The source or the destination of an import. Adds streamed bodies and several URLs to the S3 client. */
-import type { BodySource } from '../../common/domain/object-operation.ts';
+import type { BodySource } from '../../common/domain/registers/object-operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import {
   NoResponseError,

@@ -1,5 +1,5 @@
 /** What a dry run predicts about the real one. */
-import type { IndexCapacityJson } from '../../common/domain/api-types.ts';
+import type { IndexCapacityJson } from '../../common/domain/http/api-types.ts';
 import { GetIndexCapacity } from '../../common/operations/configuration.ts';
 import { encodeRequest } from '../../common/operations/operation.ts';
 import type { ImportReport } from './report.ts';

@@ -1,5 +1,5 @@
 /** `dht import --iam`: sends MinIO's IAM export to a node, which creates the users, keys, groups and policies. */
-import type { IamImportJson } from '../../common/domain/api-types.ts';
+import type { IamImportJson } from '../../common/domain/http/api-types.ts';
 import { MAX_COMPARED_BUCKET_POLICIES } from '../../common/domain/limits.ts';
 import { ImportIam } from '../../common/operations/identities.ts';
 import { encodeRequest, type Input } from '../../common/operations/operation.ts';

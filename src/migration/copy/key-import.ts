@@ -1,5 +1,9 @@
 /** Brings one key up to date. It keeps no state: each step starts from what dht has, and so can be repeated. */
-import { importStateSchema, type ImportStateJson, type StoredVersionJson } from '../../common/domain/import-state.ts';
+import {
+  importStateSchema,
+  type ImportStateJson,
+  type StoredVersionJson,
+} from '../../common/domain/http/import-state.ts';
 import type { ListedVersion } from '../../common/s3-client/listing.ts';
 import type { Fields, Message } from '../../common/s3-client/s3-client.ts';
 import { isResponse, S3ClientError } from '../../common/s3-client/s3-error.ts';

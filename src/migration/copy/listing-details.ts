@@ -1,5 +1,5 @@
 /** Listing extensions reveal changed tags, locks and metadata without further requests. */
-import { IMPORT_STATE_HEADER } from '../../common/domain/import-state.ts';
+import { IMPORT_STATE_HEADER } from '../../common/domain/http/import-state.ts';
 import type { Message } from '../../common/s3-client/s3-client.ts';
 import { isResponse } from '../../common/s3-client/s3-error.ts';
 import { getChildText, type ResponseElement } from '../../common/s3-client/xml-response.ts';

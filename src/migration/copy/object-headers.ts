@@ -1,5 +1,5 @@
 /** Converts between the attributes of a version and HTTP headers. */
-import { normalizeHeaderValue } from '../../common/domain/import-state.ts';
+import { normalizeHeaderValue } from '../../common/domain/http/import-state.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { SSE_HEADER, type Fields } from '../../common/s3-client/s3-client.ts';
 import { encodeComponent } from '../../common/s3-client/signing.ts';

@@ -1,6 +1,6 @@
 /** What an import reads from its source, which is an S3 server or the drives of a stopped MinIO. */
-import type { Protection } from '../../common/domain/import-state.ts';
-import type { BodyReader } from '../../common/domain/object-operation.ts';
+import type { Protection } from '../../common/domain/http/import-state.ts';
+import type { BodyReader } from '../../common/domain/registers/object-operation.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import type { ListedVersion } from '../../common/s3-client/listing.ts';
 import type { Fields } from '../../common/s3-client/s3-client.ts';

@@ -1,9 +1,9 @@
 /** Reads the ZIP file of `mc admin cluster iam export`. Errors never quote its contents, which include secret keys. */
 import { crc32, deflateRawSync } from 'node:zlib';
 import { z } from 'zod';
-import { invalidRequest } from '../../api/http/json-requests.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { countJsonValues } from '../../common/domain/json-values.ts';
+import { invalidRequest } from '../../api/http/routing/json-requests.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { countJsonValues } from '../../common/domain/http/json-values.ts';
 
 /** The limit on all files together, after decompression. */
 export const MAX_UNZIPPED_BYTES = 32 * 1024 * 1024;

@@ -1,5 +1,5 @@
 /** The server side of `dht import --iam`. It is not part of MinIO's API, and uses the conventions of /v1. */
-import { implement, type Implementation } from '../../api/http/dispatcher.ts';
+import { implement, type Implementation } from '../../api/http/routing/dispatcher.ts';
 import { ImportIam } from '../../common/operations/identities.ts';
 import type { AdminServices } from '../../compat/minio/admin/admin-call.ts';
 import { readIamExport, MAX_UNZIPPED_BYTES } from './iam-export.ts';

@@ -5,11 +5,11 @@
  * Each entry is decided from the export and the cluster alone, so that the pages need no state between them.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { IamImportJson } from '../../common/domain/api-types.ts';
-import { canonicalizePolicy } from '../../common/domain/canonical-policy.ts';
-import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
-import { RECORD_NAME } from '../../common/domain/identity-names.ts';
-import { isPlaceholderPolicy, PLACEHOLDER_POLICIES } from '../../common/domain/placeholder-policy.ts';
+import type { IamImportJson } from '../../common/domain/http/api-types.ts';
+import { canonicalizePolicy } from '../copy/canonical-policy.ts';
+import { DhtError, type ErrorCode } from '../../common/domain/errors/error-catalog.ts';
+import { RECORD_NAME } from '../../common/domain/identity/identity-names.ts';
+import { isPlaceholderPolicy, PLACEHOLDER_POLICIES } from '../../common/domain/identity/placeholder-policy.ts';
 import {
   createRootStandIn,
   isEmptyPolicy,

@@ -10,10 +10,10 @@
  * object. If it is closing, the writer reopens it. If it is deleted, the object carries a dead bucket ID and is
  * invisible. Source: protocol#buckets.
  */
-import { HLC_STEPS_PER_MS } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { isDataLost, isLostRecord } from '../../common/domain/lost-record.ts';
-import { createNoSuchBucketError, ModelError } from '../../common/domain/model-error.ts';
+import { HLC_STEPS_PER_MS } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { isDataLost, isLostRecord } from '../../common/domain/registers/lost-record.ts';
+import { createNoSuchBucketError, ModelError } from '../../common/domain/errors/model-error.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ConditionValues } from '../../iam/access/condition-keys.ts';
 import type { Principal } from '../../iam/access/principal.ts';
@@ -38,7 +38,7 @@ import {
 } from './bucket.ts';
 import { planDroppingBucket, type KeyScanDeps } from './legacy/key-scan.ts';
 import { REPLICATION_SUBSCRIPTION } from './replication-rules.ts';
-import { throwIfDisconnected } from '../../common/domain/object-operation.ts';
+import { throwIfDisconnected } from '../../common/domain/registers/object-operation.ts';
 import { runInSlice } from '../../common/pacing/time-slice.ts';
 
 interface BucketListOptions {

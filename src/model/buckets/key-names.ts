@@ -14,9 +14,9 @@
  * stale the node's cache is. A `pending` bucket awaits its scan, which any node runs.
  * Source: protocol#key-names.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
-import { dropLeadingSlash } from '../../common/domain/url-path.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
+import { dropLeadingSlash } from '../../common/domain/http/url-path.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { isBuiltIn } from '../records/records.ts';
 import { dropsLeadingSlash, splitName, type Bucket, type LeadingSlash } from './bucket.ts';

@@ -4,11 +4,11 @@
  * forgets a node's writes, so the node counts a bucket again before it first admits a write to it.
  */
 import { LRUCache } from 'lru-cache';
-import { formatBallot } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { formatBallot } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { createNoSuchUploadError, ModelError } from '../../common/domain/model-error.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import { createNoSuchUploadError, ModelError } from '../../common/domain/errors/model-error.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { SETTINGS_CACHE } from '../../documents/document-cache.ts';

@@ -3,12 +3,17 @@
  * bucket's generation. A bucket's usage record is rewritten only when its amounts change, and one summary record tells
  * when all of them were last confirmed. All names and property names are part of the stored format.
  */
-import type { Ballot } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import { isLostRecord } from '../../common/domain/lost-record.ts';
-import { USAGE_PREFIX } from '../../common/domain/partition.ts';
-import type { RegisterChange, Registers, RegisterState, UpdateRequest } from '../../common/domain/register-update.ts';
+import { isLostRecord } from '../../common/domain/registers/lost-record.ts';
+import { USAGE_PREFIX } from '../../common/domain/registers/partition.ts';
+import type {
+  RegisterChange,
+  Registers,
+  RegisterState,
+  UpdateRequest,
+} from '../../common/domain/registers/register-update.ts';
 import { decodeRow, encodeRow } from '../records/record-codec.ts';
 import { scanRecords } from '../records/scan.ts';
 import type { Seq } from '../records/seq.ts';

@@ -7,9 +7,9 @@
  * @see Hoang et al., "Online Authenticated-Encryption and its Nonce-Reuse Misuse-Resistance", section 7
  */
 import { createCipheriv, createDecipheriv } from 'node:crypto';
-import { freeBuffer } from '../../common/domain/body-memory.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { BodyReader, BodySource, ByteRange } from '../../common/domain/object-operation.ts';
+import { freeBuffer } from '../../common/domain/bodies/body-memory.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import type { BodyReader, BodySource, ByteRange } from '../../common/domain/registers/object-operation.ts';
 
 export const PLAINTEXT_CHUNK_BYTES = 64 * 1024;
 export const TAG_BYTES = 16;

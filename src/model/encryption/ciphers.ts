@@ -11,10 +11,10 @@
  * wraps the data keys of SSE-S3. Name keys do not depend on it, so that listings and conditions need no key service.
  */
 import { hash, hkdfSync } from 'node:crypto';
-import { assertDefined } from '../../common/domain/assert.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
-import type { BodyReader, BodySource, ByteRange } from '../../common/domain/object-operation.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
+import type { BodyReader, BodySource, ByteRange } from '../../common/domain/registers/object-operation.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { deriveKey, unwrap, wrap } from '../../iam/identity/key-wrapping.ts';
 import type { Keyring } from '../../iam/identity/keyring.ts';

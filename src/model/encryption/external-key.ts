@@ -5,8 +5,8 @@
  * Only its fingerprint is stored: in each object, so that a wrong key is not mistaken for damage, and in a system
  * record, so that a node with another key, or with none, cannot write objects that are unreadable or less protected.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { DocumentCache, SETTINGS_CACHE } from '../../documents/document-cache.ts';
 import { ifUnchanged, type Document, type Documents } from '../../documents/documents.ts';

@@ -1,5 +1,5 @@
 /** Keeps the keys that a key service has unwrapped, for a bounded time. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { KeyServiceUnavailableError, type KeyService, type KeyServiceSetting } from '../../common/ports/key-service.ts';

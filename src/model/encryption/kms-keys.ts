@@ -5,8 +5,8 @@
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import pMap from 'p-map';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../../documents/document-cache.ts';

@@ -1,5 +1,5 @@
 /** The interface of server-side encryption. Source: [S3] "Protecting data with server-side encryption". */
-import type { BodyReader, BodySource, ByteRange } from '../../common/domain/object-operation.ts';
+import type { BodyReader, BodySource, ByteRange } from '../../common/domain/registers/object-operation.ts';
 
 /** The length of data keys and of SSE-C keys. */
 export const CIPHER_KEY_BYTES = 32;

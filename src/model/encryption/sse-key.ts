@@ -7,7 +7,7 @@
  * that the versions of an imported or restored record never collide with newer ones.
  */
 import pMap from 'p-map';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { DocumentCache, SETTINGS_CACHE } from '../../documents/document-cache.ts';
 import { ifUnchanged, type Document, type Documents } from '../../documents/documents.ts';

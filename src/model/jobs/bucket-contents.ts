@@ -1,7 +1,7 @@
 /** Reads a bucket's keys with their versions, and its open uploads, from this node's replicas or from the cluster. */
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import { isLostRecord } from '../../common/domain/lost-record.ts';
-import { compareNames } from '../../common/domain/name-order.ts';
+import { isLostRecord } from '../../common/domain/registers/lost-record.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
 import { describeLostHead } from '../records/lost-versions.ts';
 import type { Version } from '../records/object-version.ts';
 import { decodeHead, decodeVersionRow } from '../records/record-codec.ts';
@@ -10,7 +10,7 @@ import { formatRowName, getTablePrefix, toVersionRow } from '../records/row-name
 import { scanRecords, type ScannedRecord } from '../records/scan.ts';
 import { decodeOpenUpload, type Upload } from '../uploads/upload-records.ts';
 import type { Throttle } from './throttle.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 
 /** Yields the records under a prefix whose names follow `after`, in order, including hidden and lost ones. */
 export type RecordSource = (prefix: string, after: string | null) => AsyncGenerator<ScannedRecord, void>;

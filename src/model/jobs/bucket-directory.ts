@@ -3,7 +3,7 @@
  * bucket's record, so only the records that have changed since the last scan are read.
  */
 import { LRUCache } from 'lru-cache';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { isHeld, type BucketRecord } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
@@ -12,7 +12,7 @@ import type { Documents } from '../../documents/documents.ts';
 import { BUCKET_PREFIX } from '../../documents/reserved-names.ts';
 import type { Seq } from '../records/seq.ts';
 import { isBuiltIn } from '../records/records.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 
 export interface ListedBucket {
   readonly name: string;

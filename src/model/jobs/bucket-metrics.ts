@@ -1,7 +1,7 @@
 /** Exports the published bucket usage. Only the node that publishes it does so, so that no bucket is counted twice. */
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Gauge, Meter } from '../../common/ports/meter.ts';

@@ -1,5 +1,5 @@
 import { LRUCache } from 'lru-cache';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 
 /** A task failed because of its own item, for example because a target that is up rejects it. */
 export class ItemError extends Error {

@@ -7,10 +7,10 @@ import {
   MAX_BACKLOG_WEBHOOKS,
   type ReplicationBacklog,
   type WebhookBacklog,
-} from '../../common/domain/activity.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
-import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+} from '../../common/domain/status/activity.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
+import type { IsClientWaiting } from '../../common/domain/registers/object-operation.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';

@@ -2,10 +2,10 @@
  * Applies lifecycle rules. The scan reads local records and can take hours, so it only nominates candidates. Each
  * deletion is a transaction that decides again, from the chosen records and the bucket's latest rules.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
-import { isOutcomeUnknown, type Registers } from '../../common/domain/register-update.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
+import { isOutcomeUnknown, type Registers } from '../../common/domain/registers/register-update.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';

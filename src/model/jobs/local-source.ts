@@ -1,7 +1,7 @@
 /** Reads the records in this node's spans from its own store, and tells from the index whether they have changed. */
 import { createHash, type Hash } from 'node:crypto';
-import { describeUnreadableRecord } from '../../common/domain/lost-record.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { describeUnreadableRecord } from '../../common/domain/registers/lost-record.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { LocalEntry, LocalReplica, Span } from '../../common/ports/local-replica.ts';
 import type { ScannedRecord } from '../records/scan.ts';

@@ -3,10 +3,10 @@
  * number of events in its own ranges, once that number is significant. Writers read the sum through a cache.
  */
 import { LRUCache } from 'lru-cache';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { USAGE_PREFIX } from '../../common/domain/partition.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import { USAGE_PREFIX } from '../../common/domain/registers/partition.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import { readValue, updateValue } from '../buckets/usage.ts';

@@ -4,11 +4,16 @@
  * Source: protocol#outbox.
  */
 import { LRUCache } from 'lru-cache';
-import type { Ballot } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
-import { KEEP, type RegisterChange, type Registers, type RegisterState } from '../../common/domain/register-update.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
+import {
+  KEEP,
+  type RegisterChange,
+  type Registers,
+  type RegisterState,
+} from '../../common/domain/registers/register-update.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';

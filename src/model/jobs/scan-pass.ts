@@ -4,8 +4,8 @@
  * that found nothing to do for them, until a rule is due. Source: protocol#objects.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { ignoreLost, isDataLost } from '../../common/domain/lost-record.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
+import { ignoreLost, isDataLost } from '../../common/domain/registers/lost-record.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica, Span } from '../../common/ports/local-replica.ts';

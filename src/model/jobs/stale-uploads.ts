@@ -2,8 +2,8 @@
  * Aborts the multipart uploads that no abort rule covers and that have been idle for too long. The scan only nominates
  * them. Source: protocol#objects.
  */
-import { ModelError } from '../../common/domain/model-error.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { listAbortPrefixes } from '../buckets/lifecycle-rules.ts';

@@ -5,7 +5,7 @@
  * The queue may refuse or drop any task, because every sweep of the work index offers all due tasks again, in name
  * order. A lane that had to refuse tasks resumes where it stopped, so those with later names do not starve.
  */
-import { compareNames } from '../../common/domain/name-order.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 
 export interface LanePolicy {

@@ -1,8 +1,8 @@
 /** Counts single buckets on request, by listing them, so that neither a new quota nor a user waits for a scan. */
 import { LRUCache } from 'lru-cache';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import { throwIfDisconnected, type IsClientWaiting } from '../../common/domain/object-operation.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import { throwIfDisconnected, type IsClientWaiting } from '../../common/domain/registers/object-operation.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Bucket, Usage } from '../buckets/bucket.ts';

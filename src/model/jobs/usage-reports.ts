@@ -4,11 +4,11 @@
  * twice or left out when ranges change owners. It rewrites only the usage records whose amounts have changed.
  */
 import pMap from 'p-map';
-import { compareBallots, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { compareBallots, equalBallots, type Ballot } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_HLC_SKEW_MS, MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import { SYSTEM_POSITION, USAGE_PREFIX } from '../../common/domain/partition.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import { SYSTEM_POSITION, USAGE_PREFIX } from '../../common/domain/registers/partition.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica, Ownership, Span } from '../../common/ports/local-replica.ts';

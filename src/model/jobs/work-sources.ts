@@ -2,8 +2,8 @@
  * The tasks behind each kind of register that has its `work` bit set. Keys and uploads are swept separately, so that an
  * outbox backlog of any size does not delay garbage collection.
  */
-import { getPrefixUpperBound } from '../../common/domain/name-order.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import { getPrefixUpperBound } from '../../common/domain/registers/name-order.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import { getBucketName } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';

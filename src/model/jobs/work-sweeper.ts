@@ -3,8 +3,8 @@
  * in a restart or a rebalance, and the cost of a sweep follows the amount of work. The owner of a register acts first,
  * and each further replica after a delay, in case the owner lacks the record. Source: protocol#outbox.
  */
-import { equalBallots, formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
-import { compareNames } from '../../common/domain/name-order.ts';
+import { equalBallots, formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/registers/ballot.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalEntry, LocalReplica } from '../../common/ports/local-replica.ts';

@@ -3,7 +3,7 @@
  * resumes after the last entry by name and sequence number, regardless of concurrent writes.
  */
 import pMap from 'p-map';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_OBJECT_KEY_BYTES, SKIP_PAGE_SIZE } from '../../common/domain/limits.ts';
 import {
   encodeCursor,
@@ -12,19 +12,19 @@ import {
   parseCursor,
   type ListLowerBound,
   type ListPosition,
-} from '../../common/domain/list-cursor.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
-import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
-import { compareNames } from '../../common/domain/name-order.ts';
+} from '../../common/domain/registers/list-cursor.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
+import { createNoSuchBucketError } from '../../common/domain/errors/model-error.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
 import {
   throwIfDisconnected,
   type ListOutcome,
   type ListRequest,
   type IsClientWaiting,
   type Meta,
-} from '../../common/domain/object-operation.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
-import { isReservedName } from '../../common/domain/reserved-name.ts';
+} from '../../common/domain/registers/object-operation.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
+import { isReservedName } from '../../common/domain/registers/reserved-name.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';

@@ -5,18 +5,18 @@
  * promoted version keeps its row, so every version below the head's current one is then in a row unless it was deleted.
  * Each version's `prev` bounds the next read, which skips the rows of newer versions. Source: protocol#objects.
  */
-import { assertDefined } from '../../common/domain/assert.ts';
-import { getResumeBound, parseCursor, type ListLowerBound } from '../../common/domain/list-cursor.ts';
-import { compareNames } from '../../common/domain/name-order.ts';
-import type { ListedObject } from '../../common/domain/object-operation.ts';
-import { PARTITION_KEY_END } from '../../common/domain/partition.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
+import { getResumeBound, parseCursor, type ListLowerBound } from '../../common/domain/registers/list-cursor.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
+import type { ListedObject } from '../../common/domain/registers/object-operation.ts';
+import { PARTITION_KEY_END } from '../../common/domain/registers/partition.ts';
 import type { Version } from '../records/object-version.ts';
 import { decodeVersionRow } from '../records/record-codec.ts';
 import { overlayPending, type Head } from '../records/records.ts';
 import { parseRowName, formatRowName, getTablePrefix, toVersionRow } from '../records/row-names.ts';
 import { readPage } from '../records/scan.ts';
 import { invertSeq, type Seq } from '../records/seq.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 import { describeLostVersion } from '../records/lost-versions.ts';
 
 type Bound = NonNullable<ListLowerBound>;

@@ -1,9 +1,9 @@
 /** Reads object versions. Reads never help writers: they overlay the head's pending changes instead. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { getLostRecord, RecordLostError } from '../../common/domain/lost-record.ts';
-import type { BodyReader, ByteRange, GetRequest } from '../../common/domain/object-operation.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { getLostRecord, RecordLostError } from '../../common/domain/registers/lost-record.ts';
+import type { BodyReader, ByteRange, GetRequest } from '../../common/domain/registers/object-operation.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
 import { splitName } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';

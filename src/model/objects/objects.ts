@@ -1,10 +1,10 @@
 /** The object operations behind every API. Each change is one transaction (transaction.ts) with one plan (plans.ts). */
 import { hash } from 'node:crypto';
-import { formatBallot } from '../../common/domain/ballot.ts';
-import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import { formatBallot } from '../../common/domain/registers/ballot.ts';
+import { DhtError, type ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES, MIN_CODED_BODY_BYTES } from '../../common/domain/limits.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
-import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/object-operation.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
+import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/registers/object-operation.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
 import { getCanonicalId } from '../../iam/access/principal.ts';
 import type { Bucket } from '../buckets/bucket.ts';

@@ -3,14 +3,14 @@
  * stateless: each call handles one page of the version listing. See docs/reference/rewind.md.
  */
 import pMap from 'p-map';
-import { REWIND_OUTCOMES, type RewindOutcome } from '../../common/domain/api-types.ts';
-import { getBallotWallMs } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { REWIND_OUTCOMES, type RewindOutcome } from '../../common/domain/http/api-types.ts';
+import { getBallotWallMs } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
-import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
+import type { IsClientWaiting } from '../../common/domain/registers/object-operation.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';

@@ -1,5 +1,5 @@
 /** Readers that find lost data in their first `next`, before a response has started. Source: protocol#lost-bodies. */
-import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/registers/object-operation.ts';
 
 /** Runs `check` before the first chunk. It should end early once `isCanceled` returns true. */
 export function checkFirst(reader: BodyReader, check: (isCanceled: () => boolean) => Promise<void>): BodyReader {

@@ -1,6 +1,6 @@
 /** Object checksums. Source: [S3] "Checking object integrity". */
 import { hash } from 'node:crypto';
-import { DIGEST_ALGORITHMS } from '../../common/domain/digests.ts';
+import { DIGEST_ALGORITHMS } from '../../common/domain/bodies/digests.ts';
 import { combineCrcs } from '../../common/encoding/crc.ts';
 import { isCrc, startChecksum } from '../../common/encoding/digest-set.ts';
 

@@ -3,8 +3,8 @@
  * their order and their sizes to the object. The authenticated fields are part of the stored format.
  */
 import { timingSafeEqual } from 'node:crypto';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { Ciphers, Encryption, ObjectCipher } from '../encryption/object-cipher.ts';
 import type { ChecksumValue } from './checksums.ts';
 import type { ObjectContent } from './object-version.ts';

@@ -3,10 +3,10 @@
  * size of a single-part object and the time of the last change are known. A stand-in is stored only in a head, when a
  * version whose row is lost becomes current. Source: protocol#lost-records.
  */
-import { formatBallot, getBallotWallMs } from '../../common/domain/ballot.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { RECORD_LOST } from '../../common/domain/lost-record.ts';
+import { formatBallot, getBallotWallMs } from '../../common/domain/registers/ballot.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { RECORD_LOST } from '../../common/domain/registers/lost-record.ts';
 import { NO_PROTECTION, type Version } from './object-version.ts';
 import { EMPTY_HEAD, type Head } from './records.ts';
 import { formatVersionId, NULL_VERSION_ID, toSeq, type Seq } from './seq.ts';

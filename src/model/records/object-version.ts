@@ -1,5 +1,5 @@
 /** The typed object version that every API reads and writes. All property names are part of the stored format. */
-import type { Meta } from '../../common/domain/object-operation.ts';
+import type { Meta } from '../../common/domain/registers/object-operation.ts';
 import type { ConfirmedMs } from '../../common/domain/instant.ts';
 import type { Acl } from '../../iam/access/acl.ts';
 import type { Encryption } from '../encryption/object-cipher.ts';

@@ -2,12 +2,12 @@
  * Encodes heads and rows as register records. The value is JSON. The content type and user metadata of a version use
  * the record's own fields, where they need no escaping.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES } from '../../common/domain/limits.ts';
-import { isLostRecord, RecordLostError } from '../../common/domain/lost-record.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
-import type { RegisterChange, RegisterWrite } from '../../common/domain/register-update.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { isLostRecord, RecordLostError } from '../../common/domain/registers/lost-record.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
+import type { RegisterChange, RegisterWrite } from '../../common/domain/registers/register-update.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import {
   NO_PROTECTION,
   type DeleteMarker,

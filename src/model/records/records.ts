@@ -3,7 +3,7 @@
  * registers are rows, and writing a row never changes the key's versions. All property names are part of the stored
  * format. Source: protocol#objects.
  */
-import { getBallotWallMs } from '../../common/domain/ballot.ts';
+import { getBallotWallMs } from '../../common/domain/registers/ballot.ts';
 import {
   withProtection,
   type ObjectMetadata,

@@ -3,7 +3,12 @@
  * name of its head and the partition key of its rows. These names are part of the stored format.
  */
 import { hash } from 'node:crypto';
-import { findPartitionKey, PARTITION_KEY_END, ROW_PREFIX, TABLE_CODES } from '../../common/domain/partition.ts';
+import {
+  findPartitionKey,
+  PARTITION_KEY_END,
+  ROW_PREFIX,
+  TABLE_CODES,
+} from '../../common/domain/registers/partition.ts';
 import { invertSeq, type Seq } from './seq.ts';
 
 export type Table = keyof typeof TABLE_CODES;

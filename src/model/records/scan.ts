@@ -1,4 +1,4 @@
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import {
   throwIfDisconnected,
@@ -6,9 +6,9 @@ import {
   type ListOutcome,
   type ListRequest,
   type IsClientWaiting,
-} from '../../common/domain/object-operation.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+} from '../../common/domain/registers/object-operation.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 
 export interface ScannedRecord {
   readonly name: string;

@@ -1,5 +1,5 @@
 /** Sequence numbers, which order the commits to one register, and the S3 version IDs that are derived from them. */
-import { formatHlc, type Ballot } from '../../common/domain/ballot.ts';
+import { formatHlc, type Ballot } from '../../common/domain/registers/ballot.ts';
 
 /** The epoch and clock of a commit's ballot in fixed-width hex, so sequence numbers compare as strings. */
 export type Seq = string;

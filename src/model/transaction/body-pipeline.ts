@@ -1,9 +1,9 @@
 /** The one path by which client data reaches the replicas: quota, digests, encryption and staging. */
-import { assert } from '../../common/domain/assert.ts';
-import type { BodyAlgorithm, DigestAlgorithm, Digests } from '../../common/domain/digests.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { BodySource } from '../../common/domain/object-operation.ts';
-import type { Registers, StagedBody } from '../../common/domain/register-update.ts';
+import { assert } from '../../common/domain/errors/assert.ts';
+import type { BodyAlgorithm, DigestAlgorithm, Digests } from '../../common/domain/bodies/digests.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import type { BodySource } from '../../common/domain/registers/object-operation.ts';
+import type { Registers, StagedBody } from '../../common/domain/registers/register-update.ts';
 import { isBlake3Accelerated } from '../../common/encoding/blake3.ts';
 import { formatDigest, getDigestHex } from '../../common/encoding/body-digest.ts';
 import { computeDigests } from '../../common/encoding/digest-set.ts';

@@ -2,7 +2,7 @@
  * Keeps the commits that this node coordinates in memory, for the buckets that a listener has recently polled. Each
  * poll renews a lease, so nothing is stored or recorded without a listener. Best effort. Source: protocol#outbox.
  */
-import { MAX_CHANGES_PER_PAGE, type ChangePage } from '../../common/domain/change-feed.ts';
+import { MAX_CHANGES_PER_PAGE, type ChangePage } from '../../common/domain/targets/change-feed.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import type { ChangeEvent } from '../records/records.ts';

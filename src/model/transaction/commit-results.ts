@@ -1,6 +1,6 @@
 /** Interprets a commit for the client and for the bucket's quota. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { isOutcomeUnknown } from '../../common/domain/register-update.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { isOutcomeUnknown } from '../../common/domain/registers/register-update.ts';
 import type { Bucket, StorageAmount } from '../buckets/bucket.ts';
 import type { QuotaRequest, QuotaReservation, Quotas } from '../buckets/quotas.ts';
 import { NO_STORAGE } from '../buckets/usage.ts';

@@ -1,6 +1,6 @@
 /** The checks that a transaction repeats on the version that it is about to change: access and preconditions. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { createNoSuchBucketError, ModelError } from '../../common/domain/model-error.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { createNoSuchBucketError, ModelError } from '../../common/domain/errors/model-error.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
 import { BUILT_IN_BUCKET, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';

@@ -1,7 +1,7 @@
 /** Computes the digests of a streamed body as it is read: in a worker thread if one is available, or else in place. */
-import { assert } from '../../common/domain/assert.ts';
-import type { DigestAlgorithm, Digests } from '../../common/domain/digests.ts';
-import type { BodySource } from '../../common/domain/object-operation.ts';
+import { assert } from '../../common/domain/errors/assert.ts';
+import type { DigestAlgorithm, Digests } from '../../common/domain/bodies/digests.ts';
+import type { BodySource } from '../../common/domain/registers/object-operation.ts';
 import { DigestSet } from '../../common/encoding/digest-set.ts';
 import type { DigestStream, DigestWorkers } from '../../common/ports/digest-workers.ts';
 

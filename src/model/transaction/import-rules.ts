@@ -1,5 +1,5 @@
 /** Keeps an import from hiding, replacing or reordering what clients wrote. Source: docs/internals/import.md. */
-import { ModelError } from '../../common/domain/model-error.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
 import { getImportOrigin, type Retention, type Version } from '../records/object-version.ts';
 import { NULL_VERSION_ID } from '../records/seq.ts';
 import { isRetentionActive, type WriteTime } from './write-time.ts';

@@ -1,6 +1,6 @@
 /** Reads and writes the head and rows of one object key. Every method throws DhtError if it cannot reach a quorum. */
-import { equalBallots, type Ballot } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { equalBallots, type Ballot } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import {
   getLostRecord,
@@ -9,8 +9,8 @@ import {
   isLostRecord,
   RECORD_LOST,
   RecordLostError,
-} from '../../common/domain/lost-record.ts';
-import type { GetOutcome, GetRequest } from '../../common/domain/object-operation.ts';
+} from '../../common/domain/registers/lost-record.ts';
+import type { GetOutcome, GetRequest } from '../../common/domain/registers/object-operation.ts';
 import {
   KEEP,
   type RegisterChange,
@@ -18,8 +18,8 @@ import {
   type RegisterState,
   type StagedBody,
   type UpdateRequest,
-} from '../../common/domain/register-update.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+} from '../../common/domain/registers/register-update.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import { describeLostVersion, isLostVersion } from '../records/lost-versions.ts';
 import { withProtection, type Version } from '../records/object-version.ts';
 import {

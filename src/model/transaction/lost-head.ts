@@ -3,11 +3,11 @@
  * is a compare-and-swap on the version's row. The head itself is never replaced: it may have a lock, and may become
  * readable again. Source: protocol#lost-records.
  */
-import { equalBallots } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { RecordLostError } from '../../common/domain/lost-record.ts';
-import { KEEP, type RegisterChange, type RegisterState } from '../../common/domain/register-update.ts';
-import { UNKNOWN_DIGEST, type LiveRecord } from '../../common/domain/stored-object.ts';
+import { equalBallots } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { RecordLostError } from '../../common/domain/registers/lost-record.ts';
+import { KEEP, type RegisterChange, type RegisterState } from '../../common/domain/registers/register-update.ts';
+import { UNKNOWN_DIGEST, type LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import { areComparable } from '../../common/encoding/body-digest.ts';
 import { describeLostHead } from '../records/lost-versions.ts';
 import type { Version } from '../records/object-version.ts';

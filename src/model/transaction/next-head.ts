@@ -1,5 +1,5 @@
 /** Builds the head that commits a planned change, including its outbox entries. Pure. Source: protocol#outbox. */
-import { formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
+import { formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import { findNotificationRule, getTargetId } from '../buckets/notification-rules.ts';
 import type { Version } from '../records/object-version.ts';

@@ -3,9 +3,9 @@
  * change to commit, or null to change nothing. It throws ModelError if the request must be rejected. transaction.ts
  * runs plans. Source: protocol#objects.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { getLostRecord, isDataLost } from '../../common/domain/lost-record.ts';
-import { createNoSuchUploadError, ModelError } from '../../common/domain/model-error.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { getLostRecord, isDataLost } from '../../common/domain/registers/lost-record.ts';
+import { createNoSuchUploadError, ModelError } from '../../common/domain/errors/model-error.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import { DAY_MS } from '../buckets/lifecycle-rules.ts';
 import { isProtectedEtag, type Ciphers } from '../encryption/object-cipher.ts';

@@ -11,20 +11,20 @@
  * Source: protocol#objects.
  */
 import { hash } from 'node:crypto';
-import { equalBallots, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { equalBallots, getBallotWallMs, type Ballot } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { ID_HEX_LENGTH, type OpId } from '../../common/domain/ids.ts';
-import { getLostRecord, ignoreLost, isDataLost, isLostRecord } from '../../common/domain/lost-record.ts';
-import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
-import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/object-operation.ts';
+import { getLostRecord, ignoreLost, isDataLost, isLostRecord } from '../../common/domain/registers/lost-record.ts';
+import { createNoSuchBucketError } from '../../common/domain/errors/model-error.ts';
+import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/registers/object-operation.ts';
 import {
   KEEP,
   type Registers,
   type StagedBody,
   type UpdateOutcome,
   type UpdateRequest,
-} from '../../common/domain/register-update.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+} from '../../common/domain/registers/register-update.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
 import { BUILT_IN_BUCKET, getBucketName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';

@@ -1,6 +1,6 @@
 /** The times by which a write is dated and by which it may end a retention period. Source: protocol#time. */
-import { getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getBallotWallMs, type Ballot } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { ConfirmedMs } from '../../common/domain/instant.ts';
 import { MAX_CLOCK_ERROR_MS } from '../../common/domain/limits.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';

@@ -1,5 +1,5 @@
 /** Validates a CompleteMultipartUpload request against the uploaded parts, with their digests in plaintext. Pure. */
-import { ModelError } from '../../common/domain/model-error.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
 import {
   combineChecksums,
   combineEtags,

@@ -1,6 +1,6 @@
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { isDataLost } from '../../common/domain/lost-record.ts';
-import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { isDataLost } from '../../common/domain/registers/lost-record.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/registers/object-operation.ts';
 import type { ManifestPart } from './upload-records.ts';
 
 export interface PartSlice {

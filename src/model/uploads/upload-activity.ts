@@ -4,8 +4,8 @@
  * A renewal commits through the key's head, as the abort does. Source: protocol#objects.
  */
 import pMap from 'p-map';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
-import { createNoSuchUploadError } from '../../common/domain/model-error.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
+import { createNoSuchUploadError } from '../../common/domain/errors/model-error.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Buckets } from '../buckets/buckets.ts';

@@ -7,12 +7,12 @@
  * nodes may collect the same row, and may be paused or crash at any step. Source: protocol#objects.
  */
 import pMap from 'p-map';
-import { getBallotWallMs } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getBallotWallMs } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { DownloadProbe } from '../../common/ports/download-probe.ts';
 import type { Buckets } from '../buckets/buckets.ts';

@@ -1,11 +1,11 @@
 /** Reads multipart objects. A version names the manifest of its upload, which lists parts that never change. */
 import { LRUCache } from 'lru-cache';
 import pMap from 'p-map';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import { isDataLost } from '../../common/domain/lost-record.ts';
-import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import { isDataLost } from '../../common/domain/registers/lost-record.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/registers/object-operation.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';

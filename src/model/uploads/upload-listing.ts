@@ -1,15 +1,15 @@
 /** Lists a bucket's open multipart uploads. @see S3 API Reference, ListMultipartUploads */
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import { isLostRecord } from '../../common/domain/lost-record.ts';
-import { compareNames, getPrefixUpperBound } from '../../common/domain/name-order.ts';
-import { PARTITION_KEY_END } from '../../common/domain/partition.ts';
+import { isLostRecord } from '../../common/domain/registers/lost-record.ts';
+import { compareNames, getPrefixUpperBound } from '../../common/domain/registers/name-order.ts';
+import { PARTITION_KEY_END } from '../../common/domain/registers/partition.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import { decodeRow } from '../records/record-codec.ts';
 import { getTablePrefix } from '../records/row-names.ts';
 import { scanRecords, stopOnDisconnect } from '../records/scan.ts';
 import type { UploadEntry } from './upload-records.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
-import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
+import type { IsClientWaiting } from '../../common/domain/registers/object-operation.ts';
 
 /** An empty string omits the parameter. */
 export interface UploadQuery {

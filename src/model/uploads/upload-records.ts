@@ -12,8 +12,8 @@
  * its work bit set, so that upload-collector.ts visits it even if its writer crashes. Source: protocol#objects.
  */
 import { hash } from 'node:crypto';
-import type { RegisterWrite } from '../../common/domain/register-update.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import type { RegisterWrite } from '../../common/domain/registers/register-update.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import { splitName } from '../buckets/bucket.ts';
 import type { Encryption } from '../encryption/object-cipher.ts';
 import type { ChecksumAlgorithm, ChecksumType, ChecksumValue } from '../records/checksums.ts';

@@ -1,16 +1,16 @@
 /** Reads and writes the rows of one multipart upload. Every method throws DhtError if it cannot reach a quorum. */
-import { getBallotWallMs, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getBallotWallMs, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import { ignoreLost, isLostRecord } from '../../common/domain/lost-record.ts';
+import { ignoreLost, isLostRecord } from '../../common/domain/registers/lost-record.ts';
 import {
   KEEP,
   type RegisterChange,
   type Registers,
   type RegisterWrite,
   type UpdateRequest,
-} from '../../common/domain/register-update.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+} from '../../common/domain/registers/register-update.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import { decodeRow, encodeUploadRow } from '../records/record-codec.ts';
 import { EMPTY_HEAD } from '../records/records.ts';
 import { scanRecords, type ScannedRecord } from '../records/scan.ts';

@@ -3,11 +3,15 @@
  * through the key's head, so exactly one of them wins, and upload-collector.ts then deletes whatever is unused.
  * Source: protocol#objects.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_RECORD_VALUE_BYTES } from '../../common/domain/limits.ts';
-import { isLostRecord } from '../../common/domain/lost-record.ts';
-import { createNoSuchBucketError, createNoSuchUploadError, ModelError } from '../../common/domain/model-error.ts';
-import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
+import { isLostRecord } from '../../common/domain/registers/lost-record.ts';
+import {
+  createNoSuchBucketError,
+  createNoSuchUploadError,
+  ModelError,
+} from '../../common/domain/errors/model-error.ts';
+import type { IsClientWaiting } from '../../common/domain/registers/object-operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Authorization } from '../../iam/access/decision.ts';

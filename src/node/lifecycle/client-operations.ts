@@ -1,13 +1,13 @@
-import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import type { GetOutcome, GetRequest } from '../../common/domain/object-operation.ts';
-import type { Registers, UpdateOutcome, UpdateRequest } from '../../common/domain/register-update.ts';
-import { isReservedName } from '../../common/domain/reserved-name.ts';
+import type { GetOutcome, GetRequest } from '../../common/domain/registers/object-operation.ts';
+import type { Registers, UpdateOutcome, UpdateRequest } from '../../common/domain/registers/register-update.ts';
+import { isReservedName } from '../../common/domain/registers/reserved-name.ts';
 import type { ClientOperation } from '../../common/pacing/background-throttle.ts';
-import { FENCED_REASON } from '../status/cluster-conflict.ts';
+import { FENCED_REASON } from '../status/health/cluster-conflict.ts';
 import type { NodeContext } from './node-context.ts';
-import { STALLED_REASON, type StatusReporter } from './status-reporter.ts';
+import { STALLED_REASON, type StatusReporter } from './monitoring/status-reporter.ts';
 
 type NotReady<K extends string> = Promise<{ kind: K; code: ErrorCode; detail: string }>;
 

@@ -10,16 +10,16 @@
  * - A disk failure terminates the node as `failed`.
  * - If its log has lost acknowledged writes, the node terminates as `identity-lost` and needs a new node ID.
  */
-import type { DriveServiceJson, IndexCapacityJson, UnusedSpaceJson } from '../../common/domain/api-types.ts';
-import { assertDefined } from '../../common/domain/assert.ts';
-import type { DependencyOutage } from '../../common/domain/dependency.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { Layout, RecoveryRecord } from '../../common/domain/layout.ts';
+import type { DriveServiceJson, IndexCapacityJson, UnusedSpaceJson } from '../../common/domain/http/api-types.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
+import type { DependencyOutage } from '../../common/domain/status/dependency.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import type { Layout, RecoveryRecord } from '../../common/domain/cluster/layout.ts';
 import { assertLimits } from '../../common/domain/limits.ts';
-import { parseAddress } from '../../common/domain/node-address.ts';
-import type { ByteRange } from '../../common/domain/object-operation.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { parseAddress } from '../../common/domain/cluster/node-address.ts';
+import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-checker.ts';
@@ -46,40 +46,40 @@ import type {
   TopologyRequest,
 } from '../status/node-service.ts';
 import { indexReports } from '../status/report-collector.ts';
-import type { StopSafety } from '../status/stop-safety.ts';
-import { countPlacedOutages } from '../status/tolerance.ts';
-import { registerRepairGauges } from '../status/repair-gauges.ts';
-import { registerClockMetrics } from '../status/clock-report.ts';
-import { registerClusterHealthMetrics } from '../status/cluster-health-metrics.ts';
+import type { StopSafety } from '../status/health/stop-safety.ts';
+import { countPlacedOutages } from '../status/health/tolerance.ts';
+import { registerRepairGauges } from '../status/health/repair-gauges.ts';
+import { registerClockMetrics } from '../status/health/clock-report.ts';
+import { registerClusterHealthMetrics } from '../status/health/cluster-health-metrics.ts';
 import { createClientOperations } from './client-operations.ts';
 import { UngatedLayout } from './legacy/ungated-layout.ts';
-import type { FsckSource } from './local-report.ts';
-import { isSoleMember, MembershipCommands } from './membership-commands.ts';
+import type { FsckSource } from './monitoring/local-report.ts';
+import { isSoleMember, MembershipCommands } from './administration/membership-commands.ts';
 import { DriveNames } from '../status/drive-names.ts';
-import { fetchChanges } from '../status/changes.ts';
-import type { ChangeFetcher, FeedMember } from '../../common/domain/change-feed.ts';
-import type { LostItems } from '../../common/domain/lost-items.ts';
+import { fetchChanges } from '../status/events/changes.ts';
+import type { ChangeFetcher, FeedMember } from '../../common/domain/targets/change-feed.ts';
+import type { LostItems } from '../../common/domain/status/lost-items.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { DownloadProbe } from '../../common/ports/download-probe.ts';
-import { fetchUnusedSpace } from '../status/unused-space.ts';
-import { fetchActivity, type ClusterActivity } from '../status/activity.ts';
-import { fetchLostItems, type LostItemPage } from '../status/lost-item-pages.ts';
+import { fetchUnusedSpace } from '../status/capacity/unused-space.ts';
+import { fetchActivity, type ClusterActivity } from '../status/events/activity.ts';
+import { fetchLostItems, type LostItemPage } from '../status/objects/lost-item-pages.ts';
 import { confirmNoDownloads } from './download-probe.ts';
-import { serviceDrive } from './drive-service.ts';
+import { serviceDrive } from './administration/drive-service.ts';
 import { assembleNode, type NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
-import { registerNodeCounters, type NodeCounters } from './node-counters.ts';
+import { registerNodeCounters, type NodeCounters } from './metrics/node-counters.ts';
 import type { NodeEvents } from './node-events.ts';
-import { registerNodeGauges } from './node-gauges.ts';
-import { NodeMonitor } from './node-monitor.ts';
+import { registerNodeGauges } from './metrics/node-gauges.ts';
+import { NodeMonitor } from './monitoring/node-monitor.ts';
 import type { NodeDeps, NodeTermination, NodeOptions } from './node-options.ts';
 import { NodeReplica } from './node-replica.ts';
 import { getNodeDirectory } from './node-storage.ts';
-import { NodeVersionGate } from './node-version-gate.ts';
-import { findUnfinishedRestore } from './pending-restore.ts';
-import { JoinAndLayoutMetrics } from './join-and-layout-metrics.ts';
-import { StatusReporter } from './status-reporter.ts';
-import { registerMaintenanceMetrics } from './maintenance-metrics.ts';
+import { NodeVersionGate } from './administration/node-version-gate.ts';
+import { findUnfinishedRestore } from './startup/pending-restore.ts';
+import { JoinAndLayoutMetrics } from './metrics/join-and-layout-metrics.ts';
+import { StatusReporter } from './monitoring/status-reporter.ts';
+import { registerMaintenanceMetrics } from './metrics/maintenance-metrics.ts';
 
 export class DhtNode implements NodeService {
   readonly objects: Registers;

@@ -1,9 +1,9 @@
 /** Asks all members whether they are downloading a deleted multipart object. Source: protocol#objects. */
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findReplicasOfName } from '../../cluster/ring/placement.ts';
-import { formatBallot } from '../../common/domain/ballot.ts';
-import { objectKey } from '../../common/domain/hasher.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import { formatBallot } from '../../common/domain/registers/ballot.ts';
+import { objectKey } from '../../common/domain/cluster/hasher.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import type { DeletedUpload } from '../../common/ports/download-probe.ts';
 import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 

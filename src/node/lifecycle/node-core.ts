@@ -2,15 +2,15 @@
  * The protocol components of a node, independent of how storage and transport are implemented. Production uses the
  * on-disk log and TCP connections; simulations may use in-memory versions of both.
  */
-import type { NodeActivity } from '../../common/domain/activity.ts';
-import type { ChangeReader } from '../../common/domain/change-feed.ts';
+import type { NodeActivity } from '../../common/domain/status/activity.ts';
+import type { ChangeReader } from '../../common/domain/targets/change-feed.ts';
 import type { DownloadCheck } from '../../common/ports/download-probe.ts';
 import type { DecoderWorkers } from '../../common/ports/digest-workers.ts';
-import type { DriveControl } from '../../common/domain/drive-control.ts';
-import { LostItems } from '../../common/domain/lost-items.ts';
+import type { DriveControl } from '../../common/domain/drives/drive-control.ts';
+import { LostItems } from '../../common/domain/status/lost-items.ts';
 import type { BodySweeper } from '../../kv/bodies/body-sweeper.ts';
 import { Transfers } from '../../kv/bodies/transfers.ts';
-import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import type { PeerIdentity } from '../../common/domain/cluster/peer-identity.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import { replaceWallTime } from '../../common/ports/cluster-time.ts';
 import type { SiblingDrives } from '../../common/ports/sibling-drives.ts';
@@ -25,8 +25,8 @@ import { ShardSweeper } from '../../kv/replication/shard-sweeper.ts';
 import { Replication } from '../../kv/replication/replication.ts';
 import type { CapacityReply, PeersReply } from '../../rpc/protocol/message.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
-import { ClockMonitor } from './clock-monitor.ts';
-import { DriveAgent } from './drive-agent.ts';
+import { ClockMonitor } from './monitoring/clock-monitor.ts';
+import { DriveAgent } from './administration/drive-agent.ts';
 import type { NodeTuning } from './node-tuning.ts';
 import { RequestRouter, type HealthService, type RequestRouterDeps } from './request-router.ts';
 

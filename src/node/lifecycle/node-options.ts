@@ -2,17 +2,17 @@
  * Configuration and dependencies of a node. There are no defaults here: production derives the values from the
  * settings, and the simulator supplies its own.
  */
-import type { NodeActivity } from '../../common/domain/activity.ts';
-import type { ChangeReader } from '../../common/domain/change-feed.ts';
+import type { NodeActivity } from '../../common/domain/status/activity.ts';
+import type { ChangeReader } from '../../common/domain/targets/change-feed.ts';
 import type { DownloadCheck } from '../../common/ports/download-probe.ts';
 import type { DecoderWorkers } from '../../common/ports/digest-workers.ts';
-import type { WeightPolicy } from '../../common/domain/topology.ts';
-import type { DriveControl } from '../../common/domain/drive-control.ts';
-import type { DeploymentStyle } from '../../common/domain/deployment-style.ts';
-import type { ErasureCode } from '../../common/domain/erasure-code.ts';
-import type { ErrorCode } from '../../common/domain/error-catalog.ts';
-import type { MemberDrive } from '../../common/domain/member-drive.ts';
-import type { NodeAddress } from '../../common/domain/node-address.ts';
+import type { WeightPolicy } from '../../common/domain/cluster/topology.ts';
+import type { DriveControl } from '../../common/domain/drives/drive-control.ts';
+import type { DeploymentStyle } from '../../common/domain/status/deployment-style.ts';
+import type { ErasureCode } from '../../common/domain/bodies/erasure-code.ts';
+import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
+import type { MemberDrive } from '../../common/domain/drives/member-drive.ts';
+import type { NodeAddress } from '../../common/domain/cluster/node-address.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { ByteNetwork } from '../../common/ports/byte-network.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -23,8 +23,8 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { SiblingDrives } from '../../common/ports/sibling-drives.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { VersionSpan } from '../../common/domain/protocol-versions.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import type { VersionSpan } from '../../common/domain/cluster/protocol-versions.ts';
 import type { DriveFault } from '../../rpc/protocol/health-messages.ts';
 import type { NodeTuning } from './node-tuning.ts';
 

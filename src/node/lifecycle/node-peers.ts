@@ -1,10 +1,10 @@
 /** Creates the node's peer client and peer server, and the identity that both present to peers. */
-import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import type { PeerIdentity } from '../../common/domain/cluster/peer-identity.ts';
 import { AddressDiscovery } from '../../cluster/membership/driver/address-discovery.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import { getMinVersion } from '../../common/domain/protocol-versions.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import { getMinVersion } from '../../common/domain/cluster/protocol-versions.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import { AddressBook } from '../../rpc/peer/address-book.ts';
 import { DialBacks } from '../../rpc/peer/dial-backs.ts';
@@ -17,8 +17,8 @@ import { PeerClient } from '../../rpc/peer/peer-client.ts';
 import { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import { PeerServer } from '../../rpc/peer/peer-server.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
-import { ClusterConflicts, type ClusterConflictsDeps } from './cluster-conflicts.ts';
-import { createDetachedNode } from './detached-node.ts';
+import { ClusterConflicts, type ClusterConflictsDeps } from './monitoring/cluster-conflicts.ts';
+import { createDetachedNode } from './startup/detached-node.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
 
 /** No peer dials this address or has this ID, so a handshake with it changes nothing that a peer trusts. */

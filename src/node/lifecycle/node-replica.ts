@@ -4,11 +4,16 @@ import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
 import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { computeObjectKey } from '../../common/domain/hasher.ts';
-import { isLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
-import { getKeyPosition, getRingSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { computeObjectKey } from '../../common/domain/cluster/hasher.ts';
+import { isLostRecord, RECORD_LOST } from '../../common/domain/registers/lost-record.ts';
+import {
+  getKeyPosition,
+  getRingSize,
+  type Position,
+  type TokenRange,
+} from '../../common/domain/cluster/ring-position.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type {
   LocalBatch,

@@ -1,8 +1,8 @@
 /** Opens the node's store and monitors its data volume for failures and stalls. */
-import type { NodeAddress } from '../../common/domain/node-address.ts';
+import type { NodeAddress } from '../../common/domain/cluster/node-address.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
-import { isInUseError, LOCK_WAIT_REASON } from '../../common/domain/lock-files.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { isInUseError, LOCK_WAIT_REASON } from '../../common/domain/drives/lock-files.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import { formatDiskError } from '../../storage/bodies/disk-errors.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
@@ -10,9 +10,9 @@ import { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import { DirectoryGuard } from '../../storage/volume/directory-guard.ts';
 import { DiskMonitor } from '../../storage/volume/disk-monitor.ts';
 import type { NodeEvents } from './node-events.ts';
-import type { NodeCounters } from './node-counters.ts';
+import type { NodeCounters } from './metrics/node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
-import { openNodeStore } from './open-store.ts';
+import { openNodeStore } from './startup/open-store.ts';
 
 export interface NodeStorageDeps {
   readonly counters: NodeCounters;

@@ -4,7 +4,7 @@
  */
 import type { HotKeyHistoryOptions } from '../../kv/replication/hot-key-history.ts';
 import type { BackgroundRateOptions } from '../../common/pacing/background-throttle.ts';
-import { BODY_LIMITS, type BodyLimits } from '../../common/domain/body-limits.ts';
+import { BODY_LIMITS, type BodyLimits } from '../../common/domain/bodies/body-limits.ts';
 import { MEMBERSHIP_TIMES, type MembershipTimes } from '../../cluster/membership/membership-options.ts';
 import type { PeerOptions } from '../../rpc/peer/peer-options.ts';
 import type { AntiEntropyOptions } from '../../kv/repair/anti-entropy.ts';
@@ -28,7 +28,7 @@ import type { LocalStoreOptions } from '../../storage/local-store.ts';
 import type { ScrubTuning } from '../../storage/scrub.ts';
 import type { BodyDownloadOptions } from '../../kv/bodies/download.ts';
 import type { RemoteBodyReaderOptions } from '../../kv/bodies/body-reader.ts';
-import type { CorruptLogStartupOptions } from './corrupt-log-startup.ts';
+import type { CorruptLogStartupOptions } from './startup/corrupt-log-startup.ts';
 
 export type StoreTuning = Pick<
   LocalStoreOptions,

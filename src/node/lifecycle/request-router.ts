@@ -3,15 +3,15 @@
  * is seed discovery, `caught` reports catch-up progress, `position-check` detects a rolled-back log, `page` streams
  * records, `missed` delivers hints, `receipts` requests acknowledgments, and `erase` purges tombstones.
  */
-import type { NodeActivity } from '../../common/domain/activity.ts';
-import type { ChangeReader } from '../../common/domain/change-feed.ts';
+import type { NodeActivity } from '../../common/domain/status/activity.ts';
+import type { ChangeReader } from '../../common/domain/targets/change-feed.ts';
 import type { DownloadCheck } from '../../common/ports/download-probe.ts';
-import { assertNever } from '../../common/domain/assert.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { LostItem } from '../../common/domain/lost-items.ts';
+import { assertNever } from '../../common/domain/errors/assert.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import type { LostItem } from '../../common/domain/status/lost-items.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
-import { isSystemName, SYSTEM_PREFIX } from '../../common/domain/partition.ts';
-import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import { isSystemName, SYSTEM_PREFIX } from '../../common/domain/registers/partition.ts';
+import type { PeerIdentity } from '../../common/domain/cluster/peer-identity.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
 import type {
   CapacityReply,
@@ -30,9 +30,9 @@ import type { Repair } from '../../kv/repair/repair.ts';
 import type { SystemRecordService } from '../../kv/repair/system/system-records.ts';
 import { createRestorePendingError } from '../../kv/repair/system/system-source.ts';
 import type { Replication, ReplicationRequest } from '../../kv/replication/replication.ts';
-import type { ClockMonitor } from './clock-monitor.ts';
-import type { MemberDrives } from './member-drives.ts';
-import type { DriveAgent } from './drive-agent.ts';
+import type { ClockMonitor } from './monitoring/clock-monitor.ts';
+import type { MemberDrives } from './monitoring/member-drives.ts';
+import type { DriveAgent } from './administration/drive-agent.ts';
 
 export interface HealthService {
   /** Returns this node's report, optionally after starting an anti-entropy pass. */

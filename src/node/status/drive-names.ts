@@ -1,8 +1,8 @@
 /** Names members as their operator knows them: by host and path. */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import type { MemberDrive } from '../../common/domain/member-drive.ts';
-import { parseAddress } from '../../common/domain/node-address.ts';
+import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
+import type { MemberDrive } from '../../common/domain/drives/member-drive.ts';
+import { parseAddress } from '../../common/domain/cluster/node-address.ts';
 import type { DriveFault } from '../../rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 

@@ -1,11 +1,11 @@
 /** User-facing status messages about down members, node removal and disaster recovery. */
-import { formatDuration } from '../../common/domain/duration-text.ts';
+import { formatDuration } from '../../common/domain/formatting/duration-text.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import { getRestoreId, SALVAGE_AUTHOR } from '../../common/domain/restore.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import { getRestoreId, SALVAGE_AUTHOR } from '../../common/domain/cluster/restore.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { describeRemovalGuard, type DownMember, type RemovalDecision } from '../../cluster/layout/automatic-removal.ts';
-import type { DeploymentStyle } from '../../common/domain/deployment-style.ts';
-import { isMajority } from '../../common/domain/quorum.ts';
+import type { DeploymentStyle } from '../../common/domain/status/deployment-style.ts';
+import { isMajority } from '../../common/domain/cluster/quorum.ts';
 import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
 import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
 

@@ -5,7 +5,7 @@
  * The views are serialized as the JSON API responses, so their field names are public. Most are derived from the
  * schemas in api-types.ts, which documents the fields.
  */
-import type { RingEventKind } from '../../common/domain/ring-events.ts';
+import type { RingEventKind } from '../../common/domain/status/ring-events.ts';
 import type {
   DriveServiceJson,
   ExplanationJson,
@@ -14,14 +14,14 @@ import type {
   RingJson,
   TopologyChangeJson,
   UnusedSpaceJson,
-} from '../../common/domain/api-types.ts';
-import type { WeightSetting } from '../../common/domain/topology.ts';
-import type { DriveAction } from '../../common/domain/drive-control.ts';
-import type { ErrorCode } from '../../common/domain/error-catalog.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+} from '../../common/domain/http/api-types.ts';
+import type { WeightSetting } from '../../common/domain/cluster/topology.ts';
+import type { DriveAction } from '../../common/domain/drives/drive-control.ts';
+import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { ReplicaChecker } from '../../common/ports/replica-checker.ts';
-import type { ClusterActivity } from './activity.ts';
-import type { LostItemPage } from './lost-item-pages.ts';
+import type { ClusterActivity } from './events/activity.ts';
+import type { LostItemPage } from './objects/lost-item-pages.ts';
 
 export type NodeView = Omit<NodeJson, keyof FilesPage>;
 export type NodeViewState = NodeView['state'];

@@ -6,15 +6,15 @@
  * both ends of a broken link the same reports. Source: protocol#health.
  */
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { DEPENDENCIES } from '../../common/domain/dependency.ts';
+import { DEPENDENCIES } from '../../common/domain/status/dependency.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { LayoutMember } from '../../common/domain/layout.ts';
+import type { LayoutMember } from '../../common/domain/cluster/layout.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { CallOutcome, PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { MemberReport, RequestOf } from '../../rpc/protocol/message.ts';
-import { findOutageDetail } from './dependency-health.ts';
-import { findUnverifiedMembers } from './health-verdict.ts';
+import { findOutageDetail } from './health/dependency-health.ts';
+import { findUnverifiedMembers } from './health/health-verdict.ts';
 
 export interface ReportCollectorDeps {
   readonly clock: Clock;

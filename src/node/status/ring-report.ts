@@ -2,30 +2,30 @@
  * Builds the cluster status as seen by one node: members, ownership, token range availability, rebalance progress and a
  * health summary.
  */
-import { formatDuration } from '../../common/domain/duration-text.ts';
+import { formatDuration } from '../../common/domain/formatting/duration-text.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { MemberDrive } from '../../common/domain/member-drive.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import type { MemberDrive } from '../../common/domain/drives/member-drive.ts';
 import { isSettled } from '../../cluster/layout/next-layout.ts';
 import type { Overload } from '../../cluster/ring/cluster-view.ts';
 import { getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
 import { computeRingShares } from '../../cluster/ring/shares.ts';
 import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
-import { adaptMessage } from './advice.ts';
-import { countAffectedObjects } from './affected-objects.ts';
-import { listClockWarnings } from './clock-report.ts';
-import { isOutageWarning } from './dependency-health.ts';
+import { adaptMessage } from './health/advice.ts';
+import { countAffectedObjects } from './health/affected-objects.ts';
+import { listClockWarnings } from './health/clock-report.ts';
+import { isOutageWarning } from './health/dependency-health.ts';
 import { DriveNames } from './drive-names.ts';
-import { assessHealth, isStandalone, type HealthInput, type HealthVerdict } from './health-verdict.ts';
-import { listFailureDomainWarnings } from './domain-warnings.ts';
+import { assessHealth, isStandalone, type HealthInput, type HealthVerdict } from './health/health-verdict.ts';
+import { listFailureDomainWarnings } from './health/domain-warnings.ts';
 import { buildInventory } from './inventory.ts';
-import { countLostItems } from './lost-item-pages.ts';
+import { countLostItems } from './objects/lost-item-pages.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
 import type { Liveness, MemberView, RepairView, RingView } from './node-service.ts';
-import { withClusterCount } from './repair-report.ts';
-import { NO_TOLERANCE, type Tolerance } from './tolerance.ts';
-import { computeUsableCapacity, listBalanceWarnings, listWeightWarnings } from './usable-capacity.ts';
+import { withClusterCount } from './health/repair-report.ts';
+import { NO_TOLERANCE, type Tolerance } from './health/tolerance.ts';
+import { computeUsableCapacity, listBalanceWarnings, listWeightWarnings } from './capacity/usable-capacity.ts';
 
 /** One day more than the scrub aims for. */
 const MAX_SCRUB_SECONDS = 15 * 24 * 3600;

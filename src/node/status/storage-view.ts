@@ -1,5 +1,5 @@
 /** Builds the storage status of a node, with a description and remedy for each disk or index memory problem. */
-import type { SpaceLevel } from '../../common/domain/space-level.ts';
+import type { SpaceLevel } from '../../common/domain/drives/space-level.ts';
 import type { IndexMemory } from '../../storage/index/index-budget.ts';
 import { formatFreeSpace, type SpaceView } from '../../storage/volume/space-guard.ts';
 import type { StorageView } from './node-service.ts';

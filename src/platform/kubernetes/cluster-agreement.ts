@@ -22,8 +22,8 @@
  *
  * Reads and writes of the Secret are retried indefinitely. Source: protocol#bootstrap, I2.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { generateClusterSecret } from '../../common/domain/new-cluster-secret.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { generateClusterSecret } from '../../common/domain/identity/new-cluster-secret.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { BootstrapAuthorization, ClusterInfo, ClusterRecord } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';

@@ -7,9 +7,9 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterInfo, StatefulSetState } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
-import type { EvictionLabel, Pod, PodControl } from '../../common/ports/pod-control.ts';
+import type { EvictionLabel, Pod, PodControl } from './pod-control.ts';
 import type { Random } from '../../common/ports/random.ts';
-import type { StopSafety } from '../../node/status/stop-safety.ts';
+import type { StopSafety } from '../../node/status/health/stop-safety.ts';
 import {
   decideEviction,
   explainDrainWait,

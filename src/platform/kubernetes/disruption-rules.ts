@@ -1,7 +1,7 @@
 /** The decisions of the disruption guard, as pure functions. Source: protocol#disruptions. */
-import { majoritySize } from '../../common/domain/quorum.ts';
-import type { EvictionLabel, Pod } from '../../common/ports/pod-control.ts';
-import type { MemberCondition, StopSafety } from '../../node/status/stop-safety.ts';
+import { majoritySize } from '../../common/domain/cluster/quorum.ts';
+import type { EvictionLabel, Pod } from './pod-control.ts';
+import type { MemberCondition, StopSafety } from '../../node/status/health/stop-safety.ts';
 
 export interface DisruptionState {
   readonly cluster: StopSafety;

@@ -6,13 +6,13 @@
  * None of this is on the data path. During a Kubernetes API outage a running cluster keeps serving. Only the initial
  * secret fetch, bootstrap and decommissioning are delayed or skipped.
  */
-import { getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
+import { getCodeWidth, type ErasureCode } from '../../common/domain/bodies/erasure-code.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterInfo, DesiredNodes, HostZone, BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
 import type { DeclarationSource } from '../../common/ports/declaration-source.ts';
 import type { Log } from '../../common/ports/log.ts';
-import type { PodControl } from '../../common/ports/pod-control.ts';
+import type { PodControl } from './pod-control.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { ClusterAgreement, type ClusterAgreementDeps } from './cluster-agreement.ts';
 import { parseOrdinal } from './ordinal.ts';

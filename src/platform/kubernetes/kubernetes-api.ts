@@ -3,7 +3,7 @@
  * disk) and therefore imported lazily.
  */
 import type { ApiException, AppsV1Api, CoreV1Api, KubeConfig, PolicyV1Api } from '@kubernetes/client-node';
-import { getErrorMessage } from '../../common/domain/caught-errors.ts';
+import { getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { declareLabels, type Counter, type Gauge, type Meter } from '../../common/ports/meter.ts';
 

@@ -1,5 +1,5 @@
 /** Reads the checksum of the chart's declaration, and fills in the Secrets that the chart creates for declared keys. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { DeclarationSource } from '../../common/ports/declaration-source.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { CONFLICT, type KubernetesApi } from './kubernetes-api.ts';

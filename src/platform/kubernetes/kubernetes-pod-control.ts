@@ -1,7 +1,7 @@
 /** Implements the PodControl port with the Kubernetes API. The chart's disruption budgets select on the same label. */
 import type { V1Pod } from '@kubernetes/client-node';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { Pod, PodControl, PodMarks, PodResult } from '../../common/ports/pod-control.ts';
+import type { Pod, PodControl, PodMarks, PodResult } from './pod-control.ts';
 import { isDenied, NOT_FOUND, type ApiResult, type KubernetesApi } from './kubernetes-api.ts';
 import { parseOrdinal } from './ordinal.ts';
 

@@ -8,7 +8,7 @@
  * Rejected alternatives: preStop hooks (skipped on a crash, may run twice), owner references on the volume claim (set
  * only with whenScaled=Delete), and cached or watched reads (may be stale during a scale-down).
  */
-import { majoritySize } from '../../common/domain/quorum.ts';
+import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import type { DesiredNodes, StatefulSetState } from '../../common/ports/cluster-info.ts';
 
 /** "auto" consults the StatefulSet; "never" and "always" ignore it. */

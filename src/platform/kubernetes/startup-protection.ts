@@ -3,7 +3,7 @@
  * broken, and after a restart of all pods no peer can label it. Source: protocol#disruptions.
  */
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
-import type { EvictionLabel, PodControl } from '../../common/ports/pod-control.ts';
+import type { EvictionLabel, PodControl } from './pod-control.ts';
 
 export interface StartupProtectionDeps {
   readonly pods: Pick<PodControl, 'listPods' | 'markPod'>;

@@ -1,7 +1,7 @@
 /** Implements the Clock port. Delays above the setTimeout maximum (about 24 days) are rejected. */
 // The global of the same name is a getter, which would run on each reading.
 import { performance } from 'node:perf_hooks';
-import { assert } from '../../common/domain/assert.ts';
+import { assert } from '../../common/domain/errors/assert.ts';
 import type { MonotonicMs, WallMs } from '../../common/domain/instant.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 

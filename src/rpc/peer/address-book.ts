@@ -12,11 +12,11 @@
  * Only a handshake changes where a node ID is dialed, so stale gossip has no effect. Nothing is persisted; each moved
  * node has the layout updated (membership/location-sync.ts). Source: protocol#address-changes.
  */
-import { hasNodeMoved } from '../../common/domain/address-change.ts';
+import { hasNodeMoved } from '../../common/domain/cluster/address-change.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
-import type { PeerIdentity, PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { PeerIdentity, PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
 import { INTRODUCTION_FEATURE, type Hello, type HelloRejection } from '../protocol/hello.ts';
 
 /** Leaves room for seeds and former members. */

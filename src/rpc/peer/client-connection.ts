@@ -2,10 +2,10 @@
  * An outbound connection to a peer. Multiplexes requests and matches replies by request ID. A call completes when its
  * reply arrives, its deadline passes, or the connection closes.
  */
-import { getErrorMessage } from '../../common/domain/caught-errors.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { isSameAddress, type NodeAddress } from '../../common/domain/node-address.ts';
+import { isSameAddress, type NodeAddress } from '../../common/domain/cluster/node-address.ts';
 import { SlotMap } from '../../common/domain/slot-map.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import { decodeMessage } from '../protocol/codec.ts';

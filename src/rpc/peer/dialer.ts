@@ -7,7 +7,7 @@
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
-import { isIpAddress, parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
+import { isIpAddress, parseAddress, type NodeAddress } from '../../common/domain/cluster/node-address.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { createLookupError, type ByteNetwork, type ByteStream } from '../../common/ports/byte-network.ts';
 import type { Clock } from '../../common/ports/clock.ts';

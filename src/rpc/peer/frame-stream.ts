@@ -8,12 +8,12 @@
  * Invariants: no frame is delivered before HELLO is accepted (I23) or after the stream is closed. Malformed input can
  * at worst close this connection. Source: protocol#hello.
  */
-import { freeBody } from '../../common/domain/body-memory.ts';
-import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import { freeBody } from '../../common/domain/bodies/body-memory.ts';
+import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import type { ClusterId, Epoch } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { isSameAddress } from '../../common/domain/node-address.ts';
-import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import { isSameAddress } from '../../common/domain/cluster/node-address.ts';
+import type { PeerIdentity } from '../../common/domain/cluster/peer-identity.ts';
 import type { ByteStream } from '../../common/ports/byte-network.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { encodeMessage, FRAME_LIMITS, findMembershipKind } from '../protocol/codec.ts';

@@ -2,8 +2,8 @@
  * The local node's state, as needed by the connection layer. Results may change between calls and must not be cached.
  */
 import type { ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
-import type { VersionSpan } from '../../common/domain/protocol-versions.ts';
-import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import type { VersionSpan } from '../../common/domain/cluster/protocol-versions.ts';
+import type { PeerIdentity } from '../../common/domain/cluster/peer-identity.ts';
 import { EXPECTS_MEMBER_FEATURE, IDENTIFY_FEATURE, INTRODUCTION_FEATURE, type Hello } from '../protocol/hello.ts';
 import type { BootPosition, Channel } from '../protocol/message.ts';
 import type { AddressBook } from './address-book.ts';

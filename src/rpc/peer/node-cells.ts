@@ -1,8 +1,8 @@
 /** Fetches every shard that one node has of a body. Source: docs/internals/erasure-coding.md#verification. */
-import { getShardSize } from '../../common/domain/erasure-code.ts';
-import type { ByteRange } from '../../common/domain/object-operation.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
+import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
 import type { HeldCell } from '../../common/encoding/shard-audit.ts';
 import { fetchChunks, type ChunkFetchReply } from './chunk-fetches.ts';
 import { getReply, type PeerCaller, type PeerTarget } from './peer-caller.ts';

@@ -3,7 +3,7 @@
  * the same interface without serialization, so callers need no special case for the local replica.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
-import type { PeerIdentity, PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { PeerIdentity, PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
 import type { PeerReply, ReplyOf, RequestKind, RequestOf } from '../protocol/message.ts';
 
 export type { PeerIdentity, PeerTarget };

@@ -1,7 +1,7 @@
 /** Metrics for peer connections and requests. */
 import { GossipMeters } from './gossip-meters.ts';
 import type { CallOutcome } from './peer-caller.ts';
-import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { declareLabels, type Counter, type Histogram, type Labels, type Meter } from '../../common/ports/meter.ts';
 import { REQUEST_KINDS } from '../protocol/message.ts';
 import type { RequestKind } from '../protocol/message.ts';

@@ -3,8 +3,8 @@
  * sent HELLO, or failing that the oldest connection from a non-member, or failing that the new connection. An
  * established connection from a cluster member is never evicted.
  */
-import { parseAddress } from '../../common/domain/node-address.ts';
-import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import { parseAddress } from '../../common/domain/cluster/node-address.ts';
+import type { PeerIdentity } from '../../common/domain/cluster/peer-identity.ts';
 import type { ByteNetwork, ByteStream, Listener } from '../../common/ports/byte-network.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { Log, LogFields } from '../../common/ports/log.ts';

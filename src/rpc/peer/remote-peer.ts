@@ -7,7 +7,7 @@
  * immediately during the backoff. The backoff is short, so that a restarted peer is reachable again within a second.
  */
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
+import { parseAddress, type NodeAddress } from '../../common/domain/cluster/node-address.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { Channel } from '../protocol/message.ts';
 import { ClientConnection, type ClientConnectionDeps } from './client-connection.ts';

@@ -10,7 +10,7 @@
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ByteStream } from '../../common/ports/byte-network.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { freeBody } from '../../common/domain/body-memory.ts';
+import { freeBody } from '../../common/domain/bodies/body-memory.ts';
 import { decodeMessage } from '../protocol/codec.ts';
 import type { Frame } from '../protocol/frame.ts';
 import {

@@ -4,7 +4,7 @@ import {
   LATENCY_BOUNDS_SECONDS,
   MAX_BACKLOG_BUCKETS,
   MAX_BACKLOG_WEBHOOKS,
-} from '../../common/domain/activity.ts';
+} from '../../common/domain/status/activity.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 

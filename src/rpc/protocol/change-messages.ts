@@ -1,5 +1,5 @@
 /** Messages with which a ListenBucketNotification request polls a node for the commits that it has coordinated. */
-import { MAX_CHANGE_BYTES, MAX_CHANGES_PER_PAGE } from '../../common/domain/change-feed.ts';
+import { MAX_CHANGE_BYTES, MAX_CHANGES_PER_PAGE } from '../../common/domain/targets/change-feed.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 

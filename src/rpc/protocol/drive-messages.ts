@@ -1,5 +1,5 @@
 /** Messages of `dht drive`. Source: protocol#drive-service. */
-import { DRIVE_ACTIONS, SERVICE_STATES } from '../../common/domain/drive-control.ts';
+import { DRIVE_ACTIONS, SERVICE_STATES } from '../../common/domain/drives/drive-control.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 

@@ -13,7 +13,7 @@
  */
 import { copyToPooledBuffer, getU32, getU64, setU32, setU64 } from '../../common/encoding/bytes.ts';
 import { checksumWhole, combineChecksum } from '../../common/encoding/checksum.ts';
-import { allocateBuffer, allocateChunk, MIN_UNSHARED_BUFFER_BYTES } from '../../common/domain/body-memory.ts';
+import { allocateBuffer, allocateChunk, MIN_UNSHARED_BUFFER_BYTES } from '../../common/domain/bodies/body-memory.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 
 export const FRAME_HEADER_BYTES = 40;

@@ -3,9 +3,9 @@
  * bulk transfers do not make a member look unresponsive. Source: protocol#health.
  */
 import { MAX_FRAME_BODY_BYTES, MAX_LAYOUT_MEMBERS } from '../../common/domain/limits.ts';
-import { MAX_DRIVE_PATH_BYTES } from '../../common/domain/member-drive.ts';
-import { KEY_BYTES, type Position } from '../../common/domain/ring-position.ts';
-import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
+import { MAX_DRIVE_PATH_BYTES } from '../../common/domain/drives/member-drive.ts';
+import { KEY_BYTES, type Position } from '../../common/domain/cluster/ring-position.ts';
+import { SPACE_LEVELS } from '../../common/domain/drives/space-level.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { defineMessages } from './message-entry.ts';
@@ -49,7 +49,7 @@ const reportHead = field.struct({
   fsck: field.struct({ damagedVersions: field.u64, finishedAtMs: field.u64 }),
   hasKeyringFailure: field.bool,
   hasSplitBrain: field.bool,
-  /** Warnings that every member shows: about settings, and about dependencies (node/status/dependency-health.ts). */
+  /** Warnings that every member shows: about settings, and about dependencies (dependency-health.ts). */
   settingWarnings: field.list(field.text(field.MAX_DETAIL_BYTES), MAX_REPORT_LIST_LENGTH, 2),
 });
 

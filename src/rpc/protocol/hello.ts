@@ -13,9 +13,9 @@
  *
  * Source: protocol#identities, protocol#hello.
  */
-import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import type { ClusterId, Epoch } from '../../common/domain/ids.ts';
-import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import type { PeerIdentity } from '../../common/domain/cluster/peer-identity.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { readErrorCode } from './transfer-messages.ts';

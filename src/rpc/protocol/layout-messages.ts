@@ -1,7 +1,7 @@
 /** Messages for Paxos consensus on the cluster layout (members and token ranges), and for forced recovery. */
-import type { Ballot } from '../../common/domain/ballot.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutDelta } from '../../common/domain/layout.ts';
+import type { Layout, LayoutDelta } from '../../common/domain/cluster/layout.ts';
 import { MAX_FRAME_BODY_BYTES, MAX_LAYOUT_MEMBERS, MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';

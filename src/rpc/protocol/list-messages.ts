@@ -3,7 +3,7 @@
  * than requested. `name` is an object key, and `accepted` is the Paxos ballot at which a replica accepted its record.
  */
 import { MAX_FRAME_BODY_BYTES, MAX_NAME_BYTES } from '../../common/domain/limits.ts';
-import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+import type { ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 

@@ -1,5 +1,5 @@
 /** Messages with which replicas establish that a body is lost, and copy its remains. Source: protocol#lost-bodies. */
-import { KEY_BYTES } from '../../common/domain/ring-position.ts';
+import { KEY_BYTES } from '../../common/domain/cluster/ring-position.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 import { MAX_PAGE_ENTRIES } from './transfer-messages.ts';

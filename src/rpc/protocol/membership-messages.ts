@@ -1,7 +1,7 @@
 /** Membership messages: pings, gossip, joins and leaves. They use the control connection. */
 import { MAX_FRAME_METADATA_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
-import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
-import { WEIGHT_POLICIES } from '../../common/domain/topology.ts';
+import { SPACE_LEVELS } from '../../common/domain/drives/space-level.ts';
+import { WEIGHT_POLICIES } from '../../common/domain/cluster/topology.ts';
 import { erasureCode } from '../../common/encoding/layout-encoding.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';

@@ -3,7 +3,7 @@
  * allowed replies. All message types, codecs and lookup tables are derived from these definitions.
  */
 import { MAX_FRAME_BODY_BYTES, MAX_FRAME_METADATA_BYTES } from '../../common/domain/limits.ts';
-import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS } from '../../common/domain/cluster/protocol-versions.ts';
 import type { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { NO_BODY, type BodyCodec, type Codec, type FieldCodecs, type FieldValues } from './message-fields.ts';

@@ -5,12 +5,12 @@
  * fields, which older readers ignore. Any other change requires a new protocol version.
  */
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
-import type { Ballot } from '../../common/domain/ballot.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import type { BodyId, ClusterId, NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
 import { MAX_FRAME_BODY_BYTES, MAX_MEMBERS, MAX_NAME_BYTES } from '../../common/domain/limits.ts';
-import { MAX_KEY_BITS, KEY_BYTES, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
-import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+import { MAX_KEY_BITS, KEY_BYTES, type ObjectKey, type Position } from '../../common/domain/cluster/ring-position.ts';
+import type { ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { checked, hex, list, struct, text, u64, type Codec, type ValueOf } from '../../common/encoding/field-codecs.ts';

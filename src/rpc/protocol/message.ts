@@ -4,7 +4,7 @@
  * To add a message, add an entry to one of the `*-messages.ts` files and a case to `lifecycle/request-router.ts`. The
  * types are derived from the entry, and the compiler reports a missing case.
  */
-import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { ACTIVITY_MESSAGES } from './activity-messages.ts';
 import { CHANGE_MESSAGES } from './change-messages.ts';

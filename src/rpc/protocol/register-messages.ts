@@ -7,13 +7,13 @@
  */
 import type { BodyId, Epoch, NodeId } from '../../common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
-import { KEY_BYTES } from '../../common/domain/ring-position.ts';
+import { KEY_BYTES } from '../../common/domain/cluster/ring-position.ts';
 import { DecodeError } from '../../common/encoding/binary-reader.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
-import type { Ballot } from '../../common/domain/ballot.ts';
-import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
+import type { ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import { bodyDigest } from '../../common/encoding/body-digest.ts';
 
 /** Identifies a small body that is sent with PREPARE, so that the replica has stored it before the ACCEPT arrives. */

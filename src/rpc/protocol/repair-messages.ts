@@ -3,7 +3,7 @@
  * children, called pages, and each page has 256 leaves.
  */
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
-import { KEY_BYTES } from '../../common/domain/ring-position.ts';
+import { KEY_BYTES } from '../../common/domain/cluster/ring-position.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 

@@ -1,6 +1,6 @@
 /** The messages through which nodes coordinate a restore from volume snapshots. Source: protocol#snapshot-restore. */
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
-import { MAX_RESTORE_ID_LENGTH, RESTORE_STAGES } from '../../common/domain/restore.ts';
+import { MAX_RESTORE_ID_LENGTH, RESTORE_STAGES } from '../../common/domain/cluster/restore.ts';
 import { bodyDigest } from '../../common/encoding/body-digest.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';

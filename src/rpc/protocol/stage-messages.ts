@@ -1,5 +1,5 @@
 /** Messages that upload a large body to a replica's staging file. The codecs do not copy the body chunks. */
-import { MAX_CODE_WIDTH } from '../../common/domain/erasure-code.ts';
+import { MAX_CODE_WIDTH } from '../../common/domain/bodies/erasure-code.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import { bodyDigest } from '../../common/encoding/body-digest.ts';
 import { defineMessages } from './message-entry.ts';

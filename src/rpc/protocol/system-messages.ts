@@ -2,7 +2,7 @@
  * Messages that refresh each node's non-voting copy of the system records, and that restore the records after they have
  * lost their quorum.
  */
-import { KEY_BYTES } from '../../common/domain/ring-position.ts';
+import { KEY_BYTES } from '../../common/domain/cluster/ring-position.ts';
 import {
   MAX_SLICE_RECORDS,
   SLICE_COUNT,

@@ -1,5 +1,5 @@
 /** Messages for tombstone GC. The lists of tombstones can be long, so they go in the frame body. */
-import { KEY_BYTES } from '../../common/domain/ring-position.ts';
+import { KEY_BYTES } from '../../common/domain/cluster/ring-position.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 

@@ -2,9 +2,9 @@
  * Peer RPC messages that transfer data between replicas: object bodies, pages of keys, records, and acknowledgments
  * (`receipts`). A frame has a small metadata section and a larger body, which carries long lists.
  */
-import { ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import { ERRORS, type ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_FRAME_METADATA_BYTES } from '../../common/domain/limits.ts';
-import { KEY_BYTES } from '../../common/domain/ring-position.ts';
+import { KEY_BYTES } from '../../common/domain/cluster/ring-position.ts';
 import { type BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';

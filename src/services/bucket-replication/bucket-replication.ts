@@ -1,8 +1,8 @@
 /** One-way replication of buckets to other S3 services. Source: protocol#outbox. */
 import { isDeepStrictEqual } from 'node:util';
-import type { ReplicationPageJson } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
+import type { ReplicationPageJson } from '../../common/domain/http/api-types.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -30,7 +30,7 @@ import { Resync } from './resync.ts';
 import { TargetClient, type TargetConnection } from './target-client.ts';
 import { Targets, type Target, type TargetsDeps } from './targets.ts';
 import { TargetTransfers } from './transfer.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
 
 export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
   readonly store: {

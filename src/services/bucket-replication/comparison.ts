@@ -1,10 +1,10 @@
 /** Compares a bucket with its destination, one page at a time: first the source's keys, then the target's. */
 import pMap from 'p-map';
-import type { ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
-import type { ByteRange } from '../../common/domain/object-operation.ts';
+import type { ReplicationDifferenceJson } from '../../common/domain/http/api-types.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
+import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
 import { S3ClientError } from '../../common/s3-client/s3-error.ts';
 import { findReplicationRule } from '../../model/buckets/replication-rules.ts';
 import { isItemFailure } from '../../model/jobs/item-error.ts';

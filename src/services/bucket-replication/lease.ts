@@ -2,7 +2,7 @@
  * Keeps two nodes from doing the same long work. A lease only saves effort: it relies on wall clocks, and the work must
  * be safe without it.
  */
-import type { Ballot } from '../../common/domain/ballot.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Documents } from '../../documents/documents.ts';
 

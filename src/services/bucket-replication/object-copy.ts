@@ -1,9 +1,9 @@
 /** What the copy of an object looks like at the target, and how to recognize it. Pure. */
 import { isUtf8 } from 'node:buffer';
 import { hash } from 'node:crypto';
-import { getBallotWallMs, parseBallot } from '../../common/domain/ballot.ts';
+import { getBallotWallMs, parseBallot } from '../../common/domain/registers/ballot.ts';
 import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
-import { hasDotSegment } from '../../common/domain/url-path.ts';
+import { hasDotSegment } from '../../common/domain/http/url-path.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { SSE_HEADER, type Fields } from '../../common/s3-client/s3-client.ts';
 import { encodeComponent, isSignableHeader } from '../../common/s3-client/signing.ts';

@@ -1,8 +1,8 @@
 /** Brings one key at the target to its current state. Source: protocol#outbox. */
 import { LRUCache } from 'lru-cache';
-import { getBallotWallMs, parseBallot } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
+import { getBallotWallMs, parseBallot } from '../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import { S3ClientError } from '../../common/s3-client/s3-error.ts';

@@ -4,12 +4,16 @@
  */
 import { hash } from 'node:crypto';
 import pMap from 'p-map';
-import type { ReplicationDifferenceJson, RestorePageJson, RestoreStepJson } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import type {
+  ReplicationDifferenceJson,
+  RestorePageJson,
+  RestoreStepJson,
+} from '../../common/domain/http/api-types.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
-import { isDataLost } from '../../common/domain/lost-record.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
-import type { ByteRange } from '../../common/domain/object-operation.ts';
+import { isDataLost } from '../../common/domain/registers/lost-record.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
+import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
 import { S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';

@@ -6,9 +6,9 @@
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { LRUCache } from 'lru-cache';
-import type { ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
+import type { ReplicationDifferenceJson } from '../../common/domain/http/api-types.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import { ignoreLost, isDataLost } from '../../common/domain/lost-record.ts';
+import { ignoreLost, isDataLost } from '../../common/domain/registers/lost-record.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { isResponse, S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { Documents } from '../../documents/documents.ts';

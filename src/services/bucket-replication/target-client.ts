@@ -1,8 +1,8 @@
 /** The S3 client for one bucket of a replication target, with the reads that only replication needs. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
-import { compareNames } from '../../common/domain/name-order.ts';
-import type { ByteRange } from '../../common/domain/object-operation.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
+import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { MAX_EMPTY_PAGES } from '../../common/s3-client/listing.ts';
 import { S3Client, type S3ClientDeps } from '../../common/s3-client/s3-client.ts';

@@ -1,6 +1,6 @@
 /** The S3 endpoints that administrators have registered as destinations of bucket replication. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import type { IsClientWaiting } from '../../common/domain/registers/object-operation.ts';
 import type { S3ClientDeps } from '../../common/s3-client/s3-client.ts';
 import { S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { ReplicationConfig } from '../../model/buckets/replication-rules.ts';

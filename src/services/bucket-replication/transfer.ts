@@ -1,9 +1,9 @@
 /** Uploads one object version to a target, one buffered part at a time, so that signatures cover the data. */
 import { hash } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { ByteRange } from '../../common/domain/object-operation.ts';
+import type { ByteRange } from '../../common/domain/registers/object-operation.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';

@@ -14,15 +14,15 @@ import {
   type YAMLMap,
 } from 'yaml';
 import { z } from 'zod';
-import { hostListSchema } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { hostListSchema } from '../../common/domain/http/api-types.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_DECLARATION_BYTES, MAX_WEB_IDENTITIES } from '../../common/domain/limits.ts';
 import type { Action } from '../../iam/access/actions.ts';
-import { USER_PERMISSIONS, ROLES } from '../../common/domain/permissions.ts';
+import { USER_PERMISSIONS, ROLES } from '../../common/domain/identity/permissions.ts';
 import { parseIdentityPolicy } from '../../iam/access/identity-policy.ts';
 import { parsePolicy } from '../../iam/access/policy.ts';
 import { RESERVED_USER_NAMES } from '../../iam/access/principal.ts';
-import { PROVIDER_NAME, SUBJECT, RECORD_NAME, RECORD_NAME_RULE } from '../../common/domain/identity-names.ts';
+import { PROVIDER_NAME, SUBJECT, RECORD_NAME, RECORD_NAME_RULE } from '../../common/domain/identity/identity-names.ts';
 import { isBucketName, type BucketSettings, type ObjectLock } from '../../model/buckets/bucket.ts';
 import {
   CORS_METHODS,

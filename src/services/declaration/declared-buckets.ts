@@ -1,6 +1,6 @@
 /** Reconciles buckets. Never deletes one, and never turns off versioning, Object Lock or encryption. */
 import { isDeepStrictEqual } from 'node:util';
-import { ModelError } from '../../common/domain/model-error.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
 import { isPublicPolicy, parseStoredPolicy, type PrincipalIds } from '../../iam/access/policy.ts';
 import { createAdminUser, isAdmin, ROOT_USER } from '../../iam/access/principal.ts';
 import { newBucket, type Bucket, type BucketSettings } from '../../model/buckets/bucket.ts';

@@ -1,5 +1,5 @@
 /** Reconciles users, groups and policies. Only records with `managedBy: 'declaration'` are changed or deleted. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { rejectIfInUse, type NamedRecord } from '../../documents/collection.ts';
 import { ifUnchanged, type Document, type Documents } from '../../documents/documents.ts';
 import { toCollectionPrefix, USER_PREFIX } from '../../documents/reserved-names.ts';

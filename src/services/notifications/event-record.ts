@@ -1,6 +1,6 @@
 /** The JSON of an event, with MinIO's names. Source: [S3] "Event message structure". */
 import { encodeComponent } from '../../common/s3-client/signing.ts';
-import { decodeHeaderText } from '../../common/domain/header-text.ts';
+import { decodeHeaderText } from '../../common/domain/http/header-text.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import { isProtectedEtag, type Ciphers } from '../../model/encryption/object-cipher.ts';
 import { getEventTimeMs, type ChangeEvent } from '../../model/records/records.ts';

@@ -1,6 +1,6 @@
 /** Serves ListenBucketNotification by polling every member's change feed. Best effort. Source: protocol#outbox. */
-import type { ChangeFetcher } from '../../common/domain/change-feed.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { ChangeFetcher } from '../../common/domain/targets/change-feed.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';

@@ -1,10 +1,10 @@
 /** Sends one event to a webhook or a broker. */
 import { hash } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
-import type { BrokerDefinition } from '../../common/domain/broker.ts';
-import { toTargetId } from '../../common/domain/notification-target.ts';
-import type { BodyReader } from '../../common/domain/object-operation.ts';
-import type { WebhookDefinition } from '../../common/domain/webhook.ts';
+import type { BrokerDefinition } from '../../common/domain/targets/broker.ts';
+import { toTargetId } from '../../common/domain/targets/notification-target.ts';
+import type { BodyReader } from '../../common/domain/registers/object-operation.ts';
+import type { WebhookDefinition } from '../../common/domain/targets/webhook.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import {
   BrokerError,

@@ -1,8 +1,12 @@
 /** Sends the outbox's events to webhooks and brokers, one at a time for each key. Source: protocol#outbox. */
 import { LRUCache } from 'lru-cache';
-import { getErrorMessage } from '../../common/domain/caught-errors.ts';
+import { getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import { describeTargetId, getTargetType, NOTIFICATION_TARGET_TYPES } from '../../common/domain/notification-target.ts';
+import {
+  describeTargetId,
+  getTargetType,
+  NOTIFICATION_TARGET_TYPES,
+} from '../../common/domain/targets/notification-target.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';

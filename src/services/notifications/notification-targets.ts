@@ -1,9 +1,9 @@
 /** The webhooks that administrators have registered, and the webhooks and brokers in this node's settings. */
-import type { BrokerDefinition } from '../../common/domain/broker.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { describeTargetId, toTargetId } from '../../common/domain/notification-target.ts';
-import type { WebhookDefinition } from '../../common/domain/webhook.ts';
-import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
+import type { BrokerDefinition } from '../../common/domain/targets/broker.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { describeTargetId, toTargetId } from '../../common/domain/targets/notification-target.ts';
+import type { WebhookDefinition } from '../../common/domain/targets/webhook.ts';
+import type { IsClientWaiting } from '../../common/domain/registers/object-operation.ts';
 import { Collection, type CollectionDeps, type DeleteOptions } from '../../documents/collection.ts';
 import { COLLECTIONS } from '../../documents/collections.ts';
 import type { DocumentList } from '../../documents/documents.ts';

@@ -1,7 +1,7 @@
 /** Bucket notifications: targets, the rules that select them, and listeners. Source: docs/guides/notifications.md. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
-import { describeTargetId, getTargetType } from '../../common/domain/notification-target.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ModelError } from '../../common/domain/errors/model-error.ts';
+import { describeTargetId, getTargetType } from '../../common/domain/targets/notification-target.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';

@@ -3,7 +3,7 @@
  *
  * Source: protocol#body-files.
  */
-import { getErrnoCode } from '../../common/domain/caught-errors.ts';
+import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 
 /** Resolves when a directory change is durable. Disk errors propagate. */

@@ -14,13 +14,13 @@
  *
  * Source: protocol#body-files, R6, R7.
  */
-import { getErrnoCode } from '../../common/domain/caught-errors.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { BodyLimits } from '../../common/domain/body-limits.ts';
-import type { ShardId } from '../../common/domain/erasure-code.ts';
+import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import type { BodyLimits } from '../../common/domain/bodies/body-limits.ts';
+import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { type BodyId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskSpace } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';

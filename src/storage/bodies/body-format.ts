@@ -27,7 +27,7 @@
  * Source: protocol#body-files.
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
-import type { ShardId } from '../../common/domain/erasure-code.ts';
+import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { getLinkPrefix, isValidId } from '../../common/domain/ids.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';

@@ -4,7 +4,7 @@
  * So are the files in an unreadable fan-out directory, which must not keep the node from starting.
  */
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import {
   getBodiesDirectory,

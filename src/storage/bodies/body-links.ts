@@ -4,12 +4,12 @@
  * Source: protocol#body-files, protocol#corruption.
  */
 import { LRUCache } from 'lru-cache';
-import { assert } from '../../common/domain/assert.ts';
-import { getShardSize, isSameShard } from '../../common/domain/erasure-code.ts';
+import { assert } from '../../common/domain/errors/assert.ts';
+import { getShardSize, isSameShard } from '../../common/domain/bodies/erasure-code.ts';
 import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import { UNKNOWN_DIGEST } from '../../common/domain/stored-object.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { UNKNOWN_DIGEST } from '../../common/domain/registers/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';

@@ -1,7 +1,12 @@
 /** Finds the records that reference given bodies. The index has no mapping from body IDs to keys. */
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import { getKeyPosition, MAX_KEY_BITS, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import {
+  getKeyPosition,
+  MAX_KEY_BITS,
+  type ObjectKey,
+  type Position,
+} from '../../common/domain/cluster/ring-position.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { BUCKET_COUNT } from '../index/bucket-table.ts';
 import { createBodyFilter, readEntryIds, visitLogPositions } from '../index/entry-format.ts';

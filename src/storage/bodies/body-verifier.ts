@@ -4,8 +4,8 @@
  *
  * Source: protocol#body-files, protocol#corruption.
  */
-import { freeBody } from '../../common/domain/body-memory.ts';
-import type { ShardId } from '../../common/domain/erasure-code.ts';
+import { freeBody } from '../../common/domain/bodies/body-memory.ts';
+import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import type { BodyBytes, DamagedChunk } from '../register-store.ts';

@@ -18,12 +18,12 @@
  *
  * Source: protocol#large-bodies, protocol#body-files, R6.
  */
-import { getErrnoCode } from '../../common/domain/caught-errors.ts';
+import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import { crc32 } from '../../common/encoding/crc32.ts';
-import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getShardSize, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
-import { UNKNOWN_DIGEST } from '../../common/domain/stored-object.ts';
+import { UNKNOWN_DIGEST } from '../../common/domain/registers/stored-object.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { BodyHasher } from '../../common/encoding/body-digest.ts';
 import { checksum, getRunningChecksums } from '../../common/encoding/checksum.ts';

@@ -1,6 +1,6 @@
 /** Classifies file system errors and maps them to DhtError codes. */
-import { getErrnoCode, getErrorMessage } from '../../common/domain/caught-errors.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getErrnoCode, getErrorMessage } from '../../common/domain/errors/caught-errors.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 
 /** Out-of-space errno codes and their descriptions. */

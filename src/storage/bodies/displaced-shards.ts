@@ -6,9 +6,9 @@
  * served under its number until the body sweeper deletes it. If the number is displaced again, each damaged file may
  * have cells that the other lacks, so the later name gets a `+`. Source: docs/internals/erasure-coding.md#c8.
  */
-import type { ShardId } from '../../common/domain/erasure-code.ts';
+import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { isValidId, type BodyId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { UnreferencedBody } from '../register-store.ts';
 import { catchUnreadable, readWithRetry } from '../unreadable.ts';

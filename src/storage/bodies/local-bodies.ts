@@ -9,12 +9,12 @@
  * Source: protocol#reads, protocol#body-files, R6, R7.
  */
 import { LRUCache } from 'lru-cache';
-import type { BodyLimits } from '../../common/domain/body-limits.ts';
-import { getShardSize, isSameShard, type ShardId } from '../../common/domain/erasure-code.ts';
+import type { BodyLimits } from '../../common/domain/bodies/body-limits.ts';
+import { getShardSize, isSameShard, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
-import { MIN_RESERVE_BYTES } from '../../common/domain/space-level.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import type { RecordBody } from '../../common/domain/registers/stored-object.ts';
+import { MIN_RESERVE_BYTES } from '../../common/domain/drives/space-level.ts';
 import { BodyHasher, computeBodyDigest, matchesDigest } from '../../common/encoding/body-digest.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';

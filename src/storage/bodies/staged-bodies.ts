@@ -14,12 +14,12 @@
  *
  * Source: protocol R6, R7, R14; erasure-coding.md#c3, C8, C9.
  */
-import { compareBallots } from '../../common/domain/ballot.ts';
-import type { BodyLimits } from '../../common/domain/body-limits.ts';
-import type { ShardId } from '../../common/domain/erasure-code.ts';
+import { compareBallots } from '../../common/domain/registers/ballot.ts';
+import type { BodyLimits } from '../../common/domain/bodies/body-limits.ts';
+import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { ShardPin, UnreferencedBody } from '../register-store.ts';
 
 export interface BodyLocation {

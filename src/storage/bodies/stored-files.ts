@@ -4,7 +4,7 @@
  *
  * Source: protocol#corruption.
  */
-import { isSameShard, type ShardId } from '../../common/domain/erasure-code.ts';
+import { isSameShard, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { BodyBytes, DamagedChunk } from '../register-store.ts';

@@ -4,12 +4,12 @@
  *
  * Source: protocol#checkpoints.
  */
-import type { Ballot } from '../../common/domain/ballot.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
-import { KEY_BYTES, type ObjectKey } from '../../common/domain/ring-position.ts';
-import { assertNever } from '../../common/domain/assert.ts';
+import { KEY_BYTES, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { assertNever } from '../../common/domain/errors/assert.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import {

@@ -13,9 +13,9 @@
  *
  * Source: protocol#checkpoints; [ALICE] "Persistence properties".
  */
-import { assert } from '../../common/domain/assert.ts';
+import { assert } from '../../common/domain/errors/assert.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import type { Ballot } from '../../common/domain/ballot.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { removeIfExists } from '../bodies/disk-errors.ts';

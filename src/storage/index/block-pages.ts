@@ -3,7 +3,7 @@
  * are the first blocks of the hash buckets. The count and first page number are adjacent array elements, so lookups
  * follow few pointers and a small block needs no heap object.
  */
-import { assertDefined } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
 import { BUCKET_COUNT } from './bucket-table.ts';
 
 /** Blocks are allocated in groups of 2^8, which keeps a sparse table small and lets scans skip empty groups. */

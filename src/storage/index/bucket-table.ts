@@ -8,7 +8,7 @@ import {
   getRingSize,
   type ObjectKey,
   type TokenRange,
-} from '../../common/domain/ring-position.ts';
+} from '../../common/domain/cluster/ring-position.ts';
 
 export const BUCKET_COUNT = 65_536;
 /** Low bits of a 48-bit position that are not part of the bucket number. */

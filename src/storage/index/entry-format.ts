@@ -13,11 +13,11 @@
  *
  * An entry is compact if its three ballots are equal and its values fit, which is typical unless a write is in flight.
  */
-import { assertDefined } from '../../common/domain/assert.ts';
-import { equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import type { ShardId } from '../../common/domain/erasure-code.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
+import { equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
+import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { getU16, getU32, setHex } from '../../common/encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import type { NodeIdTable } from './node-id-table.ts';

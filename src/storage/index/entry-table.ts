@@ -15,7 +15,7 @@
  *
  * Cost: lookup is O(log n) for n entries in the bucket. Insertion and removal shift at most one block.
  */
-import { assert } from '../../common/domain/assert.ts';
+import { assert } from '../../common/domain/errors/assert.ts';
 import { getU32 } from '../../common/encoding/bytes.ts';
 import { BlockPages } from './block-pages.ts';
 import { BUCKET_COUNT } from './bucket-table.ts';

@@ -3,7 +3,7 @@
  * partial bucket at either end. Positions are hash ring positions scaled to 48 bits, of which the top 16 select the
  * bucket. If the ring has fewer than 2^16 positions, no bucket is partial.
  */
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
+import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
 import { positionToBucket, type InclusiveSpan } from './bucket-table.ts';
 import { BUCKETS_PER_PAGE } from './hash-tree.ts';
 

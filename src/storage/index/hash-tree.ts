@@ -18,9 +18,9 @@
  *
  * Source: [Dynamo07] "Handling permanent failures: Replica synchronization"; protocol#anti-entropy.
  */
-import type { Ballot } from '../../common/domain/ballot.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { getU16, getU32 } from '../../common/encoding/bytes.ts';
 import { BUCKET_COUNT } from './bucket-table.ts';
 

@@ -7,8 +7,8 @@
  * Usage is estimated from the index structures rather than process statistics, so it is cheap, deterministic in
  * simulation and independent of garbage collection. The overhead factors come from `test/bench/index-memory-bench.ts`.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { KeyIndex } from './key-index.ts';
 import type { NameIndex } from './name-index.ts';

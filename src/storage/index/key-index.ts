@@ -10,10 +10,10 @@
  *
  * Source: protocol#log.
  */
-import type { Ballot } from '../../common/domain/ballot.ts';
-import { getShardSize, MAX_CODE_WIDTH, type ShardId } from '../../common/domain/erasure-code.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
+import { getShardSize, MAX_CODE_WIDTH, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
-import { MAX_KEY_BITS, KEY_BYTES, type ObjectKey } from '../../common/domain/ring-position.ts';
+import { MAX_KEY_BITS, KEY_BYTES, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { getU16, getU32, setHex } from '../../common/encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import { BUCKET_COUNT, positionToBucket, type InclusiveSpan } from './bucket-table.ts';

@@ -8,7 +8,7 @@
  * it differs from the hash of the name.
  */
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
-import { KEY_BYTES } from '../../common/domain/ring-position.ts';
+import { KEY_BYTES } from '../../common/domain/cluster/ring-position.ts';
 
 const MAX_HEADER_BYTES = 4;
 /** Maximum size of an encoded entry. */

@@ -6,7 +6,7 @@
  * Cost: about 1 µs per name in the index, per scan.
  */
 import { LRUCache } from 'lru-cache';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { NameIndex } from './name-index.ts';
 

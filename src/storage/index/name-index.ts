@@ -14,8 +14,8 @@
  * Cost: O(log blocks + entries per block) per insert or lookup. A sorted array of strings was rejected because it uses
  * ten times the memory and sorts in UTF-16 order.
  */
-import { assertDefined } from '../../common/domain/assert.ts';
-import { KEY_BYTES, type ObjectKey } from '../../common/domain/ring-position.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
+import { KEY_BYTES, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import {
   compareFirstName,
   copyUnpooled,

@@ -3,8 +3,8 @@
  * node ID of ZERO_BALLOT ("no ballot"). New IDs appear only when a node is added or wiped, so 65,535 is ample. Overflow
  * is fatal, since reusing a number would corrupt ballots.
  */
-import { assert, assertDefined } from '../../common/domain/assert.ts';
-import { ZERO_BALLOT } from '../../common/domain/ballot.ts';
+import { assert, assertDefined } from '../../common/domain/errors/assert.ts';
+import { ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 
 const MAX_NODE_IDS = 65_535;

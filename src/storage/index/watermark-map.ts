@@ -8,8 +8,8 @@
  *
  * Source: protocol#registers, L10.
  */
-import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { assertDefined } from '../../common/domain/assert.ts';
+import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
 import { BUCKET_COUNT, type InclusiveSpan } from './bucket-table.ts';
 
 export class WatermarkMap {

@@ -5,7 +5,7 @@
  * The flag in the key index is authoritative. Clearing it or removing the register leaves a stale name here, which
  * readers skip and an incremental sweep deletes.
  */
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { NameIndex, type NameIndexDeps } from './name-index.ts';
 
 /** Stale names that trigger a sweep. A sweep rewrites whole blocks, which would be too slow after every write. */

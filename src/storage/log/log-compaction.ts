@@ -16,10 +16,10 @@
  *
  * Source: [LFS] "Segment cleaning mechanism"; [Bitcask]; protocol#log.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { BUCKET_COUNT } from '../index/bucket-table.ts';
 import { readEntryIds, visitLogPositions } from '../index/entry-format.ts';
 import { verifyInlineBody, type WriteAheadLog } from './write-ahead-log.ts';

@@ -18,7 +18,7 @@
  *
  * Source: protocol#log, R16.
  */
-import type { ShardId } from '../../common/domain/erasure-code.ts';
+import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { crc32 } from '../../common/encoding/crc32.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { getU64 } from '../../common/encoding/bytes.ts';

@@ -24,7 +24,7 @@
  * Source: protocol#checkpoints; [LFS] "Segment cleaning policies".
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';

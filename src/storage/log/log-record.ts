@@ -6,13 +6,13 @@
  *
  * Source: protocol#layouts, protocol#bootstrap, protocol#registers, R16.
  */
-import type { Ballot } from '../../common/domain/ballot.ts';
-import type { ShardId } from '../../common/domain/erasure-code.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
+import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutSlot } from '../../common/domain/layout.ts';
+import type { Layout, LayoutSlot } from '../../common/domain/cluster/layout.ts';
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
-import type { ObjectKey, Position, TokenRange } from '../../common/domain/ring-position.ts';
-import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+import type { ObjectKey, Position, TokenRange } from '../../common/domain/cluster/ring-position.ts';
+import type { ObjectRecord } from '../../common/domain/registers/stored-object.ts';
 import { DecodeError, type BinaryReader } from '../../common/encoding/binary-reader.ts';
 import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { bodyDigest } from '../../common/encoding/body-digest.ts';

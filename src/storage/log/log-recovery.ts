@@ -21,7 +21,7 @@
  * applications recover from fsync failures?".
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
-import { assertDefined } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { SegmentExtent } from '../checkpoint/checkpoint-reader.ts';

@@ -7,7 +7,7 @@
  *
  * Source: protocol#log.
  */
-import { assert, assertDefined } from '../../common/domain/assert.ts';
+import { assert, assertDefined } from '../../common/domain/errors/assert.ts';
 import type { DiskFile } from '../../common/ports/disk.ts';
 import { SEGMENT_HEADER_BYTES } from './log-format.ts';
 

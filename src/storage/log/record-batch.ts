@@ -8,7 +8,7 @@
  */
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import type { KeyIndex } from '../index/key-index.ts';
 import type { LoadedRecord } from '../register-store.ts';
 import type { LogCache } from './log-cache.ts';

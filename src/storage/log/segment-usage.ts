@@ -8,7 +8,7 @@
  *
  * What a pin holds is not live, so compaction does not copy it. Its segment stays until the pin has ended.
  */
-import { assertDefined } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { PinnedShard } from '../bodies/staged-bodies.ts';
 import { visitLogPositions, type BucketEntries } from '../index/entry-format.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log-format.ts';

@@ -12,9 +12,9 @@
  * Source: protocol#log; [FsyncFailures] "Can applications recover from fsync failures?".
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
-import { assert } from '../../common/domain/assert.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { assert } from '../../common/domain/errors/assert.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import {

@@ -6,11 +6,11 @@
  *
  * Source: protocol#salvage.
  */
-import { compareBallots, equalBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';
-import { computeObjectKey } from '../../common/domain/hasher.ts';
+import { compareBallots, equalBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
+import { computeObjectKey } from '../../common/domain/cluster/hasher.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { SkippedLogRange } from '../../common/ports/offline-salvage.ts';
 import { formatCheckpointName, parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
 import { readCheckpoint } from '../checkpoint/checkpoint-reader.ts';

@@ -10,11 +10,11 @@
  *
  * Source: protocol#salvage.
  */
-import { assertDefined } from '../../common/domain/assert.ts';
-import { ZERO_BALLOT } from '../../common/domain/ballot.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
+import { ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import { isSystemEntry } from '../../common/domain/system-entries.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { isSystemEntry } from '../../common/domain/drives/system-entries.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { getBodyDirectory, getBodyPath, getStagingDirectory, getSetAsideDirectory } from '../bodies/body-format.ts';
 import { scanBodyFiles } from '../bodies/body-inventory.ts';

@@ -4,7 +4,7 @@
  *
  * Source: protocol#directory-lock.
  */
-import { LEASE_RENEWAL_MS, LOCK_FILES } from '../../common/domain/lock-files.ts';
+import { LEASE_RENEWAL_MS, LOCK_FILES } from '../../common/domain/drives/lock-files.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Disk, DiskFile, DiskLock, SharedVolume } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';

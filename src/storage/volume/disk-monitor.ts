@@ -24,7 +24,7 @@
  *
  * Source: protocol#overload.
  */
-import { getErrnoCode } from '../../common/domain/caught-errors.ts';
+import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { SlotMap } from '../../common/domain/slot-map.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';

@@ -11,11 +11,11 @@
  * Source: protocol#identities, protocol#log-recovery.
  */
 import { crc32 } from 'node:zlib';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { isValidId, type NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import { getMinVersion, PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
-import { RESTORE_STAGES, type RestoreProgress } from '../../common/domain/restore.ts';
+import type { Layout } from '../../common/domain/cluster/layout.ts';
+import { getMinVersion, PROTOCOL_VERSIONS } from '../../common/domain/cluster/protocol-versions.ts';
+import { RESTORE_STAGES, type RestoreProgress } from '../../common/domain/cluster/restore.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { openIfExists } from '../bodies/disk-errors.ts';
 import { readWithRetry } from '../unreadable.ts';

@@ -8,8 +8,8 @@
  *
  * Source: protocol#directory-lock.
  */
-import { getErrnoCode } from '../../common/domain/caught-errors.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs, type WallMs } from '../../common/domain/instant.ts';
 import {
   createInUseError,
@@ -17,7 +17,7 @@ import {
   isHolderInScope,
   LEASE_RENEWAL_MS,
   parseLeaseName,
-} from '../../common/domain/lock-files.ts';
+} from '../../common/domain/drives/lock-files.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';

@@ -3,7 +3,7 @@
  * successor stops a node that holds no lease (takeover.ts), such as one on the file server's own disk. The check runs
  * every few seconds and before creating a log segment or checkpoint.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { assertDirectoryPresent, readIdentity, type Identity } from './identity-file.ts';

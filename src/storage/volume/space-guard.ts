@@ -1,5 +1,5 @@
 /**
- * Monitors free space and inodes (see domain/space-level.ts) and maintains the ballast, a file that reserves disk space
+ * Monitors free space and inodes (see space-level.ts) and maintains the ballast, a file that reserves disk space
  * for emergencies. The process exits if the data directory has disappeared.
  *
  * When the log hits ENOSPC, the ballast shrinks and the write is retried, so that deletes, Paxos promises and
@@ -16,7 +16,7 @@
  *
  * Source: protocol#overload; invariant I25 in test/README.md.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import {
   maxSpaceLevel,
@@ -30,7 +30,7 @@ import {
   type SpaceLevel,
   type VolumeResource,
   type VolumeSpace,
-} from '../../common/domain/space-level.ts';
+} from '../../common/domain/drives/space-level.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskFile, DiskSpace } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';

@@ -10,12 +10,12 @@
  *   system-copy      non-voting copy of the system records (see system-copy-file.ts)
  *   auth-state       revoked root keys (see iam/identity/auth-requirement.ts)
  *   auth-mode        the cluster that the node has seen to be open (see iam/identity/auth-mode.ts)
- *   cluster-conflicts the bootstrap time, any fence and the removed members (see node/lifecycle/conflict-state.ts)
+ *   cluster-conflicts the bootstrap time, any fence and the removed members (see conflict-state.ts)
  *   cluster-conflicts-copy   the same, read if the first is damaged
- *   lost-keys        the registers that were last known to be lost (see node/lifecycle/lost-keys.ts)
+ *   lost-keys        the registers that were last known to be lost (see lost-keys.ts)
  *   token-state      the gateway tokens of release 0.3.0; read, but no longer written
  *   salvaged/        damaged bytes that were set aside (see salvage-writer.ts); never deleted
- *   lock, lock.*     the directory lock (see common/domain/lock-files.ts)
+ *   lock, lock.*     the directory lock (see common/domain/drives/lock-files.ts)
  *
  * Unrecoverable data fails startup. The store never starts empty in a directory that had data.
  *
@@ -23,7 +23,7 @@
  */
 import { hash } from 'node:crypto';
 import type { NodeId } from '../../common/domain/ids.ts';
-import { isInUseError } from '../../common/domain/lock-files.ts';
+import { isInUseError } from '../../common/domain/drives/lock-files.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk, DiskLock } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';

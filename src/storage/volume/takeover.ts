@@ -4,7 +4,7 @@
  *
  * Source: protocol#directory-lock.
  */
-import { LOCK_FILES } from '../../common/domain/lock-files.ts';
+import { LOCK_FILES } from '../../common/domain/drives/lock-files.ts';
 import { crc32 } from '../../common/encoding/crc32.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';

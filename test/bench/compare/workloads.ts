@@ -2,7 +2,7 @@
 import { hash, randomBytes } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import pMap from 'p-map';
-import { MAX_BODY_HANDLES } from '../../../src/platform/runtime/connection-limits.ts';
+import { MAX_BODY_HANDLES } from '../../../src/platform/runtime/network/connection-limits.ts';
 import type { S3Client } from './s3-client.ts';
 
 const KIB = 1024;

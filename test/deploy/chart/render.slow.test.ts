@@ -3,7 +3,7 @@ import { describe, expect, test } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
-import { CODE_SYNTAX } from '../../../src/common/domain/erasure-code.ts';
+import { CODE_SYNTAX } from '../../../src/common/domain/bodies/erasure-code.ts';
 import {
   CHART,
   HELM,

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createServer, type AddressInfo, type Socket } from 'node:net';
 import type { Worker } from 'node:worker_threads';
 import { expect, test } from '@jest/globals';
-import { brokerDefinitionSchema } from '../../../src/common/domain/broker.ts';
+import { brokerDefinitionSchema } from '../../../src/common/domain/targets/broker.ts';
 import { createBrokerPublisher } from '../../../src/platform/runtime/brokers/create-publisher.ts';
 import { waitUntil } from '../../support/real-cluster.ts';
 

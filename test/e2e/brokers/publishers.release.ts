@@ -1,10 +1,10 @@
 /** The drivers against real brokers. */
 import { rmSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from '@jest/globals';
-import { brokerDefinitionSchema } from '../../../src/common/domain/broker.ts';
+import { brokerDefinitionSchema } from '../../../src/common/domain/targets/broker.ts';
 import type { BrokerMessage, BrokerPublisher } from '../../../src/common/ports/broker-publisher.ts';
 import { createBrokerPublisher } from '../../../src/platform/runtime/brokers/create-publisher.ts';
-import { trustAuthorities } from '../../../src/platform/runtime/trust-store.ts';
+import { trustAuthorities } from '../../../src/platform/runtime/http/trust-store.ts';
 import { retry, SETUP_TIMEOUT_MS } from '../platforms/tools.ts';
 import * as real from './real-brokers.ts';
 

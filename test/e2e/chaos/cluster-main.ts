@@ -8,7 +8,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { VersionApi } from '@kubernetes/client-node';
 import { findK6 } from '../../../loadtest/runner/k6-binary.ts';
-import { formatCode } from '../../../src/common/domain/erasure-code.ts';
+import { formatCode } from '../../../src/common/domain/bodies/erasure-code.ts';
 import { APIS } from '../histories/target.ts';
 import { IMAGE, KubeClient, findMissingPrerequisite } from '../../deploy/kube/kube-client.ts';
 import { sendRequest, setBearerToken } from '../../support/retrying-load.ts';

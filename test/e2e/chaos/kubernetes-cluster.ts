@@ -4,7 +4,7 @@
  *
  * Pods are polled several times a second, because a replaced pod has a new address.
  */
-import { MAX_BODY_HANDLES } from '../../../src/platform/runtime/connection-limits.ts';
+import { MAX_BODY_HANDLES } from '../../../src/platform/runtime/network/connection-limits.ts';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NetworkingV1Api } from '@kubernetes/client-node';
 import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';

@@ -10,7 +10,7 @@ import { mkdir, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promise
 import os from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { formatCode, getCodeWidth, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
+import { formatCode, getCodeWidth, type ErasureCode } from '../../../src/common/domain/bodies/erasure-code.ts';
 import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';
 import { MockApi } from '../../support/mock-kubernetes-api.ts';
 import { reservePorts, RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';

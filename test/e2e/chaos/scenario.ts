@@ -2,7 +2,7 @@
  * A scenario injects faults into a healthy cluster under load, and may add its own assertions to the standard checks in
  * oracle.ts. It runs on any driver (local processes or Kubernetes) that has the required capabilities.
  */
-import type { ErasureCode } from '../../../src/common/domain/erasure-code.ts';
+import type { ErasureCode } from '../../../src/common/domain/bodies/erasure-code.ts';
 import type { Availability } from './probe.ts';
 import type { Api, Target } from '../histories/target.ts';
 import type { SimRandom } from '../../simulation/harness/sim-random.ts';

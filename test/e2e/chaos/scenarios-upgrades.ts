@@ -1,6 +1,6 @@
 /** Chaos scenarios for rolling upgrades, certificate renewal and cluster secret rotation under load. */
 import { connect } from 'node:tls';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS } from '../../../src/common/domain/cluster/protocol-versions.ts';
 import type { ChaosCluster } from './chaos-cluster.ts';
 import { LOOSE_LIMITS, STRICT_LIMITS, type Scenario, type ScenarioContext } from './scenario.ts';
 

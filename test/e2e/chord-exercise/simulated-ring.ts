@@ -2,7 +2,7 @@
  * A simulated cluster for the Chord acceptance tests, running on virtual time. In the Chord API, `files` are the
  * objects that a node owns, and `backUpFiles` are the objects that it replicates for other owners.
  */
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS } from '../../../src/common/domain/cluster/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { createDhtInstance } from '../../simulation/harness/dht-program.ts';

@@ -6,7 +6,7 @@
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pMap from 'p-map';
-import { compareNames } from '../../../src/common/domain/name-order.ts';
+import { compareNames } from '../../../src/common/domain/registers/name-order.ts';
 import { computeMinMovedBytes } from '../../support/rebalance-bytes.ts';
 import { readPeakRssMiB } from '../../support/process-memory.ts';
 import { RealCluster, type RealNode } from '../../support/real-cluster.ts';

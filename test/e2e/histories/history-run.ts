@@ -4,7 +4,7 @@
  */
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ErasureCode } from '../../../src/common/domain/erasure-code.ts';
+import type { ErasureCode } from '../../../src/common/domain/bodies/erasure-code.ts';
 import { LocalNemesis } from '../chaos/local-nemesis.ts';
 import { LocalCluster } from '../chaos/local-cluster.ts';
 import { runScenario, type OracleResult } from '../chaos/oracle.ts';

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { CODE_SYNTAX, getCodeWidth, parseCode } from '../../../src/common/domain/erasure-code.ts';
+import { CODE_SYNTAX, getCodeWidth, parseCode } from '../../../src/common/domain/bodies/erasure-code.ts';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import { checkHistory } from './history-check.ts';
 import { parseHistory, type HistoryLine } from './history-file.ts';

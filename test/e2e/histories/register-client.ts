@@ -12,7 +12,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
-import { createIdempotencyKey } from '../../../src/common/domain/operation-key.ts';
+import { createIdempotencyKey } from '../../../src/common/domain/registers/operation-key.ts';
 import { NoResponseError } from '../../../src/common/ports/http-client.ts';
 import type { ModelCondition } from '../../simulation/harness/checkers/object-model.ts';
 import { between, chance, pick, type SimRandom } from '../../simulation/harness/sim-random.ts';

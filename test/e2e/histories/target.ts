@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { HttpResponse } from '../../../src/common/ports/http-client.ts';
-import { NodeHttpClient } from '../../../src/platform/runtime/node-http-client.ts';
+import { NodeHttpClient } from '../../../src/platform/runtime/http/node-http-client.ts';
 import { S3Client, type AccessKey, type SignableRequest } from './s3-client.ts';
 
 export const APIS = ['s3', 'v1'] as const;

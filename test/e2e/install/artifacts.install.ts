@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { listLockedRuntimes } from '../../../scripts/locked-packages.ts';
-import { isPatchedRuntime } from '../../../src/platform/runtime/patched-runtime.ts';
+import { isPatchedRuntime } from '../../../src/platform/runtime/program/patched-runtime.ts';
 import { waitUntil } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 import { run } from '../clients/installed.ts';

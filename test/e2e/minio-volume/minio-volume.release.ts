@@ -12,7 +12,7 @@ import { brotliCompressSync, constants } from 'node:zlib';
 import { readActivityTrace } from '../../../src/migration/sources/minio-volume/activity-trace.ts';
 import type { MinioVolume } from '../../../src/migration/sources/minio-volume/minio-volume.ts';
 import { openMinioVolume } from '../../../src/migration/sources/minio-volume/open-volume.ts';
-import { NodeReadOnlyFiles } from '../../../src/platform/runtime/node-read-only-files.ts';
+import { NodeReadOnlyFiles } from '../../../src/platform/runtime/conversion/node-read-only-files.ts';
 import {
   FIXTURE_DIRECTORY,
   FIXTURE_KMS_KEY,

@@ -7,7 +7,7 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import type { NewKeyJson, UserJson } from '../../../src/common/domain/api-types.ts';
+import type { NewKeyJson, UserJson } from '../../../src/common/domain/http/api-types.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 import { RealCluster } from '../../support/real-cluster.ts';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';

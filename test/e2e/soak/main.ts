@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseCode } from '../../../src/common/domain/erasure-code.ts';
+import { parseCode } from '../../../src/common/domain/bodies/erasure-code.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import { LocalCluster } from '../chaos/local-cluster.ts';

@@ -1,7 +1,7 @@
 /** A real Vault on the loopback interface, with TLS, file storage, a transit key and the documented policy. */
 import * as fs from 'node:fs';
 import { reservePorts } from '../../support/real-cluster.ts';
-import { NodeHttpClient } from '../../../src/platform/runtime/node-http-client.ts';
+import { NodeHttpClient } from '../../../src/platform/runtime/http/node-http-client.ts';
 import { requireProgram, run } from '../clients/installed.ts';
 import { createDirectory, Daemon, ROOT } from '../platforms/tools.ts';
 

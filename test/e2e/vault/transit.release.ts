@@ -10,7 +10,7 @@ import { afterAll, beforeAll, beforeEach, expect, test } from '@jest/globals';
 import { SignJWT } from 'jose';
 import { loadOfflineKeyService } from '../../../src/app/program/vault.ts';
 import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
-import type { VaultTransit } from '../../../src/platform/runtime/vault-transit.ts';
+import type { VaultTransit } from '../../../src/platform/runtime/secrets/vault-transit.ts';
 import { RecordingLog } from '../../support/recording-log.ts';
 import { RealVault } from './real-vault.ts';
 

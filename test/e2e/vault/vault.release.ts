@@ -12,7 +12,7 @@ import {
   type S3ServiceException,
 } from '@aws-sdk/client-s3';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import { SETTINGS_CACHE } from '../../../src/documents/document-cache.ts';
 import { MAIN } from '../../support/main-module.ts';
 import { RealCluster, waitUntil } from '../../support/real-cluster.ts';

@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { CHUNK_BYTES } from '../../../src/common/domain/limits.ts';
 import type { ByteNetwork, ByteStream } from '../../../src/common/ports/byte-network.ts';
-import { parseClusterSecret } from '../../../src/platform/runtime/cluster-secret.ts';
-import { NodeNetwork } from '../../../src/platform/runtime/node-network.ts';
+import { parseClusterSecret } from '../../../src/platform/runtime/secrets/cluster-secret.ts';
+import { NodeNetwork } from '../../../src/platform/runtime/network/node-network.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../../simulation/harness/sim-network.ts';
 import { Simulation } from '../../simulation/harness/simulation.ts';
 

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { Disk } from '../../../src/common/ports/disk.ts';
-import { NodeDisk } from '../../../src/platform/runtime/node-disk.ts';
+import { NodeDisk } from '../../../src/platform/runtime/disk/node-disk.ts';
 import { createTestDisk } from '../../unit/storage/test-disk.ts';
 
 const tempRoot = mkdtempSync(path.join(tmpdir(), 'dht-disk-'));

@@ -3,11 +3,11 @@
  * injected during recovery, followed by a full recovery. The store is compared with a model at each stage.
  */
 import { createHash } from 'node:crypto';
-import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
-import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
-import { DhtError } from '../../../src/common/domain/error-catalog.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import { ZERO_BALLOT } from '../../../src/common/domain/registers/ballot.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
+import { DhtError } from '../../../src/common/domain/errors/error-catalog.ts';
+import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { SimDisk, SimDiskOperation } from '../../simulation/harness/sim-disk.ts';

@@ -1,5 +1,5 @@
 /** Opens the store for the SIGKILL crash test, on the real disk, with small log segments and frequent checkpoints. */
-import { NodeDisk } from '../../../src/platform/runtime/node-disk.ts';
+import { NodeDisk } from '../../../src/platform/runtime/disk/node-disk.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { openStoreOrThrow } from '../../unit/storage/store-fixture.ts';
 import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';

@@ -7,7 +7,7 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
-import type { Ballot } from '../../../src/common/domain/ballot.ts';
+import type { Ballot } from '../../../src/common/domain/registers/ballot.ts';
 import type { BodyId, NodeId } from '../../../src/common/domain/ids.ts';
 import { MAX_OBJECT_BYTES } from '../../../src/common/domain/limits.ts';
 import { BinaryReader, DecodeError } from '../../../src/common/encoding/binary-reader.ts';

@@ -8,7 +8,7 @@ import { connect, type Socket } from 'node:net';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
 import type { ClusterId, NodeId } from '../../../src/common/domain/ids.ts';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS } from '../../../src/common/domain/cluster/protocol-versions.ts';
 import { encodeMessage, FRAME_LIMITS } from '../../../src/rpc/protocol/codec.ts';
 import { FrameDecoder } from '../../../src/rpc/protocol/frame.ts';
 import { encodeHello } from '../../../src/rpc/protocol/hello.ts';

@@ -1,5 +1,5 @@
 /** Measures what each kind of S3 request costs a simulated cluster, from the HTTP parser to the disk interface. */
-import type { ErasureCode } from '../../../src/common/domain/erasure-code.ts';
+import type { ErasureCode } from '../../../src/common/domain/bodies/erasure-code.ts';
 import type { Clock } from '../../../src/common/ports/clock.ts';
 import { runAtScale, type ScaleCluster } from '../scale/scale-cluster.ts';
 import { watchCopies, watchDisk } from './counters.ts';

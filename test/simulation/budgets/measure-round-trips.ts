@@ -1,8 +1,8 @@
 /** Counts the round trips between nodes that a client waits for, in a cluster where only the network takes time. */
 import { hash } from 'node:crypto';
 import pMap from 'p-map';
-import type { ErasureCode } from '../../../src/common/domain/erasure-code.ts';
-import type { Registers } from '../../../src/common/domain/register-update.ts';
+import type { ErasureCode } from '../../../src/common/domain/bodies/erasure-code.ts';
+import type { Registers } from '../../../src/common/domain/registers/register-update.ts';
 import { toSeq } from '../../../src/model/records/seq.ts';
 import { encodeRow } from '../../../src/model/records/record-codec.ts';
 import { formatPartName } from '../../../src/model/uploads/upload-records.ts';

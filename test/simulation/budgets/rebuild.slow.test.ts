@@ -1,7 +1,7 @@
 /** A new drive commits its shards in batches. Source: docs/internals/erasure-coding.md#rebuild. */
 import { expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { objectKey } from '../../../src/common/domain/hasher.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import type { BodyId } from '../../../src/common/domain/ids.ts';
 import { MAX_BATCH_DELAY_MS, MAX_BATCH_SHARDS } from '../../../src/kv/bodies/shard-commits.ts';
 import { NODE_TUNING, type NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';

@@ -1,8 +1,8 @@
 /** The requests of a catch-up must grow with ranges × width, although every replica compares every moving range. */
 import { expect, jest, test } from '@jest/globals';
 import { getAllReplicaSets } from '../../../src/cluster/ring/placement.ts';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { isInTokenRange } from '../../../src/common/domain/ring-position.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { isInTokenRange } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { IS_LONG_RUN } from '../../support/long-run.ts';

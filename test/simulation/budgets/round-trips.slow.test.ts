@@ -1,6 +1,6 @@
 /** The sequential round trips in a cluster with more nodes than replicas, where the coordinator stores few records. */
 import { expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import { completeManyParts, measureRoundTrips, REQUESTS } from './measure-round-trips.ts';
 
 test('an overwrite and a completion of 1,000 parts stay within their targets on eight nodes', async () => {

@@ -2,10 +2,10 @@
 import { createServer, type RequestListener, type Server } from 'node:http';
 import { Duplex } from 'node:stream';
 import { createGatewayApp } from '../../../src/api/gateway-app.ts';
-import { Authenticator } from '../../../src/api/http/authenticator.ts';
-import { MemoryBudget } from '../../../src/api/http/memory-budget.ts';
-import { withRequestContext } from '../../../src/api/http/request-context.ts';
-import { RequestIds } from '../../../src/api/http/request-ids.ts';
+import { Authenticator } from '../../../src/api/http/auth/authenticator.ts';
+import { MemoryBudget } from '../../../src/api/http/admission/memory-budget.ts';
+import { withRequestContext } from '../../../src/api/http/request/request-context.ts';
+import { RequestIds } from '../../../src/api/http/request/request-ids.ts';
 import { createWebsiteApp } from '../../../src/api/website/website-app.ts';
 import type { GatewayServices } from '../../../src/app/program/gateway-services.ts';
 import type { Clock } from '../../../src/common/ports/clock.ts';

@@ -1,5 +1,5 @@
 /** Runs `DhtNode` instances directly on simulated ports, for tests that manage the disks themselves. */
-import type { DriveControl } from '../../../src/common/domain/drive-control.ts';
+import type { DriveControl } from '../../../src/common/domain/drives/drive-control.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import type { NodeDeps, NodeOptions } from '../../../src/node/lifecycle/node-options.ts';

@@ -1,7 +1,7 @@
 /** The object model on one node of a scenario, with one bucket. */
 import { expect } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { DhtError } from '../../../src/common/domain/error-catalog.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { DhtError } from '../../../src/common/domain/errors/error-catalog.ts';
 import type { ObjectModel } from '../../../src/model/object-model.ts';
 import type { FoundObject } from '../../../src/model/objects/object-reader.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';

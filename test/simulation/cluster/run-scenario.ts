@@ -1,6 +1,6 @@
 /** Runs test steps on a newly bootstrapped simulated cluster and asserts that no invariant was violated. */
 import { expect } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { Scenario } from '../../support/scenario.ts';
 import type { SimNode } from '../harness/sim-node.ts';

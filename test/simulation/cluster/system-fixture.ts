@@ -1,8 +1,8 @@
 /** Helpers for scenarios that write system records and then lose nodes. */
 import { expect } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import type { GetOutcome } from '../../../src/common/domain/object-operation.ts';
-import { SYSTEM_PREFIX } from '../../../src/common/domain/partition.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import type { GetOutcome } from '../../../src/common/domain/registers/object-operation.ts';
+import { SYSTEM_PREFIX } from '../../../src/common/domain/registers/partition.ts';
 import { Documents } from '../../../src/documents/documents.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { SYSTEM_COPY_NAME } from '../../../src/storage/system-copy-file.ts';

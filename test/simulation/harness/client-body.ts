@@ -2,7 +2,7 @@
  * Generates and uploads object bodies for simulated clients. The content depends on the operation ID and the offset, so
  * a reader can detect bytes that belong to another version or another offset.
  */
-import type { BodySource } from '../../../src/common/domain/object-operation.ts';
+import type { BodySource } from '../../../src/common/domain/registers/object-operation.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { SimClock } from './sim-clock.ts';
 import { chance } from './sim-random.ts';

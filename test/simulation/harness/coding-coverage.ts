@@ -1,5 +1,5 @@
 /** Counts the events of erasure coding that a run reaches, so that a vacuous run can be detected. */
-import type { Layout } from '../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
 import type { Labels } from '../../../src/common/ports/meter.ts';
 import { SIM_METER, watchCounter } from './sim-meter.ts';
 

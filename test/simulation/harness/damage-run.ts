@@ -19,22 +19,22 @@
  *
  * Source: protocol#corruption, protocol#salvage, protocol#time, protocol#sweeping.
  */
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
-import { findStripe, getShardSize, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
-import { DhtError } from '../../../src/common/domain/error-catalog.ts';
-import { getNamePosition, objectKey } from '../../../src/common/domain/hasher.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
+import { findStripe, getShardSize, type ErasureCode } from '../../../src/common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../../src/common/domain/errors/error-catalog.ts';
+import { getNamePosition, objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import { getLinkPrefix, type NodeId } from '../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
-import type { ByteRange } from '../../../src/common/domain/object-operation.ts';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
-import { PARTITION_KEY_END, ROW_PREFIX } from '../../../src/common/domain/partition.ts';
+import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
+import type { ByteRange } from '../../../src/common/domain/registers/object-operation.ts';
+import { PROTOCOL_VERSIONS } from '../../../src/common/domain/cluster/protocol-versions.ts';
+import { PARTITION_KEY_END, ROW_PREFIX } from '../../../src/common/domain/registers/partition.ts';
 import type {
   RegisterChange,
   Registers,
   StagedBody,
   StageOutcome,
-} from '../../../src/common/domain/register-update.ts';
+} from '../../../src/common/domain/registers/register-update.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';

@@ -4,7 +4,7 @@ import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import type { NodeOptions, RingOptions } from '../../../src/node/lifecycle/node-options.ts';
 import type { NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
-import type { VersionSpan } from '../../../src/common/domain/protocol-versions.ts';
+import type { VersionSpan } from '../../../src/common/domain/cluster/protocol-versions.ts';
 import type { SiblingDrives } from '../../../src/common/ports/sibling-drives.ts';
 import type { StartInstance } from './sim-node.ts';
 import { createObjectService } from '../../support/conditional-writes.ts';

@@ -11,12 +11,12 @@
  * It runs after all other checks, because histories that span a recovery are not linearizable.
  */
 import { hash } from 'node:crypto';
-import { compareBallots } from '../../../src/common/domain/ballot.ts';
+import { compareBallots } from '../../../src/common/domain/registers/ballot.ts';
 import { getOperationPrefix, type BodyId, type NodeId, type OpId } from '../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
 import type { RecoverOutcome } from '../../../src/node/status/node-service.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
-import { getNamePosition, objectKey } from '../../../src/common/domain/hasher.ts';
+import { getNamePosition, objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import { getAllReplicaSets, findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import { checkDurability } from './checkers/durability.ts';
 import { generateBody } from './client-body.ts';

@@ -5,8 +5,8 @@
  *
  * `finish` heals the network and disks, then resumes or restarts every node.
  */
-import { assertNever } from '../../../src/common/domain/assert.ts';
-import { DhtError } from '../../../src/common/domain/error-catalog.ts';
+import { assertNever } from '../../../src/common/domain/errors/assert.ts';
+import { DhtError } from '../../../src/common/domain/errors/error-catalog.ts';
 import type { TopologyRequest } from '../../../src/node/status/node-service.ts';
 import { restoreCluster, type ClusterRestoreDeps } from './cluster-restore.ts';
 import { DiskLossInjector } from './disk-losses.ts';

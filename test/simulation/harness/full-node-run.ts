@@ -13,8 +13,8 @@
  *
  * 5. Shutdown: every node stops gracefully without leaking resources.
  */
-import { DhtError } from '../../../src/common/domain/error-catalog.ts';
-import { compareNames } from '../../../src/common/domain/name-order.ts';
+import { DhtError } from '../../../src/common/domain/errors/error-catalog.ts';
+import { compareNames } from '../../../src/common/domain/registers/name-order.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { checkAcknowledged, type CheckedNode } from './checkers/acknowledged.ts';
 import { checkBodies } from './checkers/bodies.ts';
@@ -25,7 +25,7 @@ import { findGarbage } from './checkers/orphaned-files.ts';
 import { checkLinearizability } from './checkers/linearizability.ts';
 import { checkListing } from './checkers/listings.ts';
 import { OBJECT_MODEL } from './checkers/object-model.ts';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS } from '../../../src/common/domain/cluster/protocol-versions.ts';
 import { checkNeighbors } from './checkers/neighbors.ts';
 import { findMissingShards } from './checkers/shards.ts';
 import { LivenessCore } from './liveness-core.ts';

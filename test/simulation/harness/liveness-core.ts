@@ -8,8 +8,8 @@
  * joining node or a quorum counted over the wrong set. Source: [VOPR] "Liveness"; protocol#tests.
  */
 import type { NodeId } from '../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
-import { getNamePosition, objectKey } from '../../../src/common/domain/hasher.ts';
+import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
+import { getNamePosition, objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import { getAllReplicaSets, findReplicaSets, type ReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import type { PermanentFault, LivenessPlan } from './fault-plan.ts';
 import type { SimCluster } from './sim-cluster.ts';

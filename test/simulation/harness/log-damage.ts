@@ -1,5 +1,5 @@
 /** Log damage on a stopped node, and an operator who responds as docs/operations/salvage.md says. */
-import { DhtError } from '../../../src/common/domain/error-catalog.ts';
+import { DhtError } from '../../../src/common/domain/errors/error-catalog.ts';
 import type { SalvageFinding, SalvageResult } from '../../../src/common/ports/offline-salvage.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { salvageNode } from '../../../src/kv/offline/salvage.ts';

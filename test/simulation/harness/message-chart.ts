@@ -5,8 +5,8 @@
  *
  *    12.345  |--------->|          |   prepare 7 "file 1" e4 ballot=4+120.3@a1b2
  */
-import type { Ballot } from '../../../src/common/domain/ballot.ts';
-import { HLC_STEPS_PER_MS } from '../../../src/common/domain/ballot.ts';
+import type { Ballot } from '../../../src/common/domain/registers/ballot.ts';
+import { HLC_STEPS_PER_MS } from '../../../src/common/domain/registers/ballot.ts';
 import { decodeHello, isHandshakeType } from '../../../src/rpc/protocol/hello.ts';
 import { decodeMessage, FRAME_LIMITS } from '../../../src/rpc/protocol/codec.ts';
 import { FrameDecoder } from '../../../src/rpc/protocol/frame.ts';

@@ -4,7 +4,7 @@
  *
  * Versions are drawn from separate random streams, so they do not affect the seed's faults. Source: protocol#tests.
  */
-import { PROTOCOL_VERSIONS, type VersionSpan } from '../../../src/common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS, type VersionSpan } from '../../../src/common/domain/cluster/protocol-versions.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { chance } from './sim-random.ts';
 

@@ -2,7 +2,7 @@
  * Injects the network faults of a simulation's fault plan. `reset` resets a node's connections, and `repeat` replays
  * earlier requests after a delay.
  */
-import { assertNever } from '../../../src/common/domain/assert.ts';
+import { assertNever } from '../../../src/common/domain/errors/assert.ts';
 import type { FaultByKind } from './fault.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import type { SimNetwork } from './sim-network.ts';

@@ -1,7 +1,7 @@
 /** Reads what `dht export` would find if every node lost power now. The nodes themselves are unaffected. */
-import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
-import { DhtError } from '../../../src/common/domain/error-catalog.ts';
-import { isLostRecord } from '../../../src/common/domain/lost-record.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
+import { DhtError } from '../../../src/common/domain/errors/error-catalog.ts';
+import { isLostRecord } from '../../../src/common/domain/registers/lost-record.ts';
 import { createOfflineRegisters } from '../../../src/kv/offline/offline-registers.ts';
 import { StoppedNodes } from '../../../src/kv/offline/stopped-nodes.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';

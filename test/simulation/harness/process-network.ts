@@ -2,7 +2,7 @@
  * Wraps a network endpoint so that events are delivered only while the simulated process is running. The ProcessGate
  * defers events while the process is paused, drops them after a crash, and counts open handles.
  */
-import type { NodeAddress } from '../../../src/common/domain/node-address.ts';
+import type { NodeAddress } from '../../../src/common/domain/cluster/node-address.ts';
 import type { ByteNetwork, ByteStream, ByteStreamHandlers, Listener } from '../../../src/common/ports/byte-network.ts';
 import type { ProcessGate } from './process-gate.ts';
 

@@ -1,5 +1,5 @@
 /** Reads shard files directly from a simulated disk, so that it works on stopped nodes and changes no timing. */
-import type { ShardId } from '../../../src/common/domain/erasure-code.ts';
+import type { ShardId } from '../../../src/common/domain/bodies/erasure-code.ts';
 import type { BodyId } from '../../../src/common/domain/ids.ts';
 import { formatDigest } from '../../../src/common/encoding/body-digest.ts';
 import { BODY_FOOTER_BYTES, getBodyPath, getRepairDirectory } from '../../../src/storage/bodies/body-format.ts';

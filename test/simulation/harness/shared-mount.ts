@@ -1,5 +1,5 @@
 /** One machine's mount of a network volume whose locks do not reach other machines, and the process that uses it. */
-import { LOCK_FILES } from '../../../src/common/domain/lock-files.ts';
+import { LOCK_FILES } from '../../../src/common/domain/drives/lock-files.ts';
 import type { Disk, DiskLock } from '../../../src/common/ports/disk.ts';
 import { removeIfExists } from '../../../src/storage/bodies/disk-errors.ts';
 import { ProcessClock } from './process-clock.ts';

@@ -7,7 +7,7 @@ import { hash } from 'node:crypto';
 import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
 import { writeLayout } from '../../../src/common/encoding/layout-encoding.ts';
 import type { NodeId } from '../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
 import type { NodeView } from '../../../src/node/status/node-service.ts';
 import type { Timer } from '../../../src/common/ports/clock.ts';
 import { LayoutChecker } from './checkers/layouts.ts';

@@ -7,7 +7,7 @@
  * Each operation takes effect atomically after its configured latency. With zero latency no timer is used. Source:
  * [ALICE] "Persistence properties"; protocol#tests.
  */
-import { DhtError } from '../../../src/common/domain/error-catalog.ts';
+import { DhtError } from '../../../src/common/domain/errors/error-catalog.ts';
 import type { Clock, Timer } from '../../../src/common/ports/clock.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../../src/common/ports/disk.ts';
 import type { Random } from '../../../src/common/ports/random.ts';

@@ -7,7 +7,7 @@
  * retransmission delay. TCP never duplicates data, so duplication is modeled by replaying earlier requests on new
  * connections. Source: protocol#tests; [VOPR] "network simulation".
  */
-import { formatAddress, type NodeAddress } from '../../../src/common/domain/node-address.ts';
+import { formatAddress, type NodeAddress } from '../../../src/common/domain/cluster/node-address.ts';
 import type { ByteNetwork, ByteStream, Listener } from '../../../src/common/ports/byte-network.ts';
 import type { Clock } from '../../../src/common/ports/clock.ts';
 import type { Random } from '../../../src/common/ports/random.ts';

@@ -4,11 +4,11 @@
  *
  * The states are down, starting, up, paused, and gone (permanently left the cluster or destroyed).
  */
-import { assert } from '../../../src/common/domain/assert.ts';
+import { assert } from '../../../src/common/domain/errors/assert.ts';
 import type { BodyId, NodeId } from '../../../src/common/domain/ids.ts';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
-import type { LostItems } from '../../../src/common/domain/lost-items.ts';
+import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
+import type { LostItems } from '../../../src/common/domain/status/lost-items.ts';
 import type { NodeOptions } from '../../../src/node/lifecycle/node-options.ts';
 import type { NodeService, NodeView } from '../../../src/node/status/node-service.ts';
 import type { ByteNetwork } from '../../../src/common/ports/byte-network.ts';

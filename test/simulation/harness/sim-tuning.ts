@@ -1,7 +1,12 @@
 /** Settings that the simulations of complete nodes share. */
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { BODY_LIMITS, type BodyLimits } from '../../../src/common/domain/body-limits.ts';
-import { CODE_SYNTAX, getCodeWidth, parseCode, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { BODY_LIMITS, type BodyLimits } from '../../../src/common/domain/bodies/body-limits.ts';
+import {
+  CODE_SYNTAX,
+  getCodeWidth,
+  parseCode,
+  type ErasureCode,
+} from '../../../src/common/domain/bodies/erasure-code.ts';
 import { MAX_INLINE_BODY_BYTES, MIN_CODED_BODY_BYTES, STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { RingOptions } from '../../../src/node/lifecycle/node-options.ts';

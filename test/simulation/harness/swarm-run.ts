@@ -3,9 +3,9 @@
  * limits are scaled down so that log segments, pages and chunks fill up quickly. On one seed in four, an uploaded body
  * may expire before its write commits.
  */
-import type { BodyLimits } from '../../../src/common/domain/body-limits.ts';
-import { getCodeWidth, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
+import type { BodyLimits } from '../../../src/common/domain/bodies/body-limits.ts';
+import { getCodeWidth, type ErasureCode } from '../../../src/common/domain/bodies/erasure-code.ts';
+import { PROTOCOL_VERSIONS } from '../../../src/common/domain/cluster/protocol-versions.ts';
 import { STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import type { RunCase } from './run-case.ts';

@@ -7,14 +7,14 @@
  * the first attempt may still be in flight. If a retry succeeds, the operation is recorded as applied once.
  */
 import { hash } from 'node:crypto';
-import { assertNever } from '../../../src/common/domain/assert.ts';
-import type { Ballot } from '../../../src/common/domain/ballot.ts';
-import type { BodyLimits } from '../../../src/common/domain/body-limits.ts';
-import type { ErasureCode } from '../../../src/common/domain/erasure-code.ts';
+import { assertNever } from '../../../src/common/domain/errors/assert.ts';
+import type { Ballot } from '../../../src/common/domain/registers/ballot.ts';
+import type { BodyLimits } from '../../../src/common/domain/bodies/body-limits.ts';
+import type { ErasureCode } from '../../../src/common/domain/bodies/erasure-code.ts';
 import { getOperationPrefix, type BodyId, type OpId } from '../../../src/common/domain/ids.ts';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
-import type { ByteRange, GetOutcome, ListOutcome } from '../../../src/common/domain/object-operation.ts';
-import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
+import type { ByteRange, GetOutcome, ListOutcome } from '../../../src/common/domain/registers/object-operation.ts';
+import type { LiveRecord } from '../../../src/common/domain/registers/stored-object.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { checkOrder, type Listing } from './checkers/listings.ts';
 import type { ModelCondition, ModelOp, ModelResult } from './checkers/object-model.ts';

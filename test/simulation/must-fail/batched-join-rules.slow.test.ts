@@ -3,9 +3,9 @@
  * of the new, so a delete that the departing replicas have accepted may still lose to the body.
  */
 import { expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
-import { objectKey } from '../../../src/common/domain/hasher.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { ZERO_BALLOT } from '../../../src/common/domain/registers/ballot.ts';
+import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';

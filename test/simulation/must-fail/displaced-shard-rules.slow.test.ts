@@ -1,6 +1,6 @@
 /** C8 (docs/internals/erasure-coding.md#c8)). */
 import { expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import type { SimNode } from '../harness/sim-node.ts';

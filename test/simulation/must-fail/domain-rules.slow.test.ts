@@ -1,10 +1,10 @@
 /** C1 for hosts and zones, and the share of a slow disk. */
 import { describe, expect, jest, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { compareBallots, HLC_STEPS_PER_MS, ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
-import { DhtError } from '../../../src/common/domain/error-catalog.ts';
-import { objectKey } from '../../../src/common/domain/hasher.ts';
-import type { Registers } from '../../../src/common/domain/register-update.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { compareBallots, HLC_STEPS_PER_MS, ZERO_BALLOT } from '../../../src/common/domain/registers/ballot.ts';
+import { DhtError } from '../../../src/common/domain/errors/error-catalog.ts';
+import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
+import type { Registers } from '../../../src/common/domain/registers/register-update.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { IS_LONG_RUN } from '../../support/long-run.ts';

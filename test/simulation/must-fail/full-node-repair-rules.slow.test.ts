@@ -3,10 +3,10 @@
  * R12). With the rule disabled, the replicas must fail to converge.
  */
 import { describe, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { equalBallots, HLC_STEPS_PER_MS } from '../../../src/common/domain/ballot.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { equalBallots, HLC_STEPS_PER_MS } from '../../../src/common/domain/registers/ballot.ts';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
-import { objectKey } from '../../../src/common/domain/hasher.ts';
+import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import { KEY_BITS, Scenario } from '../../support/scenario.ts';
 
 /** Far ahead of every clock in the run. */

@@ -3,11 +3,11 @@
  * that the node enforces the rule and that the checkers detect its absence.
  */
 import { describe, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import type { OpId } from '../../../src/common/domain/ids.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
-import { hasher, objectKey } from '../../../src/common/domain/hasher.ts';
+import { hasher, objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { KEY_BITS, Scenario, SYNC_MS, NETWORK_LATENCY_MS } from '../../support/scenario.ts';
 import type { PutOutcome } from '../../support/conditional-writes.ts';

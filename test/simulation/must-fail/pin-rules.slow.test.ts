@@ -1,7 +1,7 @@
 /** Scenarios in which a shard that may still be needed is lost unless C3 and C4 hold. Each runs both ways. */
 import { expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { objectKey } from '../../../src/common/domain/hasher.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { KEY_BITS } from '../../support/scenario.ts';

@@ -1,6 +1,6 @@
 /** A recoded body replaces only the body that it was made from (rule C7). */
 import { expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { commitBody, readRegister, stageText } from '../../support/staged-writes.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/registers/ballot.ts';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import type { VotingSets } from '../../../src/kv/register/joint-quorum.ts';
 import { ReadTally, type ReadDecision } from '../../../src/kv/register/read-decision.ts';

@@ -1,6 +1,6 @@
 /** C2: no record without its shard. */
 import { expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 

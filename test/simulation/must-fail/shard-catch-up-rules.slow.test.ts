@@ -1,8 +1,8 @@
 /** Rule C6 on complete nodes: a join must not complete while a body that can still be adopted lacks a spare shard. */
 import { expect, test } from '@jest/globals';
 import { findReplicaSets } from '../../../src/cluster/ring/placement.ts';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { getNamePosition } from '../../../src/common/domain/hasher.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { getNamePosition } from '../../../src/common/domain/cluster/hasher.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { buildPut } from '../../support/builders.ts';

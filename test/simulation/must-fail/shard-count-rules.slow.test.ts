@@ -1,7 +1,7 @@
 /** C1, and the links of C4. Each scenario must pass with all rules, and fail without the one that it names. */
 import { describe, expect, test } from '@jest/globals';
-import { objectKey } from '../../../src/common/domain/hasher.ts';
-import type { Registers, StagedBody } from '../../../src/common/domain/register-update.ts';
+import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
+import type { Registers, StagedBody } from '../../../src/common/domain/registers/register-update.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { KEY_BITS } from '../../support/scenario.ts';

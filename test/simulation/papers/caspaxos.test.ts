@@ -3,8 +3,8 @@
  * Test titles follow the paper's wording; F is the number of tolerated failures, so F + 1 is a majority.
  */
 import { describe, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import type { Ballot } from '../../../src/common/domain/ballot.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import type { Ballot } from '../../../src/common/domain/registers/ballot.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { WriteIntent } from '../../../src/kv/register/proposal.ts';
 import { WriteOperation, type WriteStep } from '../../../src/kv/register/write-operation.ts';

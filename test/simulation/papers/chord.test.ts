@@ -3,7 +3,7 @@
  * 14, and K10 is the key at position 10.
  */
 import { describe, expect, test } from '@jest/globals';
-import type { Layout } from '../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
 import { NO_OVERLOAD } from '../../../src/cluster/ring/cluster-view.ts';
 import { findOwner } from '../../../src/cluster/ring/owner.ts';
 import { computeNeighbors, findSuccessor } from '../../../src/cluster/ring/neighbors.ts';

@@ -3,12 +3,12 @@
  * invariants in docs/internals/protocol.md.
  */
 import { describe, expect, test } from '@jest/globals';
-import { ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
-import { formatBallot } from '../../../src/common/domain/ballot.ts';
+import { ZERO_BALLOT, type Ballot } from '../../../src/common/domain/registers/ballot.ts';
+import { formatBallot } from '../../../src/common/domain/registers/ballot.ts';
 import type { BodyId, ClusterId, NodeId } from '../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
-import type { ObjectKey, Position } from '../../../src/common/domain/ring-position.ts';
-import { objectKey } from '../../../src/common/domain/hasher.ts';
+import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
+import type { ObjectKey, Position } from '../../../src/common/domain/cluster/ring-position.ts';
+import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import { checkAcknowledged } from '../harness/checkers/acknowledged.ts';
 import { checkOrphanedFiles } from '../harness/checkers/orphaned-files.ts';
 import { RegisterChecker, type CheckedStore } from '../harness/checkers/registers.ts';

@@ -3,15 +3,20 @@
  * must pass unless a bug is injected, and every injected bug must be detected.
  */
 import { hash } from 'node:crypto';
-import type { Ballot } from '../../../src/common/domain/ballot.ts';
-import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
+import type { Ballot } from '../../../src/common/domain/registers/ballot.ts';
+import { ZERO_BALLOT } from '../../../src/common/domain/registers/ballot.ts';
 import type { BodyId, ClusterId, NodeId, OpId } from '../../../src/common/domain/ids.ts';
 import { computeInitialRanges } from '../../../src/cluster/layout/layout-ranges.ts';
-import type { Layout, LayoutMember } from '../../../src/common/domain/layout.ts';
-import { compareNames } from '../../../src/common/domain/name-order.ts';
-import type { BodyReader, ByteRange, ListOutcome, ListRequest } from '../../../src/common/domain/object-operation.ts';
-import type { Position } from '../../../src/common/domain/ring-position.ts';
-import type { LiveRecord, OpResult } from '../../../src/common/domain/stored-object.ts';
+import type { Layout, LayoutMember } from '../../../src/common/domain/cluster/layout.ts';
+import { compareNames } from '../../../src/common/domain/registers/name-order.ts';
+import type {
+  BodyReader,
+  ByteRange,
+  ListOutcome,
+  ListRequest,
+} from '../../../src/common/domain/registers/object-operation.ts';
+import type { Position } from '../../../src/common/domain/cluster/ring-position.ts';
+import type { LiveRecord, OpResult } from '../../../src/common/domain/registers/stored-object.ts';
 import type {
   NodeService,
   NodeViewState,
@@ -26,8 +31,8 @@ import {
   type PutStreamRequest,
   type WriteCondition,
 } from '../../support/conditional-writes.ts';
-import { computeNodeKey } from '../../../src/common/domain/hasher.ts';
-import { LostItems } from '../../../src/common/domain/lost-items.ts';
+import { computeNodeKey } from '../../../src/common/domain/cluster/hasher.ts';
+import { LostItems } from '../../../src/common/domain/status/lost-items.ts';
 import type { NodeAdapters, SimNodeConfig, NodeInstance, StartInstance } from '../harness/sim-node.ts';
 import type { RegisterStore } from '../../../src/storage/register-store.ts';
 import { buildLayout, buildMember, buildNodeView } from '../../support/builders.ts';

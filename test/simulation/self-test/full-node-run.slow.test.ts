@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
 import { addRun, NO_TOTALS, findCoverageGaps } from '../harness/swarm-summary.ts';
 import type { FullNodeRunResult } from '../harness/full-node-run.ts';
 import { FullNodeRun } from '../harness/full-node-run.ts';

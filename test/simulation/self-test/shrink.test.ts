@@ -4,7 +4,7 @@ import type { OperationId, RunCase } from '../harness/run-case.ts';
 import { serializeCase, parseCase } from '../harness/run-case.ts';
 import { Shrinker, normalizeViolation } from '../harness/shrink.ts';
 import { HEALTHY_NETWORK } from '../harness/sim-network.ts';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 
 const crashAt = (atMs: number): PlannedFault => ({ atMs, fault: { kind: 'crash', victim: atMs, downMs: 100 } });
 const OPERATIONS: readonly OperationId[] = Array.from({ length: 40 }, (_, i): OperationId => `${i % 4}/${i}`);

@@ -9,10 +9,10 @@ import { HEARTBEAT_MS, type NodeReport } from '../../../src/host/drives/drive-st
 import { Supervisor, type Enroll } from '../../../src/host/drives/supervisor.ts';
 import { Enrollment } from '../../../src/host/enrollment/enrollment.ts';
 import { toNodeOptions } from '../../../src/app/program/node-options.ts';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { DhtError } from '../../../src/common/domain/error-catalog.ts';
-import { formatAddress } from '../../../src/common/domain/node-address.ts';
-import { generateClusterSecret } from '../../../src/common/domain/new-cluster-secret.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { DhtError } from '../../../src/common/domain/errors/error-catalog.ts';
+import { formatAddress } from '../../../src/common/domain/cluster/node-address.ts';
+import { generateClusterSecret } from '../../../src/common/domain/identity/new-cluster-secret.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { TaskScope } from '../../../src/common/pacing/task-scope.ts';
 import type { ByteNetwork } from '../../../src/common/ports/byte-network.ts';

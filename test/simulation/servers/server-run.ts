@@ -3,9 +3,9 @@
  * acknowledged write may be lost, and all drives must end up in one healthy cluster under their new names.
  */
 import type { NodeSettings } from '../../../src/config/settings.ts';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
-import { getVolumeWeight } from '../../../src/common/domain/topology.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
+import { getVolumeWeight } from '../../../src/common/domain/cluster/topology.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { buildPut } from '../../support/builders.ts';
 import { put } from '../../support/conditional-writes.ts';

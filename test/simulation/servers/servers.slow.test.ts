@@ -1,6 +1,6 @@
 /** `dht server` grows into a cluster, and its hosts are renamed. Source: protocol#renaming. */
 import { describe, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import { IS_LONG_RUN } from '../../support/long-run.ts';
 import type { ServerMachine } from './server-machine.ts';
 import { grow, renameAtOnce, renameInTurn, ServerRun } from './server-run.ts';

@@ -2,7 +2,7 @@
  * Exhaustively model checks small configurations (scopes) of the per-key register and cluster layout Paxos protocols.
  */
 import { describe, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import { search } from '../harness/explorer/search.ts';
 import { SMALL_TARGETS } from '../harness/explorer/targets.ts';
 

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { formatFeedName, TRACE_LEASE_MS, TraceFeed, type PageHeader } from '../../../src/api/trace/trace-feed.ts';
-import { MAX_CHANGE_BYTES } from '../../../src/common/domain/change-feed.ts';
+import { MAX_CHANGE_BYTES } from '../../../src/common/domain/targets/change-feed.ts';
 import { ManualClock } from '../../support/replica-cluster.ts';
 import { createTraceEntry } from '../../support/test-tracer.ts';
 

@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import { parseSettings } from '../../../src/config/parse-settings.ts';
 import { DEFAULT_SETTINGS } from '../../../src/config/settings.ts';
 import { getWebsiteHosts } from '../../../src/config/website-settings.ts';
-import { findWebsiteBucket } from '../../../src/common/domain/website-hosts.ts';
+import { findWebsiteBucket } from '../../../src/common/domain/http/website-hosts.ts';
 
 function findError(args: string): string | null {
   const outcome = parseSettings(args.split(' '), {});

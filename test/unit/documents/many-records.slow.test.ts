@@ -1,6 +1,6 @@
 /** Listings of system records queue their reads, however many records there are. */
 import { expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import { createAdminUser } from '../../../src/iam/access/principal.ts';
 import { BUCKET_PREFIX, KEY_PREFIX, KMS_KEY_PREFIX, USER_PREFIX } from '../../../src/documents/reserved-names.ts';
 import { Identities } from '../../../src/iam/identity/identities.ts';

@@ -6,7 +6,7 @@ import { describe, expect, test } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { crc32 } from 'node:zlib';
-import type { Position } from '../../../src/common/domain/ring-position.ts';
+import type { Position } from '../../../src/common/domain/cluster/ring-position.ts';
 import { BinaryReader } from '../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';

@@ -4,10 +4,10 @@
  */
 import { readFileSync } from 'node:fs';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
-import type { ConfigImportJson } from '../../../src/common/domain/api-types.ts';
-import { SYSTEM_PREFIX } from '../../../src/common/domain/partition.ts';
+import type { ConfigImportJson } from '../../../src/common/domain/http/api-types.ts';
+import { SYSTEM_PREFIX } from '../../../src/common/domain/registers/partition.ts';
 import { Documents } from '../../../src/documents/documents.ts';
-import { NodeRandom } from '../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../src/platform/runtime/secrets/node-random.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
 
 const { records, configFile } = JSON.parse(readFileSync(new URL('collections-v1.json', import.meta.url), 'utf8')) as {

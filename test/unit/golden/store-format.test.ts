@@ -5,10 +5,10 @@
 import { describe, expect, test } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { toUpperBoundBallot, ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
+import { toUpperBoundBallot, ZERO_BALLOT } from '../../../src/common/domain/registers/ballot.ts';
 import type { ClusterId } from '../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
-import type { Position } from '../../../src/common/domain/ring-position.ts';
+import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
+import type { Position } from '../../../src/common/domain/cluster/ring-position.ts';
 import { BinaryReader } from '../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
 import { readLogRecord, getRecordTypeNumber, writeLogRecord } from '../../../src/storage/log/log-record.ts';

@@ -6,10 +6,10 @@ import { DRIVE_PLATFORM, type DrivePlatform } from '../../../src/host/drives/dri
 import type { NodeReport } from '../../../src/host/drives/drive-state.ts';
 import { Supervisor } from '../../../src/host/drives/supervisor.ts';
 import { retryAfterStall } from '../../../src/app/program/server-files.ts';
-import { createInUseError } from '../../../src/common/domain/lock-files.ts';
+import { createInUseError } from '../../../src/common/domain/drives/lock-files.ts';
 import { inspectVolumes } from '../../../src/compat/minio/server/server-volume.ts';
-import type { DriveContents } from '../../../src/platform/runtime/drive-files.ts';
-import { NodeRandom } from '../../../src/platform/runtime/node-random.ts';
+import type { DriveContents } from '../../../src/platform/runtime/disk/drive-files.ts';
+import { NodeRandom } from '../../../src/platform/runtime/secrets/node-random.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { createTestClock } from '../storage/test-disk.ts';
 

@@ -8,7 +8,7 @@ import { BUCKET_PREFIX, KEY_PREFIX, USER_PREFIX } from '../../../src/documents/r
 import { Identities } from '../../../src/iam/identity/identities.ts';
 import { DEFAULT_HTTP_CONNECTIONS } from '../../../src/config/settings.ts';
 import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
-import { NodeRandom } from '../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../src/platform/runtime/secrets/node-random.ts';
 import { MemoryObjects } from '../../support/memory-objects.ts';
 import { createTestObjectStore } from '../../support/object-model-factory.ts';
 import { silentLog } from '../../support/silent-log.ts';

@@ -6,11 +6,11 @@ import { findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import { walkPreferenceList } from '../../../src/cluster/ring/preference-list.ts';
 import { findSinglePointsOfFailure } from '../../../src/cluster/ring/single-points-of-failure.ts';
 import { buildTokenRing } from '../../../src/cluster/ring/token-ring.ts';
-import { listFailureDomainWarnings } from '../../../src/node/status/domain-warnings.ts';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { listFailureDomainWarnings } from '../../../src/node/status/health/domain-warnings.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import type { NodeId } from '../../../src/common/domain/ids.ts';
-import type { Layout, LayoutMember } from '../../../src/common/domain/layout.ts';
-import { SYSTEM_POSITION } from '../../../src/common/domain/partition.ts';
+import type { Layout, LayoutMember } from '../../../src/common/domain/cluster/layout.ts';
+import { SYSTEM_POSITION } from '../../../src/common/domain/registers/partition.ts';
 import { fc } from '../../support/property-testing.ts';
 import { buildInitialLayout, buildJoiningNode, steadyState } from '../cluster/ring/ring-fixture.ts';
 

@@ -8,9 +8,9 @@
 import { expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
 import type { NodeId } from '../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
-import type { ListRequest } from '../../../src/common/domain/object-operation.ts';
-import { hasher } from '../../../src/common/domain/hasher.ts';
+import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
+import type { ListRequest } from '../../../src/common/domain/registers/object-operation.ts';
+import { hasher } from '../../../src/common/domain/cluster/hasher.ts';
 import { findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import { toFoundOutcome, ListingCluster, type ListingNode } from '../../support/listing-cluster.ts';
 import { ballot } from '../../support/register-replica.ts';

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
-import type { LayoutMember } from '../../../src/common/domain/layout.ts';
+import type { LayoutMember } from '../../../src/common/domain/cluster/layout.ts';
 import {
   clockwiseDistance,
   isInTokenRange,
@@ -10,8 +10,8 @@ import {
   MIN_KEY_BITS,
   getKeyPosition,
   getRingSize,
-} from '../../../src/common/domain/ring-position.ts';
-import { hasher, computeNodeKey, objectKey } from '../../../src/common/domain/hasher.ts';
+} from '../../../src/common/domain/cluster/ring-position.ts';
+import { hasher, computeNodeKey, objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import { buildPreferenceList } from '../../../src/cluster/ring/preference-list.ts';
 import { computeRingShares } from '../../../src/cluster/ring/shares.ts';
 import { allocateTokens } from '../../../src/cluster/ring/token-allocation.ts';

@@ -5,9 +5,9 @@
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
 import type { NodeId } from '../../../src/common/domain/ids.ts';
-import type { Layout, LayoutMember } from '../../../src/common/domain/layout.ts';
-import { SYSTEM_POSITION } from '../../../src/common/domain/partition.ts';
-import { isInTokenRange, type TokenRange } from '../../../src/common/domain/ring-position.ts';
+import type { Layout, LayoutMember } from '../../../src/common/domain/cluster/layout.ts';
+import { SYSTEM_POSITION } from '../../../src/common/domain/registers/partition.ts';
+import { isInTokenRange, type TokenRange } from '../../../src/common/domain/cluster/ring-position.ts';
 import { planNextLayout, type LayoutPlanInput } from '../../../src/cluster/layout/next-layout.ts';
 import { findRangesReplicatedBy, findRangesNotReplicatedBy } from '../../../src/cluster/ring/replicated-ranges.ts';
 import { getAllReplicaSets, findOrdinaryReplicas, findReplicaSets } from '../../../src/cluster/ring/placement.ts';

@@ -9,12 +9,12 @@ import { createHash } from 'node:crypto';
 import { setImmediate as nextTick } from 'node:timers/promises';
 import { expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
-import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
-import { compareBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
+import { compareBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/registers/ballot.ts';
 import type { BodyId } from '../../../src/common/domain/ids.ts';
-import { compareNames } from '../../../src/common/domain/name-order.ts';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
-import type { ObjectRecord } from '../../../src/common/domain/stored-object.ts';
+import { compareNames } from '../../../src/common/domain/registers/name-order.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
+import type { ObjectRecord } from '../../../src/common/domain/registers/stored-object.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import {

@@ -1,7 +1,7 @@
 /** A permanently unreadable sector loses only the data in it. It must not crash the process or prevent startup. */
 import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { Disk, DiskFile } from '../../../src/common/ports/disk.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';

@@ -5,10 +5,10 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { createHash } from 'node:crypto';
-import { compareBallots } from '../../../src/common/domain/ballot.ts';
-import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
-import type { ObjectRecord } from '../../../src/common/domain/stored-object.ts';
+import { compareBallots } from '../../../src/common/domain/registers/ballot.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
+import type { ObjectRecord } from '../../../src/common/domain/registers/stored-object.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';

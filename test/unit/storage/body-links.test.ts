@@ -1,9 +1,9 @@
 /** Hard-linked bodies, discarded bodies, and how soon the space of a large body is freed. */
 import { describe, expect, test } from '@jest/globals';
 import { hash } from 'node:crypto';
-import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
 import { deriveLinkId, type BodyId } from '../../../src/common/domain/ids.ts';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import { getBodyPath, getQuarantinePath } from '../../../src/storage/bodies/body-format.ts';
 import type { LocalStore, LocalStoreDeps, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import type { BodyCheck, WriteOrigin } from '../../../src/storage/register-store.ts';

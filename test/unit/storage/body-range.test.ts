@@ -2,8 +2,8 @@
 import { hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { describe, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
 import type { DiskFile } from '../../../src/common/ports/disk.ts';
 import { BODY_FOOTER_BYTES, encodeBodyTrailer, readBodyMetadata } from '../../../src/storage/bodies/body-format.ts';
 import { readVerified } from '../../../src/storage/bodies/body-range.ts';

@@ -1,8 +1,8 @@
 /** Uploads are written at their final path. A partial file there must never count as stored. */
 import { describe, expect, test } from '@jest/globals';
-import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
 import { createFileBodyId, deriveLinkId } from '../../../src/common/domain/ids.ts';
-import { MIN_RESERVE_BYTES } from '../../../src/common/domain/space-level.ts';
+import { MIN_RESERVE_BYTES } from '../../../src/common/domain/drives/space-level.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import { BodyDirectories } from '../../../src/storage/bodies/body-directories.ts';
 import { getBodyDirectory, getBodyPath } from '../../../src/storage/bodies/body-format.ts';

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
-import type { Position } from '../../../src/common/domain/ring-position.ts';
+import type { Position } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { IndexSnapshot } from '../../../src/storage/index/index-snapshot.ts';

@@ -3,7 +3,7 @@
  * change.
  */
 import { describe, expect, test } from '@jest/globals';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { DiskFile } from '../../../src/common/ports/disk.ts';
 import { groupSegments } from '../../../src/storage/log/log-compaction.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';

@@ -6,9 +6,9 @@
  * if it is in the last batch, truncate that batch.
  */
 import { describe, expect, test } from '@jest/globals';
-import { compareBallots, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
+import { compareBallots, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/registers/ballot.ts';
 import type { BodyId } from '../../../src/common/domain/ids.ts';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import {

@@ -3,7 +3,7 @@
  * space is freed. The ballast is a file that reserves space; the store deletes it when the volume is full.
  */
 import { describe, expect, jest, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import { SimDisk, type SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';

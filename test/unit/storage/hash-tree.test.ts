@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
-import { equalBallots, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
-import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { equalBallots, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/registers/ballot.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
 import type { MonotonicMs } from '../../../src/common/domain/instant.ts';
 import {
   isInTokenRange,
@@ -9,7 +9,7 @@ import {
   getRingSize,
   type ObjectKey,
   type TokenRange,
-} from '../../../src/common/domain/ring-position.ts';
+} from '../../../src/common/domain/cluster/ring-position.ts';
 import {
   addDigest,
   computeRegisterDigest,

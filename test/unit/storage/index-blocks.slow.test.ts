@@ -1,6 +1,6 @@
 /** Many registers at one ring position, such as the versions of one key, share a hash bucket of the key index. */
 import { afterEach, expect, jest, test } from '@jest/globals';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import { NOTHING_ACCEPTED } from '../../../src/storage/index/entry-format.ts';
 import { EntryTable } from '../../../src/storage/index/entry-table.ts';
 import { KeyIndex } from '../../../src/storage/index/key-index.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
-import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import { ZERO_BALLOT } from '../../../src/common/domain/registers/ballot.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import { findOverlappingBuckets, BUCKET_COUNT, findContainedBuckets } from '../../../src/storage/index/bucket-table.ts';
 import { BODY_IN_FILE } from '../../../src/storage/log/log-format.ts';
 import { NOTHING_ACCEPTED, type AcceptedEntry, type IndexEntry } from '../../../src/storage/index/entry-format.ts';

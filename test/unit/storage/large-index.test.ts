@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import { afterEach, describe, expect, jest, test } from '@jest/globals';
 import { deriveLinkId, type BodyId } from '../../../src/common/domain/ids.ts';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { Disk, DiskFile } from '../../../src/common/ports/disk.ts';
 import { findReferences } from '../../../src/storage/bodies/body-references.ts';
 import { CHECKPOINT_BLOCK_BYTES } from '../../../src/storage/checkpoint/checkpoint-format.ts';

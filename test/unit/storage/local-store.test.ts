@@ -1,10 +1,10 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { applyUpdate, EMPTY_UPDATE } from '../../../src/cluster/layout/layout-update.ts';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { ZERO_BALLOT } from '../../../src/common/domain/registers/ballot.ts';
 import type { ClusterId } from '../../../src/common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES, STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
-import type { Position } from '../../../src/common/domain/ring-position.ts';
+import type { Position } from '../../../src/common/domain/cluster/ring-position.ts';
 import { readIdentity, writeIdentity } from '../../../src/storage/volume/identity-file.ts';
 import { renewIdentity } from '../../../src/storage/volume/identity-renewal.ts';
 import { MAX_LOG_BATCH_BYTES } from '../../../src/storage/log/log-format.ts';

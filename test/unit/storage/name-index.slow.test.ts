@@ -1,8 +1,8 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
 import { MAX_NAME_BYTES } from '../../../src/common/domain/limits.ts';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
-import { computeObjectKey } from '../../../src/common/domain/hasher.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
+import { computeObjectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import { NameIndex, type NamedKey } from '../../../src/storage/index/name-index.ts';
 import { ballot, bodyId, buildKeyAt, buildLiveRecord, openStoreOrThrow, tombstone } from './store-fixture.ts';
 import { createTestClock, createTestDisk } from './test-disk.ts';

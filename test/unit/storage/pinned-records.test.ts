@@ -1,10 +1,10 @@
 /** The records that a store keeps when one that a restore may undo replaces them (C9). */
 import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { objectKey } from '../../../src/common/domain/hasher.ts';
+import { assertDefined } from '../../../src/common/domain/errors/assert.ts';
+import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import type { BodyId } from '../../../src/common/domain/ids.ts';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import { salvageNode } from '../../../src/kv/offline/salvage.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';

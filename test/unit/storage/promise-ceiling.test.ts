@@ -4,9 +4,14 @@
  * ceiling counts as promised, so no acknowledged promise is lost (rule R1).
  */
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import { compareBallots, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import {
+  compareBallots,
+  HLC_STEPS_PER_MS,
+  ZERO_BALLOT,
+  type Ballot,
+} from '../../../src/common/domain/registers/ballot.ts';
+import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { CEILING_LEAD_MS } from '../../../src/storage/promise-ceiling.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';

@@ -7,7 +7,7 @@ import {
   MAX_RECORD_CHUNK_CRCS,
   MAX_RECORD_VALUE_BYTES,
 } from '../../../src/common/domain/limits.ts';
-import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
+import type { LiveRecord } from '../../../src/common/domain/registers/stored-object.ts';
 import { BinaryReader } from '../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
 import { readRecord, writeRecord } from '../../../src/common/encoding/record-encoding.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, jest, test } from '@jest/globals';
-import { objectKey } from '../../../src/common/domain/hasher.ts';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
-import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
+import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
+import type { LiveRecord } from '../../../src/common/domain/registers/stored-object.ts';
 import { KeyIndex } from '../../../src/storage/index/key-index.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { isBodyStored } from '../../../src/storage/register-store.ts';

@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { expect, test } from '@jest/globals';
-import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
 import type { SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 import { DiskMonitor } from '../../../src/storage/volume/disk-monitor.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';

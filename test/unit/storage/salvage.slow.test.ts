@@ -1,9 +1,9 @@
 /** Damages a small store in every place, and checks what `dht salvage` makes of it. */
 import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
-import { objectKey } from '../../../src/common/domain/hasher.ts';
+import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import type { ClusterId } from '../../../src/common/domain/ids.ts';
-import { AUTH_REQUIRED_NAME, SYSTEM_PREFIX } from '../../../src/common/domain/partition.ts';
+import { AUTH_REQUIRED_NAME, SYSTEM_PREFIX } from '../../../src/common/domain/registers/partition.ts';
 import { getSlice } from '../../../src/common/encoding/system-record-encoding.ts';
 import type { SalvageFinding, SalvageResult } from '../../../src/common/ports/offline-salvage.ts';
 import { salvageNode } from '../../../src/kv/offline/salvage.ts';

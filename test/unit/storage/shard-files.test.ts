@@ -1,6 +1,6 @@
 /** Shard files and pins in the local store. */
 import { describe, expect, test } from '@jest/globals';
-import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
 import { deriveLinkId, type BodyId } from '../../../src/common/domain/ids.ts';
 import { Sleeper } from '../../../src/common/pacing/sleeper.ts';
 import { serveChunkFetch } from '../../../src/kv/bodies/chunk-server.ts';

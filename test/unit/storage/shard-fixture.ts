@@ -1,9 +1,9 @@
 /** Helpers to store shards of one small 2+1 body in a store. */
 import { hash } from 'node:crypto';
-import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
 import type { BodyId } from '../../../src/common/domain/ids.ts';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
-import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
+import type { LiveRecord } from '../../../src/common/domain/registers/stored-object.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import type { BodyCheck, RegisterStore } from '../../../src/storage/register-store.ts';
 import { computeReferenceShard } from '../../support/reference-shards.ts';

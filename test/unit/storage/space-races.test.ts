@@ -1,8 +1,8 @@
 /** Races between the work that frees disk space and the writes that run concurrently on a nearly full volume. */
 import { expect, test } from '@jest/globals';
-import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
 import { deriveLinkId } from '../../../src/common/domain/ids.ts';
-import { MIN_RESERVE_BYTES } from '../../../src/common/domain/space-level.ts';
+import { MIN_RESERVE_BYTES } from '../../../src/common/domain/drives/space-level.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import { BodyFiles } from '../../../src/storage/bodies/body-files.ts';
 import { getBodyPath } from '../../../src/storage/bodies/body-format.ts';

@@ -1,6 +1,6 @@
 /** Dumps a store's observable state, for comparison across restarts. */
 import type { BodyId } from '../../../src/common/domain/ids.ts';
-import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { tokenRange, buildKeyAt, node } from './store-fixture.ts';
 

@@ -1,16 +1,16 @@
 /** Helpers to open a store on a simulated disk and to build keys, ballots and records. */
-import type { Ballot } from '../../../src/common/domain/ballot.ts';
-import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
-import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
+import type { Ballot } from '../../../src/common/domain/registers/ballot.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
+import { ZERO_BALLOT } from '../../../src/common/domain/registers/ballot.ts';
 import type { BodyId, ClusterId, NodeId, OpId } from '../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../src/common/domain/cluster/layout.ts';
 import {
   alignPosition,
   type ObjectKey,
   type Position,
   type TokenRange,
-} from '../../../src/common/domain/ring-position.ts';
-import type { LiveRecord, TombstoneRecord } from '../../../src/common/domain/stored-object.ts';
+} from '../../../src/common/domain/cluster/ring-position.ts';
+import type { LiveRecord, TombstoneRecord } from '../../../src/common/domain/registers/stored-object.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import {
   LocalStore,

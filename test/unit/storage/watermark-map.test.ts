@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
-import { compareBallots, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
+import { compareBallots, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/registers/ballot.ts';
 import { BUCKET_COUNT } from '../../../src/storage/index/bucket-table.ts';
 import { WatermarkMap } from '../../../src/storage/index/watermark-map.ts';
 import { ballot } from './store-fixture.ts';

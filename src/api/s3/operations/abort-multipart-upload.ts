@@ -1,9 +1,9 @@
-import { isDataLost } from '../../../common/domain/lost-record.ts';
+import { isDataLost } from '../../../common/domain/registers/lost-record.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import { S3Error } from '../../http/s3-error.ts';
-import { parseHttpDate } from '../../http/http-date.ts';
-import { BULK_WRITE_BYTES } from '../../http/request-memory.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
+import { parseHttpDate } from '../../http/request/http-date.ts';
+import { BULK_WRITE_BYTES } from '../../http/admission/request-memory.ts';
 import { getUploadId } from '../multipart-request.ts';
 import type { S3Request } from '../s3-request.ts';
 

@@ -1,5 +1,5 @@
 import type { ManagedKey } from '../../../model/encryption/object-cipher.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import {
   createDeleteHandler,
   createGetHandler,

@@ -7,7 +7,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { DAY_MS, type LifecycleRule } from '../../../model/buckets/lifecycle-rules.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import { createDeleteHandler, readConfiguration, createSizeLimitedChange } from '../bucket-configuration.ts';
 import { formatIsoDate, parseIsoDate } from '../dates.ts';
 import { invalidArgument, type ResourceHandler } from '../s3-request.ts';

@@ -1,8 +1,8 @@
 /** Source: [S3] PutBucketNotificationConfiguration, "Object key name filtering". */
 import { hash } from 'node:crypto';
-import { NOTIFICATION_TARGET_TYPES, parseTargetArn } from '../../../common/domain/notification-target.ts';
+import { NOTIFICATION_TARGET_TYPES, parseTargetArn } from '../../../common/domain/targets/notification-target.ts';
 import type { NotificationRule } from '../../../model/buckets/notification-rules.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import { createGetHandler, readConfiguration } from '../bucket-configuration.ts';
 import { parseEventFilter } from '../event-filter.ts';
 import { invalidArgument, type ResourceHandler } from '../s3-request.ts';

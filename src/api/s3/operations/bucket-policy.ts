@@ -1,9 +1,9 @@
-import { describeEditableClaims } from '../../../common/domain/jwt-claims.ts';
+import { describeEditableClaims } from '../../../common/domain/identity/jwt-claims.ts';
 import { MAX_BUCKET_POLICY_BYTES } from '../../../common/domain/limits.ts';
 import { isPublicAcl } from '../../../iam/access/acl.ts';
 import { isPublicPolicy, parsePolicy } from '../../../iam/access/policy.ts';
 import type { Bucket, BucketSettings } from '../../../model/buckets/bucket.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import { createDeleteHandler, createGetHandler } from '../bucket-configuration.ts';
 import { resolvePrincipals } from '../user-lookup.ts';
 import type { ResourceHandler } from '../s3-request.ts';

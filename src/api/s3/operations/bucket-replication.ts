@@ -2,7 +2,7 @@
 import { hasIdentityPolicies } from '../../../iam/access/principal.ts';
 import { isBucketName, type Bucket } from '../../../model/buckets/bucket.ts';
 import type { ReplicationConfig, ReplicationRule } from '../../../model/buckets/replication-rules.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import { createGetHandler, readConfiguration } from '../bucket-configuration.ts';
 import { invalidArgument, type ResourceHandler, type S3Request } from '../s3-request.ts';
 import { malformedXml, type XmlElement, type XmlNode } from '../xml.ts';

@@ -1,4 +1,4 @@
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import { createGetHandler, readConfiguration, updateConfigurationOnAllNodes } from '../bucket-configuration.ts';
 import type { ResourceHandler } from '../s3-request.ts';
 

@@ -5,7 +5,7 @@ import {
   type RoutingRule,
   type Website,
 } from '../../../model/buckets/website.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import {
   createDeleteHandler,
   createGetHandler,

@@ -1,7 +1,7 @@
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import { S3Error } from '../../http/s3-error.ts';
-import { BULK_WRITE_BYTES } from '../../http/request-memory.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
+import { BULK_WRITE_BYTES } from '../../http/admission/request-memory.ts';
 import type { RequestedPart } from '../../../model/uploads/completion.ts';
 import { MAX_PARTS } from '../../../model/uploads/uploads.ts';
 import { authorizeCompletion, authorizePrecondition } from '../authorization.ts';

@@ -1,9 +1,9 @@
 import { MAX_INLINE_BODY_BYTES } from '../../../common/domain/limits.ts';
-import { ModelError } from '../../../common/domain/model-error.ts';
+import { ModelError } from '../../../common/domain/errors/model-error.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { ObjectMetadata, Tags } from '../../../model/records/object-version.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import { authorizePrecondition } from '../authorization.ts';
 import { buildChecksumNodes, parseAlgorithm } from '../checksum-headers.ts';
 import { parseWritePrecondition } from '../conditions.ts';

@@ -1,9 +1,9 @@
-import { ModelError } from '../../../common/domain/model-error.ts';
+import { ModelError } from '../../../common/domain/errors/model-error.ts';
 import { isPrivateAcl } from '../../../iam/access/acl.ts';
 import type { Action } from '../../../iam/access/actions.ts';
 import { getNewBucketOwner, isAdmin } from '../../../iam/access/principal.ts';
 import { OBJECT_OWNERSHIPS } from '../../../model/buckets/bucket.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import { checkOwnership, hasAclHeaders, parseAclHeaders } from '../acl-document.ts';
 import { accessDenied, type S3Request } from '../s3-request.ts';
 import { checkTags, MAX_BUCKET_TAGS, parseTags } from '../tag-document.ts';

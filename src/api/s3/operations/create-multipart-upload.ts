@@ -1,7 +1,7 @@
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { isCrc, type ChecksumAlgorithm, type ChecksumType } from '../../../model/records/checksums.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import { pickConditionHeaders } from '../authorization.ts';
 import { parseAlgorithm, parseChecksumType } from '../checksum-headers.ts';
 import { parseEtagCondition } from '../conditions.ts';

@@ -1,10 +1,10 @@
 /** DeleteObjects: deletes up to 1,000 keys or versions, each authorized separately. */
 import pMap from 'p-map';
 import { MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
-import { compareNames } from '../../../common/domain/name-order.ts';
+import { compareNames } from '../../../common/domain/registers/name-order.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import { S3Error } from '../../http/s3-error.ts';
-import { estimateBatchDeleteBytes, estimatePolicyBytes } from '../../http/request-memory.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
+import { estimateBatchDeleteBytes, estimatePolicyBytes } from '../../http/admission/request-memory.ts';
 import { parseDeletePrecondition } from '../conditions.ts';
 import { toS3Error } from '../error-mapping.ts';
 import { checkVersionId } from '../object-version.ts';

@@ -1,8 +1,8 @@
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { FoundObject } from '../../../model/objects/object-reader.ts';
-import { formatHttpDate } from '../../http/http-date.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { formatHttpDate } from '../../http/request/http-date.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import { createPreconditionFailedError, evaluateReadConditions } from '../conditions.ts';
 import { buildVersionHeader } from '../object-headers.ts';
 import { openVersion, readObjectParts, revealPartChecksum } from '../object-version.ts';

@@ -3,8 +3,8 @@
  * require s3:ImportObject, and obey a Deny of the actions that have the same effect.
  * Source: docs/internals/import.md.
  */
-import type { ImportStateJson, StoredVersionJson } from '../../../common/domain/import-state.ts';
-import { ModelError } from '../../../common/domain/model-error.ts';
+import type { ImportStateJson, StoredVersionJson } from '../../../common/domain/http/import-state.ts';
+import { ModelError } from '../../../common/domain/errors/model-error.ts';
 import { readWriteTime } from '../../../model/transaction/write-time.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
@@ -20,8 +20,8 @@ import { checkImportedRetention, requireUnedited } from '../../../model/transact
 import type { Precondition } from '../../../model/transaction/guards.ts';
 import type { ImportedIdentity } from '../../../model/transaction/plans.ts';
 import type { Upload } from '../../../model/uploads/upload-records.ts';
-import { S3Error } from '../../http/s3-error.ts';
-import { BULK_WRITE_BYTES } from '../../http/request-memory.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
+import { BULK_WRITE_BYTES } from '../../http/admission/request-memory.ts';
 import { authorizeCompletion } from '../authorization.ts';
 import { parseExpectedChecksum } from '../checksum-headers.ts';
 import { parseIsoDate } from '../dates.ts';

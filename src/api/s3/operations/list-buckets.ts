@@ -1,11 +1,11 @@
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import { buildOwnerNode } from '../acl-document.ts';
 import { formatIsoDate } from '../dates.ts';
 import type { S3Request } from '../s3-request.ts';
 import { loadDisplayNames } from '../user-lookup.ts';
 import type { XmlNode } from '../xml.ts';
-import { BUCKET_LISTING_BYTES } from '../../http/request-memory.ts';
+import { BUCKET_LISTING_BYTES } from '../../http/admission/request-memory.ts';
 
 const MAX_PAGE_SIZE = 10_000;
 /** The largest complete listing that fits one client's share of the memory budget. */

@@ -7,7 +7,7 @@ import { createKeyEncoder, isUrlEncoded } from '../listing-request.ts';
 import type { S3Request } from '../s3-request.ts';
 import { loadDisplayNames } from '../user-lookup.ts';
 import type { XmlNode } from '../xml.ts';
-import { estimateListingBytes } from '../../http/request-memory.ts';
+import { estimateListingBytes } from '../../http/admission/request-memory.ts';
 
 /** Lists open multipart uploads, ordered by key and initiation time. */
 export async function listMultipartUploads(request: S3Request, _authz: Authorization, bucket: Bucket): Promise<void> {

@@ -1,8 +1,8 @@
-import type { ListPosition } from '../../../common/domain/list-cursor.ts';
+import type { ListPosition } from '../../../common/domain/registers/list-cursor.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { KeysPage } from '../../../model/objects/listings.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import {
   buildVersionNodes,
   buildPageNodes,

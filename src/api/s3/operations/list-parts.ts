@@ -9,7 +9,7 @@ import { buildAbortHeaders } from '../object-headers.ts';
 import type { S3Request } from '../s3-request.ts';
 import { loadDisplayNames } from '../user-lookup.ts';
 import type { XmlNode } from '../xml.ts';
-import { estimateListingBytes } from '../../http/request-memory.ts';
+import { estimateListingBytes } from '../../http/admission/request-memory.ts';
 
 export async function listParts(request: S3Request, authz: Authorization, bucketSettings: Bucket): Promise<void> {
   const { store, bucket, key } = request;

@@ -1,11 +1,11 @@
 /** MinIO's extension behind `mc watch`: an endless response with one JSON document per line. */
-import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { elapsedMs } from '../../../common/domain/instant.ts';
 import type { EventFilter } from '../../../model/buckets/notification-rules.ts';
-import { getGroupKey } from '../../http/client.ts';
-import type { RequestContext } from '../../http/request-context.ts';
-import { parseRequestTarget } from '../../http/request-target.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { getGroupKey } from '../../http/admission/client.ts';
+import type { RequestContext } from '../../http/request/request-context.ts';
+import { parseRequestTarget } from '../../http/request/request-target.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import { parseEventFilter } from '../event-filter.ts';
 import { parseParameters, type ResourceHandler, type S3Request } from '../s3-request.ts';
 

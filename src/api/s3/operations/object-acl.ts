@@ -1,7 +1,7 @@
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { getObjectOwner } from '../../../model/objects/authorizer.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import { buildAclDocument, checkObjectAcl, parseAclRequest } from '../acl-document.ts';
 import { findRequestedVersion, MAX_SUBRESOURCE_BODY_BYTES, updateProtection } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';

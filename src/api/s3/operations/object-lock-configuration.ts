@@ -1,5 +1,5 @@
 import type { ObjectLock } from '../../../model/buckets/bucket.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import { createGetHandler, readConfiguration, updateConfigurationOnAllNodes } from '../bucket-configuration.ts';
 import type { ResourceHandler } from '../s3-request.ts';
 import { malformedXml, type XmlElement, type XmlNode } from '../xml.ts';

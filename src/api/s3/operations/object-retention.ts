@@ -1,7 +1,7 @@
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { isRetentionActive, readWriteTime } from '../../../model/transaction/write-time.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import { formatIsoDate } from '../dates.ts';
 import { parseRetention } from '../object-headers.ts';
 import {

@@ -4,22 +4,22 @@
  * @see S3 API Reference, "POST Object"
  */
 import { getPrincipalLabel } from '../../../iam/access/principal.ts';
-import { describeSubject } from '../../http/credentials.ts';
+import { describeSubject } from '../../http/auth/credentials.ts';
 import { createHash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { BodyDigests, BodyInput } from '../../../model/transaction/body-pipeline.ts';
-import { S3Error } from '../../http/s3-error.ts';
-import { abortOnKeyRevocation } from '../../http/authenticator.ts';
-import { redactKeyId } from '../../http/audit-log.ts';
-import { admitBody } from '../../http/admission.ts';
-import { createSessionFinder, findAndAuditSession, SESSION_TOKEN_HEADER } from '../../http/credentials.ts';
-import { MAX_REDIRECT_BYTES, toHeaders } from '../../http/header-values.ts';
-import { parseFormSignature } from '../../http/signature.ts';
-import { declaresAwsChunked, getDeclaredSha256, parseSha256 } from '../../http/signed-body.ts';
-import { RequestBody } from '../../http/request-body.ts';
-import type { RequestIdentity } from '../../http/request-context.ts';
-import { estimateDocumentBytes } from '../../http/request-memory.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
+import { abortOnKeyRevocation } from '../../http/auth/authenticator.ts';
+import { redactKeyId } from '../../http/telemetry/audit-log.ts';
+import { admitBody } from '../../http/admission/admission.ts';
+import { createSessionFinder, findAndAuditSession, SESSION_TOKEN_HEADER } from '../../http/auth/credentials.ts';
+import { MAX_REDIRECT_BYTES, toHeaders } from '../../http/request/header-values.ts';
+import { parseFormSignature } from '../../http/auth/signature.ts';
+import { declaresAwsChunked, getDeclaredSha256, parseSha256 } from '../../http/bodies/signed-body.ts';
+import { RequestBody } from '../../http/bodies/request-body.ts';
+import type { RequestIdentity } from '../../http/request/request-context.ts';
+import { estimateDocumentBytes } from '../../http/admission/request-memory.ts';
 import { buildChecksumHeaders, parseExpectedChecksum } from '../checksum-headers.ts';
 import { parseEncryptionRequest } from '../encryption-headers.ts';
 import { buildNewVersionHeaders, parseObjectHeaders } from '../object-headers.ts';

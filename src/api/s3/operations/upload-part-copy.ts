@@ -1,6 +1,6 @@
 import { MAX_INLINE_BODY_BYTES } from '../../../common/domain/limits.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import { S3Error } from '../../http/errors/s3-error.ts';
 import { buildSourceVersionHeader, openCopySource, rejectCopyPayload } from '../copy-source.ts';
 import { formatIsoDate } from '../dates.ts';
 import { buildEncryptionHeaders, parseCustomerKey } from '../encryption-headers.ts';

@@ -9,7 +9,7 @@ import { ACCOUNT_ID } from '../../../iam/access/account.ts';
 import { OidcError, type OidcFailure } from '../../../iam/oidc/oidc-error.ts';
 import type { VerifiedIdentity } from '../../../iam/oidc/provider.ts';
 import type { SessionParent } from '../../../iam/sts/session-token.ts';
-import { getSignInKey } from '../../http/client.ts';
+import { getSignInKey } from '../../http/admission/client.ts';
 import type { XmlNode } from '../../s3/xml.ts';
 import { StsError, type StsCode } from '../sts-error.ts';
 import {

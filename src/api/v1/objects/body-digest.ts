@@ -5,7 +5,7 @@
  * Content-Digest Field"; [RFC 1864].
  */
 import type { IncomingHttpHeaders } from 'node:http';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { CHECKSUM_ALGORITHMS } from '../../../model/records/checksums.ts';
 import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
 

@@ -3,7 +3,7 @@
  * `x-dht-version` token, which is unique to each write and makes If-Match an exact compare-and-swap. Weak tags match
  * only in If-None-Match. Source: [RFC 9110] "ETag", "If-Match", "If-None-Match".
  */
-import { parseBallot } from '../../../common/domain/ballot.ts';
+import { parseBallot } from '../../../common/domain/registers/ballot.ts';
 import type { ObjectVersion } from '../../../model/records/object-version.ts';
 
 /** Without quotes. */

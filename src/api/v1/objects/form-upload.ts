@@ -7,24 +7,24 @@
  * is never stored. Memory use is bounded regardless of the size of the form.
  */
 import type { IncomingHttpHeaders } from 'node:http';
-import { DhtError, ERRORS } from '../../../common/domain/error-catalog.ts';
+import { DhtError, ERRORS } from '../../../common/domain/errors/error-catalog.ts';
 import { MAX_CONTENT_TYPE_BYTES, MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
-import type { WriteReceipt } from '../../../common/domain/object-operation.ts';
+import type { WriteReceipt } from '../../../common/domain/registers/object-operation.ts';
 import { yieldIfDue } from '../../../common/pacing/time-slice.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
-import { admitBody } from '../../http/admission.ts';
-import { describeName } from '../../http/audit-log.ts';
-import { hasRequestBody } from '../../http/body-collector.ts';
-import type { RequestContext } from '../../http/request-context.ts';
+import { admitBody } from '../../http/admission/admission.ts';
+import { describeName } from '../../http/telemetry/audit-log.ts';
+import { hasRequestBody } from '../../http/bodies/body-collector.ts';
+import type { RequestContext } from '../../http/request/request-context.ts';
 import { toWriteProblem } from './object-problems.ts';
 import { getCreatedVersionId, storeObject } from './object-writing.ts';
 import { announcesDigestTrailer, parseDigestHeaders, S3_CHECKSUM_HEADERS } from './body-digest.ts';
-import { FormReader, type FormPart } from '../../http/form-reader.ts';
-import { validateObjectName, parseQueryText } from '../../http/object-name.ts';
-import { toProblemJson, type Problem } from '../../http/problem.ts';
-import { RequestBody } from '../../http/request-body.ts';
-import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
+import { FormReader, type FormPart } from '../../http/bodies/form-reader.ts';
+import { validateObjectName, parseQueryText } from '../../http/request/object-name.ts';
+import { toProblemJson, type Problem } from '../../http/errors/problem.ts';
+import { RequestBody } from '../../http/bodies/request-body.ts';
+import { getRawQueryValue, checkUnknownParameters } from '../../http/request/request-target.ts';
 
 const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;
 /** Each file name is kept in memory twice (in the results and to detect duplicates), at up to 2 bytes per character. */

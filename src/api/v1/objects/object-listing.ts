@@ -5,11 +5,11 @@ import { retainLimits } from '../../../iam/access/principal.ts';
 import type { NamesRequest } from '../../../model/objects/listings.ts';
 import type { AccessQuery } from '../../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
-import type { RequestContext } from '../../http/request-context.ts';
+import type { RequestContext } from '../../http/request/request-context.ts';
 import { formatEtag } from './entity-tag.ts';
-import { parseQueryText } from '../../http/object-name.ts';
-import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
-import { estimateListingBytes, estimatePolicyBytes } from '../../http/request-memory.ts';
+import { parseQueryText } from '../../http/request/object-name.ts';
+import { getRawQueryValue, checkUnknownParameters } from '../../http/request/request-target.ts';
+import { estimateListingBytes, estimatePolicyBytes } from '../../http/admission/request-memory.ts';
 
 /** Large enough for an object key plus overhead, in any encoding. */
 const MAX_CURSOR_BYTES = 4 * MAX_OBJECT_NAME_BYTES;

@@ -1,9 +1,9 @@
 /** Maps the errors of object operations to /v1 problem documents. */
-import { DhtError } from '../../../common/domain/error-catalog.ts';
-import { ModelError } from '../../../common/domain/model-error.ts';
-import { isOutcomeUnknown } from '../../../common/domain/register-update.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
+import { ModelError } from '../../../common/domain/errors/model-error.ts';
+import { isOutcomeUnknown } from '../../../common/domain/registers/register-update.ts';
 import { PreconditionFailedError } from '../../../model/transaction/guards.ts';
-import { toDhtError, type Problem } from '../../http/problem.ts';
+import { toDhtError, type Problem } from '../../http/errors/problem.ts';
 import { describeMismatch, formatEtag, type Validators } from './entity-tag.ts';
 
 export type ProblemFields = Pick<Problem, 'code' | 'detail' | 'outcome' | 'currentEtag' | 'currentVersion'>;

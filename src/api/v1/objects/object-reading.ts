@@ -3,20 +3,20 @@
  * large bodies are streamed. The first chunk is read before the headers are sent, so an unreadable object yields a 503.
  * A later failure closes the connection, so a truncated body never appears complete.
  */
-import { assertNever } from '../../../common/domain/assert.ts';
-import type { ByteRange } from '../../../common/domain/object-operation.ts';
+import { assertNever } from '../../../common/domain/errors/assert.ts';
+import type { ByteRange } from '../../../common/domain/registers/object-operation.ts';
 import { getDigestAlgorithm, getDigestHex } from '../../../common/encoding/body-digest.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import type { FoundObject } from '../../../model/objects/object-reader.ts';
-import { createRangeResolver, expectsWholeBody, streamObject } from '../../http/stream-object.ts';
-import { resolveByteRange, type RangeSelection } from '../../http/byte-range.ts';
-import { formatHttpDate } from '../../http/http-date.ts';
+import { createRangeResolver, expectsWholeBody, streamObject } from '../../http/bodies/stream-object.ts';
+import { resolveByteRange, type RangeSelection } from '../../http/request/byte-range.ts';
+import { formatHttpDate } from '../../http/request/http-date.ts';
 import { formatEtag } from './entity-tag.ts';
 import { toPreconditionProblem } from './object-problems.ts';
-import type { RequestContext } from '../../http/request-context.ts';
+import type { RequestContext } from '../../http/request/request-context.ts';
 import { matchesIfRange, evaluatePreconditions } from './read-conditions.ts';
-import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
+import { getRawQueryValue, checkUnknownParameters } from '../../http/request/request-target.ts';
 
 const FULL_OBJECT: RangeSelection = { kind: 'whole' };
 const REPRESENTATION_HEADERS = ['content-disposition', 'content-encoding', 'content-language'] as const;

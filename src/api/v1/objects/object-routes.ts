@@ -3,7 +3,7 @@
  * router, query parser or stream objects.
  */
 import type { IncomingMessage } from 'node:http';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import {
   DeleteObject,
   GetObject,
@@ -18,25 +18,25 @@ import { splitName } from '../../../model/buckets/bucket.ts';
 import type { AccessQuery } from '../../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import { isStillAuthorized, PreconditionFailedError } from '../../../model/transaction/guards.ts';
-import { rejectMissingCredentials, type AuthRejection } from '../../http/authenticator.ts';
-import { admitBody, type Admission, type AdmissionHandler } from '../../http/admission.ts';
-import { describeName, type AuditFields } from '../../http/audit-log.ts';
-import { hasRequestBody, discardBody } from '../../http/body-collector.ts';
-import type { RequestContext } from '../../http/request-context.ts';
+import { rejectMissingCredentials, type AuthRejection } from '../../http/auth/authenticator.ts';
+import { admitBody, type Admission, type AdmissionHandler } from '../../http/admission/admission.ts';
+import { describeName, type AuditFields } from '../../http/telemetry/audit-log.ts';
+import { hasRequestBody, discardBody } from '../../http/bodies/body-collector.ts';
+import type { RequestContext } from '../../http/request/request-context.ts';
 import { comparesEtag } from './entity-tag.ts';
 import { uploadForm } from './form-upload.ts';
-import { COLLECTION_ROUTE, OBJECT_ROUTE } from '../../http/gateway-metrics.ts';
-import { V1_OPERATION } from '../../http/operation-metrics.ts';
+import { COLLECTION_ROUTE, OBJECT_ROUTE } from '../../http/telemetry/gateway-metrics.ts';
+import { V1_OPERATION } from '../../http/telemetry/operation-metrics.ts';
 import { listV1Objects, parseV1Listing } from './object-listing.ts';
-import { parseObjectName, percentDecode } from '../../http/object-name.ts';
+import { parseObjectName, percentDecode } from '../../http/request/object-name.ts';
 import { toWriteProblem } from './object-problems.ts';
-import type { Sandbox } from '../../http/sandbox.ts';
+import type { Sandbox } from '../../http/browser/sandbox.ts';
 import { readObject } from './object-reading.ts';
 import { deleteV1Object, putV1Object } from './object-writing.ts';
-import { parseRequestTarget } from '../../http/request-target.ts';
-import { declaresAwsChunked, getDeclaredSha256 } from '../../http/signed-body.ts';
-import { acceptsMethod, listMethods } from '../../http/dispatcher.ts';
-import { checkAccess, describeCaller } from '../../http/gate.ts';
+import { parseRequestTarget } from '../../http/request/request-target.ts';
+import { declaresAwsChunked, getDeclaredSha256 } from '../../http/bodies/signed-body.ts';
+import { acceptsMethod, listMethods } from '../../http/routing/dispatcher.ts';
+import { checkAccess, describeCaller } from '../../http/auth/gate.ts';
 
 const OBJECTS_PREFIX = `${ListObjects.path}/`;
 /** A HEAD request selects the first operation that accepts it. */

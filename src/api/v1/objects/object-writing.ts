@@ -6,19 +6,19 @@
  * mismatch, never becomes visible. Every failed write reports whether it may have been applied.
  */
 import { MAX_INLINE_BODY_BYTES } from '../../../common/domain/limits.ts';
-import type { WriteReceipt } from '../../../common/domain/object-operation.ts';
+import type { WriteReceipt } from '../../../common/domain/registers/object-operation.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import type { ObjectWriteResult } from '../../../model/objects/objects.ts';
 import { NO_PROTECTION } from '../../../model/records/object-version.ts';
 import { NULL_VERSION_ID } from '../../../model/records/seq.ts';
 import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
-import { getDeclaredSha256 } from '../../http/signed-body.ts';
-import { getContentLength, collectBody } from '../../http/body-collector.ts';
-import { HIDDEN_ADDRESS } from '../../http/internal-addresses.ts';
+import { getDeclaredSha256 } from '../../http/bodies/signed-body.ts';
+import { getContentLength, collectBody } from '../../http/bodies/body-collector.ts';
+import { HIDDEN_ADDRESS } from '../../http/errors/internal-addresses.ts';
 import { withDigests } from './body-digest.ts';
-import type { RequestContext } from '../../http/request-context.ts';
-import { RequestBody } from '../../http/request-body.ts';
+import type { RequestContext } from '../../http/request/request-context.ts';
+import { RequestBody } from '../../http/bodies/request-body.ts';
 import { parsePutHeaders, parseWriteHeaders, type PutHeaders } from './write-headers.ts';
 
 export async function putV1Object(

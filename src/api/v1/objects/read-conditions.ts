@@ -4,7 +4,7 @@
  * If-Range never matches. Source: [RFC 9110] "Precedence of Preconditions", "Weak versus Strong", "If-Range".
  */
 import type { IncomingHttpHeaders } from 'node:http';
-import { parseHttpDate } from '../../http/http-date.ts';
+import { parseHttpDate } from '../../http/request/http-date.ts';
 import { INVALID_IF_MATCH_MESSAGE, matchesTags, parseEntityTags, type Validators } from './entity-tag.ts';
 
 export type PreconditionResult =

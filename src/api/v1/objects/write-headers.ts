@@ -8,7 +8,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { OpId } from '../../../common/domain/ids.ts';
 import { ID_HEX_LENGTH } from '../../../common/domain/ids.ts';
 import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES, MAX_META_ENTRIES } from '../../../common/domain/limits.ts';
-import { parseKeyTimestamp } from '../../../common/domain/operation-key.ts';
+import { parseKeyTimestamp } from '../../../common/domain/registers/operation-key.ts';
 import type { WriteOptions } from '../../../model/objects/objects.ts';
 import type { Precondition } from '../../../model/transaction/guards.ts';
 import { parseDigestHeaders, type DeclaredDigest } from './body-digest.ts';

@@ -1,5 +1,5 @@
 /** Refuses a data directory that release 0.3.0 protected with gateway tokens, before anything is written to it. */
-import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import type { Disk } from '../../../common/ports/disk.ts';
 import { INITIAL_LOG_NAME, readIdentity } from '../../../storage/volume/identity-file.ts';
 

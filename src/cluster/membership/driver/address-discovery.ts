@@ -5,7 +5,7 @@
  * Rounds run only while there is a sign of a move, so a cluster with stable addresses sends nothing.
  * Source: protocol#address-changes.
  */
-import type { Layout } from '../../../common/domain/layout.ts';
+import type { Layout } from '../../../common/domain/cluster/layout.ts';
 import type { Clock, Timer } from '../../../common/ports/clock.ts';
 import type { AddressBook } from '../../../rpc/peer/address-book.ts';
 import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';

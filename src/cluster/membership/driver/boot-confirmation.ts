@@ -8,8 +8,8 @@
  * be restarted. Source: protocol R16.
  */
 import type { NodeId } from '../../../common/domain/ids.ts';
-import type { Layout } from '../../../common/domain/layout.ts';
-import { majoritySize } from '../../../common/domain/quorum.ts';
+import type { Layout } from '../../../common/domain/cluster/layout.ts';
+import { majoritySize } from '../../../common/domain/cluster/quorum.ts';
 import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import type { Clock, Timer } from '../../../common/ports/clock.ts';
 import type { BootPosition } from '../../../rpc/protocol/message.ts';

@@ -6,13 +6,13 @@
  * store has already discarded the data that the newer layout invalidates, so the node can serve neither the old nor the
  * new layout until the write is durable (R14).
  */
-import { assertNever, assertDefined } from '../../../common/domain/assert.ts';
-import type { ErrorCode } from '../../../common/domain/error-catalog.ts';
+import { assertNever, assertDefined } from '../../../common/domain/errors/assert.ts';
+import type { ErrorCode } from '../../../common/domain/errors/error-catalog.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../../common/domain/instant.ts';
-import type { Layout } from '../../../common/domain/layout.ts';
+import type { Layout } from '../../../common/domain/cluster/layout.ts';
 import type { Epoch, NodeId } from '../../../common/domain/ids.ts';
 import type { Rules } from '../../../common/domain/rules.ts';
-import type { PeerIdentity } from '../../../common/domain/peer-identity.ts';
+import type { PeerIdentity } from '../../../common/domain/cluster/peer-identity.ts';
 import type { Membership } from '../membership.ts';
 import type { MembershipEffect } from '../membership-effect.ts';
 import type { MembershipEvent, MembershipRequest } from '../membership-event.ts';

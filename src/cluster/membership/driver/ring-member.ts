@@ -7,7 +7,7 @@
  */
 import type { Epoch, NodeId } from '../../../common/domain/ids.ts';
 import { elapsedMs } from '../../../common/domain/instant.ts';
-import type { PeerIdentity } from '../../../common/domain/peer-identity.ts';
+import type { PeerIdentity } from '../../../common/domain/cluster/peer-identity.ts';
 import type { Rules } from '../../../common/domain/rules.ts';
 import type { MembershipRequest } from '../membership-event.ts';
 import type { MembershipOptions, MembershipTimes } from '../membership-options.ts';
@@ -17,7 +17,7 @@ import type { Clock } from '../../../common/ports/clock.ts';
 import type { BootstrapAuthorization } from '../../../common/ports/cluster-info.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { Meter } from '../../../common/ports/meter.ts';
-import type { VersionSpan } from '../../../common/domain/protocol-versions.ts';
+import type { VersionSpan } from '../../../common/domain/cluster/protocol-versions.ts';
 import type { Random } from '../../../common/ports/random.ts';
 import type { PeerReply, RequestOf } from '../../../rpc/protocol/message.ts';
 import type { NodeStateStore, RegisterStore } from '../../../storage/register-store.ts';

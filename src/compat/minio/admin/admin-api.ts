@@ -6,17 +6,23 @@
  */
 import { hash } from 'node:crypto';
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
-import { createDisconnectResult } from '../../../api/http/audit-log.ts';
-import type { Authenticator } from '../../../api/http/authenticator.ts';
-import { discardBody, hasRequestBody } from '../../../api/http/body-collector.ts';
-import { addOperations, type Implementation } from '../../../api/http/dispatcher.ts';
-import { authorize, authorizeKeys, checkEffects, describeCaller, getSelfServiceUser } from '../../../api/http/gate.ts';
-import { createListener, createRouter, sendText } from '../../../api/http/router.ts';
-import { validate } from '../../../api/http/json-requests.ts';
-import { parseRequestTarget } from '../../../api/http/request-target.ts';
-import { S3Error } from '../../../api/http/s3-error.ts';
-import { getContext, type RequestContext } from '../../../api/http/request-context.ts';
-import { collectDocument } from '../../../api/http/signed-body.ts';
+import { createDisconnectResult } from '../../../api/http/telemetry/audit-log.ts';
+import type { Authenticator } from '../../../api/http/auth/authenticator.ts';
+import { discardBody, hasRequestBody } from '../../../api/http/bodies/body-collector.ts';
+import { addOperations, type Implementation } from '../../../api/http/routing/dispatcher.ts';
+import {
+  authorize,
+  authorizeKeys,
+  checkEffects,
+  describeCaller,
+  getSelfServiceUser,
+} from '../../../api/http/auth/gate.ts';
+import { createListener, createRouter, sendText } from '../../../api/http/routing/router.ts';
+import { validate } from '../../../api/http/routing/json-requests.ts';
+import { parseRequestTarget } from '../../../api/http/request/request-target.ts';
+import { S3Error } from '../../../api/http/errors/s3-error.ts';
+import { getContext, type RequestContext } from '../../../api/http/request/request-context.ts';
+import { collectDocument } from '../../../api/http/bodies/signed-body.ts';
 import type { AccessRule } from '../../../common/operations/operation.ts';
 import type { User } from '../../../iam/access/principal.ts';
 import { ADMIN_KEY, type AdminCall, type AdminServices } from './admin-call.ts';

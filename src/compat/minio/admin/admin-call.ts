@@ -1,12 +1,12 @@
 import { z } from 'zod';
-import type { AuditFields } from '../../../api/http/audit-log.ts';
-import type { KeyScope } from '../../../api/http/gate.ts';
-import { parseJsonBody, validate } from '../../../api/http/json-requests.ts';
-import type { RequestContext } from '../../../api/http/request-context.ts';
+import type { AuditFields } from '../../../api/http/telemetry/audit-log.ts';
+import type { KeyScope } from '../../../api/http/auth/gate.ts';
+import { parseJsonBody, validate } from '../../../api/http/routing/json-requests.ts';
+import type { RequestContext } from '../../../api/http/request/request-context.ts';
 import type { Tracer } from '../../../api/trace/tracer.ts';
 import type { AccessRule, StatedEffects } from '../../../common/operations/operation.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
-import type { IsClientWaiting } from '../../../common/domain/object-operation.ts';
+import type { IsClientWaiting } from '../../../common/domain/registers/object-operation.ts';
 import type { ConditionValues } from '../../../iam/access/condition-keys.ts';
 import type { User } from '../../../iam/access/principal.ts';
 import type { Identities } from '../../../iam/identity/identities.ts';

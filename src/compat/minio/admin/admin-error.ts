@@ -1,5 +1,5 @@
 import { toS3Error } from '../../../api/s3/error-mapping.ts';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { findAdvice } from './equivalents.ts';
 
 const MAX_ECHOED_LENGTH = 64;

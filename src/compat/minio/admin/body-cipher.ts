@@ -6,7 +6,7 @@
  * fragment, followed by the tag of an empty message with index 0.
  */
 import { createCipheriv, createDecipheriv, pbkdf2Sync } from 'node:crypto';
-import { throwIfDisconnected, type IsClientWaiting } from '../../../common/domain/object-operation.ts';
+import { throwIfDisconnected, type IsClientWaiting } from '../../../common/domain/registers/object-operation.ts';
 import { FairSemaphore } from '../../../common/pacing/fair-semaphore.ts';
 import type { DeriveArgon2Key } from '../../../common/ports/argon2.ts';
 import type { Clock } from '../../../common/ports/clock.ts';

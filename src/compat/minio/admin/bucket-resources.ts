@@ -5,7 +5,7 @@
  * The translation follows MinIO wherever that denies more. It allows more only for `IMPLIED_PATTERNS`: a session for a
  * bucket's objects could otherwise publish the bucket, and that would outlast the session.
  */
-import type { JsonObject } from '../../../common/domain/json-values.ts';
+import type { JsonObject } from '../../../common/domain/http/json-values.ts';
 import { getResourceType, KNOWN_ACTIONS, RESOURCE_ACTIONS } from '../../../iam/access/actions.ts';
 import { parseIdentityPolicy } from '../../../iam/access/identity-policy.ts';
 import { createActionMatcher } from '../../../iam/access/implied-actions.ts';

@@ -1,8 +1,8 @@
 import type { RequestListener } from 'node:http';
-import type { Implementation } from '../../../api/http/dispatcher.ts';
-import { sendError } from '../../../api/http/router.ts';
-import { MINIO_ADMIN_OPERATION, type OperationMetrics } from '../../../api/http/operation-metrics.ts';
-import { getContext } from '../../../api/http/request-context.ts';
+import type { Implementation } from '../../../api/http/routing/dispatcher.ts';
+import { sendError } from '../../../api/http/routing/router.ts';
+import { MINIO_ADMIN_OPERATION, type OperationMetrics } from '../../../api/http/telemetry/operation-metrics.ts';
+import { getContext } from '../../../api/http/request/request-context.ts';
 import { elapsedMs } from '../../../common/domain/instant.ts';
 import type { AdminApiDeps } from './admin-api.ts';
 

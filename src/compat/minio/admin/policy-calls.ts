@@ -1,7 +1,7 @@
 /** `mc admin policy`. */
 import { z } from 'zod';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
-import { PLACEHOLDER_POLICIES } from '../../../common/domain/placeholder-policy.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
+import { PLACEHOLDER_POLICIES } from '../../../common/domain/identity/placeholder-policy.ts';
 import { parseIdentityPolicy } from '../../../iam/access/identity-policy.ts';
 import type { GroupChange, GroupRecord } from '../../../iam/identity/groups.ts';
 import type { Identities } from '../../../iam/identity/identities.ts';

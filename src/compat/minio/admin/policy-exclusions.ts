@@ -3,7 +3,7 @@
  * expands variables in a policy of any version, and uses the user's name as aws:userid. dht follows AWS, so the same
  * Deny would cover less.
  */
-import type { JsonObject } from '../../../common/domain/json-values.ts';
+import type { JsonObject } from '../../../common/domain/http/json-values.ts';
 import { parseIdentityPolicy } from '../../../iam/access/identity-policy.ts';
 import { addImpliedActions, createActionMatcher } from '../../../iam/access/implied-actions.ts';
 import { omitEmptyLists } from '../../../iam/access/policy-parser.ts';

@@ -1,14 +1,14 @@
 /** `mc admin info`. Each host is a server, and has the version and uptime of the responding node. */
 import { z } from 'zod';
-import type { DriveJson, HostJson } from '../../../common/domain/api-types.ts';
-import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
-import { formatTargetArn } from '../../../common/domain/notification-target.ts';
+import type { DriveJson, HostJson } from '../../../common/domain/http/api-types.ts';
+import { getCodeWidth, type ErasureCode } from '../../../common/domain/bodies/erasure-code.ts';
+import { formatTargetArn } from '../../../common/domain/targets/notification-target.ts';
 import { ALL_BUCKETS, findDeniedEffect } from '../../../iam/access/decision.ts';
 import type { Bucket, StorageAmount } from '../../../model/buckets/bucket.ts';
 import { NO_STORAGE } from '../../../model/buckets/usage.ts';
 import { getEndpoint, isHealing } from '../minio-drives.ts';
 import { ADMIN_KEY, defineCall, type CallRequest } from './admin-call.ts';
-import { BUCKET_LISTING_BYTES } from '../../../api/http/request-memory.ts';
+import { BUCKET_LISTING_BYTES } from '../../../api/http/admission/request-memory.ts';
 
 /** The parameters only select optional sections, which dht never returns. */
 const anyQuery = z.object({});

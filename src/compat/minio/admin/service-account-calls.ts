@@ -1,6 +1,10 @@
 /** `mc admin user svcacct` and `mc admin accesskey`. */
 import { z } from 'zod';
-import { ALL_FEDERATED_USERS, FEDERATED_USER_ID, isFederatedName } from '../../../common/domain/identity-names.ts';
+import {
+  ALL_FEDERATED_USERS,
+  FEDERATED_USER_ID,
+  isFederatedName,
+} from '../../../common/domain/identity/identity-names.ts';
 import { ROOT_USER } from '../../../iam/access/principal.ts';
 import { getUserId, validateCredential, type AccessKeyChange, type KeyView } from '../../../iam/identity/identities.ts';
 import { validateAttributes } from '../../../iam/identity/key-attributes.ts';
@@ -23,7 +27,7 @@ import {
 } from './admin-call.ts';
 import { AdminError } from './admin-error.ts';
 import { extendExclusions } from './policy-exclusions.ts';
-import { throwIfDisconnected } from '../../../common/domain/object-operation.ts';
+import { throwIfDisconnected } from '../../../common/domain/registers/object-operation.ts';
 
 const KEY_ACCESS = { ...IDENTITY_ACCESS, isSelfService: true, acceptsFederated: true } as const;
 

@@ -1,6 +1,6 @@
 /** `mc admin trace`. The server filters by call type, failure and duration; `mc` applies its other filters itself. */
 import { z } from 'zod';
-import type { TracedRequest, TraceMessage } from '../../../common/domain/trace.ts';
+import type { TracedRequest, TraceMessage } from '../../../common/domain/status/trace.ts';
 import { flag } from '../../../common/operations/inputs.ts';
 import { TraceRequests } from '../../../common/operations/trace.ts';
 import { getEndpoint } from '../minio-drives.ts';

@@ -2,7 +2,7 @@
  * Creates a bucket for each empty directory in a volume, as MinIO would serve one. The record of a deleted bucket is
  * permanent, so a directory that stays behind, on any drive, cannot bring its bucket back.
  */
-import { isDataLost } from '../../../common/domain/lost-record.ts';
+import { isDataLost } from '../../../common/domain/registers/lost-record.ts';
 import type { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import { ROOT_USER } from '../../../iam/access/principal.ts';

@@ -1,9 +1,9 @@
 /** Reads MinIO's certificate directory: the default key pair, further pairs in subdirectories, and CAs. */
 import { X509Certificate } from 'node:crypto';
 import { posix } from 'node:path';
-import { getErrorMessage } from '../../../common/domain/caught-errors.ts';
-import type { CertificateSettings, KeyPairFiles } from '../../../common/domain/certificate-settings.ts';
-import { isSystemEntry } from '../../../common/domain/system-entries.ts';
+import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
+import type { CertificateSettings, KeyPairFiles } from '../../../common/domain/settings/certificate-settings.ts';
+import { isSystemEntry } from '../../../common/domain/drives/system-entries.ts';
 import { rejectSetting } from './server-error.ts';
 import type { ServerFiles } from './server-files.ts';
 

@@ -2,14 +2,14 @@
  * Translates MINIO_NOTIFY_TYPE_SETTING[_NAME] into DHT_WEBHOOKS and DHT_BROKERS, with MinIO's defaults.
  * Source: docs/reference/message-brokers.md#minios-variables.
  */
-import { brokerDefinitionSchema } from '../../../common/domain/broker.ts';
+import { brokerDefinitionSchema } from '../../../common/domain/targets/broker.ts';
 import {
   describeTargetId,
   NOTIFICATION_TARGET_TYPES,
   toTargetId,
   type NotificationTargetType,
-} from '../../../common/domain/notification-target.ts';
-import { webhookDefinitionSchema } from '../../../common/domain/webhook.ts';
+} from '../../../common/domain/targets/notification-target.ts';
+import { webhookDefinitionSchema } from '../../../common/domain/targets/webhook.ts';
 import type { Environment } from '../../../config/parse-settings.ts';
 import type { ServerEnvironment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';

@@ -1,6 +1,6 @@
 /** Translates MINIO_IDENTITY_OPENID_SETTING[_NAME] into OpenID Connect providers. */
 import { hash } from 'node:crypto';
-import { RECORD_NAME } from '../../../common/domain/identity-names.ts';
+import { RECORD_NAME } from '../../../common/domain/identity/identity-names.ts';
 import {
   isAllowedUrl,
   MAX_SESSION_SECONDS,

@@ -1,6 +1,6 @@
 /** Translates several drives or hosts into the settings of this host's drive supervisor. */
-import { formatCode, getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
-import { formatAddress, type NodeAddress } from '../../../common/domain/node-address.ts';
+import { formatCode, getCodeWidth, type ErasureCode } from '../../../common/domain/bodies/erasure-code.ts';
+import { formatAddress, type NodeAddress } from '../../../common/domain/cluster/node-address.ts';
 import type { Environment } from '../../../config/parse-settings.ts';
 import { identifyKey, type ExternalKeySetting } from '../../../model/encryption/external-key.ts';
 import type { ListenAddress } from './server-arguments.ts';

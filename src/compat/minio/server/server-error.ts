@@ -1,4 +1,4 @@
-import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 
 export const GUIDE = 'docs/guides/minio-drop-in.md';
 export const IMPORT_COMMAND = 'dht import --from http://minio:9000';

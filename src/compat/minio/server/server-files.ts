@@ -1,6 +1,6 @@
 /** Read-only file access for `dht server`, which decides whether to start before it writes anything. */
 import { posix } from 'node:path';
-import { getErrorMessage } from '../../../common/domain/caught-errors.ts';
+import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import { rejectSetting } from './server-error.ts';
 
 export interface ServerFiles {

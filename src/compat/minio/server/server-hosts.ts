@@ -4,7 +4,7 @@
  */
 import { posix } from 'node:path';
 import { MAX_MEMBERS } from '../../../common/domain/limits.ts';
-import { formatAddress, type NodeAddress } from '../../../common/domain/node-address.ts';
+import { formatAddress, type NodeAddress } from '../../../common/domain/cluster/node-address.ts';
 import { rejectSetting } from './server-error.ts';
 
 export const DEFAULT_PORT = 9000;

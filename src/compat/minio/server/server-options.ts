@@ -1,4 +1,4 @@
-import type { WeightPolicy } from '../../../common/domain/topology.ts';
+import type { WeightPolicy } from '../../../common/domain/cluster/topology.ts';
 import type { Credential } from '../../../iam/identity/identities.ts';
 import type { ProviderConfig } from '../../../iam/oidc/provider-config.ts';
 import type { BucketSettings, CorsRule } from '../../../model/buckets/bucket.ts';

@@ -1,6 +1,6 @@
 /** Translates the command line and variables of `minio server` into the settings of one host. Writes nothing. */
 import { posix } from 'node:path';
-import type { CertificateSettings } from '../../../common/domain/certificate-settings.ts';
+import type { CertificateSettings } from '../../../common/domain/settings/certificate-settings.ts';
 import type { Environment } from '../../../config/parse-settings.ts';
 import type { CorsRule } from '../../../model/buckets/bucket.ts';
 import type { Credential } from '../../../iam/identity/identities.ts';

@@ -1,8 +1,8 @@
 /** Inspects the directory of `dht server`, so that the node never starts empty beside data that it cannot serve. */
 import { posix } from 'node:path';
-import { CONFIRMATION_FILE } from '../../../common/domain/drive-confirmation.ts';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
-import { isSystemEntry, marksManagedVolume } from '../../../common/domain/system-entries.ts';
+import { CONFIRMATION_FILE } from '../../../common/domain/drives/drive-confirmation.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
+import { isSystemEntry, marksManagedVolume } from '../../../common/domain/drives/system-entries.ts';
 import { isBucketName } from '../../../model/buckets/bucket.ts';
 import { GUIDE, IMPORT_COMMAND } from './server-error.ts';
 import type { ServerFiles } from './server-files.ts';

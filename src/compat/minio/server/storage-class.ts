@@ -9,7 +9,7 @@ import {
   parseCode,
   survivesHostLoss,
   type ErasureCode,
-} from '../../../common/domain/erasure-code.ts';
+} from '../../../common/domain/bodies/erasure-code.ts';
 import type { ServerEnvironment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
 import { countMachineDrives, type Deployment } from './server-hosts.ts';

@@ -5,12 +5,12 @@
  * Cost: if nothing has changed, one small request per replica and no disk access. Otherwise the keys of the slices that
  * differ are listed, the changed records are fetched, and the file is rewritten.
  */
-import { compareBallots, equalBallots, type Ballot } from '../../../common/domain/ballot.ts';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
-import { isLostRecord } from '../../../common/domain/lost-record.ts';
-import { SYSTEM_POSITION } from '../../../common/domain/partition.ts';
+import { compareBallots, equalBallots, type Ballot } from '../../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
+import { isLostRecord } from '../../../common/domain/registers/lost-record.ts';
+import { SYSTEM_POSITION } from '../../../common/domain/registers/partition.ts';
 import type { SliceDigest, SystemRecord } from '../../../common/encoding/system-record-encoding.ts';
-import { majoritySize } from '../../../common/domain/quorum.ts';
+import { majoritySize } from '../../../common/domain/cluster/quorum.ts';
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
 import { findReplicaSets } from '../../../cluster/ring/placement.ts';
 import type { CopySummary, SystemCopyFile } from '../../../storage/system-copy-file.ts';

@@ -4,7 +4,7 @@
  * round is needed. Source: protocol#system-records.
  */
 import type { ClusterId } from '../../../common/domain/ids.ts';
-import type { ObjectKey } from '../../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
 import { getSlice } from '../../../common/encoding/system-record-encoding.ts';
 import { isBodyStored, type RegisterStore } from '../../../storage/register-store.ts';
 import type { SystemCopyFile } from '../../../storage/system-copy-file.ts';

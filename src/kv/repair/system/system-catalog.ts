@@ -2,8 +2,8 @@
  * Groups the system records in the local store into slices, and caches a digest of each slice. The store reports every
  * accepted record, so the cost of a comparison follows the number of changes and not the number of records.
  */
-import { isSystemName, SYSTEM_PREFIX, USAGE_PREFIX } from '../../../common/domain/partition.ts';
-import type { ObjectKey } from '../../../common/domain/ring-position.ts';
+import { isSystemName, SYSTEM_PREFIX, USAGE_PREFIX } from '../../../common/domain/registers/partition.ts';
+import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
 import {
   computeSliceDigest,
   getSlice,

@@ -1,9 +1,9 @@
 /** Client side of the system record messages. Every method throws DhtError if the holder gives no usable reply. */
-import { compareBallots, type Ballot } from '../../../common/domain/ballot.ts';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { compareBallots, type Ballot } from '../../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';
-import type { Layout } from '../../../common/domain/layout.ts';
-import type { ObjectKey } from '../../../common/domain/ring-position.ts';
+import type { Layout } from '../../../common/domain/cluster/layout.ts';
+import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
 import {
   combineSliceDigests,
   type SliceDigest,

@@ -3,11 +3,11 @@
  * operator accepts the loss, which is recorded by replacing one survivor's copy with what is left of it.
  * Source: protocol#system-records.
  */
-import { ZERO_BALLOT } from '../../../common/domain/ballot.ts';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
-import { objectKey } from '../../../common/domain/hasher.ts';
-import type { Layout } from '../../../common/domain/layout.ts';
-import { AUTH_REQUIRED_NAME } from '../../../common/domain/partition.ts';
+import { ZERO_BALLOT } from '../../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
+import { objectKey } from '../../../common/domain/cluster/hasher.ts';
+import type { Layout } from '../../../common/domain/cluster/layout.ts';
+import { AUTH_REQUIRED_NAME } from '../../../common/domain/registers/partition.ts';
 import { getSlice } from '../../../common/encoding/system-record-encoding.ts';
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
 import type { SystemCopyFile } from '../../../storage/system-copy-file.ts';

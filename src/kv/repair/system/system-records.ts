@@ -3,12 +3,12 @@
  * non-voting copy of them and refreshes it every few seconds. After a recovery in which they had lost their quorum,
  * their replicas restore them from the survivors' copies. Source: protocol#system-records.
  */
-import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import type { Epoch } from '../../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';
-import type { LostItems } from '../../../common/domain/lost-items.ts';
-import { SYSTEM_POSITION } from '../../../common/domain/partition.ts';
-import type { ObjectKey } from '../../../common/domain/ring-position.ts';
+import type { LostItems } from '../../../common/domain/status/lost-items.ts';
+import { SYSTEM_POSITION } from '../../../common/domain/registers/partition.ts';
+import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../../common/domain/rules.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { Clock, Timer } from '../../../common/ports/clock.ts';

@@ -12,10 +12,10 @@
  *
  * Source: protocol L12, protocol#system-records.
  */
-import { compareBallots, ZERO_BALLOT, type Ballot } from '../../../common/domain/ballot.ts';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { compareBallots, ZERO_BALLOT, type Ballot } from '../../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import type { Epoch } from '../../../common/domain/ids.ts';
-import type { ObjectKey } from '../../../common/domain/ring-position.ts';
+import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
 import type { SystemRecord } from '../../../common/encoding/system-record-encoding.ts';
 import type { ViewSource } from '../../../cluster/ring/cluster-view.ts';
 import { isBodyStored, type RegisterStore } from '../../../storage/register-store.ts';

@@ -2,15 +2,15 @@
  * Serves the system records of this node, from its registers or from its non-voting copy, to nodes that refresh their
  * own copy or restore the records. Each reply waits until all earlier changes are durable (R1).
  */
-import type { Ballot } from '../../../common/domain/ballot.ts';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
-import type { Layout } from '../../../common/domain/layout.ts';
+import type { Ballot } from '../../../common/domain/registers/ballot.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
+import type { Layout } from '../../../common/domain/cluster/layout.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../../common/domain/limits.ts';
-import type { LostItems } from '../../../common/domain/lost-items.ts';
-import { toLostRecord } from '../../../common/domain/lost-record.ts';
-import type { ObjectKey } from '../../../common/domain/ring-position.ts';
+import type { LostItems } from '../../../common/domain/status/lost-items.ts';
+import { toLostRecord } from '../../../common/domain/registers/lost-record.ts';
+import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../../common/domain/rules.ts';
-import { describeEmptyBody, UNKNOWN_DIGEST } from '../../../common/domain/stored-object.ts';
+import { describeEmptyBody, UNKNOWN_DIGEST } from '../../../common/domain/registers/stored-object.ts';
 import {
   combineSliceDigests,
   getSlice,

@@ -1,7 +1,11 @@
 /** Keeps deletions away from a MinIO that is running. */
 import { sleep } from '../../../common/ports/clock.ts';
 import { MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';
-import { canSeeAllProcesses, findMinioProcess, readLatestChange } from '../../../platform/runtime/minio-activity.ts';
+import {
+  canSeeAllProcesses,
+  findMinioProcess,
+  readLatestChange,
+} from '../../../platform/runtime/conversion/minio-activity.ts';
 import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';
 import type { MinioDrives } from '../minio-host.ts';
 

@@ -1,5 +1,5 @@
 /** Decides whether anything still needs .minio.sys, and removes it if not. Source: docs/internals/conversion.md. */
-import { isWellKnownSystemEntry } from '../../../common/domain/system-entries.ts';
+import { isWellKnownSystemEntry } from '../../../common/domain/drives/system-entries.ts';
 import type { FileRemover } from '../../../common/ports/file-remover.ts';
 import { UnreadableFileError, type ReadOnlyFiles } from '../../../common/ports/read-only-files.ts';
 import { isVisibleFileName, MINIO_BUCKET_NAME, MINIO_DIRECTORY } from '../../../compat/minio/server/server-volume.ts';

@@ -1,13 +1,13 @@
 /** Estimates whether a copy of MinIO's objects fits beside them. Does no I/O. Source: docs/operations/sizing.md. */
-import { formatBytes } from '../../../common/domain/byte-text.ts';
-import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
+import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
+import { getCodeWidth, type ErasureCode } from '../../../common/domain/bodies/erasure-code.ts';
 import { MAX_INLINE_BODY_BYTES, MIN_CODED_BODY_BYTES } from '../../../common/domain/limits.ts';
 import {
   computeReserveBytes,
   computeReserveInodes,
   getLendableBytes,
   getUnusableBytes,
-} from '../../../common/domain/space-level.ts';
+} from '../../../common/domain/drives/space-level.ts';
 import type { DiskSpace } from '../../../common/ports/disk.ts';
 import { NODE_TUNING } from '../../../node/lifecycle/node-tuning.ts';
 import { INDEX_FULL_RATIO } from '../../../storage/index/index-budget.ts';

@@ -1,11 +1,11 @@
 /** The checks that precede the first write of a conversion. */
-import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
+import { getCodeWidth, type ErasureCode } from '../../../common/domain/bodies/erasure-code.ts';
 import { IMPORT_COMMAND } from '../../../compat/minio/server/server-error.ts';
 import { listFirstStartProblems } from '../../../host/drives/drive-plan.ts';
-import { findLink } from '../../../platform/runtime/conversion-files.ts';
-import { readVolumeDrive, type DriveContents } from '../../../platform/runtime/drive-files.ts';
-import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts';
-import { NodeDisk } from '../../../platform/runtime/node-disk.ts';
+import { findLink } from '../../../platform/runtime/conversion/conversion-files.ts';
+import { readVolumeDrive, type DriveContents } from '../../../platform/runtime/disk/drive-files.ts';
+import { getIndexMemoryBudget } from '../../../platform/runtime/process/memory-limit.ts';
+import { NodeDisk } from '../../../platform/runtime/disk/node-disk.ts';
 import { IMPORT_INSTEAD } from '../../sources/minio-volume/drive-formats.ts';
 import type { MinioVolume } from '../../sources/minio-volume/minio-volume.ts';
 import { rejectConversion } from '../../sources/minio-volume/volume-refusal.ts';

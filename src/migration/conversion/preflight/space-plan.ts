@@ -1,6 +1,6 @@
 /** Estimates whether a conversion fits if it deletes MinIO's files as it goes. Does no I/O. */
-import { formatBytes } from '../../../common/domain/byte-text.ts';
-import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
+import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
+import { getCodeWidth, type ErasureCode } from '../../../common/domain/bodies/erasure-code.ts';
 import type { MinioKey } from '../../sources/minio-volume/minio-volume.ts';
 import { Demand, listFileSystems, type DriveSpace, type FileSystem } from './capacity-check.ts';
 

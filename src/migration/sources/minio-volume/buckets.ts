@@ -1,7 +1,7 @@
 /** Lists the buckets, and reads their settings. */
 import pMap, { pMapSkip } from 'p-map';
 import { z } from 'zod';
-import { isSystemEntry } from '../../../common/domain/system-entries.ts';
+import { isSystemEntry } from '../../../common/domain/drives/system-entries.ts';
 import { parseXmlResponse } from '../../../common/s3-client/xml-response.ts';
 import { MINIO_BUCKET_NAME } from '../../../compat/minio/server/server-volume.ts';
 import { computeJsonDigest, parseJson } from './codecs.ts';

@@ -1,6 +1,6 @@
 /** The encodings and checksums of MinIO's files, with limits for hostile input. */
 import { hash } from 'node:crypto';
-import { countJsonValues } from '../../../common/domain/json-values.ts';
+import { countJsonValues } from '../../../common/domain/http/json-values.ts';
 import { MinioDamageError } from './minio-volume.ts';
 
 export interface Codecs {

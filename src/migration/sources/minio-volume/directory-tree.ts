@@ -1,6 +1,6 @@
 /** Merges the directory trees of the drives, and finds the directories that may be keys. */
 import { pMapIterable } from 'p-map';
-import { isWellKnownSystemEntry } from '../../../common/domain/system-entries.ts';
+import { isWellKnownSystemEntry } from '../../../common/domain/drives/system-entries.ts';
 import type { FileKind } from '../../../common/ports/read-only-files.ts';
 import { compareStrings } from './codecs.ts';
 import { catchDamage, isAccessDenied } from './damage.ts';

@@ -1,4 +1,4 @@
-import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 
 /** DHT_ERR_MINIO_VOLUME. Its message is worded for a volume from which no file of MinIO has been deleted. */
 export class VolumeRefusalError extends DhtError {

@@ -1,11 +1,11 @@
 /** Presents a MinIO volume to the import. */
 import { createHash } from 'node:crypto';
-import { S3Error } from '../../../api/http/s3-error.ts';
+import { S3Error } from '../../../api/http/errors/s3-error.ts';
 import { checkImportHeaders } from '../../../api/s3/operations/import.ts';
-import { ModelError } from '../../../common/domain/model-error.ts';
+import { ModelError } from '../../../common/domain/errors/model-error.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { ListedVersion } from '../../../common/s3-client/listing.ts';
-import { MAX_HEADER_BYTES } from '../../../platform/runtime/http-server.ts';
+import { MAX_HEADER_BYTES } from '../../../platform/runtime/http/http-server.ts';
 import { parseMinioQuota } from '../../copy/bucket-settings.ts';
 import { pickMetadata, toProtectionHeaders } from '../../copy/object-headers.ts';
 import { ImportError, UnreadableVersionError } from '../../copy/run.ts';

@@ -1,5 +1,5 @@
 /** MinIO's listing extension, which adds the tags, lock and metadata of each version. */
-import { digestMetadata, digestProtection } from '../../../common/domain/import-state.ts';
+import { digestMetadata, digestProtection } from '../../../common/domain/http/import-state.ts';
 import { SSE_HEADER } from '../../../common/s3-client/s3-client.ts';
 import { isResponse } from '../../../common/s3-client/s3-error.ts';
 import {

@@ -1,7 +1,7 @@
 /** Finds the `leadingSlash` setting that a bucket's stored keys allow. See key-names.ts. */
-import { DhtError } from '../../../common/domain/error-catalog.ts';
-import { isLostRecord } from '../../../common/domain/lost-record.ts';
-import type { Registers } from '../../../common/domain/register-update.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
+import { isLostRecord } from '../../../common/domain/registers/lost-record.ts';
+import type { Registers } from '../../../common/domain/registers/register-update.ts';
 import { decodeHead, decodeRow } from '../../records/record-codec.ts';
 import { BUILT_IN_STAMP, isInBucket } from '../../records/records.ts';
 import { getTablePrefix } from '../../records/row-names.ts';

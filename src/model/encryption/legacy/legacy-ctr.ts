@@ -3,8 +3,8 @@
  * customer's key, so no migration can replace this reader.
  */
 import { createDecipheriv, hash } from 'node:crypto';
-import { freeBuffer } from '../../../common/domain/body-memory.ts';
-import type { BodyReader } from '../../../common/domain/object-operation.ts';
+import { freeBuffer } from '../../../common/domain/bodies/body-memory.ts';
+import type { BodyReader } from '../../../common/domain/registers/object-operation.ts';
 import { CIPHER_SALT_BYTES, type ManagedKey } from '../object-cipher.ts';
 
 const BLOCK_BYTES = 16;

@@ -3,8 +3,8 @@
  * writes the formats of version 11 unconditionally. With such a layout, a node therefore serves no client until it has
  * found no such member running, and then enables the version. Source: protocol#version-gate.
  */
-import type { Layout } from '../../../common/domain/layout.ts';
-import { getMinVersion, UNGATED_VERSION } from '../../../common/domain/protocol-versions.ts';
+import type { Layout } from '../../../common/domain/cluster/layout.ts';
+import { getMinVersion, UNGATED_VERSION } from '../../../common/domain/cluster/protocol-versions.ts';
 import type { VersionGate } from '../../../common/ports/version-gate.ts';
 import type { NodeContext } from '../node-context.ts';
 

@@ -9,9 +9,9 @@ import {
   type Message,
   type SocketOptions,
 } from 'amqplib';
-import type { AmqpDefinition } from '../../../common/domain/broker.ts';
+import type { AmqpDefinition } from '../../../common/domain/targets/broker.ts';
 import { BrokerError, type BrokerMessage } from '../../../common/ports/broker-publisher.ts';
-import { lookupForSocket } from '../name-resolver.ts';
+import { lookupForSocket } from '../network/name-resolver.ts';
 import type { Send, Session } from './reconnecting-publisher.ts';
 
 const HEARTBEAT_SECONDS = 10;

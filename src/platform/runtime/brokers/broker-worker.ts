@@ -3,10 +3,10 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { setMaxListeners } from 'node:events';
 import type { ConnectionOptions } from 'node:tls';
 import { parentPort, type MessagePort } from 'node:worker_threads';
-import type { BrokerDefinition, BrokerTls } from '../../../common/domain/broker.ts';
+import type { BrokerDefinition, BrokerTls } from '../../../common/domain/targets/broker.ts';
 import { BrokerError, type BrokerMessage } from '../../../common/ports/broker-publisher.ts';
-import { lookupForSocket } from '../name-resolver.ts';
-import { createClientContext, trustAuthorities } from '../trust-store.ts';
+import { lookupForSocket } from '../network/name-resolver.ts';
+import { createClientContext, trustAuthorities } from '../http/trust-store.ts';
 import { describeCauses, type Send, type Session } from './reconnecting-publisher.ts';
 
 export interface OpenRequest {

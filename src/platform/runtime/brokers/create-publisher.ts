@@ -4,10 +4,10 @@
  */
 import { unescape } from 'node:querystring';
 import { MessageChannel, Worker } from 'node:worker_threads';
-import type { BrokerDefinition } from '../../../common/domain/broker.ts';
-import { toTargetId } from '../../../common/domain/notification-target.ts';
+import type { BrokerDefinition } from '../../../common/domain/targets/broker.ts';
+import { toTargetId } from '../../../common/domain/targets/notification-target.ts';
 import { BrokerError, type BrokerPublisher } from '../../../common/ports/broker-publisher.ts';
-import { getTrustedAuthorities } from '../trust-store.ts';
+import { getTrustedAuthorities } from '../http/trust-store.ts';
 import type { OpenRequest, SendReply, SendRequest } from './broker-worker.ts';
 import { ReconnectingPublisher, type Send, type Session } from './reconnecting-publisher.ts';
 

@@ -2,9 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ConnectionOptions } from 'node:tls';
 import * as kafka from '@platformatic/kafka';
-import type { KafkaDefinition } from '../../../common/domain/broker.ts';
+import type { KafkaDefinition } from '../../../common/domain/targets/broker.ts';
 import { BrokerError } from '../../../common/ports/broker-publisher.ts';
-import { resolveHost } from '../name-resolver.ts';
+import { resolveHost } from '../network/name-resolver.ts';
 import { rotateAddresses, type Send, type Session } from './reconnecting-publisher.ts';
 
 /** How soon new partitions are used. */

@@ -6,9 +6,9 @@ import { connect as connectTls, type ConnectionOptions, type TLSSocket } from 'n
 import { jetstream, JetStreamApiError } from '@nats-io/jetstream';
 import * as nats from '@nats-io/transport-node';
 import { NodeTransport } from '@nats-io/transport-node/lib/node_transport.js';
-import type { NatsDefinition } from '../../../common/domain/broker.ts';
+import type { NatsDefinition } from '../../../common/domain/targets/broker.ts';
 import { BrokerError, PUBLISH_TIMEOUT_MS } from '../../../common/ports/broker-publisher.ts';
-import { lookupForSocket } from '../name-resolver.ts';
+import { lookupForSocket } from '../network/name-resolver.ts';
 import { rotateAddresses, type Send, type Session } from './reconnecting-publisher.ts';
 
 /** For each server. */

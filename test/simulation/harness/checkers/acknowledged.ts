@@ -3,11 +3,11 @@
  * one) and its body. A node that is down is assumed to store the version, because its data is checked after it
  * restarts. During a rebalance, the check uses the replica set from before the rebalance (`old`).
  */
-import { compareBallots, parseBallot } from '../../../../src/common/domain/ballot.ts';
+import { compareBallots, parseBallot } from '../../../../src/common/domain/registers/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import { getNamePosition, objectKey } from '../../../../src/common/domain/hasher.ts';
+import { getNamePosition, objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
 
 export interface CheckedNode {

@@ -5,11 +5,11 @@
  *
  * Source: protocol I15, I16, R6, R7.
  */
-import { UNKNOWN_DIGEST } from '../../../../src/common/domain/stored-object.ts';
-import { getShardSize } from '../../../../src/common/domain/erasure-code.ts';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { UNKNOWN_DIGEST } from '../../../../src/common/domain/registers/stored-object.ts';
+import { getShardSize } from '../../../../src/common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/ring-position.ts';
+import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { matchesDigest } from '../../../../src/common/encoding/body-digest.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
 

@@ -6,8 +6,8 @@
  * replica counts as having purged a tombstone if its watermark (highest purged ballot) is at or above the tombstone's
  * ballot.
  */
-import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
-import { getNamePosition, objectKey } from '../../../../src/common/domain/hasher.ts';
+import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
+import { getNamePosition, objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { NodeInstance } from '../sim-node.ts';
 

@@ -3,7 +3,7 @@
  * history is available. A key that definitely existed throughout the listing must appear, and a key that was definitely
  * absent must not. A key with a concurrent write, or a write with an unknown outcome, may or may not appear.
  */
-import { compareNames } from '../../../../src/common/domain/name-order.ts';
+import { compareNames } from '../../../../src/common/domain/registers/name-order.ts';
 import type { ObjectEntry } from '../history.ts';
 
 export interface Listing {

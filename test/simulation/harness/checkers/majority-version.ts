@@ -4,8 +4,8 @@
  * A minority may store a newer value that was never committed. A replica whose tombstone GC watermark covers a
  * tombstone counts as storing that tombstone.
  */
-import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
-import { getNamePosition, objectKey } from '../../../../src/common/domain/hasher.ts';
+import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
+import { getNamePosition, objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { NodeInstance } from '../sim-node.ts';
 

@@ -3,7 +3,7 @@
  * empty, and every file in `bodies/` and every body in the log must be referenced by an object record.
  */
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import type { Position, TokenRange } from '../../../../src/common/domain/ring-position.ts';
+import type { Position, TokenRange } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
 import type { LocalStore } from '../../../../src/storage/local-store.ts';
 import type { SimNode } from '../sim-node.ts';

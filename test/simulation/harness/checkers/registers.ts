@@ -12,15 +12,15 @@
  *
  * A sample becomes the baseline for I8 only once it is durable, because a crash may roll it back.
  */
-import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import {
   getKeyPosition,
   type ObjectKey,
   type Position,
   type TokenRange,
-} from '../../../../src/common/domain/ring-position.ts';
+} from '../../../../src/common/domain/cluster/ring-position.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
 

@@ -3,8 +3,8 @@
  * be a cluster member, and each range must have min(replication factor, member count) replicas. From five members on,
  * the system position must have at least five. `old` and `new` are a range's replica sets before and after a rebalance.
  */
-import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { SYSTEM_POSITION, SYSTEM_REPLICAS } from '../../../../src/common/domain/partition.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
+import { SYSTEM_POSITION, SYSTEM_REPLICAS } from '../../../../src/common/domain/registers/partition.ts';
 
 /** @param earlierFactors - After an update (L13), the ranges keep an earlier replication factor until a rebalance. */
 export function checkReplicaSets(layout: Layout, earlierFactors: ReadonlySet<number> = new Set()): readonly string[] {

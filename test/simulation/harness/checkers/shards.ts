@@ -9,17 +9,17 @@
  * Source: docs/internals/erasure-coding.md, C1 to C6.
  */
 import { findReplicaSets, isRemoved, type ReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import { compareBallots, formatBallot, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
-import { formatCode, getCodeWidth } from '../../../../src/common/domain/erasure-code.ts';
+import { compareBallots, formatBallot, ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
+import { formatCode, getCodeWidth } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import {
   getKeyPosition,
   type ObjectKey,
   type Position,
   type TokenRange,
-} from '../../../../src/common/domain/ring-position.ts';
-import { UNKNOWN_DIGEST } from '../../../../src/common/domain/stored-object.ts';
+} from '../../../../src/common/domain/cluster/ring-position.ts';
+import { UNKNOWN_DIGEST } from '../../../../src/common/domain/registers/stored-object.ts';
 import { computeBodyDigest, getDigestAlgorithm } from '../../../../src/common/encoding/body-digest.ts';
 import type { RegisterStore, ScanEntry } from '../../../../src/storage/register-store.ts';
 import { computeReferenceShard } from '../../../support/reference-shards.ts';

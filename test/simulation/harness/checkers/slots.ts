@@ -2,8 +2,8 @@
 import { isRecoveryLayout } from '../../../../src/cluster/layout/lineage.ts';
 import { findReplicaSets, getAllReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { SYSTEM_POSITION, SYSTEM_REPLICAS } from '../../../../src/common/domain/partition.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
+import { SYSTEM_POSITION, SYSTEM_REPLICAS } from '../../../../src/common/domain/registers/partition.ts';
 
 export class SlotChecker {
   #previous: Layout | null = null;

@@ -6,8 +6,8 @@
  * Each transition asserts that the promised and accepted ballots never decrease (I8). The exceptions are purging a
  * tombstone, which raises the watermark (the highest purged ballot), and discarding data after a layout change.
  */
-import { assert } from '../../../../src/common/domain/assert.ts';
-import { compareBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import { assert } from '../../../../src/common/domain/errors/assert.ts';
+import { compareBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
 import type { Epoch } from '../../../../src/common/domain/ids.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { decideAccept, decidePrepare, type AcceptorState } from '../../../../src/kv/register/acceptor.ts';

@@ -6,8 +6,8 @@
  * To keep the state space small, two snapshots compare equal if they will behave identically from now on. The replies
  * of a completed phase are therefore ignored in the comparison, unless the operation can still retry.
  */
-import { assert, assertDefined } from '../../../../src/common/domain/assert.ts';
-import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import { assert, assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { isConditionMet, type WriteCondition } from '../../../support/conditional-writes.ts';
 import { listAllReplicas, type VotingSets } from '../../../../src/kv/register/joint-quorum.ts';

@@ -3,7 +3,7 @@
  * integers. Each transition is computed once per (state, event) pair and memoized, which makes it feasible to explore
  * millions of states.
  */
-import { assert } from '../../../../src/common/domain/assert.ts';
+import { assert } from '../../../../src/common/domain/errors/assert.ts';
 
 /** A search state is packed into a string with one UTF-16 code unit per ID. */
 export const MAX_INTERNED_ID = 0xffff;

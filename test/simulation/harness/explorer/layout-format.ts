@@ -1,4 +1,4 @@
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 
 /**
  * Returns a string that uniquely identifies the cluster layout.

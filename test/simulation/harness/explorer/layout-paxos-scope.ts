@@ -2,9 +2,9 @@
  * Defines a scope (a small, finite configuration) for the model checker of the Paxos protocol that chooses layouts. A
  * layout is the cluster's membership and replica placement; its phase is `moving` during a rebalance.
  */
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { createInitialLayout, type JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
 import { planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
 import type { LayoutPaxosRules } from './layout-paxos-rules.ts';

@@ -4,8 +4,8 @@
  *
  * Tests run the small scopes, and `npm run sim:explore -- --large` adds the large ones.
  */
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { ALL_LAYOUT_PAXOS_RULES } from './layout-paxos-rules.ts';
 import {
   createScopeLayout,

@@ -9,10 +9,10 @@
  * Checks that at most one layout is chosen per epoch, that nodes adopt only chosen layouts (I1), and that a majority of
  * the newest layout's voters is still running.
  */
-import { AssertionFailure, assertDefined } from '../../../../src/common/domain/assert.ts';
-import { equalBallots } from '../../../../src/common/domain/ballot.ts';
+import { AssertionFailure, assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { equalBallots } from '../../../../src/common/domain/registers/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import { EMPTY_SLOT, type Layout, type LayoutSlot } from '../../../../src/common/domain/layout.ts';
+import { EMPTY_SLOT, type Layout, type LayoutSlot } from '../../../../src/common/domain/cluster/layout.ts';
 import { isNewerLayout } from '../../../../src/cluster/layout/adoption.ts';
 import {
   stepLayoutAcceptor,
@@ -25,7 +25,7 @@ import {
   startProposal,
   type ProposerState,
 } from '../../../../src/cluster/layout/layout-paxos-proposer.ts';
-import { isMajority } from '../../../../src/common/domain/quorum.ts';
+import { isMajority } from '../../../../src/common/domain/cluster/quorum.ts';
 import { findMember } from '../../../../src/cluster/ring/placement.ts';
 import { planScopeLayout, type LayoutPaxosScope } from './layout-paxos-scope.ts';
 import { Interner } from './interner.ts';

@@ -7,10 +7,10 @@
  * node (protocol rule L10). Discarding less would let stale data count toward a quorum, and discarding more would lose
  * acknowledged data.
  */
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout, LayoutRange } from '../../../../src/common/domain/layout.ts';
-import { isInTokenRange, type Position } from '../../../../src/common/domain/ring-position.ts';
+import type { Layout, LayoutRange } from '../../../../src/common/domain/cluster/layout.ts';
+import { isInTokenRange, type Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { planAdoption } from '../../../../src/cluster/layout/adoption.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { createScopeLayout, planScopeLayout, type LayoutChange } from './layout-paxos-scope.ts';

@@ -8,7 +8,7 @@
  * Sets are interned and transitions are memoized. Source: [WGL] "Testing for Linearizability" (just-in-time
  * linearization). The sequential model is shared with the simulator's checker.
  */
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { OBJECT_MODEL, type ModelOp, type ModelResult, type ObjectModelState } from '../checkers/object-model.ts';
 import { Memo } from './interner.ts';
 

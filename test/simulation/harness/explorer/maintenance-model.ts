@@ -3,7 +3,7 @@
  * replicas during a rebalance). `old` is the replica set from before the
  * rebalance. The transitions are in register-space.ts.
  */
-import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { PurgeTally, compareTombstone } from '../../../../src/kv/register/tombstone-purge.ts';
 import { JointQuorum, type VotingSets } from '../../../../src/kv/register/joint-quorum.ts';

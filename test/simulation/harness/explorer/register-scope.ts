@@ -5,11 +5,15 @@
  * Each Paxos round has a fixed ballot timestamp (`hlc`, a hybrid logical clock value). To model a coordinator that
  * restarts with its clock set back, give two rounds the same timestamp and node.
  */
-import type { Ballot } from '../../../../src/common/domain/ballot.ts';
+import type { Ballot } from '../../../../src/common/domain/registers/ballot.ts';
 import type { NodeId, OpId } from '../../../../src/common/domain/ids.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
-import type { LiveRecord, ObjectRecord, TombstoneRecord } from '../../../../src/common/domain/stored-object.ts';
-import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import type {
+  LiveRecord,
+  ObjectRecord,
+  TombstoneRecord,
+} from '../../../../src/common/domain/registers/stored-object.ts';
+import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import type { VotingSets } from '../../../../src/kv/register/joint-quorum.ts';
 
 export interface PlannedRound {

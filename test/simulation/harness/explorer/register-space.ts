@@ -11,9 +11,14 @@
  * values. It also checks that each ballot has one value and that the history is linearizable. Source: protocol I7, I9,
  * I13, I17.
  */
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
-import { majoritySize } from '../../../../src/common/domain/quorum.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import {
+  compareBallots,
+  equalBallots,
+  isZeroBallot,
+  ZERO_BALLOT,
+} from '../../../../src/common/domain/registers/ballot.ts';
+import { majoritySize } from '../../../../src/common/domain/cluster/quorum.ts';
 import { JointQuorum, listAllReplicas, getVotingSets } from '../../../../src/kv/register/joint-quorum.ts';
 import type { AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import type { ModelOp } from '../checkers/object-model.ts';

@@ -4,7 +4,7 @@
  *
  * Cost: about 150 bytes per state, bounded by `statesMax`. Source: [Holzmann] "State space search"; protocol#tests.
  */
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 
 export interface StateSpace {
   readonly initial: string;

@@ -1,8 +1,8 @@
 /** Hosts with several drives. As under `dht server`, each drive is a full node, labeled with its host. */
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import { getCodeWidth } from '../../../../src/common/domain/erasure-code.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { getCodeWidth } from '../../../../src/common/domain/bodies/erasure-code.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/cluster/protocol-versions.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING, type NodeTuning } from '../../../../src/node/lifecycle/node-tuning.ts';

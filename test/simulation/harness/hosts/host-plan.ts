@@ -1,6 +1,11 @@
 /** Chooses the fault, the hosts and the code of a seed. */
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import { formatCode, getCodeWidth, parseCode, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import {
+  formatCode,
+  getCodeWidth,
+  parseCode,
+  type ErasureCode,
+} from '../../../../src/common/domain/bodies/erasure-code.ts';
 import { chooseCode } from '../../../../src/compat/minio/server/storage-class.ts';
 import { pick, SimRandom } from '../sim-random.ts';
 

@@ -2,12 +2,12 @@
  * Runs full nodes as the drives of several hosts. Each seed injects one kind of fault under a client workload, repairs
  * it as an operator would, and waits for the cluster to heal. It checks the invariants I35 to I39 of test/README.md.
  */
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import { formatCode, getCodeWidth } from '../../../../src/common/domain/erasure-code.ts';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
-import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { formatCode, getCodeWidth } from '../../../../src/common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
+import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
-import { computeReserveBytes } from '../../../../src/common/domain/space-level.ts';
+import { computeReserveBytes } from '../../../../src/common/domain/drives/space-level.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { buildPut } from '../../../support/builders.ts';

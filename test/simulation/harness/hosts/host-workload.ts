@@ -1,13 +1,13 @@
 /** Clients that write, link, delete and read a few keys. Each key has one writer, so its history is a sequence. */
-import type { Ballot } from '../../../../src/common/domain/ballot.ts';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
-import { PARTITION_KEY_END, ROW_PREFIX } from '../../../../src/common/domain/partition.ts';
+import type { Ballot } from '../../../../src/common/domain/registers/ballot.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
+import { PARTITION_KEY_END, ROW_PREFIX } from '../../../../src/common/domain/registers/partition.ts';
 import type {
   RegisterChange,
   Registers,
   StageOutcome,
   UpdateOutcome,
-} from '../../../../src/common/domain/register-update.ts';
+} from '../../../../src/common/domain/registers/register-update.ts';
 import { decidePut } from '../../../support/conditional-writes.ts';
 import { generateBody } from '../client-body.ts';
 import type { SimNode } from '../sim-node.ts';

@@ -2,10 +2,10 @@
  * Where the record and the shards of one key are, from the indexes and disks of the running drives. It uses none of the
  * node's own counting, so it can judge acknowledgments and status reports.
  */
-import { compareBallots, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
-import { getNamePosition, objectKey } from '../../../../src/common/domain/hasher.ts';
+import { compareBallots, ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
+import { getNamePosition, objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
-import { findLayoutRange } from '../../../../src/common/domain/layout.ts';
+import { findLayoutRange } from '../../../../src/common/domain/cluster/layout.ts';
 import { BODY_FOOTER_BYTES, getBodyPath } from '../../../../src/storage/bodies/body-format.ts';
 import type { RegisterSummary } from '../../../../src/storage/register-store.ts';
 import type { SimNode } from '../sim-node.ts';

@@ -8,10 +8,10 @@
  *
  * Callbacks from before a crash are ignored, by comparing the node's `crashCount`.
  */
-import { assert, assertNever, assertDefined } from '../../../../src/common/domain/assert.ts';
+import { assert, assertNever, assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import type { BootstrapRingOptions } from '../../../../src/cluster/layout/initial-layout.ts';
 import type { Membership } from '../../../../src/cluster/membership/membership.ts';
 import type { MembershipEffect } from '../../../../src/cluster/membership/membership-effect.ts';

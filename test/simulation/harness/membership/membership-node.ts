@@ -2,12 +2,12 @@
  * One node of the membership simulation: a persistent disk, plus a Membership state machine while the node is running.
  * Writes become durable in order after a delay. As in a log, a crash keeps a random prefix of the pending writes.
  */
-import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/cluster/protocol-versions.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
-import { EMPTY_SLOT, type Layout, type LayoutSlot } from '../../../../src/common/domain/layout.ts';
-import type { PeerIdentity } from '../../../../src/common/domain/peer-identity.ts';
-import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import { EMPTY_SLOT, type Layout, type LayoutSlot } from '../../../../src/common/domain/cluster/layout.ts';
+import type { PeerIdentity } from '../../../../src/common/domain/cluster/peer-identity.ts';
+import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { Membership } from '../../../../src/cluster/membership/membership.ts';
 import type { MembershipEffect } from '../../../../src/cluster/membership/membership-effect.ts';

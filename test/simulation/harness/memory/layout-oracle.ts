@@ -5,15 +5,15 @@
  * `old` and `new` are a token range's replicas before and after a rebalance, and the phase `moving` means that a
  * rebalance is in progress.
  */
-import type { ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
+import type { ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import { runToEnd } from '../../../../src/common/domain/steps.ts';
 import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout, LayoutMember, LayoutRange } from '../../../../src/common/domain/layout.ts';
-import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import type { Layout, LayoutMember, LayoutRange } from '../../../../src/common/domain/cluster/layout.ts';
+import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { buildRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
 import { getRebalanceProgress } from '../../../../src/cluster/layout/next-layout.ts';
 import { chooseCodedReplicas, numberSlots } from '../../../../src/cluster/layout/slots.ts';
-import { getNamePosition } from '../../../../src/common/domain/hasher.ts';
+import { getNamePosition } from '../../../../src/common/domain/cluster/hasher.ts';
 import { getAllReplicaSets, findReplicaSets, type ReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
 import { toRingOptions } from '../sim-tuning.ts';

@@ -10,13 +10,13 @@
  * A coded cluster also gets batches of joins and leaves, changes of its code, and interrupted writes (torn-writes.ts).
  * Source: protocol#layouts, protocol#tests; [VOPR] "Liveness".
  */
-import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
+import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
 import { EMPTY_UPDATE, type LayoutUpdate } from '../../../../src/cluster/layout/layout-update.ts';
-import { isMajority } from '../../../../src/common/domain/quorum.ts';
+import { isMajority } from '../../../../src/common/domain/cluster/quorum.ts';
 import { MEMBERSHIP_TIMES } from '../../../../src/cluster/membership/membership-options.ts';
 import { findMember } from '../../../../src/cluster/ring/placement.ts';
 import { SlotChecker } from '../checkers/slots.ts';

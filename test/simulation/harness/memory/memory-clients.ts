@@ -5,10 +5,10 @@
  * In a coded cluster, most bodies are large, and the clients also replace bodies with links to themselves.
  */
 import { createHash } from 'node:crypto';
-import type { Ballot } from '../../../../src/common/domain/ballot.ts';
-import { DhtError, type ErrorCode } from '../../../../src/common/domain/error-catalog.ts';
-import type { GetOutcome } from '../../../../src/common/domain/object-operation.ts';
-import { KEEP } from '../../../../src/common/domain/register-update.ts';
+import type { Ballot } from '../../../../src/common/domain/registers/ballot.ts';
+import { DhtError, type ErrorCode } from '../../../../src/common/domain/errors/error-catalog.ts';
+import type { GetOutcome } from '../../../../src/common/domain/registers/object-operation.ts';
+import { KEEP } from '../../../../src/common/domain/registers/register-update.ts';
 import type { Coordinator } from '../../../../src/kv/replication/coordinator.ts';
 import { checkLinearizability } from '../checkers/linearizability.ts';
 import { OBJECT_MODEL, type ModelCondition, type ModelOp, type ModelResult } from '../checkers/object-model.ts';

@@ -1,6 +1,6 @@
 /** What the in-memory simulations add for erasure coding: tiny stripes, and the checks of the shards (I33, I34). */
-import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import type { NodeTuning } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { describeUnfinishedRecoding, findMissingShards, ShardChecker } from '../checkers/shards.ts';
 import { pick, type SimRandom } from '../sim-random.ts';

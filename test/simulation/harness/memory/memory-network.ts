@@ -3,7 +3,7 @@
  * The callee receives the caller's identity, as it would from the connection handshake.
  */
 import type { ClusterId, Epoch } from '../../../../src/common/domain/ids.ts';
-import type { PeerIdentity, PeerTarget } from '../../../../src/common/domain/peer-identity.ts';
+import type { PeerIdentity, PeerTarget } from '../../../../src/common/domain/cluster/peer-identity.ts';
 import type { CallOutcome, PeerCaller, RequestHandler } from '../../../../src/rpc/peer/peer-caller.ts';
 import type { PeerRequest, RequestKind, RequestOf } from '../../../../src/rpc/protocol/message.ts';
 import type { ProcessGate } from '../process-gate.ts';

@@ -2,14 +2,14 @@
  * Runs the production node core on a MemoryStore and a MemoryNetwork. The log survives a crash; timers and in-flight
  * replies do not.
  */
-import { getMinCodedBytes } from '../../../../src/common/domain/body-limits.ts';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
-import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { getMinCodedBytes } from '../../../../src/common/domain/bodies/body-limits.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/cluster/protocol-versions.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import type { BodyId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import { STAGING_TTL_MS } from '../../../../src/common/domain/limits.ts';
-import type { ObjectKey } from '../../../../src/common/domain/ring-position.ts';
+import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { Recoder } from '../../../../src/kv/repair/recoder.ts';
 import { buildCore, type NodeCore, type NodeCoreOptions } from '../../../../src/node/lifecycle/node-core.ts';

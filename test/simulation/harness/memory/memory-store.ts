@@ -6,16 +6,16 @@
  * need no sync. A watermark is the lower bound on ballots that remains after tombstones are purged.
  */
 import { hash } from 'node:crypto';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import type { Ballot } from '../../../../src/common/domain/ballot.ts';
-import type { BodyLimits } from '../../../../src/common/domain/body-limits.ts';
-import { getShardSize } from '../../../../src/common/domain/erasure-code.ts';
-import type { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import type { Ballot } from '../../../../src/common/domain/registers/ballot.ts';
+import type { BodyLimits } from '../../../../src/common/domain/bodies/body-limits.ts';
+import { getShardSize } from '../../../../src/common/domain/bodies/erasure-code.ts';
+import type { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout, LayoutSlot } from '../../../../src/common/domain/layout.ts';
-import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/ring-position.ts';
-import type { SpaceLevel } from '../../../../src/common/domain/space-level.ts';
-import { type RecordBody, type ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
+import type { Layout, LayoutSlot } from '../../../../src/common/domain/cluster/layout.ts';
+import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/cluster/ring-position.ts';
+import type { SpaceLevel } from '../../../../src/common/domain/drives/space-level.ts';
+import { type RecordBody, type ObjectRecord } from '../../../../src/common/domain/registers/stored-object.ts';
 import { matchesDigest } from '../../../../src/common/encoding/body-digest.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
 import type { RepairStore } from '../../../../src/kv/repair/repair.ts';

@@ -8,13 +8,13 @@
  * With all faults enabled at once, some injected bugs went undetected for tens of thousands of seeds. Source:
  * protocol#registers, protocol#tests.
  */
-import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
-import { parseCode, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
+import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
+import { parseCode, type ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { OPERATION_DEADLINE_MS } from '../../../../src/common/domain/limits.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { NODE_TUNING, type NodeTuning } from '../../../../src/node/lifecycle/node-tuning.ts';
-import { getNamePosition, objectKey } from '../../../../src/common/domain/hasher.ts';
+import { getNamePosition, objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { checkBodies } from '../checkers/bodies.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';

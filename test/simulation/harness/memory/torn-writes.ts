@@ -3,9 +3,9 @@
  * milliseconds, and otherwise the next operation on a hot key settles it long before a rebalance ends.
  */
 import { findMember, findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import { getNamePosition } from '../../../../src/common/domain/hasher.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { majoritySize } from '../../../../src/common/domain/quorum.ts';
+import { getNamePosition } from '../../../../src/common/domain/cluster/hasher.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
+import { majoritySize } from '../../../../src/common/domain/cluster/quorum.ts';
 import { between, chance, pick, type SimRandom } from '../sim-random.ts';
 import type { Simulation } from '../simulation.ts';
 import type { MemoryClients } from './memory-clients.ts';

@@ -2,10 +2,10 @@
  * Replaces `FaultyRegisters` with an erasure-coded cluster of in-memory nodes. Each connected process has its own
  * coordinator, which dies with it. One replica at a time is down, and the network loses messages at the rejection rate.
  */
-import { compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
-import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
-import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
-import type { Registers } from '../../../../src/common/domain/register-update.ts';
+import { compareBallots, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
+import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
+import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
+import type { Registers } from '../../../../src/common/domain/registers/register-update.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';

@@ -1,13 +1,13 @@
 /** In-memory registers with the delays and failures that the contract of `Registers` permits. */
-import { maxBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import { maxBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import { encodeCursor } from '../../../../src/common/domain/list-cursor.ts';
+import { encodeCursor } from '../../../../src/common/domain/registers/list-cursor.ts';
 import type {
   Registers,
   StageOutcome,
   UpdateOutcome,
   UpdateRequest,
-} from '../../../../src/common/domain/register-update.ts';
+} from '../../../../src/common/domain/registers/register-update.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import type { ProcessGate } from '../process-gate.ts';
 import type { SimClock } from '../sim-clock.ts';

@@ -3,7 +3,7 @@
  * of the user's tokens and sessions to get new sessions and keys. The run fails if a key has the group, or anything
  * that derives from a revoked token works, five seconds later.
  */
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import type { User } from '../../../../src/iam/access/principal.ts';
 import { Identities, type IdentitiesDeps } from '../../../../src/iam/identity/identities.ts';

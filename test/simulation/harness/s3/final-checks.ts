@@ -1,7 +1,7 @@
 /** Brings a run of the S3 workload to quiescence, and checks its history and what remains stored (I26 to I30). */
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import { ROW_PREFIX } from '../../../../src/common/domain/partition.ts';
-import type { Registers } from '../../../../src/common/domain/register-update.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { ROW_PREFIX } from '../../../../src/common/domain/registers/partition.ts';
+import type { Registers } from '../../../../src/common/domain/registers/register-update.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { SETTINGS_CACHE } from '../../../../src/documents/document-cache.ts';
 import type { Version } from '../../../../src/model/records/object-version.ts';

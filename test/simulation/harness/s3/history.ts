@@ -5,9 +5,9 @@
  */
 // eslint-disable-next-line @typescript-eslint/no-restricted-imports -- It does no I/O and is deterministic.
 import { AsyncLocalStorage } from 'node:async_hooks';
-import type { Ballot } from '../../../../src/common/domain/ballot.ts';
-import type { Registers, StagedBody, UpdateRequest } from '../../../../src/common/domain/register-update.ts';
-import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
+import type { Ballot } from '../../../../src/common/domain/registers/ballot.ts';
+import type { Registers, StagedBody, UpdateRequest } from '../../../../src/common/domain/registers/register-update.ts';
+import type { LiveRecord } from '../../../../src/common/domain/registers/stored-object.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
 import { getModifiedMs } from '../../../../src/model/transaction/write-time.ts';
 import type { BucketRecord } from '../../../../src/model/buckets/bucket.ts';

@@ -2,11 +2,11 @@
  * Writes to a versioned bucket whose rules name two targets, while processes crash, registers fail and the receivers
  * have outages. Checks I32 against the clients' acknowledgments and the versions that exist, not against the outbox.
  */
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import { brokerDefinitionSchema } from '../../../../src/common/domain/broker.ts';
-import type { ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { brokerDefinitionSchema } from '../../../../src/common/domain/targets/broker.ts';
+import type { ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
-import type { Registers } from '../../../../src/common/domain/register-update.ts';
+import type { Registers } from '../../../../src/common/domain/registers/register-update.ts';
 import { BrokerError, type BrokerPublisher } from '../../../../src/common/ports/broker-publisher.ts';
 import { NoResponseError, type HttpClient } from '../../../../src/common/ports/http-client.ts';
 import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';

@@ -3,9 +3,9 @@
  * The target rejects some keys and hides others. Checks that rejected keys delay no other, that a restore without the
  * source is complete or says that it is not, and that the quota holds and is freed by aborts.
  */
-import type { ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
+import type { ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
-import { ModelError } from '../../../../src/common/domain/model-error.ts';
+import { ModelError } from '../../../../src/common/domain/errors/model-error.ts';
 import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import type { HttpClient } from '../../../../src/common/ports/http-client.ts';
 import type { Authorization } from '../../../../src/iam/access/decision.ts';

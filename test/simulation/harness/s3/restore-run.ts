@@ -1,9 +1,9 @@
 /**
  * Runs a fault plan that includes a restore of the whole cluster (`createRestorePlan`) under S3 load, and checks I31.
  */
-import type { FsckPageJson } from '../../../../src/common/domain/api-types.ts';
-import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
-import { SYSTEM_POSITION, ROW_PREFIX } from '../../../../src/common/domain/partition.ts';
+import type { FsckPageJson } from '../../../../src/common/domain/http/api-types.ts';
+import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
+import { SYSTEM_POSITION, ROW_PREFIX } from '../../../../src/common/domain/registers/partition.ts';
 import { createJobsOptions } from '../../../../src/model/jobs/jobs.ts';
 import { ObjectModel } from '../../../../src/model/object-model.ts';
 import { scanRecords } from '../../../../src/model/records/scan.ts';
@@ -30,7 +30,7 @@ import { DAY_MS } from './history.ts';
 import { Violation } from './key-checker.ts';
 import { RestoreWorkload, type ModelProcess } from './restore-workload.ts';
 import { createCluster } from './s3-cluster-run.ts';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 
 const TIMEOUT_MS = 60_000;

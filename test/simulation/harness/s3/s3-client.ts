@@ -1,9 +1,9 @@
 /** Sends requests to one node's object model as the S3 API would, and records them in the history. */
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
-import { ModelError } from '../../../../src/common/domain/model-error.ts';
-import type { BodySource } from '../../../../src/common/domain/object-operation.ts';
-import { isOutcomeUnknown, type Registers } from '../../../../src/common/domain/register-update.ts';
+import { ModelError } from '../../../../src/common/domain/errors/model-error.ts';
+import type { BodySource } from '../../../../src/common/domain/registers/object-operation.ts';
+import { isOutcomeUnknown, type Registers } from '../../../../src/common/domain/registers/register-update.ts';
 import { decide, type Authorization } from '../../../../src/iam/access/decision.ts';
 import { createAdminUser } from '../../../../src/iam/access/principal.ts';
 import type { Bucket } from '../../../../src/model/buckets/bucket.ts';

@@ -1,8 +1,8 @@
 /** Runs the S3 workload and the background jobs on full nodes, under node, network, disk and clock faults. */
-import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
-import type { ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
-import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
+import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
+import type { ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/cluster/protocol-versions.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';

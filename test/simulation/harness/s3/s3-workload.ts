@@ -3,7 +3,7 @@
  * random subset of the actions, because a few actions on one key race far more often than all of them together.
  */
 import type { OpId } from '../../../../src/common/domain/ids.ts';
-import type { Registers } from '../../../../src/common/domain/register-update.ts';
+import type { Registers } from '../../../../src/common/domain/registers/register-update.ts';
 import type { LocalReplica } from '../../../../src/common/ports/local-replica.ts';
 import { trustLocalClock, type ClusterTime } from '../../../../src/common/ports/cluster-time.ts';
 import type { Subscription } from '../../../../src/model/buckets/bucket.ts';

@@ -5,8 +5,8 @@
  * Each way to lose access is a `Switch` with a bucket of its own. The run fails if a request is allowed although it
  * started five seconds after its switch was turned off, after its session expired, or outside its session policy.
  */
-import type { ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import type { ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
 import { decide } from '../../../../src/iam/access/decision.ts';
 import type { User } from '../../../../src/iam/access/principal.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import { parseSignature, type ChunkSigningContext } from '../../../../src/api/http/signature.ts';
-import { ChunkQueue } from '../../../../src/api/http/chunk-queue.ts';
+import { parseSignature, type ChunkSigningContext } from '../../../../src/api/http/auth/signature.ts';
+import { ChunkQueue } from '../../../../src/api/http/bodies/chunk-queue.ts';
 import { AwsChunkedDecoder } from '../../../../src/api/s3/aws-chunked.ts';
 import { fc } from '../../../support/property-testing.ts';
 

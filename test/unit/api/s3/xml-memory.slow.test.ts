@@ -3,7 +3,7 @@ import { setImmediate } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, test } from '@jest/globals';
-import { estimateDocumentBytes } from '../../../../src/api/http/request-memory.ts';
+import { estimateDocumentBytes } from '../../../../src/api/http/admission/request-memory.ts';
 import { parseXmlInSlices } from '../../../../src/api/s3/xml.ts';
 
 setFlagsFromString('--expose-gc');

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { parseXml, serializeXml, type XmlNode } from '../../../../src/api/s3/xml.ts';
 import type { XmlDocumentName } from '../../../../src/api/s3/xml-schemas.ts';
-import type { S3Error } from '../../../../src/api/http/s3-error.ts';
+import type { S3Error } from '../../../../src/api/http/errors/s3-error.ts';
 import { fc } from '../../../support/property-testing.ts';
 
 const buildDeleteXml = (object: string, siblings = ''): string =>

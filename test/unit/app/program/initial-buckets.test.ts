@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { createInitialBuckets } from '../../../../src/app/program/initial-buckets.ts';
-import { DhtError, type ErrorCode } from '../../../../src/common/domain/error-catalog.ts';
+import { DhtError, type ErrorCode } from '../../../../src/common/domain/errors/error-catalog.ts';
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { createTestClock } from '../../storage/test-disk.ts';

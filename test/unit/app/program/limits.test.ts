@@ -6,7 +6,7 @@ import {
   capConcurrentRequests,
   fitConnectionLimits,
   type ConnectionLimits,
-} from '../../../../src/platform/runtime/connection-limits.ts';
+} from '../../../../src/platform/runtime/network/connection-limits.ts';
 
 const TLS = ['--tls-cert-file', 'tls.crt', '--tls-key-file', 'tls.key'];
 const WEBSITE = ['--website-port', '8081'];

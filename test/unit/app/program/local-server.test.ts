@@ -10,9 +10,12 @@ import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { describeLocalServer } from '../../../../src/app/program/local-server.ts';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
-import { NodeHttpClient } from '../../../../src/platform/runtime/node-http-client.ts';
-import { detectProcessManager } from '../../../../src/platform/runtime/process-manager.ts';
-import { ServerRegistry, type ServerRegistryOptions } from '../../../../src/platform/runtime/server-registry.ts';
+import { NodeHttpClient } from '../../../../src/platform/runtime/http/node-http-client.ts';
+import { detectProcessManager } from '../../../../src/platform/runtime/process/process-manager.ts';
+import {
+  ServerRegistry,
+  type ServerRegistryOptions,
+} from '../../../../src/platform/runtime/network/server-registry.ts';
 import { CERTIFICATE_KEY, DOMAIN_CERTIFICATE } from '../../../support/gateway-certificate.ts';
 import { FakeAdapters, PROGRAM_OPTIONS } from '../../cli/commands/fake-adapters.ts';
 

@@ -5,10 +5,10 @@ import { createState } from '../../../../src/migration/conversion/conversion-sta
 import { removeSystemFiles } from '../../../../src/migration/conversion/deletion/system-removal.ts';
 import { createServerFiles } from '../../../../src/app/program/server-files.ts';
 import { readCertsDirectory } from '../../../../src/compat/minio/server/certs-directory.ts';
-import { clearDirectory } from '../../../../src/platform/runtime/conversion-files.ts';
-import { readDrive, readVolumeDrive } from '../../../../src/platform/runtime/drive-files.ts';
-import { NodeFileRemover } from '../../../../src/platform/runtime/node-file-remover.ts';
-import { NodeReadOnlyFiles } from '../../../../src/platform/runtime/node-read-only-files.ts';
+import { clearDirectory } from '../../../../src/platform/runtime/conversion/conversion-files.ts';
+import { readDrive, readVolumeDrive } from '../../../../src/platform/runtime/disk/drive-files.ts';
+import { NodeFileRemover } from '../../../../src/platform/runtime/conversion/node-file-remover.ts';
+import { NodeReadOnlyFiles } from '../../../../src/platform/runtime/conversion/node-read-only-files.ts';
 import { directory } from '../../../support/program.ts';
 
 function createFiles(...names: string[]): void {

@@ -9,7 +9,7 @@ import type { MonotonicMs, WallMs } from '../../../../src/common/domain/instant.
 import type { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
 import { KeyServiceUnavailableError } from '../../../../src/common/ports/key-service.ts';
-import { VAULT_TIMEOUT_MS, type VaultTransit } from '../../../../src/platform/runtime/vault-transit.ts';
+import { VAULT_TIMEOUT_MS, type VaultTransit } from '../../../../src/platform/runtime/secrets/vault-transit.ts';
 import { RecordingLog } from '../../../support/recording-log.ts';
 import { waitUntil as waitUntilAsync } from '../../../support/real-cluster.ts';
 import { createTestScope } from '../../../support/test-scope.ts';

@@ -6,7 +6,7 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import { createProgram, runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
 import { escapeControlCharacters } from '../../../../src/cli/commands/output.ts';
-import { formatBytes } from '../../../../src/common/domain/byte-text.ts';
+import { formatBytes } from '../../../../src/common/domain/formatting/byte-text.ts';
 import { NoResponseError, type HttpResponse } from '../../../../src/common/ports/http-client.ts';
 import { FakeAdapters, PROGRAM_OPTIONS, jsonResponse } from './fake-adapters.ts';
 

@@ -13,7 +13,7 @@ import type {
   SkippedFile,
 } from '../../../../src/common/ports/local-files.ts';
 import type { BusyPort } from '../../../../src/common/ports/local-ports.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 
 export interface FakeChild {
   readonly options: ChildProcessOptions;

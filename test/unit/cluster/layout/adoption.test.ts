@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { planAdoption, isNewerLayout } from '../../../../src/cluster/layout/adoption.ts';
 import { buildStableLayout, buildMember, toSortableNodeId, position } from '../ring/ring-fixture.ts';
 

@@ -5,7 +5,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import {
   findMembersDueForRemoval,
   decideRemovals,

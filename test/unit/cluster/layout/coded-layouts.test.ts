@@ -10,10 +10,10 @@ import { isSettled, planNextLayout, type LayoutPlanInput } from '../../../../src
 import { assessRecovery, buildRecoveryLayout, describeRecoveryCost } from '../../../../src/cluster/layout/recovery.ts';
 import { applyLayoutDelta, computeLayoutDelta } from '../../../../src/cluster/membership/layout-delta.ts';
 import { findReplicaSets, getAllReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import { parseCode } from '../../../../src/common/domain/erasure-code.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { parseCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { BinaryReader } from '../../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
 import { LAYOUT_MESSAGES } from '../../../../src/rpc/protocol/layout-messages.ts';

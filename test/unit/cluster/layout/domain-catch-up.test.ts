@@ -2,7 +2,7 @@
 import { expect, test } from '@jest/globals';
 import { getRebalanceProgress } from '../../../../src/cluster/layout/next-layout.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { createSingleRangeLayout } from '../../../support/replica-cluster.ts';
 import { position } from '../ring/ring-fixture.ts';
 

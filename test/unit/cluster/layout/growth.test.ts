@@ -2,11 +2,11 @@ import { describe, expect, test } from '@jest/globals';
 import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
 import { applyUpdate, EMPTY_UPDATE } from '../../../../src/cluster/layout/layout-update.ts';
 import { planSizeWeights } from '../../../../src/cluster/layout/weights.ts';
-import { parseCode } from '../../../../src/common/domain/erasure-code.ts';
+import { parseCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { getVolumeWeight } from '../../../../src/common/domain/topology.ts';
-import { describeCodeOffer } from '../../../../src/node/status/code-offer.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
+import { getVolumeWeight } from '../../../../src/common/domain/cluster/topology.ts';
+import { describeCodeOffer } from '../../../../src/node/status/previews/code-offer.ts';
 
 const toId = (i: number): NodeId => String(i).padStart(32, '0') as NodeId;
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { computeNodeKey } from '../../../../src/common/domain/hasher.ts';
+import { computeNodeKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { buildInitialLayout, buildJoiningNode } from '../ring/ring-fixture.ts';
 
 const bootstrapLayout = (names: readonly string[], tokensPerNode = 16) =>

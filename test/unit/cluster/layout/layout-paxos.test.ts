@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
-import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import { EMPTY_SLOT, type Layout } from '../../../../src/common/domain/layout.ts';
+import { EMPTY_SLOT, type Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import {
   stepLayoutAcceptor,
   type LayoutAcceptorState,

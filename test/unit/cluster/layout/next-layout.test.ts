@@ -1,9 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
 import { runToEnd } from '../../../../src/common/domain/steps.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout, LayoutRange, LayoutMember } from '../../../../src/common/domain/layout.ts';
-import { SYSTEM_POSITION } from '../../../../src/common/domain/partition.ts';
-import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import type { Layout, LayoutRange, LayoutMember } from '../../../../src/common/domain/cluster/layout.ts';
+import { SYSTEM_POSITION } from '../../../../src/common/domain/registers/partition.ts';
+import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
 import { computeTransitionalRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
 import {

@@ -3,11 +3,11 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout, RecoveryRecord } from '../../../../src/common/domain/layout.ts';
-import { SYSTEM_POSITION } from '../../../../src/common/domain/partition.ts';
-import { isMajority } from '../../../../src/common/domain/quorum.ts';
+import type { Layout, RecoveryRecord } from '../../../../src/common/domain/cluster/layout.ts';
+import { SYSTEM_POSITION } from '../../../../src/common/domain/registers/partition.ts';
+import { isMajority } from '../../../../src/common/domain/cluster/quorum.ts';
 import { BinaryReader } from '../../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
 import { readLayout, writeLayout } from '../../../../src/common/encoding/layout-encoding.ts';

@@ -10,10 +10,10 @@ import { buildRecoveryLayout } from '../../../../src/cluster/layout/recovery.ts'
 import { buildRestoreLayout } from '../../../../src/cluster/layout/restore-plan.ts';
 import type { JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
 import { getAllReplicaSets, isRemoved } from '../../../../src/cluster/ring/placement.ts';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { buildInitialLayout, buildJoiningNode, steadyState } from '../ring/ring-fixture.ts';
 import { SlotChecker } from '../../../simulation/harness/checkers/slots.ts';

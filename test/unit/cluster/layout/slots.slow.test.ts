@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { planNextLayout, type LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
 import { computeRingShares } from '../../../../src/cluster/ring/shares.ts';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { encodeLayouts, tryDecodeLayout } from '../../../../src/rpc/protocol/message-fields.ts';
 import { pick, SimRandom } from '../../../simulation/harness/sim-random.ts';

@@ -5,8 +5,8 @@ import {
   resolveJoinWeights,
   type Applicant,
 } from '../../../../src/cluster/layout/weights.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
-import type { WeightPolicy } from '../../../../src/common/domain/topology.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
+import type { WeightPolicy } from '../../../../src/common/domain/cluster/topology.ts';
 import { bootstrap, buildNodes } from '../ring/weights-fixture.ts';
 
 const GIB = 2 ** 30;

@@ -3,8 +3,8 @@ import { expect, test } from '@jest/globals';
 import { EMPTY_UPDATE } from '../../../../src/cluster/layout/layout-update.ts';
 import { isSettled } from '../../../../src/cluster/layout/next-layout.ts';
 import { sumShares } from '../../../../src/cluster/ring/shares.ts';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { MembershipCluster } from '../../../simulation/harness/membership/membership-cluster.ts';
 import { buildJoinEvent, expectWithin, OPTIONS } from './membership-fixture.ts';
 

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
-import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/cluster/protocol-versions.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { EMPTY_UPDATE, type LayoutUpdate } from '../../../../src/cluster/layout/layout-update.ts';
 import { isSettled } from '../../../../src/cluster/layout/next-layout.ts';
 import { MembershipCluster } from '../../../simulation/harness/membership/membership-cluster.ts';

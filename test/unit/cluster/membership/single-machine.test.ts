@@ -3,12 +3,12 @@
  * the agreed membership and replica placement; its voters choose the next layout with Paxos.
  */
 import { describe, expect, test } from '@jest/globals';
-import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
-import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/cluster/protocol-versions.ts';
+import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
-import { EMPTY_SLOT, type Layout } from '../../../../src/common/domain/layout.ts';
+import { EMPTY_SLOT, type Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
 import { planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { MembershipCluster } from '../../../simulation/harness/membership/membership-cluster.ts';
 import { hasSystemRange, withoutSystemRange } from '../../../support/builders.ts';
 import { OPTIONS, startNodes } from './membership-fixture.ts';

@@ -6,7 +6,7 @@ import { findReplicaPeers, findSharedRanges } from '../../../../src/cluster/ring
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { RingQuorum } from '../../../../src/kv/replication/ring-quorum.ts';
-import { buildRepairReport } from '../../../../src/node/status/repair-report.ts';
+import { buildRepairReport } from '../../../../src/node/status/health/repair-report.ts';
 import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from './ring-fixture.ts';
 
 const nodes = Array.from({ length: 60 }, (_, i) => buildJoiningNode(`node:${i + 1}`));

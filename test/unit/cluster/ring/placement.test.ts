@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
 import { findRangesReplicatedBy, findRangesNotReplicatedBy } from '../../../../src/cluster/ring/replicated-ranges.ts';
 import { findNextOwner, findOwner } from '../../../../src/cluster/ring/owner.ts';

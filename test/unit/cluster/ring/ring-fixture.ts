@@ -1,8 +1,8 @@
 /** Builders for node IDs, members and layouts of small test rings. */
 import { hash } from 'node:crypto';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout, LayoutMember } from '../../../../src/common/domain/layout.ts';
-import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import type { Layout, LayoutMember } from '../../../../src/common/domain/cluster/layout.ts';
+import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { computeInitialRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
 import { chooseInitialVoters } from '../../../../src/cluster/layout/voter-selection.ts';
 import { buildLayout, buildMember as buildNamedMember } from '../../../support/builders.ts';

@@ -1,8 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
 import { buildStableLayout, toHashedNodeId, without } from './ring-fixture.ts';
-import type { LayoutMember } from '../../../../src/common/domain/layout.ts';
-import { parseAddress, type NodeAddress } from '../../../../src/common/domain/node-address.ts';
-import { computeNodeKey } from '../../../../src/common/domain/hasher.ts';
+import type { LayoutMember } from '../../../../src/common/domain/cluster/layout.ts';
+import { parseAddress, type NodeAddress } from '../../../../src/common/domain/cluster/node-address.ts';
+import { computeNodeKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { computeRingShares } from '../../../../src/cluster/ring/shares.ts';
 import { allocateTokens, type TokenAllocationOptions } from '../../../../src/cluster/ring/token-allocation.ts';
 

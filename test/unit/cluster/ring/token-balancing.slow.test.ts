@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { MAX_TOKENS_PER_MEMBER } from '../../../../src/cluster/ring/token-allocation.ts';
 import { buildJoiningNode, toHashedNodeId } from './ring-fixture.ts';
 import { bootstrap, buildNodes, getMaxDeviation, join, update } from './weights-fixture.ts';

@@ -1,6 +1,6 @@
 /** Runs weighted clusters through the real planner and measures the result. */
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import type { JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
 import { EMPTY_UPDATE, type LayoutUpdate } from '../../../../src/cluster/layout/layout-update.ts';
 import { planNextLayout, type LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';

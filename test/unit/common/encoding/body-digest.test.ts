@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { blake3 } from '@napi-rs/blake-hash';
 import { expect, test } from '@jest/globals';
-import { UNKNOWN_DIGEST } from '../../../../src/common/domain/stored-object.ts';
+import { UNKNOWN_DIGEST } from '../../../../src/common/domain/registers/stored-object.ts';
 import { BinaryReader } from '../../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
 import { isBlake3Accelerated } from '../../../../src/common/encoding/blake3.ts';

@@ -2,8 +2,13 @@ import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { afterEach, describe, expect, jest, test } from '@jest/globals';
 import { KERNEL_MODULE_PATH, renderKernelModule } from '../../../../scripts/generate/reed-solomon-kernel.ts';
-import { allocateChunk, freeBody } from '../../../../src/common/domain/body-memory.ts';
-import { findStripe, getCodeWidth, getShardSize, parseCode } from '../../../../src/common/domain/erasure-code.ts';
+import { allocateChunk, freeBody } from '../../../../src/common/domain/bodies/body-memory.ts';
+import {
+  findStripe,
+  getCodeWidth,
+  getShardSize,
+  parseCode,
+} from '../../../../src/common/domain/bodies/erasure-code.ts';
 import { CHUNK_BYTES } from '../../../../src/common/domain/limits.ts';
 import { checkCodec, computeCell, decodeStripe, type Cell } from '../../../../src/common/encoding/reed-solomon.ts';
 import { computeReferenceShard, listSubsets } from '../../../support/reference-shards.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import { RetryQueue, type RetryQueueOptions } from '../../../../src/common/pacing/retry-queue.ts';
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import { flushMicrotasks, ManualClock } from '../../../support/replica-cluster.ts';

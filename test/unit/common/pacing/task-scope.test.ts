@@ -1,5 +1,5 @@
 import { beforeEach, expect, test } from '@jest/globals';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import { Simulation } from '../../../simulation/harness/simulation.ts';
 import { RecordingLog } from '../../../support/recording-log.ts';

@@ -1,12 +1,12 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { expect, test } from '@jest/globals';
-import { getContext } from '../../../../src/api/http/request-context.ts';
+import { getContext } from '../../../../src/api/http/request/request-context.ts';
 import { createHostBucketResolver } from '../../../../src/api/s3/host-bucket.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import { findConsoleLocation } from '../../../../src/compat/minio/console-redirect.ts';
 import { LIVENESS_STARTUP_MS, type ClusterHealth } from '../../../../src/compat/minio/health-routes.ts';
 import { MinioRoutes, type MinioRoutesDeps } from '../../../../src/compat/minio/minio-routes.ts';
-import { NO_TOLERANCE } from '../../../../src/node/status/tolerance.ts';
+import { NO_TOLERANCE } from '../../../../src/node/status/health/tolerance.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { createFakeRequest } from '../../../support/fake-request.ts';
 

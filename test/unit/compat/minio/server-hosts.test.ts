@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import { formatAddress } from '../../../../src/common/domain/node-address.ts';
-import { formatCode } from '../../../../src/common/domain/erasure-code.ts';
+import { formatAddress } from '../../../../src/common/domain/cluster/node-address.ts';
+import { formatCode } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import { expandRanges, findOwnHosts, parseDeployment } from '../../../../src/compat/minio/server/server-hosts.ts';
 import { chooseCode } from '../../../../src/compat/minio/server/storage-class.ts';
 

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { findOnlineProblem, findReplacementProblem } from '../../../../src/host/drives/drive-checks.ts';
 import type { Inspection } from '../../../../src/host/drives/drive-plan.ts';
-import type { DriveContents } from '../../../../src/platform/runtime/drive-files.ts';
+import type { DriveContents } from '../../../../src/platform/runtime/disk/drive-files.ts';
 
 const NODE = 'a_7401';
 const WITH_DATA = { nodeDirectories: [NODE], hasNodeData: true };

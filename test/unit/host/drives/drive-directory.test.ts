@@ -7,7 +7,7 @@ import {
   setUpDrive,
   SingleDriveDisk,
   writeDrive,
-} from '../../../../src/platform/runtime/drive-files.ts';
+} from '../../../../src/platform/runtime/disk/drive-files.ts';
 import { directory } from '../../../support/program.ts';
 
 test.each([

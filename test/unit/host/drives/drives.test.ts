@@ -22,7 +22,7 @@ import {
   type DriveStatus,
 } from '../../../../src/host/drives/drive-state.ts';
 import { mergeExpositions } from '../../../../src/platform/metrics/merge-expositions.ts';
-import { lacksMount, type DriveContents } from '../../../../src/platform/runtime/drive-files.ts';
+import { lacksMount, type DriveContents } from '../../../../src/platform/runtime/disk/drive-files.ts';
 
 const MANIFEST: DriveManifest = {
   generation: 2,

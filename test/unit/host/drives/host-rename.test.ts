@@ -3,7 +3,7 @@ import { DEFAULT_SETTINGS } from '../../../../src/config/settings.ts';
 import { planDrives, type Inspection, type DriveManifest } from '../../../../src/host/drives/drive-plan.ts';
 import { findNamesake, planRename, rejectLoneDrive } from '../../../../src/host/drives/host-rename.ts';
 import { assessRename, type Contact } from '../../../../src/host/enrollment/enrollment-rules.ts';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 
 const toSettings = (host: string, port = 7400) => ({ ...DEFAULT_SETTINGS, host, port });
 const plan = (host: string, drives: readonly Inspection[], port?: number) =>

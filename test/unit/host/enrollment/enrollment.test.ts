@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { afterEach, describe, expect, test } from '@jest/globals';
-import { AuditLog } from '../../../../src/api/http/audit-log.ts';
+import { AuditLog } from '../../../../src/api/http/telemetry/audit-log.ts';
 import { checkRootKey } from '../../../../src/host/drives/supervisor-link.ts';
 import {
   ABSENCE_VALID_MS,
@@ -20,10 +20,10 @@ import { checkKmsKey, checkParity, getParity } from '../../../../src/host/refusa
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import type { DeriveArgon2Key } from '../../../../src/common/ports/argon2.ts';
 import type { Log, LogFields } from '../../../../src/common/ports/log.ts';
-import type { TransportKeys } from '../../../../src/platform/runtime/cluster-secret.ts';
+import type { TransportKeys } from '../../../../src/platform/runtime/secrets/cluster-secret.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { NodeNetwork } from '../../../../src/platform/runtime/node-network.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeNetwork } from '../../../../src/platform/runtime/network/node-network.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 import { reservePortRange, waitUntil } from '../../../support/real-cluster.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { createTestClock } from '../../storage/test-disk.ts';

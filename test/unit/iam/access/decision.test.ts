@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { CANNED_ACLS, expandAcl, isPublicAcl, type Acl, type CannedAcl } from '../../../../src/iam/access/acl.ts';
 import type { Action } from '../../../../src/iam/access/actions.ts';
-import { USER_PERMISSIONS } from '../../../../src/common/domain/permissions.ts';
+import { USER_PERMISSIONS } from '../../../../src/common/domain/identity/permissions.ts';
 import {
   decide,
   type AccessRequest,

@@ -6,7 +6,7 @@ import {
   RESOURCE_ACTIONS,
   type Action,
 } from '../../../../src/iam/access/actions.ts';
-import { USER_PERMISSIONS, type UserPermission } from '../../../../src/common/domain/permissions.ts';
+import { USER_PERMISSIONS, type UserPermission } from '../../../../src/common/domain/identity/permissions.ts';
 import {
   decide,
   findDeniedEffect,

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import { Documents } from '../../../../src/documents/documents.ts';
 import {
   AUTH_REQUIRED_NAME,
@@ -12,7 +12,7 @@ import { AccessKeyStore } from '../../../../src/iam/identity/access-key-store.ts
 import { AuthModeTracker, decideAuthMode, type AuthMode } from '../../../../src/iam/identity/auth-mode.ts';
 import { AuthRequirement } from '../../../../src/iam/identity/auth-requirement.ts';
 import type { Credential, Freshness } from '../../../../src/iam/identity/identities.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { MemoryReplica } from '../../../support/memory-replica.ts';
 import { RecordingLog } from '../../../support/recording-log.ts';

@@ -1,10 +1,10 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import { Documents } from '../../../../src/documents/documents.ts';
 import { AUTH_REQUIRED_NAME, REVOKED_TOKEN_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { AuthRequirement, type Members } from '../../../../src/iam/identity/auth-requirement.ts';
 import { Identities, type Credential, type Freshness } from '../../../../src/iam/identity/identities.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { MemoryReplica } from '../../../support/memory-replica.ts';
 import { RecordingLog } from '../../../support/recording-log.ts';

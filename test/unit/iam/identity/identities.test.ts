@@ -5,7 +5,7 @@ import { Identities } from '../../../../src/iam/identity/identities.ts';
 import { toStoredFields } from '../../../../src/iam/identity/user-record.ts';
 import { Keyring } from '../../../../src/iam/identity/keyring.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { Documents } from '../../../../src/documents/documents.ts';
 import { Keyring } from '../../../../src/iam/identity/keyring.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 import { toS3Error } from '../../../../src/api/s3/error-mapping.ts';
 import { KEY_PREFIX, KEYRING_NAME, KMS_KEY_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';

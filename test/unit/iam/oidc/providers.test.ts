@@ -8,7 +8,7 @@ import { parseProviders } from '../../../../src/iam/oidc/provider-config.ts';
 import { MAX_CONCURRENT_SIGN_INS } from '../../../../src/iam/oidc/provider.ts';
 import { Providers } from '../../../../src/iam/oidc/providers.ts';
 import { COOLDOWN_MS, FRESH_MS, MAX_STALE_MS, MAX_WAITERS } from '../../../../src/iam/oidc/remote-document.ts';
-import { OPENID_PROTOCOL } from '../../../../src/platform/runtime/openid-protocol.ts';
+import { OPENID_PROTOCOL } from '../../../../src/platform/runtime/secrets/openid-protocol.ts';
 import { fc } from '../../../support/property-testing.ts';
 import { RecordingMeter } from '../../../support/recording-meter.ts';
 import { silentLog } from '../../../support/silent-log.ts';

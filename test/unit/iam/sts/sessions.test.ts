@@ -6,7 +6,7 @@ import { Identities, type Credential } from '../../../../src/iam/identity/identi
 import type { SessionParent } from '../../../../src/iam/sts/session-token.ts';
 import { Sessions, toKeyParent, type ResolvedSession, type SessionRequest } from '../../../../src/iam/sts/sessions.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { RecordingMeter } from '../../../support/recording-meter.ts';
 import { silentLog } from '../../../support/silent-log.ts';

@@ -1,8 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
 import { deriveLinkId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
-import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
+import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { BodyHolds } from '../../../../src/kv/bodies/body-holds.ts';

@@ -2,7 +2,7 @@
 import { crc32 } from 'node:zlib';
 import { describe, expect, test } from '@jest/globals';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { ByteRange } from '../../../../src/common/domain/object-operation.ts';
+import type { ByteRange } from '../../../../src/common/domain/registers/object-operation.ts';
 import type { SiblingFile } from '../../../../src/common/ports/sibling-drives.ts';
 import { DirectReader, DirectReads, IDLE_CLOSE_MS, LEASE_MS } from '../../../../src/kv/bodies/direct-reads.ts';
 import { STALL_MS } from '../../../../src/kv/bodies/drive-threads.ts';

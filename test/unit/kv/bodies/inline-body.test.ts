@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { allocateChunk, countAllocatedChunks, freeBody } from '../../../../src/common/domain/body-memory.ts';
+import { allocateChunk, countAllocatedChunks, freeBody } from '../../../../src/common/domain/bodies/body-memory.ts';
 import { CHUNK_BYTES } from '../../../../src/common/domain/limits.ts';
 import { readInline } from '../../../../src/kv/bodies/inline-body.ts';
 

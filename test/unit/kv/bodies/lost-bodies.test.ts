@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import { isLossProven, isShardLossProven } from '../../../../src/kv/bodies/lost-bodies.ts';
 import type { BodyReport } from '../../../../src/rpc/protocol/lost-body-messages.ts';
 

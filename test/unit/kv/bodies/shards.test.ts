@@ -1,8 +1,8 @@
 /** Reading and rebuilding coded bodies, against scripted peers. */
 import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import type { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import type { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { ReadAheadBudget, RemoteBodyReader } from '../../../../src/kv/bodies/body-reader.ts';

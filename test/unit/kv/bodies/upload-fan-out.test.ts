@@ -1,10 +1,10 @@
 import { hash, randomBytes } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import { countAllocatedChunks } from '../../../../src/common/domain/body-memory.ts';
+import { countAllocatedChunks } from '../../../../src/common/domain/bodies/body-memory.ts';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
 import { CHUNK_BYTES } from '../../../../src/common/domain/limits.ts';
-import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { UploadFanOut, type FanOutResult } from '../../../../src/kv/bodies/upload-fan-out.ts';

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { expect, test } from '@jest/globals';
-import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
+import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import { UploadSessions } from '../../../../src/kv/bodies/upload-sessions.ts';
 import { createSingleRangeLayout, flushMicrotasks, ReplicaCluster } from '../../../support/replica-cluster.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import type { FailureDomain } from '../../../../src/common/domain/domain-survival.ts';
+import type { FailureDomain } from '../../../../src/common/domain/cluster/domain-survival.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { decideDomainWait, type DomainWaitInput } from '../../../../src/kv/register/domain-wait.ts';
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import { majoritySize } from '../../../../src/common/domain/quorum.ts';
+import { majoritySize } from '../../../../src/common/domain/cluster/quorum.ts';
 import {
   JointQuorum,
   listAllReplicas,

@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import type { OpResult } from '../../../../src/common/domain/stored-object.ts';
+import type { OpResult } from '../../../../src/common/domain/registers/stored-object.ts';
 import { appendOperations, findLongestHistory } from '../../../../src/kv/register/operation-history.ts';
 import { ballot, opId } from '../../../support/register-replica.ts';
 

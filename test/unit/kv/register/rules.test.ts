@@ -1,10 +1,14 @@
 import { describe, expect, test } from '@jest/globals';
-import { HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import { HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
 import { MAX_META_BYTES, MAX_RECORD_VALUE_BYTES } from '../../../../src/common/domain/limits.ts';
-import type { RegisterWrite } from '../../../../src/common/domain/register-update.ts';
+import type { RegisterWrite } from '../../../../src/common/domain/registers/register-update.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import { MAX_OP_HISTORY, type LiveRecord, type ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
+import {
+  MAX_OP_HISTORY,
+  type LiveRecord,
+  type ObjectRecord,
+} from '../../../../src/common/domain/registers/stored-object.ts';
 import { decideAccept, decidePrepare } from '../../../../src/kv/register/acceptor.ts';
 import { HybridClock } from '../../../../src/kv/register/hybrid-clock.ts';
 import { isConditionMet, type WriteCondition } from '../../../support/conditional-writes.ts';

@@ -1,9 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
-import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
-import { KEEP } from '../../../../src/common/domain/register-update.ts';
+import { KEEP } from '../../../../src/common/domain/registers/register-update.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import type { RecordBody } from '../../../../src/common/domain/stored-object.ts';
+import type { RecordBody } from '../../../../src/common/domain/registers/stored-object.ts';
 import type { UpdateIntent } from '../../../../src/kv/register/proposal.ts';
 import { chooseDataShards, createShardQuorum } from '../../../../src/kv/register/shard-count.ts';
 import { WriteOperation, type PromiseReport, type WriteStep } from '../../../../src/kv/register/write-operation.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { getBallotToExceed, type AcceptorState } from '../../../../src/kv/register/acceptor.ts';
 import { decidePurge, PurgeTally, compareTombstone } from '../../../../src/kv/register/tombstone-purge.ts';

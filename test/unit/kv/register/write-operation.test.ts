@@ -1,10 +1,14 @@
 import { describe, expect, test } from '@jest/globals';
-import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import { withFingerprint } from '../../../../src/common/domain/ids.ts';
 import { MAX_RECORD_VALUE_BYTES } from '../../../../src/common/domain/limits.ts';
-import type { RegisterChange } from '../../../../src/common/domain/register-update.ts';
+import type { RegisterChange } from '../../../../src/common/domain/registers/register-update.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import { MAX_OP_HISTORY, type ObjectRecord, type OpResult } from '../../../../src/common/domain/stored-object.ts';
+import {
+  MAX_OP_HISTORY,
+  type ObjectRecord,
+  type OpResult,
+} from '../../../../src/common/domain/registers/stored-object.ts';
 import type { UpdateIntent, WriteIntent } from '../../../../src/kv/register/proposal.ts';
 import type { AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import {

@@ -1,6 +1,6 @@
 import { describe, expect, jest, test } from '@jest/globals';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
-import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
+import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { AntiEntropy } from '../../../../src/kv/repair/anti-entropy.ts';
 import { DigestSource } from '../../../../src/kv/repair/digest-source.ts';

@@ -1,6 +1,6 @@
 import { expect, jest, test } from '@jest/globals';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
-import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
+import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { CatchUp } from '../../../../src/kv/repair/catch-up.ts';
 import type { NodeStateStore } from '../../../../src/storage/register-store.ts';
 import { flushMicrotasks } from '../../../support/replica-cluster.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import { objectKey } from '../../../../src/common/domain/hasher.ts';
-import { LostItems } from '../../../../src/common/domain/lost-items.ts';
+import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
+import { LostItems } from '../../../../src/common/domain/status/lost-items.ts';
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import { CorruptionRepair, type CorruptionRepairDeps } from '../../../../src/kv/repair/corruption-repair.ts';
 import { flushMicrotasks, ManualClock } from '../../../support/replica-cluster.ts';

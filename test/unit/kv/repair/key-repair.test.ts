@@ -1,7 +1,7 @@
 import { describe, expect, jest, test } from '@jest/globals';
-import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
-import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
+import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import { KeyRepair } from '../../../../src/kv/repair/key-repair.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import { toUpperBoundBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
-import type { ObjectKey, Position } from '../../../../src/common/domain/ring-position.ts';
+import { toUpperBoundBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
+import type { ObjectKey, Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import {
   RangeSync,
   type RangeSyncOptions,

@@ -3,13 +3,13 @@
  * replicas have acknowledged the record in the same layout epoch.
  */
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
 import type { AcknowledgmentsReply } from '../../../../src/rpc/protocol/message.ts';
 import { ReplicaCleanup } from '../../../../src/kv/repair/replica-cleanup.ts';
-import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { bodyId, buildLiveRecord, tombstone } from '../../storage/store-fixture.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import {

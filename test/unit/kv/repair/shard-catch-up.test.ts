@@ -2,11 +2,11 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
 import type { ReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
-import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
+import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout, LayoutRange } from '../../../../src/common/domain/layout.ts';
-import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import type { Layout, LayoutRange } from '../../../../src/common/domain/cluster/layout.ts';
+import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { MergedEntry } from '../../../../src/kv/repair/range-sync.ts';
 import { needsShards, ShardCatchUp, type ShardCatchUpDeps } from '../../../../src/kv/repair/shard-catch-up.ts';

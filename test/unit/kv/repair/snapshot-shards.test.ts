@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import { HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
-import { MAX_OP_HISTORY, type LiveRecord } from '../../../../src/common/domain/stored-object.ts';
+import { HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
+import { MAX_OP_HISTORY, type LiveRecord } from '../../../../src/common/domain/registers/stored-object.ts';
 import { canRollBack } from '../../../../src/kv/repair/snapshot-shards.ts';
 
 const HOUR_MS = 3_600_000;

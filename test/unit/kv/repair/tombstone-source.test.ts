@@ -1,9 +1,9 @@
 /** Before purging a tombstone, a replica rechecks that the key has not been overwritten (protocol R13). */
 import { expect, test } from '@jest/globals';
-import type { Ballot } from '../../../../src/common/domain/ballot.ts';
+import type { Ballot } from '../../../../src/common/domain/registers/ballot.ts';
 import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
 import { TombstoneSource } from '../../../../src/kv/repair/tombstone-source.ts';
-import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import { createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { bodyId, buildLiveRecord, tombstone } from '../../storage/store-fixture.ts';

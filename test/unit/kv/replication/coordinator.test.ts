@@ -1,11 +1,11 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { NodeId, OpId } from '../../../../src/common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
-import type { GetOutcome } from '../../../../src/common/domain/object-operation.ts';
+import type { GetOutcome } from '../../../../src/common/domain/registers/object-operation.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import { objectKey } from '../../../../src/common/domain/hasher.ts';
-import { parseBallot } from '../../../../src/common/domain/ballot.ts';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
+import { parseBallot } from '../../../../src/common/domain/registers/ballot.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import {
   flushMicrotasks,
   createSingleRangeLayout,

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { MAX_OP_HISTORY, type OpResult } from '../../../../src/common/domain/stored-object.ts';
+import { MAX_OP_HISTORY, type OpResult } from '../../../../src/common/domain/registers/stored-object.ts';
 import { HotKeyHistory } from '../../../../src/kv/replication/hot-key-history.ts';
 import { ballot, opId } from '../../../support/register-replica.ts';
 

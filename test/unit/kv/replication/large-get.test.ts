@@ -1,7 +1,7 @@
 import { describe, expect, jest, test } from '@jest/globals';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { GetOutcome } from '../../../../src/common/domain/object-operation.ts';
+import type { GetOutcome } from '../../../../src/common/domain/registers/object-operation.ts';
 import { buildChunkFetch } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import { type ReplicaCluster, flushMicrotasks, TRANSFER_TIMEOUT_MS } from '../../../support/replica-cluster.ts';
 import {

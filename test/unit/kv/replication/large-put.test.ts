@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import { countAllocatedChunks } from '../../../../src/common/domain/body-memory.ts';
-import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
+import { countAllocatedChunks } from '../../../../src/common/domain/bodies/body-memory.ts';
+import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import {

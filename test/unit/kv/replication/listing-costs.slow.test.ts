@@ -1,8 +1,8 @@
 /** The round trips of listings, the nodes that they contact, and how they queue, on real coordinators and replicas. */
 import { describe, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import type { ListOutcome, ListRequest } from '../../../../src/common/domain/object-operation.ts';
-import { ROW_PREFIX, SYSTEM_PREFIX } from '../../../../src/common/domain/partition.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import type { ListOutcome, ListRequest } from '../../../../src/common/domain/registers/object-operation.ts';
+import { ROW_PREFIX, SYSTEM_PREFIX } from '../../../../src/common/domain/registers/partition.ts';
 import { buildRecord, MeasuredCluster } from '../../../support/measured-cluster.ts';
 import { ballot, createTombstone } from '../../../support/register-replica.ts';
 import { OPTIONS } from '../../../support/replica-cluster.ts';

@@ -1,10 +1,10 @@
 import { describe, expect, test } from '@jest/globals';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import { getNamePosition } from '../../../../src/common/domain/hasher.ts';
+import { getNamePosition } from '../../../../src/common/domain/cluster/hasher.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { MAX_NAME_BYTES } from '../../../../src/common/domain/limits.ts';
-import type { ListOutcome } from '../../../../src/common/domain/object-operation.ts';
-import { getResumeBound, encodeCursor, parseCursor } from '../../../../src/common/domain/list-cursor.ts';
+import type { ListOutcome } from '../../../../src/common/domain/registers/object-operation.ts';
+import { getResumeBound, encodeCursor, parseCursor } from '../../../../src/common/domain/registers/list-cursor.ts';
 import { toFoundOutcome, ListingCluster, type ListingNode } from '../../../support/listing-cluster.ts';
 import { ballot, nodeId } from '../../../support/register-replica.ts';
 import { createSingleRangeLayout, OPTIONS } from '../../../support/replica-cluster.ts';

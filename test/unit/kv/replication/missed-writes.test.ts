@@ -1,6 +1,6 @@
 /** Tests that reads and writes store a repair hint for each replica that missed a write. */
 import { describe, expect, test } from '@jest/globals';
-import { isZeroBallot } from '../../../../src/common/domain/ballot.ts';
+import { isZeroBallot } from '../../../../src/common/domain/registers/ballot.ts';
 import type { PeerRequest } from '../../../../src/rpc/protocol/message.ts';
 import { flushMicrotasks, createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { buildPut } from '../../../support/builders.ts';

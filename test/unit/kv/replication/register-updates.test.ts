@@ -1,9 +1,9 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import { compareBallots, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
-import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { compareBallots, ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
+import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { MAX_INLINE_BODY_BYTES, MAX_RECORD_VALUE_BYTES } from '../../../../src/common/domain/limits.ts';
-import type { GetOutcome } from '../../../../src/common/domain/object-operation.ts';
-import { PARTITION_KEY_END, ROW_PREFIX } from '../../../../src/common/domain/partition.ts';
+import type { GetOutcome } from '../../../../src/common/domain/registers/object-operation.ts';
+import { PARTITION_KEY_END, ROW_PREFIX } from '../../../../src/common/domain/registers/partition.ts';
 import type {
   CopyBodyRequest,
   RegisterChange,
@@ -14,8 +14,8 @@ import type {
   StageOutcome,
   UpdateOutcome,
   UpdateRequest,
-} from '../../../../src/common/domain/register-update.ts';
-import { MAX_OP_HISTORY } from '../../../../src/common/domain/stored-object.ts';
+} from '../../../../src/common/domain/registers/register-update.ts';
+import { MAX_OP_HISTORY } from '../../../../src/common/domain/registers/stored-object.ts';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
 import { generateBytes, readAll, TestSource } from '../../../support/large-bodies.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';

@@ -1,11 +1,11 @@
 import { hash } from 'node:crypto';
 import { beforeEach, describe, expect, jest, test } from '@jest/globals';
-import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
-import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
+import type { LiveRecord } from '../../../../src/common/domain/registers/stored-object.ts';
 import type { AcceptRequest, PrepareRequest } from '../../../../src/rpc/protocol/message.ts';
-import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { buildChunkFetch } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import { flushMicrotasks, createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { ballot, createLiveRecord } from '../../../support/register-replica.ts';

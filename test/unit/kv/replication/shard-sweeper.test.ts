@@ -1,14 +1,14 @@
 /** When the shard sweeper releases a pin, on a real store whose two peers and coordinator are scripted. */
 import { describe, expect, jest, test } from '@jest/globals';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import type { Ballot } from '../../../../src/common/domain/ballot.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import type { Ballot } from '../../../../src/common/domain/registers/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { describeUnreadableRecord } from '../../../../src/common/domain/lost-record.ts';
-import type { ObjectKey } from '../../../../src/common/domain/ring-position.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
+import { describeUnreadableRecord } from '../../../../src/common/domain/registers/lost-record.ts';
+import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import type { ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
+import type { ObjectRecord } from '../../../../src/common/domain/registers/stored-object.ts';
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import type { Settled } from '../../../../src/kv/replication/coordinator.ts';
 import { ShardSweeper } from '../../../../src/kv/replication/shard-sweeper.ts';

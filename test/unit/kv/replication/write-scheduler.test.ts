@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { RegisterChange, UpdateOutcome } from '../../../../src/common/domain/register-update.ts';
+import type { RegisterChange, UpdateOutcome } from '../../../../src/common/domain/registers/register-update.ts';
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { TURN_LEASE_MS, TurnQueues } from '../../../../src/kv/replication/turn-queues.ts';
 import { createSingleRangeLayout, flushMicrotasks, OPTIONS, ReplicaCluster } from '../../../support/replica-cluster.ts';

@@ -1,8 +1,8 @@
 import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
-import type { FsckFindingJson } from '../../../../src/common/domain/api-types.ts';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
+import type { FsckFindingJson } from '../../../../src/common/domain/http/api-types.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import type { LiveRecord } from '../../../../src/common/domain/registers/stored-object.ts';
 import type { ReplicaChecker, ReplicaReport } from '../../../../src/common/ports/replica-checker.ts';
 import { BUCKET_PREFIX, KEYRING_NAME } from '../../../../src/documents/reserved-names.ts';
 import { checkPage, FSCK_LIMITS, type FsckLimits } from '../../../../src/maintenance/fsck/fsck.ts';

@@ -1,8 +1,8 @@
 /** What a lost system record affects, and how an operator resolves it. */
 import { describe, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import { SYSTEM_PREFIX } from '../../../../src/common/domain/partition.ts';
-import { describeEmptyBody, type LiveRecord } from '../../../../src/common/domain/stored-object.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { SYSTEM_PREFIX } from '../../../../src/common/domain/registers/partition.ts';
+import { describeEmptyBody, type LiveRecord } from '../../../../src/common/domain/registers/stored-object.ts';
 import { parseStoredIdentityPolicy } from '../../../../src/iam/access/identity-policy.ts';
 import { evaluatePolicy } from '../../../../src/iam/access/policy.ts';
 import { createAdminUser } from '../../../../src/iam/access/principal.ts';

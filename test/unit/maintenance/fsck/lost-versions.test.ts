@@ -1,10 +1,10 @@
 /** Naming, adopting and discarding lost versions. */
 import { describe, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import { DhtError, type ErrorCode } from '../../../../src/common/domain/error-catalog.ts';
-import { objectKey } from '../../../../src/common/domain/hasher.ts';
-import { formatLostItem } from '../../../../src/common/domain/lost-item-text.ts';
-import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { DhtError, type ErrorCode } from '../../../../src/common/domain/errors/error-catalog.ts';
+import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
+import { formatLostItem } from '../../../../src/common/domain/formatting/lost-item-text.ts';
+import type { LiveRecord } from '../../../../src/common/domain/registers/stored-object.ts';
 import { adoptCopy, createCheckedCopies } from '../../../../src/maintenance/fsck/adopt.ts';
 import { discardLost } from '../../../../src/maintenance/fsck/discard.ts';
 import { describeLostItems } from '../../../../src/maintenance/fsck/lost-names.ts';

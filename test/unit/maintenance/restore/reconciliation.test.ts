@@ -1,9 +1,9 @@
 /** Each test assembles a merged cut by hand: some registers are rolled back to an earlier time, and others are not. */
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import { parseBallot } from '../../../../src/common/domain/ballot.ts';
-import { DhtError, type ErrorCode } from '../../../../src/common/domain/error-catalog.ts';
-import { formatSalvageName, SALVAGED_ROW_TAG } from '../../../../src/common/domain/restore.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { parseBallot } from '../../../../src/common/domain/registers/ballot.ts';
+import { DhtError, type ErrorCode } from '../../../../src/common/domain/errors/error-catalog.ts';
+import { formatSalvageName, SALVAGED_ROW_TAG } from '../../../../src/common/domain/cluster/restore.ts';
 import type { WallMs } from '../../../../src/common/domain/instant.ts';
 import { encodeRow } from '../../../../src/model/records/record-codec.ts';
 import type { Head } from '../../../../src/model/records/records.ts';

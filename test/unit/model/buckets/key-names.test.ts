@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { ANONYMOUS } from '../../../../src/iam/access/principal.ts';
 import type { BucketSettings, LeadingSlash } from '../../../../src/model/buckets/bucket.ts';

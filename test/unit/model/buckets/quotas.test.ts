@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import type { BodySource } from '../../../../src/common/domain/object-operation.ts';
+import type { BodySource } from '../../../../src/common/domain/registers/object-operation.ts';
 import type { BucketSettings, QuotaLimits, Usage } from '../../../../src/model/buckets/bucket.ts';
 import { getMetadataLimit } from '../../../../src/model/buckets/quotas.ts';
 import { BUCKET_USAGE_PREFIX, updateValue, USAGE_SUMMARY_NAME } from '../../../../src/model/buckets/usage.ts';

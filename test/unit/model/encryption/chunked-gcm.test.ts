@@ -1,6 +1,6 @@
 import { createDecipheriv, randomBytes } from 'node:crypto';
 import { expect, jest, test } from '@jest/globals';
-import type { BodyReader } from '../../../../src/common/domain/object-operation.ts';
+import type { BodyReader } from '../../../../src/common/domain/registers/object-operation.ts';
 import {
   decryptBytes,
   decryptRange,

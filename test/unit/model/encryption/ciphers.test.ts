@@ -17,7 +17,7 @@ import {
   type ObjectCipher,
 } from '../../../../src/model/encryption/object-cipher.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';
 

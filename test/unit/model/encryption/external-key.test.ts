@@ -7,7 +7,7 @@ import {
 import { ExternalKey } from '../../../../src/model/encryption/external-key.ts';
 import type { ManagedKey } from '../../../../src/model/encryption/object-cipher.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { TEST_WRAPPING_KEY } from '../../../support/test-encryption.ts';
 

@@ -1,4 +1,4 @@
-import type { BodyReader, BodySource, ByteRange } from '../../../../src/common/domain/object-operation.ts';
+import type { BodyReader, BodySource, ByteRange } from '../../../../src/common/domain/registers/object-operation.ts';
 
 /** Returns copies of `bytes` in chunks. Freeing a chunk overwrites it, which exposes any use after free. */
 export function createReader(bytes: Buffer, chunkBytes = 256 * 1024): BodyReader {

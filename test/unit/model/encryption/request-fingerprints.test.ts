@@ -3,7 +3,7 @@ import { expect, jest, test } from '@jest/globals';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
 import { Documents } from '../../../../src/documents/documents.ts';
 import { createEncryptionServices } from '../../../../src/model/encryption/encryption-services.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 import { authorizeOwner, createTestObjectStore } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildPut, StoreFixture } from '../../../support/store-fixture.ts';
 

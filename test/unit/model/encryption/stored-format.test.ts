@@ -4,14 +4,14 @@
  */
 import { readFileSync } from 'node:fs';
 import { beforeEach, expect, test } from '@jest/globals';
-import { SYSTEM_PREFIX } from '../../../../src/common/domain/partition.ts';
+import { SYSTEM_PREFIX } from '../../../../src/common/domain/registers/partition.ts';
 import { Documents } from '../../../../src/documents/documents.ts';
 import type { EncryptionServices } from '../../../../src/model/encryption/encryption-services.ts';
 import { isProtectedEtag, type Encryption, type ObjectCipher } from '../../../../src/model/encryption/object-cipher.ts';
 import { Identities } from '../../../../src/iam/identity/identities.ts';
 import { computePartMac, signContent } from '../../../../src/model/records/content-mac.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';

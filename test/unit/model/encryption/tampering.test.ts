@@ -1,8 +1,8 @@
 /** An attacker who has no key rewrites the records of an encrypted object on every replica. */
 import { hash } from 'node:crypto';
 import { describe, expect, jest, test } from '@jest/globals';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import type { LiveRecord } from '../../../../src/common/domain/registers/stored-object.ts';
 import { KEYRING_NAME } from '../../../../src/documents/reserved-names.ts';
 import type { CustomerKey, EncryptionRequest } from '../../../../src/model/encryption/object-cipher.ts';
 import { Keyring } from '../../../../src/iam/identity/keyring.ts';

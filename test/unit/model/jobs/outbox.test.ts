@@ -7,7 +7,7 @@ import {
 } from '../../../../src/model/buckets/bucket.ts';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import { ItemError } from '../../../../src/model/jobs/item-error.ts';
 import type { Delivery } from '../../../../src/model/jobs/outbox.ts';
 import type { ObjectProtection } from '../../../../src/model/records/object-version.ts';

@@ -1,6 +1,6 @@
 /** The round trips and bytes of object and version listings, on real coordinators and replicas. */
 import { expect, test } from '@jest/globals';
-import type { RegisterChange } from '../../../../src/common/domain/register-update.ts';
+import type { RegisterChange } from '../../../../src/common/domain/registers/register-update.ts';
 import { newBucket, toBucket } from '../../../../src/model/buckets/bucket.ts';
 import { Listings, type VersionsRequest } from '../../../../src/model/objects/listings.ts';
 import { VersionRowScanner } from '../../../../src/model/objects/noncurrent-versions.ts';

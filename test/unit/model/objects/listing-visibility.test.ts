@@ -1,8 +1,8 @@
 /** What listings show of an object, and which heads and names they hide. */
 import { hash } from 'node:crypto';
 import { expect, test } from '@jest/globals';
-import { encodeCursor, parseCursor } from '../../../../src/common/domain/list-cursor.ts';
-import { ROW_PREFIX, SYSTEM_PREFIX } from '../../../../src/common/domain/partition.ts';
+import { encodeCursor, parseCursor } from '../../../../src/common/domain/registers/list-cursor.ts';
+import { ROW_PREFIX, SYSTEM_PREFIX } from '../../../../src/common/domain/registers/partition.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildPut, StoreFixture } from '../../../support/store-fixture.ts';
 

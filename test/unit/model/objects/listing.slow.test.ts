@@ -1,7 +1,7 @@
 /** Compares bucket listings with a naive model that sorts, filters and groups all keys at once. */
 import { expect, test } from '@jest/globals';
-import type { ListPosition } from '../../../../src/common/domain/list-cursor.ts';
-import { compareNames } from '../../../../src/common/domain/name-order.ts';
+import type { ListPosition } from '../../../../src/common/domain/registers/list-cursor.ts';
+import { compareNames } from '../../../../src/common/domain/registers/name-order.ts';
 import type { KeysPage, VersionsPage } from '../../../../src/model/objects/listings.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { fc } from '../../../support/property-testing.ts';

@@ -1,6 +1,6 @@
 /** A lost record affects only itself: it is listed, fails clearly, and keeps whatever it might reference. */
 import { describe, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { ANONYMOUS, createAdminUser } from '../../../../src/iam/access/principal.ts';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
-import { BUDGET_BYTES } from '../../../../src/api/http/memory-budget.ts';
-import { RequestBody } from '../../../../src/api/http/request-body.ts';
-import { BULK_WRITE_BYTES, estimateDocumentBytes } from '../../../../src/api/http/request-memory.ts';
+import { BUDGET_BYTES } from '../../../../src/api/http/admission/memory-budget.ts';
+import { RequestBody } from '../../../../src/api/http/bodies/request-body.ts';
+import { BULK_WRITE_BYTES, estimateDocumentBytes } from '../../../../src/api/http/admission/request-memory.ts';
 import { S3Gateway } from '../../../support/s3-gateway.ts';
 
 let gateway: S3Gateway;

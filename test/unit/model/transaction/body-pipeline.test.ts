@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import type { DigestAlgorithm } from '../../../../src/common/domain/digests.ts';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import type { DigestAlgorithm } from '../../../../src/common/domain/bodies/digests.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
 import { computeBodyDigest } from '../../../../src/common/encoding/body-digest.ts';
 import { DigestSet } from '../../../../src/common/encoding/digest-set.ts';

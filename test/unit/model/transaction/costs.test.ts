@@ -1,6 +1,6 @@
 /** The register operations and the space that each change takes. */
 import { describe, expect, test } from '@jest/globals';
-import { assert, assertDefined } from '../../../../src/common/domain/assert.ts';
+import { assert, assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import { formatRowName, parseRowName } from '../../../../src/model/records/row-names.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';

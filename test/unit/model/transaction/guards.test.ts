@@ -1,8 +1,8 @@
 /** Checks that keep a request from destroying, restoring or creating more than it may. */
 import { expect, test } from '@jest/globals';
-import { assert } from '../../../../src/common/domain/assert.ts';
+import { assert } from '../../../../src/common/domain/errors/assert.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
-import { ModelError } from '../../../../src/common/domain/model-error.ts';
+import { ModelError } from '../../../../src/common/domain/errors/model-error.ts';
 import { createAdminUser, type User } from '../../../../src/iam/access/principal.ts';
 import { formatVersionId } from '../../../../src/model/records/seq.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';

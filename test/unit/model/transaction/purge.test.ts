@@ -1,6 +1,6 @@
 /** The purge of versions that a write left behind when it lost a race with DeleteBucket. It ignores Object Lock. */
 import { expect, test } from '@jest/globals';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { Transactions } from '../../../../src/model/transaction/transaction.ts';

@@ -1,7 +1,7 @@
 /** Requests in flight, and nodes with cached bucket settings, must not destroy a version that is now protected. */
 import { describe, expect, test } from '@jest/globals';
 import { MIN_CODED_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
-import { ModelError } from '../../../../src/common/domain/model-error.ts';
+import { ModelError } from '../../../../src/common/domain/errors/model-error.ts';
 import { SETTINGS_CACHE } from '../../../../src/documents/document-cache.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import type { Objects } from '../../../../src/model/objects/objects.ts';

@@ -1,6 +1,6 @@
 import { createCipheriv, hash } from 'node:crypto';
 import { describe, expect, jest, test } from '@jest/globals';
-import type { BodyReader } from '../../../../src/common/domain/object-operation.ts';
+import type { BodyReader } from '../../../../src/common/domain/registers/object-operation.ts';
 import { encodeUploadRow } from '../../../../src/model/records/record-codec.ts';
 import { getTablePrefix } from '../../../../src/model/records/row-names.ts';
 import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/download-leases.ts';

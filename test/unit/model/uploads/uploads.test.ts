@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
-import { findPartitionKey } from '../../../../src/common/domain/partition.ts';
+import { findPartitionKey } from '../../../../src/common/domain/registers/partition.ts';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { combineEtags } from '../../../../src/model/records/checksums.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
-import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { confirmNoDownloads } from '../../../../src/node/lifecycle/download-probe.ts';
 import type { PeerCaller, PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
 import { buildLayout, buildMember } from '../../../support/builders.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { NodeReplica, type NodeReplicaDeps } from '../../../../src/node/lifecycle/node-replica.ts';
 import { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import { buildLayout } from '../../../support/builders.ts';

@@ -1,8 +1,8 @@
 /** Tests how the status, its advice and MinIO's gauges describe three hosts with two drives each. */
 import { describe, expect, test } from '@jest/globals';
-import type { DeploymentStyle } from '../../../../src/common/domain/deployment-style.ts';
-import { KEEP_DRIVE_ADVICE } from '../../../../src/common/domain/drive-confirmation.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { DeploymentStyle } from '../../../../src/common/domain/status/deployment-style.ts';
+import { KEEP_DRIVE_ADVICE } from '../../../../src/common/domain/drives/drive-confirmation.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { findGaugeGroups, formatGauges } from '../../../../src/compat/minio/minio-gauges.ts';
 import type { RingView } from '../../../../src/node/status/node-service.ts';
 import { indexReports } from '../../../../src/node/status/report-collector.ts';

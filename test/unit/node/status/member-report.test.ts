@@ -1,7 +1,7 @@
 /** Tests the messages in GET /v1/ring about down members, removal and recovery. */
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval } from '../../../../src/node/status/member-report.ts';
 import { buildInitialLayout, buildJoiningNode, toHashedNodeId as id } from '../../cluster/ring/ring-fixture.ts';
 

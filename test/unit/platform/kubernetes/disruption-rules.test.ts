@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import type { MemberCondition, StopSafety } from '../../../../src/node/status/stop-safety.ts';
+import type { MemberCondition, StopSafety } from '../../../../src/node/status/health/stop-safety.ts';
 import { awaitsOwnHost } from '../../../../src/platform/kubernetes/disruption-rules.ts';
 
 const SELF = { podName: 'dht-3', machine: 'h0' };

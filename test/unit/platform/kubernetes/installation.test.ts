@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import type { ClusterInfo, ClusterRecord, DesiredNodes } from '../../../../src/common/ports/cluster-info.ts';
-import type { Pod, PodControl } from '../../../../src/common/ports/pod-control.ts';
+import type { Pod, PodControl } from '../../../../src/platform/kubernetes/pod-control.ts';
 import { trackHostTolerance } from '../../../../src/platform/kubernetes/host-tolerance-record.ts';
 import { Installation } from '../../../../src/platform/kubernetes/installation.ts';
 import { Simulation } from '../../../simulation/harness/simulation.ts';

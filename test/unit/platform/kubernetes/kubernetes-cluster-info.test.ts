@@ -5,7 +5,7 @@ import { KubernetesApi } from '../../../../src/platform/kubernetes/kubernetes-ap
 import { KubernetesClusterInfo } from '../../../../src/platform/kubernetes/kubernetes-cluster-info.ts';
 import { PromMeter } from '../../../../src/platform/metrics/prom-meter.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { MockApi } from '../../../support/mock-kubernetes-api.ts';
 import { createTestScope } from '../../../support/test-scope.ts';

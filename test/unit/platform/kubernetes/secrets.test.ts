@@ -4,7 +4,7 @@ import { KubernetesApi } from '../../../../src/platform/kubernetes/kubernetes-ap
 import { KubernetesClusterInfo } from '../../../../src/platform/kubernetes/kubernetes-cluster-info.ts';
 import { KubernetesDeclarationSource } from '../../../../src/platform/kubernetes/kubernetes-declaration-source.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 import { MockApi } from '../../../support/mock-kubernetes-api.ts';
 import { RecordingMeter } from '../../../support/recording-meter.ts';
 import { silentLog } from '../../../support/silent-log.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import type { EvictionLabel, Pod } from '../../../../src/common/ports/pod-control.ts';
+import type { EvictionLabel, Pod } from '../../../../src/platform/kubernetes/pod-control.ts';
 import { protectStartup, type StartupProtectionDeps } from '../../../../src/platform/kubernetes/startup-protection.ts';
 import { Simulation } from '../../../simulation/harness/simulation.ts';
 import { createTestScope } from '../../../support/test-scope.ts';

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
-import type { PeerIdentity } from '../../../../src/common/domain/peer-identity.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
+import type { PeerIdentity } from '../../../../src/common/domain/cluster/peer-identity.ts';
 import { AddressBook } from '../../../../src/rpc/peer/address-book.ts';
 import { INTRODUCTION_FEATURE, type Hello } from '../../../../src/rpc/protocol/hello.ts';
 

@@ -3,11 +3,11 @@
  * `stage` request uploads one chunk.
  */
 import { describe, expect, test } from '@jest/globals';
-import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
-import { countAllocatedChunks, freeBody } from '../../../../src/common/domain/body-memory.ts';
+import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
+import { countAllocatedChunks, freeBody } from '../../../../src/common/domain/bodies/body-memory.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import { MAX_FRAME_BODY_BYTES, MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
-import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { ABSENT_REPLY, buildChunkFetch } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import type { CallOutcome } from '../../../../src/rpc/peer/peer-caller.ts';
 import { encodeMessage } from '../../../../src/rpc/protocol/codec.ts';

@@ -1,6 +1,6 @@
 /** Encodes a valid HELLO from a fake peer that supports only the oldest protocol version. */
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/cluster/protocol-versions.ts';
 import { encodeHello } from '../../../../src/rpc/protocol/hello.ts';
 import type { Channel } from '../../../../src/rpc/protocol/message.ts';
 import { CLUSTER_ID } from './peer-simulation.ts';

@@ -1,10 +1,10 @@
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
-import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import type { BodyId, ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { PeerTarget } from '../../../../src/common/domain/peer-identity.ts';
-import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
-import type { Position } from '../../../../src/common/domain/ring-position.ts';
-import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import type { PeerTarget } from '../../../../src/common/domain/cluster/peer-identity.ts';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/cluster/protocol-versions.ts';
+import type { Position } from '../../../../src/common/domain/cluster/ring-position.ts';
+import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { ABSENT_REPLY, buildChunkFetch } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import type { CallOutcome } from '../../../../src/rpc/peer/peer-caller.ts';
 import { decodeMessage, encodeMessage, FRAME_LIMITS } from '../../../../src/rpc/protocol/codec.ts';

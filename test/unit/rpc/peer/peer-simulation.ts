@@ -1,8 +1,8 @@
 /** Test harness that runs real peer clients and servers on a simulated clock and network. */
-import { PROTOCOL_VERSIONS, type VersionSpan } from '../../../../src/common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS, type VersionSpan } from '../../../../src/common/domain/cluster/protocol-versions.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { ByteNetwork } from '../../../../src/common/ports/byte-network.ts';
-import type { PeerIdentity } from '../../../../src/common/domain/peer-identity.ts';
+import type { PeerIdentity } from '../../../../src/common/domain/cluster/peer-identity.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { Dialer } from '../../../../src/rpc/peer/dialer.ts';
 import { DialBacks } from '../../../../src/rpc/peer/dial-backs.ts';

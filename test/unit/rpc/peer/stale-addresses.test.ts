@@ -1,7 +1,7 @@
 /** The last known address of a peer may belong to another process by now (protocol#name-resolution). */
 import { expect, jest, test } from '@jest/globals';
 import type { ClusterId } from '../../../../src/common/domain/ids.ts';
-import type { PeerTarget } from '../../../../src/common/domain/peer-identity.ts';
+import type { PeerTarget } from '../../../../src/common/domain/cluster/peer-identity.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { AddressBook } from '../../../../src/rpc/peer/address-book.ts';
 import { Dialer } from '../../../../src/rpc/peer/dialer.ts';

@@ -6,18 +6,18 @@
  * (confirms replication before cleanup), `erase` (tombstone purge), `missed` (hinted handoff) and `accusers`
  * (nodes that suspect a member).
  */
-import { SERVICE_STATES } from '../../../../src/common/domain/drive-control.ts';
+import { SERVICE_STATES } from '../../../../src/common/domain/drives/drive-control.ts';
 import { fc } from '../../../support/property-testing.ts';
-import { SPACE_LEVELS } from '../../../../src/common/domain/space-level.ts';
-import type { Ballot } from '../../../../src/common/domain/ballot.ts';
-import { RESTORE_STAGES } from '../../../../src/common/domain/restore.ts';
-import { ERRORS, type ErrorCode } from '../../../../src/common/domain/error-catalog.ts';
+import { SPACE_LEVELS } from '../../../../src/common/domain/drives/space-level.ts';
+import type { Ballot } from '../../../../src/common/domain/registers/ballot.ts';
+import { RESTORE_STAGES } from '../../../../src/common/domain/cluster/restore.ts';
+import { ERRORS, type ErrorCode } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { BodyId, ClusterId, NodeId, OpId } from '../../../../src/common/domain/ids.ts';
 import { MAX_EPOCH, MAX_OBJECT_BYTES } from '../../../../src/common/domain/limits.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
-import type { ObjectKey, Position } from '../../../../src/common/domain/ring-position.ts';
-import { WEIGHT_POLICIES } from '../../../../src/common/domain/topology.ts';
-import type { ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
+import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
+import type { ObjectKey, Position } from '../../../../src/common/domain/cluster/ring-position.ts';
+import { WEIGHT_POLICIES } from '../../../../src/common/domain/cluster/topology.ts';
+import type { ObjectRecord } from '../../../../src/common/domain/registers/stored-object.ts';
 import type { Hello } from '../../../../src/rpc/protocol/hello.ts';
 import type { PeerMessage, TransferredRecord } from '../../../../src/rpc/protocol/message.ts';
 

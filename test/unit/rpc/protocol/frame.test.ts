@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
-import { freeBody } from '../../../../src/common/domain/body-memory.ts';
+import { freeBody } from '../../../../src/common/domain/bodies/body-memory.ts';
 import { MAX_FRAME_METADATA_BYTES } from '../../../../src/common/domain/limits.ts';
 import { ABSENT_REPLY } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import { encodeMessage, FRAME_LIMITS, decodeMessage } from '../../../../src/rpc/protocol/codec.ts';

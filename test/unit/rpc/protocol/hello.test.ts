@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
-import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/cluster/protocol-versions.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import {
   decodeHello,

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { formatBallot, HLC_STEPS_PER_MS, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import { formatBallot, HLC_STEPS_PER_MS, ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import { isAheadOfSource } from '../../../../src/services/bucket-replication/object-copy.ts';
 import { newBucket, toBucket } from '../../../../src/model/buckets/bucket.ts';
 import { toSeq } from '../../../../src/model/records/seq.ts';

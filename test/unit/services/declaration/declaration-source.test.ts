@@ -1,12 +1,12 @@
 /** Declarations whose order comes from the deployment. Every file has revision 1, as under `helm template`. */
 import { createHash } from 'node:crypto';
 import { beforeEach, expect, test } from '@jest/globals';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
 import type { DeclarationSource } from '../../../../src/common/ports/declaration-source.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 import { Declarations } from '../../../../src/services/declaration/declarations.ts';
 import { assignRevision, readRevision } from '../../../../src/services/declaration/revision-record.ts';
 import { DeclarationNode } from '../../../support/declaration-node.ts';

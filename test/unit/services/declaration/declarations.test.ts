@@ -5,7 +5,7 @@ import type { Clock } from '../../../../src/common/ports/clock.ts';
 import { parseDeclaration } from '../../../../src/services/declaration/declaration-format.ts';
 import { Declarations } from '../../../../src/services/declaration/declarations.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 import { DeclarationNode } from '../../../support/declaration-node.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { RecordingMeter } from '../../../support/recording-meter.ts';

@@ -1,11 +1,11 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import type { Registers } from '../../../../src/common/domain/register-update.ts';
+import type { Registers } from '../../../../src/common/domain/registers/register-update.ts';
 import { parseDeclaration } from '../../../../src/services/declaration/declaration-format.ts';
 import { readRevision } from '../../../../src/services/declaration/revision-record.ts';
 import { REVOKED_PREFIX, USER_PREFIX } from '../../../../src/documents/reserved-names.ts';
-import { PLACEHOLDER_POLICIES } from '../../../../src/common/domain/placeholder-policy.ts';
+import { PLACEHOLDER_POLICIES } from '../../../../src/common/domain/identity/placeholder-policy.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/secrets/node-random.ts';
 import { allow, DeclarationNode, declareUser, type Files } from '../../../support/declaration-node.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 

@@ -3,8 +3,8 @@ import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globa
 import { createRootStandIn, NO_PERMISSIONS, ROOT_STAND_IN } from '../../../../../src/compat/minio/admin/accounts.ts';
 import { CALLS } from '../../../../../src/compat/minio/admin/admin-api.ts';
 import { SERVICE_CALLS } from '../../../../../src/compat/minio/admin/service-calls.ts';
-import { DhtError } from '../../../../../src/common/domain/error-catalog.ts';
-import { SYSTEM_PREFIX } from '../../../../../src/common/domain/partition.ts';
+import { DhtError } from '../../../../../src/common/domain/errors/error-catalog.ts';
+import { SYSTEM_PREFIX } from '../../../../../src/common/domain/registers/partition.ts';
 import { KEY_PREFIX } from '../../../../../src/documents/reserved-names.ts';
 import type { Credential } from '../../../../../src/iam/identity/identities.ts';
 import { SimRandom } from '../../../../simulation/harness/sim-random.ts';

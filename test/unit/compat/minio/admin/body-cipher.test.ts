@@ -1,8 +1,8 @@
 import { expect, test } from '@jest/globals';
 import { BodyCipher } from '../../../../../src/compat/minio/admin/body-cipher.ts';
-import { deriveArgon2Key } from '../../../../../src/platform/runtime/node-argon2.ts';
+import { deriveArgon2Key } from '../../../../../src/platform/runtime/secrets/node-argon2.ts';
 import { NodeClock } from '../../../../../src/platform/runtime/node-clock.ts';
-import { NodeRandom } from '../../../../../src/platform/runtime/node-random.ts';
+import { NodeRandom } from '../../../../../src/platform/runtime/secrets/node-random.ts';
 import { cipher } from './admin-fixture.ts';
 
 /** Sent by `mc admin user add`. */

@@ -20,15 +20,15 @@ import { describeRefusal, type UncarriedEntry } from '../../../../../src/migrati
 import { importVolume } from '../../../../../src/migration/conversion/volume-import.ts';
 import { scanVolume } from '../../../../../src/migration/conversion/volume-scan.ts';
 import { Endpoint } from '../../../../../src/migration/copy/endpoint.ts';
-import type { RingJson } from '../../../../../src/common/domain/api-types.ts';
+import type { RingJson } from '../../../../../src/common/domain/http/api-types.ts';
 import { findRisk, type MinioFilesReport } from '../../../../../src/migration/minio-files.ts';
 import type { Message } from '../../../../../src/common/s3-client/s3-client.ts';
 import { S3ClientError } from '../../../../../src/common/s3-client/s3-error.ts';
 import type { MinioKey } from '../../../../../src/migration/sources/minio-volume/minio-volume.ts';
 import { openMinioVolume } from '../../../../../src/migration/sources/minio-volume/open-volume.ts';
 import { NodeClock } from '../../../../../src/platform/runtime/node-clock.ts';
-import { NodeFileRemover } from '../../../../../src/platform/runtime/node-file-remover.ts';
-import { NodeHttpClient } from '../../../../../src/platform/runtime/node-http-client.ts';
+import { NodeFileRemover } from '../../../../../src/platform/runtime/conversion/node-file-remover.ts';
+import { NodeHttpClient } from '../../../../../src/platform/runtime/http/node-http-client.ts';
 import { CrashingDrives, KilledError } from '../../../../support/crashing-drives.ts';
 import { MinioVolumeBuilder } from '../../../../support/minio-volume-builder.ts';
 import { ROOT_KEY, S3Gateway } from '../../../../support/s3-gateway.ts';

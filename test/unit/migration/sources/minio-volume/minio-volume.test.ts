@@ -15,7 +15,7 @@ import {
   type WalkOptions,
 } from '../../../../../src/migration/sources/minio-volume/minio-volume.ts';
 import { openMinioVolume } from '../../../../../src/migration/sources/minio-volume/open-volume.ts';
-import { NodeReadOnlyFiles } from '../../../../../src/platform/runtime/node-read-only-files.ts';
+import { NodeReadOnlyFiles } from '../../../../../src/platform/runtime/conversion/node-read-only-files.ts';
 import {
   encodeXlMeta,
   MemoryFiles,

@@ -1,0 +1,160 @@
+/**
+ * Admission control for one request. Once it is authenticated, it takes a pending slot, and is queued if
+ * the event loop is overloaded. Once it is authorized, it exchanges that for a request slot. A request that is denied,
+ * or whose credentials are in a body that never arrives, therefore takes nothing from authorized ones.
+ */
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
+import { assert } from '../../../common/domain/errors/assert.ts';
+import type { Clock } from '../../../common/ports/clock.ts';
+import type { Client } from './client.ts';
+import { ConcurrencyLimiter } from './concurrency-limiter.ts';
+import { PendingSlots, type PendingRequest } from './pending-slots.ts';
+import { RequestSlots, type EvictableRequest } from './request-slots.ts';
+
+/**
+ * Pending requests may use the request slots that are free, and this fraction of the capacity besides. Some connections
+ * thus stay idle (`capConcurrentRequests`), and a request can be authorized although all request slots are taken.
+ */
+const PENDING_RESERVE = 1 / 8;
+
+/** The slots and the queue that one class of requests shares. */
+export class SlotPool {
+  readonly pending = new PendingSlots();
+  readonly requests: RequestSlots;
+  readonly limiter: ConcurrencyLimiter;
+  readonly #totalCapacity: number;
+
+  /** @param capacity - The number of request slots. */
+  constructor(clock: Clock, capacity: number) {
+    this.requests = new RequestSlots(clock, capacity);
+    this.limiter = new ConcurrencyLimiter(clock);
+    this.#totalCapacity = capacity + Math.ceil(capacity * PENDING_RESERVE);
+  }
+
+  get pendingCapacity(): number {
+    return this.#totalCapacity - this.requests.usedCount;
+  }
+
+  get usedCount(): number {
+    return this.pending.usedCount + this.requests.usedCount;
+  }
+}
+
+interface TicketHolder extends EvictableRequest {
+  readonly client: Client;
+  readonly metrics: { recordRejection(reason: 'overload'): void } | undefined;
+  waitUntilDequeued(ready: Promise<void>): Promise<boolean>;
+}
+
+export class Ticket implements PendingRequest {
+  readonly #pool: SlotPool;
+  readonly #request: TicketHolder;
+  readonly #getUploadSlots: (() => RequestSlots) | undefined;
+  #isPending = false;
+  #isRejected = false;
+  /** A request that waits for its body does not count toward the concurrency limit, because it uses no CPU. */
+  #phase: 'new' | 'running' | 'reading-body' = 'new';
+  #releaseRequestSlot: (() => void) | null = null;
+  #releaseUploadSlot: (() => void) | null = null;
+  /** The client of the pending slot. The other slots are charged to the identity that has been authorized. */
+  readonly client: Client;
+
+  constructor(pool: SlotPool, request: TicketHolder, getUploadSlots?: () => RequestSlots) {
+    this.#pool = pool;
+    this.#request = request;
+    this.#getUploadSlots = getUploadSlots;
+    this.client = request.client;
+  }
+
+  /** Whether `admit` has failed or will fail. */
+  get isRejected(): boolean {
+    return this.#isRejected;
+  }
+
+  /**
+   * Takes a pending slot.
+   *
+   * @returns Null if the request may start at once. Otherwise resolves once it may, or to false if its client has gone.
+   * @throws DhtError DHT_ERR_OVERLOADED
+   */
+  enter(): Promise<boolean> | null {
+    const { pending, pendingCapacity, limiter } = this.#pool;
+    this.#isPending = pending.acquire(this, pendingCapacity);
+    if (!this.#isPending) throw this.reject();
+    this.#phase = 'running';
+    const whenDequeued = limiter.begin(this.client);
+    if (whenDequeued === null) return null;
+    return this.#request.waitUntilDequeued(whenDequeued).then((isClientWaiting) => {
+      if (this.#isRejected) throw this.reject();
+      return isClientWaiting;
+    });
+  }
+
+  /** Call it before reading a body that precedes authorization. Preemption then closes the connection. */
+  expectBody(): void {
+    if (this.#isRejected) throw this.reject();
+    this.#phase = 'reading-body';
+    this.#pool.limiter.end();
+  }
+
+  /**
+   * Takes a request slot, unless the request has one. Call it once the request is authorized, and before it has an
+   * effect or waits for its client.
+   *
+   * @throws DhtError DHT_ERR_OVERLOADED
+   */
+  admit(): void {
+    if (this.#isRejected) throw this.reject();
+    if (this.#releaseRequestSlot !== null) return;
+    this.#releaseRequestSlot = this.#acquire(this.#pool.requests);
+    this.#releasePendingSlot();
+    if (this.#phase === 'reading-body') this.#pool.limiter.resume();
+    this.#phase = 'running';
+  }
+
+  /** Like `admit`, for a request that may write more than MAX_INLINE_BODY_BYTES. It also takes an upload slot. */
+  admitUpload(): void {
+    assert(this.#getUploadSlots !== undefined, 'the pool has no upload slots');
+    this.admit();
+    this.#releaseUploadSlot ??= this.#acquire(this.#getUploadSlots());
+  }
+
+  /** Call it once, when the handler has returned. */
+  release(): void {
+    // A task that outlives the handler must not take a slot.
+    this.#isRejected ||= this.#releaseRequestSlot === null;
+    this.#releasePendingSlot();
+    this.#releaseRequestSlot?.();
+    this.#releaseUploadSlot?.();
+    if (this.#phase === 'running') this.#pool.limiter.end();
+  }
+
+  isWaitingForBody(): boolean {
+    return this.#phase === 'reading-body' && this.#request.isBlockedOnClient();
+  }
+
+  preempt(): void {
+    this.#isPending = false;
+    this.#isRejected = true;
+    if (this.#phase === 'reading-body') this.#request.evict();
+    else this.#request.metrics?.recordRejection('overload');
+  }
+
+  /** Returns the error to send. Every later call of `admit` fails too, so that a batch has no partial effect. */
+  reject(): DhtError {
+    if (!this.#isRejected) this.#request.metrics?.recordRejection('overload');
+    this.#isRejected = true;
+    return new DhtError('DHT_ERR_OVERLOADED', 'Too many concurrent requests from this client.');
+  }
+
+  #acquire(slots: RequestSlots): () => void {
+    const release = slots.acquire(this.#request, this.#request.client);
+    if (release === null) throw this.reject();
+    return release;
+  }
+
+  #releasePendingSlot(): void {
+    if (this.#isPending) this.#pool.pending.release(this);
+    this.#isPending = false;
+  }
+}

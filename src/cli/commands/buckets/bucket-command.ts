@@ -1,0 +1,138 @@
+/** `dht bucket`: manages buckets, their quotas, owners and sandbox exemptions. */
+import type { Command } from 'commander';
+import type { QuotaJson, UsageJson } from '../../../common/domain/http/api-types.ts';
+import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
+import {
+  DeleteBucketQuota,
+  GetBucketQuota,
+  GetBucketSandbox,
+  ListBuckets,
+  PutBucketOwner,
+  PutBucketQuota,
+  PutBucketSandbox,
+} from '../../../common/operations/buckets.ts';
+import type { CommandContext } from '../command-context.ts';
+import { NodeClient } from '../connection/node-client.ts';
+import { createIntegerParser, parseByteSize } from '../option-parsers.ts';
+import { formatObjectCount, printNotice, printResult } from '../output.ts';
+import { parseBucket } from '../objects/s3-uri.ts';
+
+interface BucketFlags {
+  readonly exempt?: string;
+  readonly size?: number;
+  readonly objects?: number;
+  readonly clear?: boolean;
+}
+
+export function registerBucketCommands(program: Command, context: CommandContext): void {
+  const list = (): Promise<void> => printBuckets(context);
+  const sendBucketRequest = async (method: 'PUT' | 'DELETE', name: string): Promise<void> => {
+    await new NodeClient(context).callS3(method, `/${encodeURIComponent(name)}`);
+  };
+  // Options are declared on the parent command so that they are accepted before and after the subcommand.
+  const bucket = program
+    .command('bucket')
+    .description('manage buckets and quotas')
+    .option('--size <size>', 'for the quota subcommand: maximum total size, such as 10GiB', parseByteSize)
+    .option(
+      '--objects <count>',
+      'for the quota subcommand: maximum number of objects',
+      createIntegerParser(0, Number.MAX_SAFE_INTEGER),
+    )
+    .option(
+      '--exempt <hosts>',
+      'for the sandbox subcommand: comma-separated HOST[:PORT] under which pages run scripts, and never the console',
+    )
+    .option('--clear', 'for the quota and sandbox subcommands: remove the quota or the exemptions')
+    .action(list);
+  bucket
+    .command('list')
+    .description('list the buckets that you can access, with their size and object count')
+    .action(list);
+  bucket
+    .command('add')
+    .argument('<name>', 'BUCKET or s3://BUCKET', parseBucket)
+    .description('create a bucket')
+    .action((name: string) => sendBucketRequest('PUT', name));
+  bucket
+    .command('remove')
+    .argument('<name>', 'BUCKET or s3://BUCKET', parseBucket)
+    .description('delete an empty bucket')
+    .action((name: string) => sendBucketRequest('DELETE', name));
+  bucket
+    .command('quota')
+    .argument('<name>', 'BUCKET or s3://BUCKET', parseBucket)
+    .description('show or replace the quota; omitting --size or --objects removes that limit')
+    .action((name: string) => runQuota(context, name, bucket.opts<BucketFlags>()));
+  bucket
+    .command('sandbox')
+    .argument('<name>', 'BUCKET or s3://BUCKET', parseBucket)
+    .description('show or replace the hosts under which objects are served without a sandbox (requires the admin role)')
+    .action((name: string) => runSandbox(context, name, bucket.opts<BucketFlags>()));
+  bucket
+    .command('transfer')
+    .argument('<name>', 'BUCKET or s3://BUCKET', parseBucket)
+    .argument('<user>')
+    .description('make another user the owner of a bucket (requires the admin role)')
+    .action(async (name: string, user: string) => {
+      await new NodeClient(context).call(PutBucketOwner, { bucket: name, body: { user } });
+    });
+}
+
+export async function printBuckets(context: CommandContext): Promise<void> {
+  const { buckets } = await new NodeClient(context).call(ListBuckets);
+  const width = buckets.reduce((max, { name }) => Math.max(max, name.length), 0);
+  printResult(
+    context,
+    buckets.map(({ name, created, used, isLost }) => ({ name, created, used, isLost })),
+    buckets.map(({ name, used, isLost }) => {
+      const note = isLost === true ? 'record lost; see "dht lost"' : used && formatUsage(used);
+      return note === null ? name : `${name.padEnd(width)}  ${note}`;
+    }),
+  );
+}
+
+function formatUsage({ bytes, objects }: UsageJson): string {
+  return `${formatBytes(bytes)}, ${formatObjectCount(objects)}`;
+}
+
+export async function fetchBucketNames(client: NodeClient): Promise<readonly string[]> {
+  const { body } = await client.callS3('GET', '/');
+  // Bucket names contain no characters that XML escapes.
+  return [...body.toString('utf8').matchAll(/<Name>([^<]*)<\/Name>/g)].map(([, name = '']) => name);
+}
+
+async function runQuota(context: CommandContext, bucket: string, { size, objects, clear }: BucketFlags): Promise<void> {
+  const client = new NodeClient(context);
+  if (clear) return await client.call(DeleteBucketQuota, { bucket });
+  const quota = await (size === undefined && objects === undefined
+    ? client.call(GetBucketQuota, { bucket })
+    : client.call(PutBucketQuota, { bucket, body: { bytes: size ?? null, objects: objects ?? null } }));
+  printResult(context, quota, [formatQuota(quota)]);
+}
+
+async function runSandbox(context: CommandContext, bucket: string, { exempt, clear }: BucketFlags): Promise<void> {
+  const client = new NodeClient(context);
+  const wanted = clear ? [] : exempt?.split(',');
+  if (wanted !== undefined) await client.call(PutBucketSandbox, { bucket, body: { exemptHosts: wanted } });
+  if (wanted?.length)
+    printNotice(
+      context.deps.terminal,
+      'Anyone who may upload to this bucket can run scripts under these hosts. A host that has served an exempt ' +
+        'object can never serve the console, even after --clear.',
+    );
+  const result = wanted === undefined ? await client.call(GetBucketSandbox, { bucket }) : { exemptHosts: wanted };
+  const hosts = result.exemptHosts.join(', ');
+  printResult(context, result, [hosts === '' ? 'sandboxed under every host' : `sandboxed, except under ${hosts}`]);
+}
+
+/** `used.counted` is the API's field name for the time at which usage was measured. */
+function formatQuota({ bytes, objects, used }: QuotaJson): string {
+  if (bytes === null && objects === null)
+    return used === null ? 'no quota' : `no quota, ${formatUsage(used)}, as of ${used.counted}`;
+  return [
+    ...(bytes === null ? [] : [`${used ? `${formatBytes(used.bytes)} of ` : ''}${formatBytes(bytes)}`]),
+    ...(objects === null ? [] : [`${used ? `${used.objects} of ` : ''}${formatObjectCount(objects)}`]),
+    used === null ? 'usage not measured yet' : `as of ${used.counted}`,
+  ].join(', ');
+}

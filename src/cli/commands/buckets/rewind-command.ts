@@ -1,0 +1,124 @@
+/** `dht rewind`: returns a versioned bucket to an earlier state. The nodes do the work, one page per request. */
+import { InvalidArgumentError, type Command } from 'commander';
+import { z } from 'zod';
+import { REWIND_OUTCOMES, type RewindOutcome, type RewindPageJson } from '../../../common/domain/http/api-types.ts';
+import { RewindBucket, StartRewind } from '../../../common/operations/buckets.ts';
+import type { CommandContext } from '../command-context.ts';
+import { CommandFailure, createUsageError, EXIT, ReportedFailure } from '../exit-code.ts';
+import { NodeClient } from '../connection/node-client.ts';
+import { CLEAR_LINE, printNotice, printResult } from '../output.ts';
+import { readWithRetries } from '../objects/retries.ts';
+import { parsePrefix } from '../objects/s3-uri.ts';
+
+interface RewindFlags {
+  readonly to: { readonly utc: string; readonly isAge: boolean };
+  readonly dryRun?: boolean;
+  readonly deleteNewer?: boolean;
+  readonly resume?: string;
+}
+
+type Counts = Record<RewindOutcome, number>;
+
+const PROGRESS_INTERVAL_MS = 5_000;
+/** The start and each page can take five seconds in a healthy cluster. */
+const SLOW_RESPONSE_MS = 15_000;
+const UNIT_MS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+const EXPLANATIONS: Partial<Record<RewindOutcome, string>> = {
+  newer:
+    'newer: the key has no version from that time. Either it was created later, or its history has expired or was ' +
+    'deleted. It stays as it is; --delete-newer adds a delete marker.',
+  conflict: 'conflict: the key was written after the rewind began. It stays as it is.',
+  missing: 'missing: the version from that time has expired or was deleted. Only older and newer ones remain.',
+};
+
+export function registerRewindCommand(program: Command, context: CommandContext): void {
+  program
+    .command('rewind')
+    .argument('<bucket[/prefix]>', '[s3://]BUCKET[/PREFIX]', parsePrefix)
+    .description('return a versioned bucket to an earlier state, by adding versions and delete markers')
+    .requiredOption('--to <time>', 'a time such as 2026-12-30T14:00:00Z, or an age such as 90m, 6h or 2d', (text) =>
+      parseTime(text, context.deps.clock.wallNow()),
+    )
+    .option('--dry-run', 'list the changes without making them')
+    .option('--delete-newer', 'add a delete marker to each key whose oldest version is newer than the time')
+    .option('--resume <id>', 'continue a rewind, and keep all writes since it first began')
+    .action((path: string, flags: RewindFlags) => rewind(context, path, flags));
+}
+
+/** A time without a zone is rejected, because a wrong guess would select a state that is hours off. */
+function parseTime(text: string, nowMs: number): RewindFlags['to'] {
+  const [, count, unit = ''] = /^(\d{1,6})([smhd])$/.exec(text) ?? [];
+  if (count !== undefined)
+    return { utc: new Date(nowMs - Number(count) * (UNIT_MS[unit] ?? 0)).toISOString(), isAge: true };
+  const time = text.replace(/(?<=T\d\d:\d\d)(?=[Z+-])/, ':00');
+  if (z.iso.datetime({ offset: true }).safeParse(time).success)
+    return { utc: new Date(time).toISOString(), isAge: false };
+  throw new InvalidArgumentError('Expected a time with a zone, such as 2026-12-30T14:00:00Z, or an age such as 90m.');
+}
+
+async function rewind(context: CommandContext, path: string, flags: RewindFlags): Promise<void> {
+  const { terminal, clock } = context.deps;
+  const { dryRun = false, deleteNewer = false, resume } = flags;
+  const { utc: to, isAge } = flags.to;
+  const [, bucket, prefix = ''] = /^([^/]+)(?:\/(.*))?$/s.exec(path) ?? [];
+  if (bucket === undefined) throw createUsageError('expected BUCKET or BUCKET/PREFIX');
+  if (dryRun && resume !== undefined) throw createUsageError('--resume cannot be combined with --dry-run');
+  // An age selects a later state each time that it is used.
+  if (isAge && resume !== undefined)
+    throw createUsageError('--resume needs the time that the rewind printed, not an age');
+  if (isAge && dryRun) printNotice(terminal, `to rewind to the state of this preview, use --to ${to}`);
+  const client = new NodeClient(context, SLOW_RESPONSE_MS);
+  const start =
+    dryRun || resume !== undefined
+      ? null
+      : await readWithRetries(clock, () => client.call(StartRewind, { bucket, body: { prefix, to } }));
+  const id = resume ?? start?.id ?? null;
+  const resumeHint = `repeat the command with --to ${to} --resume ${id ?? ''}`;
+  if (start !== null) {
+    printNotice(terminal, `rewinding to ${to}; to undo it, rewind with --to ${start.started}`);
+    printNotice(terminal, `after an interruption, ${resumeHint}`);
+  }
+  const counts = Object.fromEntries(REWIND_OUTCOMES.map((outcome) => [outcome, 0])) as Counts;
+  let cursor: string | null = null;
+  let reportedAt = clock.monotonicNow();
+  do {
+    const body = { prefix, to, id, dryRun, deleteNewer, cursor };
+    const page: RewindPageJson = await readWithRetries(clock, () => client.call(RewindBucket, { bucket, body })).catch(
+      (error: unknown) => {
+        if (dryRun || !(error instanceof CommandFailure) || !error.isRetryable) throw error;
+        // Exit code 5 would claim that nothing was changed.
+        throw new CommandFailure(
+          EXIT.UNKNOWN,
+          `${error.message}; the rewind is incomplete, so ${resumeHint}`,
+          error.code,
+        );
+      },
+    );
+    if (terminal.isInteractive) terminal.printToStderr(CLEAR_LINE);
+    counts.unchanged += page.unchanged;
+    for (const entry of page.keys) {
+      counts[entry.outcome]++;
+      const detail = entry.error === undefined ? '' : `  ${entry.error.detail} (${entry.error.code})`;
+      printResult(context, entry, [`${entry.outcome.padEnd(8)}  ${entry.key}${detail}`]);
+    }
+    ({ cursor } = page);
+    if (cursor !== null && terminal.isInteractive) terminal.printToStderr(summarize(counts));
+    else if (cursor !== null && clock.monotonicNow() - reportedAt >= PROGRESS_INTERVAL_MS) {
+      printNotice(terminal, `so far ${summarize(counts)}`);
+      reportedAt = clock.monotonicNow();
+    }
+  } while (cursor !== null);
+  printResult(context, { bucket, prefix, to, dryRun, id, started: start?.started, counts }, [
+    `${dryRun ? 'dry run, nothing was changed. ' : ''}${summarize(counts)}`,
+    ...REWIND_OUTCOMES.flatMap((outcome) => (counts[outcome] > 0 ? (EXPLANATIONS[outcome] ?? []) : [])),
+  ]);
+  const failedCount = counts.missing + counts.denied + counts.failed;
+  const hint = dryRun || failedCount === counts.missing ? '' : `; to retry, ${resumeHint}`;
+  if (failedCount > 0) throw new ReportedFailure(EXIT.ERROR, `${failedCount} of the keys cannot be rewound${hint}`);
+}
+
+function summarize(counts: Counts): string {
+  const total = Object.values(counts).reduce((sum, count) => sum + count);
+  const parts = REWIND_OUTCOMES.flatMap((outcome) => (counts[outcome] > 0 ? `${counts[outcome]} ${outcome}` : []));
+  return `${total} ${total === 1 ? 'key' : 'keys'}${total > 0 ? ': ' : ''}${parts.join(', ')}`;
+}

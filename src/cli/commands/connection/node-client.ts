@@ -1,0 +1,404 @@
+import type { z } from 'zod';
+import { receiptSchema, type ListPageJson } from '../../../common/domain/http/api-types.ts';
+import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
+import { IdempotencyKeyGenerator } from '../../../common/domain/registers/operation-key.ts';
+import { ApiClient } from '../../../common/operations/client.ts';
+import { GetObject, ListObjects } from '../../../common/operations/objects.ts';
+import {
+  encodeRequest,
+  type EncodedRequest,
+  type Input,
+  type Operation,
+  type Output,
+} from '../../../common/operations/operation.ts';
+import {
+  NoResponseError,
+  type HttpDownload,
+  type HttpRequest,
+  type HttpResponse,
+} from '../../../common/ports/http-client.ts';
+import { FileChangedError, type OpenFile } from '../../../common/ports/local-files.ts';
+import { signWithAccessKey } from '../../../common/s3-client/signing.ts';
+import { parseXmlResponse, type ResponseElement } from '../../../common/s3-client/xml-response.ts';
+import type { CommandContext } from '../command-context.ts';
+import {
+  formatAuthorization,
+  resolveAdminUrl,
+  resolveClusterSecret,
+  resolveGatewayCredentials,
+  resolveGatewayUrl,
+  type GatewayCredentials,
+  type TargetPort,
+} from './connection-settings.ts';
+import { CommandFailure, createUsageError, EXIT } from '../exit-code.ts';
+import { HttpStatusError, parseJsonResponse, toStatusError } from './node-response.ts';
+import { printNotice } from '../output.ts';
+import { readWithRetries, writeWithRetries } from '../objects/retries.ts';
+import { rejectDotSegments } from '../objects/s3-uri.ts';
+
+/** Longer than the server's deadline for any operation (30 s). */
+const IDLE_TIMEOUT_MS = 45_000;
+/** Replicas sync a large body to disk before the node responds. */
+const UPLOAD_IDLE_TIMEOUT_MS = 120_000;
+const SLOW_RESPONSE_WARNING_MS = 5_000;
+const MAX_ERROR_BODY_BYTES = 64 * 1024;
+const STS_VERSION = '2011-06-15';
+
+const putResultSchema = receiptSchema.pick({
+  name: true,
+  size: true,
+  sha256: true,
+  owner: true,
+  replicationFactor: true,
+  durableCopies: true,
+});
+export type PutResultJson = z.infer<typeof putResultSchema>;
+
+type Headers = HttpRequest['headers'];
+type Method = HttpRequest['method'];
+
+export interface FileUpload {
+  readonly contentType: string;
+  /** Called once per attempt. */
+  readonly open: () => Promise<OpenFile>;
+  /** Reports the bytes sent since the last call. After a failed attempt, a negative count undoes its progress. */
+  readonly onBytes: (bytes: number) => void;
+}
+
+/** Client for a node's gateway and admin APIs. All methods throw CommandFailure. */
+export class NodeClient extends ApiClient {
+  readonly #context: CommandContext;
+  readonly #idempotencyKeys: IdempotencyKeyGenerator;
+  readonly #credentials: Partial<Record<TargetPort, Promise<GatewayCredentials | null>>> = {};
+  /** Null until a request has been sent to the admin port. */
+  #adminUrl: string | null = null;
+  #hasWarnedSlow = false;
+  readonly #slowResponseMs: number;
+
+  /** @param slowResponseMs - How long a response may take before a notice is printed. */
+  constructor(context: CommandContext, slowResponseMs = SLOW_RESPONSE_WARNING_MS) {
+    super();
+    this.#slowResponseMs = slowResponseMs;
+    this.#context = context;
+    this.#idempotencyKeys = new IdempotencyKeyGenerator(context.deps);
+  }
+
+  get #gatewayUrl(): string {
+    return resolveGatewayUrl(this.#context);
+  }
+
+  async put(name: string, upload: FileUpload): Promise<PutResultJson> {
+    const url = this.#toObjectUrl(name);
+    let lastFailure: CommandFailure | null = null;
+    // If the source cannot be reopened for a retry, report the failure that caused the retry.
+    const open = (): Promise<OpenFile> =>
+      upload.open().catch((error: unknown) => {
+        // If the previous attempt had an unknown outcome, the retry loop reports that.
+        if (lastFailure === null || lastFailure.exitCode === EXIT.UNKNOWN) throw error;
+        const { exitCode, message, code } = lastFailure;
+        throw new CommandFailure(exitCode, `${message}; ${getErrorMessage(error)}`, code);
+      });
+    const response = await this.#write((headers) =>
+      this.#upload(url, headers, { ...upload, open }).catch((error: unknown) => {
+        if (error instanceof CommandFailure) lastFailure = error;
+        throw error;
+      }),
+    );
+    return parseJsonResponse(putResultSchema, response, this.#gatewayUrl);
+  }
+
+  /** Sends a file as the body of an idempotent PUT to the admin port. */
+  async callWithFile<O extends Operation & { readonly output: z.ZodType }>(
+    operation: O,
+    input: Input<O>,
+    upload: FileUpload,
+  ): Promise<Output<O>> {
+    const origin = this.#getAdminUrl();
+    const url = origin + encodeRequest(operation, input).target;
+    const response = await this.#sendIdempotentToAdmin((auth) => this.#upload(url, auth, upload));
+    return parseJsonResponse(operation.output, response, origin) as Output<O>;
+  }
+
+  /** Starts a download. Does not retry. */
+  async get(name: string, headers: Headers): Promise<HttpDownload> {
+    const request = createRequest('GET', this.#toObjectUrl(name), { ...(await this.#getUserAuth()), ...headers });
+    return await this.#execute(request, () => this.#context.deps.http.download(request));
+  }
+
+  /** Opens an event stream of the gateway. Does not retry. The caller must cancel the stream. */
+  async openStream<O extends Operation>(operation: O, input: Input<O>): Promise<HttpDownload['body']> {
+    const origin = this.#gatewayUrl;
+    const request = createRequest('GET', origin + encodeRequest(operation, input).target, await this.#getUserAuth());
+    const { headers, body } = await this.#execute(request, () => this.#context.deps.http.download(request));
+    if (headers.get('content-type')?.startsWith('text/event-stream') === true) return body;
+    body.cancel();
+    throw new CommandFailure(EXIT.ERROR, `unexpected response from ${origin}; check the URL and the node's version`);
+  }
+
+  /** Deletes an object and returns whether it existed. */
+  async remove(name: string): Promise<boolean> {
+    const url = this.#toObjectUrl(name);
+    let response: HttpResponse;
+    try {
+      response = await this.#write((headers) => this.#send('DELETE', url, { ...headers, 'if-match': '*' }));
+    } catch (error) {
+      if (!(error instanceof CommandFailure && error.code === 'DHT_ERR_PRECONDITION_FAILED')) throw error;
+      // The object does not exist. If an earlier attempt had an unknown outcome, assume that it deleted the object.
+      return error.exitCode === EXIT.UNKNOWN;
+    }
+    // Accept only 204, because an unrelated web server at this URL may return 200 for any request.
+    if (response.status !== 204) throw toStatusError(response, this.#gatewayUrl, true);
+    return true;
+  }
+
+  async *list(prefix: string, delimiter = ''): AsyncGenerator<ListPageJson> {
+    let cursor: string | undefined;
+    do {
+      const input = { prefix: prefix || undefined, delimiter: delimiter || undefined, cursor };
+      const page = await readWithRetries(this.#context.deps.clock, () => this.call(ListObjects, input));
+      yield page;
+      cursor = page.cursor;
+    } while (cursor !== undefined);
+  }
+
+  /** Fails if the bucket is known not to exist. A /v1 listing would only be empty. */
+  async requireBucket(bucket: string): Promise<void> {
+    await this.callS3('GET', `/${encodeURIComponent(bucket)}?location`).catch((error: unknown) => {
+      if (!(error instanceof HttpStatusError)) throw error;
+      // A user may have access to objects but not to their bucket, so other errors are left to the actual requests.
+      if (error.exitCode === EXIT.ABSENT) throw new CommandFailure(EXIT.ABSENT, `${bucket}: ${error.message}`);
+    });
+  }
+
+  /** Sends an S3 request without a body. Does not retry. */
+  async callS3(method: Method, path: string): Promise<HttpResponse> {
+    return await this.#send(method, this.#gatewayUrl + path, await this.#getUserAuth());
+  }
+
+  /** Sends a signed STS request, with retries, and returns its Result element. */
+  async callSts(action: string, parameters: Readonly<Record<string, string>>): Promise<ResponseElement> {
+    const credentials = await this.#getCredentials();
+    const [, id = '', secret] = /^([^:]*):(.*)$/.exec(credentials?.token ?? '') ?? [];
+    if (credentials === null || secret === undefined)
+      throw createUsageError('this command needs an access key; set DHT_TOKEN=ACCESS_KEY:SECRET_KEY');
+    const query = new URLSearchParams({ Action: action, Version: STS_VERSION, ...parameters }).toString();
+    const url = `${this.#gatewayUrl}/?${query.replaceAll('+', '%20')}`;
+    const request = createRequest('GET', url, toSessionHeader(credentials));
+    const { headers } = signWithAccessKey(
+      request,
+      { id, secret },
+      'us-east-1',
+      this.#context.deps.clock.wallNow(),
+      'sts',
+    );
+    const result = parseXmlResponse((await this.#read(url, headers)).body)?.children.find(
+      ({ name }) => name === `${action}Result`,
+    );
+    if (result !== undefined) return result;
+    throw new CommandFailure(
+      EXIT.ERROR,
+      `unexpected response from ${this.#gatewayUrl}; check the URL and the node's version`,
+    );
+  }
+
+  /** Does not retry requests to the gateway, or changes to the cluster's membership. */
+  protected async send(
+    { port, permission }: Operation,
+    { method, target, body }: EncodedRequest,
+    schema: z.ZodType | undefined,
+  ): Promise<unknown> {
+    const origin = port === 'admin' ? this.#getAdminUrl() : this.#gatewayUrl;
+    const headers: Headers = body === undefined ? {} : { 'content-type': 'application/json' };
+    const send = (auth: Headers): Promise<HttpResponse> =>
+      this.#send(method, origin + target, { ...headers, ...auth }, body);
+    let response: HttpResponse;
+    if (port !== 'admin') response = await send(await this.#getUserAuth());
+    else if (permission === 'operator' && method !== 'GET')
+      response = await send((await this.#getAdminAuth()) ?? (await this.#getUserAuth('admin')));
+    else response = await this.#sendIdempotentToAdmin(send);
+    return schema && parseJsonResponse(schema, response, origin);
+  }
+
+  /**
+   * Retries. The privileged operator token is sent only if the environment's token is unusable, or if the node rejects
+   * the user's token or responds with 503, as it does if it needs a quorum to verify that token.
+   */
+  async #sendIdempotentToAdmin(send: (auth: Headers) => Promise<HttpResponse>): Promise<HttpResponse> {
+    const userAuth = await this.#getUserAuth('admin').catch(async (error: unknown) => {
+      // A pod's DHT_TOKEN_FILE is missing until the root key is in the Secret, which may take a recovery.
+      const { token, tokenFile } = this.#context.flags;
+      const fallback = (token ?? tokenFile) === undefined ? await this.#getAdminAuth() : null;
+      if (fallback === null) throw error;
+      return fallback;
+    });
+    let adminAuth: Headers | null = null;
+    return await readWithRetries(this.#context.deps.clock, () =>
+      send(adminAuth ?? userAuth).catch(async (error: unknown) => {
+        if (adminAuth !== null || !isAuthenticationFailure(error)) throw error;
+        adminAuth = await this.#getAdminAuth();
+        if (adminAuth === null) throw error;
+        return await send(adminAuth);
+      }),
+    );
+  }
+
+  #getAdminUrl(): string {
+    return (this.#adminUrl ??= resolveAdminUrl(this.#context));
+  }
+
+  async #getUserAuth(port?: TargetPort): Promise<Headers> {
+    const credentials = await this.#getCredentials(port);
+    return credentials === null
+      ? {}
+      : { authorization: formatAuthorization(credentials), ...toSessionHeader(credentials) };
+  }
+
+  #getCredentials(port: TargetPort = 'gateway'): Promise<GatewayCredentials | null> {
+    return (this.#credentials[port] ??= resolveGatewayCredentials(this.#context, port));
+  }
+
+  /** Returns null if no cluster secret is configured. */
+  async #getAdminAuth(): Promise<Headers | null> {
+    const secret = await resolveClusterSecret(this.#context);
+    return secret === null ? null : { authorization: `Bearer ${this.#context.deps.adminToken(secret)}` };
+  }
+
+  #toObjectUrl(name: string): string {
+    rejectDotSegments(name);
+    return this.#gatewayUrl + encodeRequest(GetObject, { name }).target;
+  }
+
+  #read(url: string, headers: Headers): Promise<HttpResponse> {
+    return readWithRetries(this.#context.deps.clock, () => this.#send('GET', url, headers));
+  }
+
+  async #write(send: (headers: Headers) => Promise<HttpResponse>): Promise<HttpResponse> {
+    const auth = await this.#getUserAuth();
+    return await writeWithRetries({ clock: this.#context.deps.clock, keys: this.#idempotencyKeys }, (key) =>
+      send(key === null ? auth : { ...auth, 'idempotency-key': key }),
+    );
+  }
+
+  async #upload(url: string, headers: Headers, { contentType, open, onBytes }: FileUpload): Promise<HttpResponse> {
+    const file = await open();
+    let sentBytes = 0;
+    let isFullySent = file.size === 0;
+    let readError: CommandFailure | null = null;
+    const readChunk = async (onActivity: () => void): Promise<Buffer | null> => {
+      try {
+        const chunk = await file.next();
+        onActivity();
+        sentBytes += chunk?.length ?? 0;
+        isFullySent = chunk === null || sentBytes === file.size;
+        onBytes(chunk?.length ?? 0);
+        return chunk;
+      } catch (error) {
+        readError = new CommandFailure(EXIT.ERROR, getErrorMessage(error), null, error instanceof FileChangedError);
+        throw readError;
+      }
+    };
+    const request = {
+      method: 'PUT',
+      url,
+      headers: { ...headers, 'content-type': contentType },
+      size: file.size,
+      idleTimeoutMs: UPLOAD_IDLE_TIMEOUT_MS,
+    } as const;
+    try {
+      return await this.#execute(
+        request,
+        (onActivity) => this.#context.deps.http.upload({ ...request, source: { next: () => readChunk(onActivity) } }),
+        () => isFullySent,
+      );
+    } catch (error) {
+      onBytes(-sentBytes);
+      throw readError ?? error;
+    } finally {
+      // The file is read-only, so a failed close loses nothing.
+      await file.close().catch(() => undefined);
+    }
+  }
+
+  #send(method: Method, url: string, headers: Headers, body?: unknown): Promise<HttpResponse> {
+    const request = createRequest(method, url, headers, body);
+    return this.#execute(request, () => this.#context.deps.http.send(request));
+  }
+
+  /**
+   * Sends one request and returns its 2xx response.
+   *
+   * @param send - Calls `onActivity` whenever it sends data, which postpones the slow-response warning.
+   * @param isFullySent - A write whose body was not sent completely cannot have been applied.
+   */
+  async #execute<T extends HttpResponse | HttpDownload>(
+    request: Pick<HttpRequest, 'method' | 'url' | 'headers'>,
+    send: (onActivity: () => void) => Promise<T>,
+    isFullySent = () => true,
+  ): Promise<T> {
+    const { method, url } = request;
+    const { origin } = new URL(url);
+    const isWrite = method !== 'GET';
+    const startTimer = () => this.#context.deps.clock.after(this.#slowResponseMs, () => this.#warnSlow(origin));
+    let timer = startTimer();
+    let isPending = true;
+    let response: T;
+    try {
+      response = await send(() => {
+        timer.cancel();
+        if (isPending) timer = startTimer();
+      });
+    } catch (error) {
+      const isWriteSent = isWrite && (!(error instanceof NoResponseError) || error.mayHaveArrived);
+      const isUnknown = isWriteSent && isFullySent();
+      const isUnreachable = error instanceof NoResponseError && !error.mayHaveArrived;
+      const isAdmin = this.#adminUrl !== null && url.startsWith(`${this.#adminUrl}/`);
+      const advice = isUnreachable ? `; check ${isAdmin ? '--admin-url or DHT_ADMIN_URL' : '--url or DHT_URL'}` : '';
+      const message = getErrorMessage(error) + (isUnknown ? '; the write may or may not have been applied' : advice);
+      throw new CommandFailure(isUnknown ? EXIT.UNKNOWN : EXIT.UNAVAILABLE, message, null, isWriteSent);
+    } finally {
+      isPending = false;
+      timer.cancel();
+    }
+    const { status, headers, body } = response;
+    if (status >= 200 && status < 300) return response;
+    const rejection = { status, headers, body: await readErrorBody(body) };
+    throw toStatusError(rejection, origin, isWrite && isFullySent(), !('authorization' in request.headers));
+  }
+
+  #warnSlow(origin: string): void {
+    if (this.#hasWarnedSlow) return;
+    this.#hasWarnedSlow = true;
+    printNotice(
+      this.#context.deps.terminal,
+      `still waiting for ${origin} after ${this.#slowResponseMs / 1000} s; "dht status" shows cluster health`,
+    );
+  }
+}
+
+function toSessionHeader({ sessionToken }: GatewayCredentials): Headers {
+  return sessionToken === undefined ? {} : { 'x-amz-security-token': sessionToken };
+}
+
+function isAuthenticationFailure(error: unknown): boolean {
+  if (!(error instanceof HttpStatusError) || error.problem === null) return false;
+  return error.code === 'DHT_ERR_UNAUTHORIZED' || error.response.status === 503;
+}
+
+function createRequest(method: Method, url: string, headers: Headers, json?: unknown): HttpRequest {
+  const body = json === undefined ? null : Buffer.from(JSON.stringify(json));
+  return { method, url, headers, body, idleTimeoutMs: IDLE_TIMEOUT_MS };
+}
+
+/** Buffers an error body. The result is truncated if the body is too long or the connection fails. */
+async function readErrorBody(body: Buffer | HttpDownload['body']): Promise<Buffer> {
+  if (Buffer.isBuffer(body)) return body;
+  const chunks: Buffer[] = [];
+  for (let size = 0; size < MAX_ERROR_BODY_BYTES;) {
+    const chunk = await body.next().catch(() => null);
+    if (chunk === null) break;
+    chunks.push(chunk);
+    size += chunk.length;
+  }
+  body.cancel();
+  return Buffer.concat(chunks);
+}

@@ -1,0 +1,117 @@
+/** Converts HTTP responses to validated values or to errors with an exit code. */
+import type { z } from 'zod';
+import { parseProblem, type ProblemDocument } from './problem-document.ts';
+import type { HttpResponse } from '../../../common/ports/http-client.ts';
+import { CommandFailure, EXIT, type ExitCode } from '../exit-code.ts';
+
+const CREDENTIALS_HINT =
+  'Check DHT_TOKEN or MINIO_ROOT_PASSWORD; a replaced root key stays revoked. Status and recovery also accept the ' +
+  'cluster secret (--cluster-secret-file), even without a quorum. If the cluster has no administrator, restart a ' +
+  'node with DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY set.';
+const ANONYMOUS_HINT =
+  'No credentials were sent. Export DHT_TOKEN=ACCESS_KEY:SECRET_KEY or, for a local "dht server", its ' +
+  'MINIO_ROOT_USER and MINIO_ROOT_PASSWORD.';
+const BUCKET_HINT = '"dht ls" lists the buckets, and "dht bucket add NAME" creates one.';
+
+export class HttpStatusError extends CommandFailure {
+  /** The parsed application/problem+json body, or null if the body has another format. */
+  readonly problem: ProblemDocument | null;
+  readonly response: HttpResponse;
+
+  constructor(
+    exitCode: ExitCode,
+    message: string,
+    isRetryable: boolean,
+    problem: ProblemDocument | null,
+    response: HttpResponse,
+  ) {
+    super(exitCode, message, problem?.code ?? null, isRetryable);
+    this.problem = problem;
+    this.response = response;
+  }
+}
+
+/** @param mayHaveApplied - Whether the request was a write and was sent completely. */
+export function toStatusError(
+  response: HttpResponse,
+  origin: string,
+  mayHaveApplied: boolean,
+  isAnonymous = false,
+): HttpStatusError {
+  const problem = parseProblem(response.body);
+  if (problem === null) return parseS3Error(response, isAnonymous) ?? toProxyError(response, origin, mayHaveApplied);
+  const { code, title, detail, requestId, retryable } = problem;
+  // A detail that S3 clients also get, or that was withheld, can already start with the title.
+  const parts = detail.startsWith(title) ? [detail] : [title, detail];
+  const summary = parts.filter((part) => part !== '').join(': ') || `HTTP status ${response.status}`;
+  const hint = findHint(detail.startsWith('NoSuchBucket') ? 'NoSuchBucket' : code, isAnonymous);
+  const message = `${appendHint(summary, hint)} (${code}, request ${requestId || '?'})`;
+  return new HttpStatusError(toExitCode(response.status, problem), message, retryable, problem, response);
+}
+
+/** Returns the next step for a /v1 or S3 error code, if there is one. */
+function findHint(code: string, isAnonymous: boolean): string | null {
+  if (code === 'NoSuchBucket') return BUCKET_HINT;
+  if (isAnonymous && (code === 'DHT_ERR_UNAUTHORIZED' || code === 'AccessDenied')) return ANONYMOUS_HINT;
+  return code === 'DHT_ERR_UNAUTHORIZED' ? CREDENTIALS_HINT : null;
+}
+
+function appendHint(message: string, hint: string | null): string {
+  return hint === null ? message : `${message.replace(/\.$/, '')}. ${hint}`;
+}
+
+function toExitCode(status: number, { code, outcome }: ProblemDocument): ExitCode {
+  if (outcome === 'unknown') return EXIT.UNKNOWN;
+  if (code === 'DHT_ERR_NOT_FOUND') return EXIT.ABSENT;
+  if (status === 409 || status === 412) return EXIT.CONFLICT;
+  if (status === 503) return EXIT.UNAVAILABLE;
+  return EXIT.ERROR;
+}
+
+/** Bucket and session commands use the S3 and STS APIs, whose errors are XML. Returns null for any other body. */
+function parseS3Error(response: HttpResponse, isAnonymous: boolean): HttpStatusError | null {
+  const [, code, message = ''] =
+    /<Error\b[^>]*>(?:<Type>\w+<\/Type>)?<Code>(\w+)<\/Code><Message>([^<]*)/.exec(response.body.toString('utf8')) ??
+    [];
+  if (code === undefined) return null;
+  const { status } = response;
+  const exitCode = { 404: EXIT.ABSENT, 409: EXIT.CONFLICT, 503: EXIT.UNAVAILABLE }[status] ?? EXIT.ERROR;
+  return new HttpStatusError(
+    exitCode,
+    `${appendHint(message, findHint(code, isAnonymous))} (${code})`,
+    status === 503,
+    null,
+    response,
+  );
+}
+
+/** Handles a response from a proxy or an unrelated server. After a 5xx, a forwarded write may have been applied. */
+function toProxyError(response: HttpResponse, origin: string, mayHaveApplied: boolean): HttpStatusError {
+  const { status } = response;
+  const message = `HTTP status ${status} from ${origin} did not come from a dht node; check the URL and any proxy`;
+  if (status >= 500 && mayHaveApplied)
+    return new HttpStatusError(
+      EXIT.UNKNOWN,
+      `${message}; the write may or may not have been applied`,
+      true,
+      null,
+      response,
+    );
+  const isTransient = status >= 502 && status <= 504;
+  return new HttpStatusError(isTransient ? EXIT.UNAVAILABLE : EXIT.ERROR, message, isTransient, null, response);
+}
+
+/**
+ * Validates a JSON response. The result keeps fields that are not in `schema`, so that `--json` prints them too.
+ *
+ * @throws CommandFailure if the body is not JSON or does not match the schema.
+ */
+export function parseJsonResponse<T>(schema: z.ZodType<T>, { body }: HttpResponse, origin: string): T {
+  try {
+    const value: unknown = JSON.parse(body.toString('utf8'));
+    schema.parse(value);
+    return value as T;
+  } catch {
+    throw new CommandFailure(EXIT.ERROR, `unexpected response from ${origin}; check the URL and the node's version`);
+  }
+}

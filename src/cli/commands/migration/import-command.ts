@@ -1,0 +1,124 @@
+/** `dht import`: copies buckets with their history from another S3 server. See docs/internals/import.md. */
+import { Option, type Command } from 'commander';
+import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
+import { MAX_IAM_EXPORT_BYTES } from '../../../common/domain/limits.ts';
+import { ImportIam } from '../../../common/operations/identities.ts';
+import { importBuckets } from '../../../migration/copy/bucket-import.ts';
+import { describeCredential, Endpoint } from '../../../migration/copy/endpoint.ts';
+import { estimateOutage, readIndexCapacity } from '../../../migration/copy/estimates.ts';
+import { importIam, reportBucketDenials, type IamUpload } from '../../../migration/copy/iam-upload.ts';
+import type { ImportReport } from '../../../migration/copy/report.ts';
+import { createRun, type ImportOptions, type ImportRun } from '../../../migration/copy/run.ts';
+import { S3Source } from '../../../migration/sources/s3/s3-source.ts';
+import type { CommandContext } from '../command-context.ts';
+import {
+  parseBaseUrl,
+  resolveCustomerKeys,
+  resolveGatewayCredentials,
+  resolveGatewayToken,
+  resolveGatewayUrls,
+  resolveSourceKey,
+} from '../connection/connection-settings.ts';
+import { CommandFailure, createUsageError, EXIT } from '../exit-code.ts';
+import { ReportPrinter } from './import-printer.ts';
+import { NodeClient } from '../connection/node-client.ts';
+import { HttpStatusError } from '../connection/node-response.ts';
+import { collectValues, createIntegerParser, parseNonEmpty } from '../option-parsers.ts';
+import { readWithRetries } from '../objects/retries.ts';
+
+interface ImportFlags extends ImportOptions {
+  readonly inspect: boolean;
+  readonly from?: string;
+  readonly fromKeyFile?: string;
+  readonly fromRegion: string;
+  readonly sseCKeyFile?: string;
+  readonly iam?: string;
+  readonly iamRootUser?: string;
+}
+
+export function registerImportCommand(program: Command, context: CommandContext): void {
+  program
+    .command('import')
+    .summary('copy buckets with their history from MinIO or another S3 server')
+    .description(
+      'Copy buckets with their settings and all versions from MinIO or another S3 server. Run it again to resume or ' +
+        'to copy later changes. Requires the admin role. Repeat --url to use several gateways.',
+    )
+    .option('--from <url>', 'S3 endpoint of the source')
+    .option('--from-key-file <file>', "file with the source's ACCESS_KEY:SECRET_KEY (or env: DHT_IMPORT_KEY)")
+    .option('--from-region <region>', 'region of the source', parseNonEmpty, 'us-east-1')
+    .option('--bucket <name>', 'import only this bucket; may be repeated', collectValues)
+    .option('--sse-c-key-file <file>', 'file with the SSE-C keys of the source, one per line in base64')
+    .option('--concurrency <count>', 'number of keys to copy at once', createIntegerParser(1, 256), 16)
+    .option('--no-lifecycle', 'do not copy lifecycle rules yet; use it until the last run')
+    .option('--no-inspect', "do not search MinIO's drives for keys that it does not list")
+    .option('--delete', 'delete imported versions that the source no longer has')
+    .option('--verify-metadata', 'check every version and key, even if the listings show no change')
+    .option('--verify-data', 'like --verify-metadata, and also compare the bytes of every version')
+    .addOption(
+      new Option(
+        '--trust-listing',
+        'skip unchanged versions even if the source does not list their tags and locks',
+      ).conflicts(['verifyMetadata', 'verifyData']),
+    )
+    .option('--iam <file>', 'also import users, keys and policies from "mc admin cluster iam export"', parseNonEmpty)
+    .option('--iam-root-user <name>', "MinIO's root user (default: the source's access key)", parseNonEmpty)
+    .option('--dry-run', 'print what would change')
+    .action((flags: ImportFlags) => runImport(context, flags));
+}
+
+async function runImport(context: CommandContext, flags: ImportFlags): Promise<void> {
+  const { iam, iamRootUser, dryRun = false } = flags;
+  if (iam === undefined && iamRootUser !== undefined) throw createUsageError('--iam-root-user requires --iam');
+  const printer = new ReportPrinter(context, dryRun);
+  const { report } = printer;
+  const isIamOnly = iam !== undefined && flags.from === undefined && flags.bucket === undefined;
+  const run = isIamOnly ? null : await prepareRun(context, flags, report);
+  const sourceRootUser = iamRootUser ?? run?.sourceKeyId;
+  await printer.track(async () => {
+    const users = iam === undefined ? null : await readIamExport(context, iam);
+    // Users come first, because bucket policies can name them.
+    if (users !== null) await importIam(users, { dryRun, sourceRootUser }, report);
+    if (run === null) return;
+    const startMs = run.clock.monotonicNow();
+    await importBuckets(run);
+    if (dryRun) printer.setOutage(estimateOutage(report, run.clock.monotonicNow() - startMs, flags.concurrency));
+    if (dryRun) printer.compareIndexCapacity(await readIndexCapacity(run));
+    if (users !== null) await reportBucketDenials(users, { sourceRootUser, policies: run.denials }, report);
+  });
+}
+
+async function readIamExport(context: CommandContext, path: string): Promise<IamUpload> {
+  const { files, clock } = context.deps;
+  const zip = await files.read(path, MAX_IAM_EXPORT_BYTES).catch((error: unknown) => {
+    throw new CommandFailure(EXIT.USAGE, `cannot read ${path}: ${getErrorMessage(error)}`);
+  });
+  const client = new NodeClient(context);
+  const nameKey = async (error: unknown): Promise<never> => {
+    if (!(error instanceof HttpStatusError) || ![401, 403].includes(error.response.status)) throw error;
+    const credentials = await resolveGatewayCredentials(context);
+    const key = describeCredential(credentials && { bearer: credentials.token });
+    throw new CommandFailure(error.exitCode, `destination: ${key}: ${error.message}`, error.code);
+  };
+  return { zip, send: (body) => readWithRetries(clock, () => client.call(ImportIam, { body })).catch(nameKey) };
+}
+
+async function prepareRun(
+  context: CommandContext,
+  flags: ImportFlags,
+  report: ImportReport,
+): Promise<ImportRun & { readonly sourceKeyId: string }> {
+  if (flags.from === undefined) throw createUsageError('--from is required');
+  const from = parseBaseUrl({ value: flags.from, source: '--from' });
+  const gateways = resolveGatewayUrls(context);
+  if (gateways.includes(from)) throw createUsageError('--from is the URL of this cluster; set --url or DHT_URL');
+  const key = await resolveSourceKey(context, flags.fromKeyFile);
+  // A signature could not cover streamed bodies, or metadata that is not UTF-8.
+  const bearer = await resolveGatewayToken(context);
+  const { clock } = context.deps;
+  const endpoint = new Endpoint(context.deps, 'source', [from], { key, region: flags.fromRegion });
+  const customerKeys = await resolveCustomerKeys(context, flags.sseCKeyFile);
+  const source = new S3Source({ clock, endpoint, report, customerKeys, inspect: flags.inspect });
+  const target = new Endpoint(context.deps, 'destination', gateways, bearer === null ? null : { bearer });
+  return { ...createRun({ clock, source, target, options: flags, report }), sourceKeyId: key.id };
+}

@@ -1,0 +1,66 @@
+/** `dht ls`: lists buckets, or objects by prefix, printing each page as it arrives. */
+import { Option, type Command } from 'commander';
+import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
+import { compareNames } from '../../../common/domain/registers/name-order.ts';
+import { printBuckets } from '../buckets/bucket-command.ts';
+import type { CommandContext } from '../command-context.ts';
+import { NodeClient } from '../connection/node-client.ts';
+import { parseNonEmpty } from '../option-parsers.ts';
+import { ResultWriter } from '../output.ts';
+import { parseS3Uri, S3_SCHEME } from './s3-uri.ts';
+
+const SIZE_WIDTH = '1023.9 KiB'.length;
+const TIME_WIDTH = '2026-01-01T00:00:00Z'.length;
+
+interface LsFlags {
+  readonly recursive?: boolean;
+  readonly delimiter?: string;
+}
+
+export function registerLsCommand(program: Command, context: CommandContext): void {
+  program
+    .command('ls [prefix]')
+    .description('list buckets, or the objects in s3://BUCKET[/PREFIX]')
+    .addOption(new Option('-r, --recursive', 'list all objects instead of one level').conflicts('delimiter'))
+    .option('--delimiter <text>', 'group keys into common prefixes (default for s3://: "/")', parseNonEmpty)
+    .action((target: string | undefined, flags: LsFlags) =>
+      list(context, target === S3_SCHEME ? undefined : target, flags),
+    );
+}
+
+async function list(context: CommandContext, target: string | undefined, flags: LsFlags): Promise<void> {
+  const { recursive, delimiter } = flags;
+  if (target === undefined && !recursive && delimiter === undefined) return await printBuckets(context);
+  const uri = parseS3Uri(target ?? '');
+  if (uri === null) return await listObjects(context, target ?? '', delimiter, 0);
+  await new NodeClient(context).requireBucket(uri.bucket);
+  if (recursive) await listObjects(context, uri.name, undefined, uri.bucket.length + 1);
+  else await listObjects(context, uri.name, delimiter ?? '/', uri.name.lastIndexOf('/') + 1);
+}
+
+/** @param nameOffset - How many leading characters of each name the text output omits. */
+async function listObjects(
+  context: CommandContext,
+  prefix: string,
+  delimiter: string | undefined,
+  nameOffset: number,
+): Promise<void> {
+  const results = new ResultWriter(context.deps.terminal, context.flags.json, true);
+  try {
+    for await (const { objects, commonPrefixes } of new NodeClient(context).list(prefix, delimiter)) {
+      const rows = [
+        ...objects.map((object) => ({
+          json: object,
+          name: object.name,
+          size: formatBytes(object.size),
+          time: `${object.modified.slice(0, 19)}Z`,
+        })),
+        ...commonPrefixes.map((name) => ({ json: { prefix: name }, name, size: '', time: '' })),
+      ];
+      for (const { json, name, size, time } of rows.sort((a, b) => compareNames(a.name, b.name)))
+        results.write(json, `${size.padStart(SIZE_WIDTH)}  ${time.padEnd(TIME_WIDTH)}  ${name.slice(nameOffset)}`);
+    }
+  } finally {
+    results.end();
+  }
+}

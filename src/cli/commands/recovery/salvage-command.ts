@@ -1,0 +1,114 @@
+/** `dht salvage`: repairs the data directory of a stopped node that cannot start. */
+import type { Command } from 'commander';
+import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
+import { findPartitionKey, isSystemName, SYSTEM_PREFIX } from '../../../common/domain/registers/partition.ts';
+import type { SalvageFinding, SalvageResult, SkippedLogRange } from '../../../common/ports/offline-salvage.ts';
+import type { CommandContext } from '../command-context.ts';
+import { CommandFailure, EXIT } from '../exit-code.ts';
+import { parseNonEmpty } from '../option-parsers.ts';
+import { printResult } from '../output.ts';
+
+interface SalvageFlags {
+  readonly dataDir: string;
+  readonly dryRun?: boolean;
+}
+
+type Counts = Partial<Record<SalvageFinding['status'], number>>;
+
+const EXPLANATIONS = {
+  lost: 'its latest change is lost',
+  'body-lost': 'its data is lost',
+  'may-be-outdated': 'may have lost its latest change',
+  'may-lack-versions': 'may have lost a noncurrent version, if its bucket is versioned',
+  restored: 'restored from the copy of the system records',
+} as const;
+const LOSS_STATUSES: ReadonlySet<SalvageFinding['status']> = new Set(['skipped', 'lost', 'body-lost']);
+
+export function registerSalvageCommand(program: Command, context: CommandContext): void {
+  program
+    .command('salvage')
+    .description('repair the corrupt log of a stopped node, and report what was lost')
+    .requiredOption('--data-dir <dir>', 'the data directory of a stopped node', parseNonEmpty)
+    .option('--dry-run', 'report what would be repaired and lost, but change nothing')
+    .action((flags: SalvageFlags) => runSalvage(context, flags).catch(throwConflictIfRunning));
+}
+
+export function describeSkippedRange({ file, position, bytes, isGap }: SkippedLogRange): string {
+  const extent = bytes === null ? 'the end of the log' : formatBytes(bytes);
+  const effect = isGap ? '; keys that were created there are missing, and earlier keys may be outdated' : '';
+  return `${file}: skipped ${extent} at log position ${position}${effect}`;
+}
+
+async function runSalvage(context: CommandContext, { dataDir, dryRun: isDryRun = false }: SalvageFlags): Promise<void> {
+  const { salvage } = await context.deps.loadOfflineExport();
+  let counts: Counts = {};
+  // After a gap, almost every key may be outdated. The certain losses come last, where they do not scroll away.
+  const losses: SalvageFinding[] = [];
+  // The many rows of one key have the same description.
+  const printedRows = new Set<string>();
+  const print = (finding: SalvageFinding): void => {
+    const line = describeFinding(finding);
+    if (!context.flags.json && printedRows.has(line)) return;
+    if ('name' in finding && findPartitionKey(finding.name) !== null) printedRows.add(line);
+    printResult(context, finding, [line]);
+  };
+  const onFinding = (finding: SalvageFinding): void => {
+    counts[finding.status] = (counts[finding.status] ?? 0) + 1;
+    if (LOSS_STATUSES.has(finding.status)) losses.push(finding);
+    else print(finding);
+  };
+  try {
+    for await (const result of salvage(dataDir, { isDryRun, onFinding })) {
+      losses.splice(0).forEach(print);
+      printResult(context, { summary: { ...result, isDryRun, counts } }, describeResult(result, counts, isDryRun));
+      counts = {};
+      printedRows.clear();
+    }
+  } finally {
+    losses.forEach(print);
+  }
+}
+
+function describeFinding(finding: SalvageFinding): string {
+  if (finding.status === 'corrected') return `${finding.file}: corrected the byte at offset ${finding.offset}`;
+  if (finding.status === 'skipped') return describeSkippedRange(finding);
+  if (finding.status === 'set-aside') return `body ${finding.bodyId}: set aside, because no record explains it`;
+  return `${describeRegister(finding.name)}: ${EXPLANATIONS[finding.status]}`;
+}
+
+function describeRegister(name: string): string {
+  if (isSystemName(name)) return `system record ${name.slice(SYSTEM_PREFIX.length)}`;
+  const key = findPartitionKey(name);
+  return key === null ? name : `${key} (a version or an upload)`;
+}
+
+function describeResult(result: SalvageResult, counts: Counts, isDryRun: boolean): readonly string[] {
+  const { directory, outcome, needsPeers, reportFile } = result;
+  if (outcome === 'intact') return [`${directory}: nothing to repair. To check the objects, run "dht fsck".`];
+  const loss =
+    outcome === 'corrected'
+      ? 'without loss'
+      : `with losses (unreadable parts of the log: ${counts.skipped ?? 0}, ` +
+        `lost records: ${(counts.lost ?? 0) + (counts['body-lost'] ?? 0)}, ` +
+        `records that may be outdated: ${counts['may-be-outdated'] ?? 0})`;
+  const next = needsPeers
+    ? 'If the other nodes have a quorum, the node is rebuilt from them when it starts. Otherwise start every node ' +
+      'with --restore and a new ID.'
+    : 'Start the node, and run "dht fsck".';
+  if (isDryRun)
+    return [`${directory}: would be repaired ${loss}. Nothing was changed.`, 'To repair it, omit --dry-run.'];
+  const kept = reportFile === null ? '' : ` The damaged files were kept. Report: ${reportFile}`;
+  return [
+    `${directory}: repaired ${loss}.${kept}`,
+    ...(counts['set-aside'] === undefined ? [] : [`Files that may hold missing objects: ${directory}/salvaged/files`]),
+    next,
+    ...(outcome === 'corrected' ? [] : ['To find and restore what was lost, see docs/operations/salvage.md.']),
+  ];
+}
+
+export function throwConflictIfRunning(error: unknown): never {
+  if (error instanceof DhtError && error.code === 'DHT_ERR_DATA_DIR_IN_USE')
+    throw new CommandFailure(EXIT.CONFLICT, error.message, error.code);
+  throw error;
+}

@@ -1,0 +1,48 @@
+/**
+ * Size limits and timeouts for transfers of object data (bodies). They are injectable so that the simulator can
+ * exercise every limit with bodies of a few kilobytes. Production always uses BODY_LIMITS.
+ */
+import {
+  MAX_BODY_LAG_BYTES,
+  BODY_LINGER_MS,
+  BODY_STALL_TIMEOUT_MS,
+  CHUNK_BYTES,
+  MAX_INLINE_BODY_BYTES,
+  MIN_CODED_BODY_BYTES,
+  STAGING_TTL_MS,
+} from '../limits.ts';
+
+export interface BodyLimits {
+  /** Largest body that is sent in one RPC frame and stored in the log instead of its own file. At most `chunkBytes`. */
+  readonly inlineBytesMax: number;
+  /** With an erasure code, a body of at least this size is stored as shard files even if it could be inline. */
+  readonly codedBytesMin: number;
+  /** The unit of transfers, checksums and failover between replicas. */
+  readonly chunkBytes: number;
+  /** A replica that lags an upload by more than this is dropped from the upload and repaired later. */
+  readonly lagBytesMax: number;
+  /** A transfer is aborted after this long without progress. */
+  readonly progressTimeoutMs: number;
+  /** How long the body of an overwritten object is kept after its last read, so that in-flight reads can finish. */
+  readonly lingerMs: number;
+  /** How long an uploaded body is kept if no object record references it. */
+  readonly stagingTtlMs: number;
+  /** Body files kept open between reads. The default suits the lowest open file limit (see `fitBodyHandles`). */
+  readonly handlesMax: number;
+}
+
+export const BODY_LIMITS: BodyLimits = {
+  inlineBytesMax: MAX_INLINE_BODY_BYTES,
+  codedBytesMin: MIN_CODED_BODY_BYTES,
+  chunkBytes: CHUNK_BYTES,
+  lagBytesMax: MAX_BODY_LAG_BYTES,
+  progressTimeoutMs: BODY_STALL_TIMEOUT_MS,
+  lingerMs: BODY_LINGER_MS,
+  stagingTtlMs: STAGING_TTL_MS,
+  handlesMax: 64,
+};
+
+/** Returns the size in bytes from which an erasure code applies. A body that cannot be inline is always coded. */
+export function getMinCodedBytes({ codedBytesMin, inlineBytesMax }: BodyLimits): number {
+  return Math.min(codedBytesMin, inlineBytesMax + 1);
+}

@@ -1,0 +1,163 @@
+import { EMPTY_UPDATE } from '../../../cluster/layout/layout-update.ts';
+import { SOLE_MEMBER_TICK_MS } from '../../../cluster/membership/membership-options.ts';
+import { isFarAhead } from '../../../common/domain/registers/ballot.ts';
+import type { NodeId } from '../../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';
+import { acceptsRepairs } from '../../../common/domain/drives/space-level.ts';
+import type { Timer } from '../../../common/ports/clock.ts';
+import { NO_CONFIRMED_TIME } from '../../../common/ports/cluster-time.ts';
+import type { DiskHealth } from '../../../rpc/protocol/message.ts';
+import { EMPTY_CLUSTER_SNAPSHOT, diffSnapshots, type ClusterSnapshot } from '../../status/events/ring-events.ts';
+import { isLive } from '../../status/ring-report.ts';
+import { narrowIfRecoded } from '../administration/narrowing.ts';
+import type { NodeComponents } from '../node-assembly.ts';
+import type { NodeContext } from '../node-context.ts';
+import type { NodeCounters } from '../metrics/node-counters.ts';
+import type { JoinAndLayoutMetrics } from '../metrics/join-and-layout-metrics.ts';
+import type { StatusReporter } from './status-reporter.ts';
+
+const TICK_INTERVAL_MS = 1_000;
+
+/**
+ * Runs the node's periodic tasks: adjusts the background rate limit, resends member removal requests, samples disk
+ * usage, starts anti-entropy after an outage, drives conversions, publishes cluster events, and reports local health
+ * for gossip.
+ */
+export class NodeMonitor {
+  readonly #node: NodeContext;
+  readonly #status: StatusReporter;
+  readonly #counters: NodeCounters;
+  readonly #layoutMetrics: JoinAndLayoutMetrics;
+  #snapshot: ClusterSnapshot = EMPTY_CLUSTER_SNAPSHOT;
+  #timer: Timer | null = null;
+  #lastTickAt: MonotonicMs;
+  #intervalMs = TICK_INTERVAL_MS;
+  #wasPartitioned = false;
+  #wasFull = { volume: false, index: false };
+
+  constructor(node: NodeContext, status: StatusReporter, counters: NodeCounters, layoutMetrics: JoinAndLayoutMetrics) {
+    this.#node = node;
+    this.#status = status;
+    this.#counters = counters;
+    this.#layoutMetrics = layoutMetrics;
+    this.#lastTickAt = node.deps.clock.monotonicNow();
+  }
+
+  start(): void {
+    this.#lastTickAt = this.#node.deps.clock.monotonicNow();
+    this.#endEpochIfBallotsAreAhead();
+    this.#scheduleTick();
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#timer = null;
+  }
+
+  /** Ends the long interval of an idle sole member. */
+  onLayout(): void {
+    if (this.#timer === null || this.#intervalMs === TICK_INTERVAL_MS) return;
+    this.#timer.cancel();
+    this.#lastTickAt = this.#node.deps.clock.monotonicNow();
+    this.#scheduleTick();
+  }
+
+  /** Takes a cluster snapshot and publishes the changes since the previous one as events. */
+  publishChanges(): void {
+    if (this.#status.state().state === 'serving') this.#layoutMetrics.recordReady();
+    const layout = this.#components.member.driver.current()?.layout ?? null;
+    // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
+    const { underReplicatedObjects, comparisonsLeft } = this.#status.getRepairView();
+    const snapshot: ClusterSnapshot = {
+      layout,
+      liveness: new Map(layout?.members.map(({ nodeId }) => [nodeId, this.#status.liveness(nodeId)])),
+      unrepaired: underReplicatedObjects + comparisonsLeft,
+    };
+    const isUp = (nodeId: NodeId): boolean => isLive(snapshot.liveness.get(nodeId) ?? 'unknown');
+    this.#counters.underReplicationTimer.sample(
+      { self: this.#components.store.nodeId, layout, isUp, underReplicatedObjects },
+      this.#lastTickAt,
+    );
+    const previous = this.#snapshot;
+    this.#snapshot = snapshot;
+    for (const change of diffSnapshots(previous, snapshot))
+      this.#components.eventLog.add(change, this.#node.deps.clock.wallNow());
+  }
+
+  #scheduleTick(intervalMs = TICK_INTERVAL_MS): void {
+    this.#intervalMs = intervalMs;
+    this.#timer = this.#node.deps.clock.after(intervalMs, () => {
+      this.#tick();
+    });
+  }
+
+  #tick(): void {
+    const { clock, loopDelayMs } = this.#node.deps;
+    const now = clock.monotonicNow();
+    const wasProcessPaused = elapsedMs(this.#lastTickAt, now) > this.#intervalMs + this.#node.options.tuning.stallMs;
+    this.#lastTickAt = now;
+    const slowdown = this.#components.transfers.rate.adjust(
+      this.#components.member.membership.getNeighborSlowdown(now),
+    );
+    this.#components.history.sampleIfDue();
+    this.#components.configuration.logNewProblems();
+    const view = this.#components.member.driver.current();
+    const isPartitioned = view !== null && view.unreachable.size >= view.layout.members.length / 2;
+    // After a process pause or a healed partition, this node may have missed writes.
+    if (wasProcessPaused || (this.#wasPartitioned && !isPartitioned))
+      this.#components.repair.antiEntropy.startAfterOutage();
+    this.#wasPartitioned = isPartitioned;
+    this.#retryRepairsIfSpaceFreed();
+    this.#endEpochIfBallotsAreAhead();
+    this.#components.recoder.runIfDue();
+    void narrowIfRecoded(this.#components.member.driver, this.#components.collector);
+    this.publishChanges();
+    const isAlone = view?.layout.members.length === 1;
+    const disk = this.#getDiskHealth();
+    // The delay serves only to excuse peers, and measuring it wakes the process.
+    this.#components.member.driver.dispatch({
+      kind: 'health',
+      loopDelayMs: isAlone ? 0 : loopDelayMs(),
+      slowdown,
+      disk,
+    });
+    const isIdle = isAlone && this.#components.transfers.rate.isIdle && disk.space === 'ample' && !disk.isDiskSlow;
+    this.#scheduleTick(isIdle ? SOLE_MEMBER_TICK_MS : TICK_INTERVAL_MS);
+  }
+
+  /**
+   * A clock that was ahead leaves promises that force later ballots ahead too. They cannot be lowered, but any ballot
+   * of the next epoch outranks them. Source: protocol#time.
+   */
+  #endEpochIfBallotsAreAhead(): void {
+    const { member, store, repair, clockMonitor } = this.#components;
+    const layout = member.driver.current()?.layout;
+    if (layout?.voters.includes(store.nodeId) !== true || clockMonitor.getConfirmed() === NO_CONFIRMED_TIME) return;
+    const { epoch } = layout;
+    const ceiling = store.recoveredPromiseCeiling;
+    const isCeilingAhead = ceiling.epoch === epoch && isFarAhead(ceiling, clockMonitor.getTimestamp());
+    if (isCeilingAhead || repair.tombstoneGc.blockedEpoch === epoch)
+      member.driver.dispatch({ kind: 'update', epoch, update: { ...EMPTY_UPDATE, isForced: true } });
+  }
+
+  /** Repairs that failed for lack of space have backed off for up to ten minutes. */
+  #retryRepairsIfSpaceFreed(): void {
+    const { store, repair } = this.#components;
+    const isFull = { volume: !acceptsRepairs(store.spaceView().level), index: store.indexMemory().isFull };
+    if ((this.#wasFull.volume && !isFull.volume) || (this.#wasFull.index && !isFull.index)) repair.onSpaceAvailable();
+    this.#wasFull = isFull;
+  }
+
+  #getDiskHealth(): DiskHealth {
+    const { totalBytes, freeBytes, level } = this.#components.store.spaceView();
+    return {
+      diskUsed: totalBytes === 0 ? 0 : 1 - freeBytes / totalBytes,
+      space: level,
+      isDiskSlow: this.#components.diskMonitor.isSlow,
+    };
+  }
+
+  get #components(): NodeComponents {
+    return this.#node.getComponents();
+  }
+}

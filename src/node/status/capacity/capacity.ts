@@ -1,0 +1,78 @@
+/** Collects disk usage and rebalance progress from all members. */
+import type { NodeId } from '../../../common/domain/ids.ts';
+import { getUnusableBytes } from '../../../common/domain/drives/space-level.ts';
+import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
+import type { CapacityReply } from '../../../rpc/protocol/message.ts';
+import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
+import type { LocalStore } from '../../../storage/local-store.ts';
+import type { CapacityHistory } from './capacity-history.ts';
+import { predictFirstFull, sumUsageHistory } from './growth.ts';
+import type { CapacityView } from '../node-service.ts';
+
+/** The timeout is short because a user is waiting for the result. */
+const CAPACITY_TIMEOUT_MS = 2_000;
+
+/** Progress of data transfers to and from this node. */
+interface TransferProgress {
+  readonly catchUp: {
+    readonly throughput: number | null;
+    progress(): { readonly rangesLeft: number; readonly bytesLeft: number } | null;
+  };
+  readonly cleanup: { progress(): { readonly bytesLeft: number } | null };
+}
+
+export async function buildCapacityReply(
+  store: LocalStore,
+  { catchUp, cleanup }: TransferProgress,
+  history: CapacityHistory,
+): Promise<CapacityReply> {
+  const { totalBytes, freeBytes, reserveBytes } = store.spaceView();
+  const { usedBytes, budgetBytes } = store.indexMemory();
+  const incoming = catchUp.progress();
+  return {
+    kind: 'capacity-reply',
+    totalBytes,
+    freeBytes,
+    bodyBytes: store.totals().bodyBytes,
+    rangesLeft: incoming?.rangesLeft ?? 0,
+    bytesLeft: (incoming?.bytesLeft ?? 0) + (cleanup.progress()?.bytesLeft ?? 0),
+    copyBytesPerSecond: Math.round(catchUp.throughput ?? 0),
+    samples: await history.getSamples(),
+    index: { usedBytes, budgetBytes },
+    reserveBytes,
+  };
+}
+
+export function buildCapacityView({ layout }: ClusterView, capacity: ReadonlyMap<NodeId, CapacityReply>): CapacityView {
+  const replies = layout.members.flatMap(({ nodeId, name }) => {
+    const reply = capacity.get(nodeId);
+    return reply === undefined ? [] : [{ name, ...reply }];
+  });
+  return {
+    history: sumUsageHistory(replies),
+    firstFull: predictFirstFull(replies),
+    members: layout.members.map(({ nodeId, name }) => {
+      const reply = capacity.get(nodeId);
+      if (reply === undefined) return { name, capacity: null };
+      const { kind: _, samples: __, index: ___, ...memberCapacity } = reply;
+      return { name, capacity: { ...memberCapacity, reserveBytes: Math.ceil(getUnusableBytes(reply)) } };
+    }),
+  };
+}
+
+/** Queries all reachable members. Members that do not reply are omitted. */
+export async function fetchCapacity(
+  caller: PeerCaller,
+  { layout, unreachable }: ClusterView,
+): Promise<ReadonlyMap<NodeId, CapacityReply>> {
+  const replies = await Promise.all(
+    layout.members
+      .filter(({ nodeId }) => !unreachable.has(nodeId))
+      .map(async (member) => {
+        const outcome = await caller.call<'capacity'>(member, { kind: 'capacity' }, CAPACITY_TIMEOUT_MS);
+        const reply = getReply(outcome, 'capacity-reply');
+        return [member.nodeId, reply] as const;
+      }),
+  );
+  return new Map(replies.flatMap(([nodeId, reply]) => (reply === null ? [] : [[nodeId, reply]])));
+}

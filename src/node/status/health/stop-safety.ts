@@ -1,0 +1,60 @@
+/** Describes which members can stop now, for an orchestrator's maintenance. Source: protocol#disruptions. */
+import type { NodeId } from '../../../common/domain/ids.ts';
+import type { Layout, LayoutMember } from '../../../common/domain/cluster/layout.ts';
+import type { MemberReport } from '../../../rpc/protocol/message.ts';
+import { getHostName } from '../drive-names.ts';
+import { findBehindMembers } from './health-verdict.ts';
+import { computeTolerance, isAvailableWithout, isFull } from './tolerance.ts';
+
+export interface MemberCondition {
+  /** The member's name without its port. */
+  readonly podName: string;
+  readonly machine: string;
+  /** A member that is starting or does not report is `down`. */
+  readonly condition: 'complete' | 'catching up' | 'rebuilding' | 'full' | 'down';
+  /** Whether this node can connect to the member. */
+  readonly isReachable: boolean;
+}
+
+export interface StopSafety {
+  /** Omits a member whose replacement is joining under the same name. */
+  readonly members: readonly MemberCondition[];
+  readonly isRebalancing: boolean;
+  /** Whether all data is known to stay readable, and every quorum reachable, without these pods. */
+  readonly canSpare: (podNames: readonly string[]) => boolean;
+}
+
+/** @param reports - Omits the members that did not report. */
+export function assessStopSafety(layout: Layout, self: NodeId, reports: ReadonlyMap<NodeId, MemberReport>): StopSafety {
+  // With copies, a rebalance can end before a new replica has its data, and the tolerance does not show that.
+  const rebuilding = layout.members.filter(
+    ({ nodeId, state }) => state === 'joining' || reports.get(nodeId)?.details?.rebuild,
+  );
+  const behind = new Set([...findBehindMembers(layout, reports), ...rebuilding.map(({ nodeId }) => nodeId)]);
+  const evidence = { layout, reports, behind, newcomers: new Set<NodeId>() };
+  const { incomplete } = computeTolerance({ ...evidence, self });
+  const getCondition = (member: LayoutMember): MemberCondition['condition'] => {
+    const report = reports.get(member.nodeId);
+    if (report?.isServing !== true) return 'down';
+    if (isFull(report)) return 'full';
+    if (rebuilding.includes(member)) return 'rebuilding';
+    return incomplete.has(member.nodeId) ? 'catching up' : 'complete';
+  };
+  const joining = new Set(layout.members.flatMap(({ name, state }) => (state === 'joining' ? name : [])));
+  return {
+    members: layout.members
+      .filter(({ name, state }) => state === 'joining' || !joining.has(name))
+      .map((member) => ({
+        podName: getHostName(member),
+        machine: member.machine,
+        condition: getCondition(member),
+        isReachable: reports.get(self)?.unreachable.includes(member.nodeId) !== true,
+      })),
+    isRebalancing: layout.phase === 'moving',
+    canSpare: (podNames) =>
+      isAvailableWithout(
+        evidence,
+        new Set(layout.members.flatMap((it) => (podNames.includes(getHostName(it)) ? it.nodeId : []))),
+      ),
+  };
+}

@@ -1,0 +1,46 @@
+/** Looks for a running MinIO, which holds neither a lock nor an open file on its drives. */
+import { readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs';
+import { lstat } from 'node:fs/promises';
+import { basename } from 'node:path';
+import { attempt } from '../attempt.ts';
+import { detectProcessManager } from '../process/process-manager.ts';
+
+/** The processes of other containers are not visible, and only Linux has /proc. */
+export function canSeeAllProcesses(): boolean {
+  const kind = detectProcessManager()?.kind;
+  return process.platform === 'linux' && kind !== 'container' && kind !== 'kubernetes';
+}
+
+/** Returns the ID of a visible `minio server` process whose arguments name one of the directories, or null. */
+export function findMinioProcess(directories: readonly string[]): number | null {
+  const identify = (path: string): string | undefined => {
+    const status = attempt(() => statSync(path, { bigint: true }));
+    return status === null ? undefined : `${status.dev}:${status.ino}`;
+  };
+  const ids = new Set(directories.flatMap((directory) => identify(directory) ?? []));
+  const pids = (attempt(() => readdirSync('/proc')) ?? []).filter((name) => /^\d+$/.test(name));
+  const usesDirectory = (pid: string): boolean => {
+    const read = (name: string): string[] =>
+      attempt(() => readFileSync(`/proc/${pid}/${name}`, 'utf8'))?.split('\0') ?? [];
+    // dht may be started under that name too.
+    const program = attempt(() => readlinkSync(`/proc/${pid}/exe`)) ?? '';
+    const args = basename(program).startsWith('minio') && program !== process.execPath ? read('cmdline') : [];
+    if (!args.includes('server')) return false;
+    const volumes = read('environ').flatMap((line) => /^MINIO_VOLUMES=(.*)/.exec(line)?.[1]?.split(' ') ?? []);
+    // The first drive of a range stands for all.
+    const paths = [...args, ...volumes].map((text) =>
+      text.replace(/^https?:\/\/[^/]*/, '').replaceAll(/\{(\w+)\.{3}\w+\}/g, '$1'),
+    );
+    return paths.some(
+      (path) => path !== '' && ids.has(identify(`/proc/${pid}/${path.startsWith('/') ? 'root' : 'cwd'}/${path}`) ?? ''),
+    );
+  };
+  const pid = pids.find(usesDirectory);
+  return pid === undefined ? null : Number(pid);
+}
+
+/** Returns the latest modification time of these files in Unix milliseconds, or 0 if there is none. */
+export async function readLatestChange(files: readonly string[]): Promise<number> {
+  const statuses = await Promise.all(files.map((file) => lstat(file).catch(() => null)));
+  return Math.max(0, ...statuses.map((status) => status?.mtimeMs ?? 0));
+}

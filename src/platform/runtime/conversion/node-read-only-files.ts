@@ -1,0 +1,107 @@
+import { constants, type BigIntStats, type Dirent } from 'node:fs';
+import { lstat, open, readdir, realpath, type FileHandle } from 'node:fs/promises';
+import { getErrnoCode } from '../../../common/domain/errors/caught-errors.ts';
+import {
+  UnreadableFileError,
+  type FileKind,
+  type FileStatus,
+  type ReadOnlyFile,
+  type ReadOnlyFiles,
+} from '../../../common/ports/read-only-files.ts';
+import { RealRoots, toBytes } from './byte-paths.ts';
+
+const ABSENT_CODES = ['ENOENT', 'ENOTDIR'];
+const SHORTAGE_CODES = ['EMFILE', 'ENFILE', 'ENOMEM', 'EAGAIN', 'EINTR'];
+const OPEN_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
+const BLOCK_BYTES = 512;
+
+/** Node.js lacks openat, so directories are checked before use. A link that is planted in between is not noticed. */
+export class NodeReadOnlyFiles implements ReadOnlyFiles {
+  readonly #realRoots = new RealRoots();
+
+  list(root: string, path: string): Promise<ReadonlyMap<string, FileKind> | null> {
+    return translateErrors(async () => {
+      const directory = toBytes(await this.#resolveDirectory(root, path));
+      const entries = await readdir(directory, { encoding: 'buffer', withFileTypes: true });
+      return new Map(entries.map((entry) => [entry.name.toString('latin1'), getKind(entry)]));
+    });
+  }
+
+  stat(root: string, path: string): Promise<FileStatus | null> {
+    return translateErrors(async () => toStatus(await lstat(await this.#resolve(root, path), { bigint: true })));
+  }
+
+  open(root: string, path: string): Promise<ReadOnlyFile | null> {
+    return translateErrors(async () => {
+      const file = await this.#resolve(root, path);
+      // Merely opening a device can have effects.
+      const status = toStatus(await lstat(file, { bigint: true }));
+      if (status.kind !== 'file') throw new UnreadableFileError('not a regular file');
+      // Only the owner may use O_NOATIME, and only on Linux.
+      const handle = await open(file, OPEN_FLAGS | (constants.O_NOATIME ?? 0)).catch((error: unknown) => {
+        if (getErrnoCode(error) !== 'EPERM') throw error;
+        return open(file, OPEN_FLAGS);
+      });
+      return { status, read: (offset, length) => readFully(handle, offset, length), close: () => handle.close() };
+    });
+  }
+
+  async #resolve(root: string, path: string): Promise<Buffer> {
+    const at = path.lastIndexOf('/');
+    const name = path.slice(at + 1);
+    if (name === '..') throw new UnreadableFileError('outside the drive');
+    return toBytes(`${await this.#resolveDirectory(root, path.slice(0, Math.max(at, 0)))}/${name}`);
+  }
+
+  /** A path that differs from its canonical form has a symbolic link or a ".." component. */
+  async #resolveDirectory(root: string, path: string): Promise<string> {
+    const directory = await this.#realRoots.join(root, path);
+    if (path === '') return directory;
+    const canonical = await realpath(toBytes(directory), 'latin1').catch(async (error: unknown) => {
+      // Behind a link, even a dangling one, a path is unknown and not absent.
+      if (!isAbsent(error) || (await this.stat(root, path))?.kind !== 'other') throw error;
+      return null;
+    });
+    if (canonical !== directory) throw new UnreadableFileError('a symbolic link');
+    return directory;
+  }
+}
+
+async function readFully(handle: FileHandle, offset: number, length: number): Promise<Buffer> {
+  const buffer = Buffer.allocUnsafe(length);
+  let filled = 0;
+  while (filled < length) {
+    const result = await translateErrors(() => handle.read(buffer, filled, length - filled, offset + filled));
+    if (result === null || result.bytesRead === 0) break;
+    filled += result.bytesRead;
+  }
+  return buffer.subarray(0, filled);
+}
+
+async function translateErrors<T>(run: () => Promise<T>): Promise<T | null> {
+  try {
+    return await run();
+  } catch (error) {
+    if (isAbsent(error)) return null;
+    const code = getErrnoCode(error);
+    throw typeof code === 'string' && !SHORTAGE_CODES.includes(code) ? new UnreadableFileError(code) : error;
+  }
+}
+
+function isAbsent(error: unknown): boolean {
+  return ABSENT_CODES.some((code) => code === getErrnoCode(error));
+}
+
+function getKind(entry: Dirent<Buffer> | BigIntStats): FileKind {
+  if (entry.isFile()) return 'file';
+  return entry.isDirectory() ? 'directory' : 'other';
+}
+
+function toStatus(stats: BigIntStats): FileStatus {
+  return {
+    kind: getKind(stats),
+    size: Number(stats.size),
+    allocatedBytes: Number(stats.blocks) * BLOCK_BYTES,
+    stamp: `${stats.ino}:${stats.mtimeNs}:${stats.size}`,
+  };
+}

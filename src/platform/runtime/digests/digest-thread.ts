@@ -1,0 +1,186 @@
+/**
+ * One worker thread, which hashes any number of streams.
+ *
+ * The bytes of all streams are copied into the same batches, in order of arrival. A stream therefore needs no setup and
+ * no memory of its own, and none can starve another. Each batch is transferred to the worker and back, so the threads
+ * share no memory and a reused buffer cannot corrupt a digest.
+ */
+import { Worker } from 'node:worker_threads';
+import { freeBuffer } from '../../../common/domain/bodies/body-memory.ts';
+import type { DigestAlgorithm, Digests } from '../../../common/domain/bodies/digests.ts';
+import type { ShardSpec } from '../../../common/domain/bodies/erasure-code.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
+import type { DecoderStream, DigestStream } from '../../../common/ports/digest-workers.ts';
+import type { Batch, BatchReply } from './digest-worker.ts';
+import { ThreadDecoders, type StripeReply } from './thread-decoders.ts';
+
+const BATCH_BYTES = 512 * 1024;
+/** A thread buffers at most 4 MiB, which takes about 10 ms to hash. */
+const MAX_BATCHES = 8;
+/** The client chooses the sizes of its chunks, and so could fill a batch with one-byte segments. */
+const MAX_BATCH_SEGMENTS = 256;
+const EMPTY = new Uint8Array(0);
+
+export interface DigestThreadOptions {
+  readonly workerUrl: URL;
+  readonly idleTimeoutMs: number;
+  /** Called once the thread has had no stream for `idleTimeoutMs`. */
+  readonly onIdle: () => void;
+  readonly onFailure: (error: unknown) => void;
+}
+
+interface Stream {
+  readonly id: number;
+  readonly algorithms: readonly DigestAlgorithm[];
+  /** Resolves to null if the thread stopped. */
+  readonly result: PromiseWithResolvers<Digests | null>;
+  isEnded: boolean;
+}
+
+/** Bytes that wait for space in a batch. */
+interface PendingWrite {
+  readonly stream: Stream;
+  bytes: Uint8Array;
+  /** Null for the write that ends the stream. */
+  readonly copied: Pick<PromiseWithResolvers<void>, 'resolve' | 'reject'> | null;
+}
+
+export class DigestThread {
+  readonly #worker: Worker;
+  readonly #idleTimer: NodeJS.Timeout;
+  /** The streams for which the worker has not yet returned a result. */
+  readonly #streams = new Map<number, Stream>();
+  readonly #decoders: ThreadDecoders;
+  #nextStreamId = 0;
+  /** At most one per stream. */
+  readonly #writes: PendingWrite[] = [];
+  readonly #freeBuffers: ArrayBuffer[] = [];
+  #batch: Batch | null = null;
+  #filledBytes = 0;
+  #hasLastSegment = false;
+  #batchesInFlight = 0;
+
+  /** @throws If the thread cannot be created. */
+  constructor({ workerUrl, idleTimeoutMs, onIdle, onFailure }: DigestThreadOptions) {
+    this.#worker = new Worker(workerUrl, { name: 'digest' })
+      .on('message', (reply: BatchReply | StripeReply) =>
+        'decoderId' in reply ? this.#decoders.onReply(reply) : this.#onReply(reply),
+      )
+      .on('messageerror', onFailure)
+      .on('error', onFailure);
+    this.#decoders = new ThreadDecoders(this.#worker, () => this.#unrefIfIdle());
+    this.#idleTimer = setTimeout(() => {
+      if (this.streamCount === 0) onIdle();
+    }, idleTimeoutMs).unref();
+  }
+
+  get streamCount(): number {
+    return this.#streams.size + this.#decoders.size;
+  }
+
+  /** Must not be called after `stop`. */
+  open(algorithms: readonly DigestAlgorithm[]): DigestStream {
+    const stream: Stream = { id: this.#nextStreamId++, algorithms, result: Promise.withResolvers(), isEnded: false };
+    if (this.#streams.size === 0) this.#worker.ref();
+    this.#streams.set(stream.id, stream);
+    return {
+      update: (bytes) =>
+        new Promise((resolve, reject) => {
+          if (stream.isEnded) throw createHashingError();
+          this.#writes.push({ stream, bytes, copied: { resolve, reject } });
+          this.#fillBatches();
+        }),
+      finish: async () => {
+        if (stream.isEnded) throw createHashingError();
+        this.#end(stream);
+        const digests = await stream.result.promise;
+        if (digests === null) throw createHashingError();
+        return digests;
+      },
+      close: () => this.#end(stream),
+    };
+  }
+
+  /** Must not be called after `stop`. */
+  openDecoder(spec: ShardSpec): DecoderStream {
+    this.#worker.ref();
+    return this.#decoders.open(spec);
+  }
+
+  /** Terminates the thread, which fails its open streams. */
+  async stop(): Promise<void> {
+    clearTimeout(this.#idleTimer);
+    this.#worker.removeAllListeners('message');
+    this.#decoders.stop();
+    for (const { copied } of this.#writes.splice(0)) copied?.reject(createHashingError());
+    for (const stream of this.#streams.values()) {
+      stream.isEnded = true;
+      stream.result.resolve(null);
+    }
+    for (const buffer of this.#freeBuffers.splice(0)) freeBuffer(new Uint8Array(buffer));
+    await this.#worker.terminate();
+  }
+
+  /** An aborted stream ends like any other, so that the worker drops its state. */
+  #end(stream: Stream): void {
+    if (stream.isEnded) return;
+    stream.isEnded = true;
+    const index = this.#writes.findIndex((write) => write.stream === stream);
+    if (index >= 0) {
+      this.#writes.splice(index, 1)[0]?.copied?.reject(createHashingError());
+      // The worker's digests lack those bytes.
+      stream.result.resolve(null);
+    }
+    this.#writes.push({ stream, bytes: EMPTY, copied: null });
+    this.#fillBatches();
+  }
+
+  #fillBatches(): void {
+    while (this.#writes[0] !== undefined && this.#batchesInFlight < MAX_BATCHES) {
+      const write = this.#writes[0];
+      const { stream, bytes, copied } = write;
+      const batch = (this.#batch ??= { buffer: this.#freeBuffers.pop() ?? new ArrayBuffer(BATCH_BYTES), segments: [] });
+      const length = Math.min(bytes.length, BATCH_BYTES - this.#filledBytes);
+      const isLast = copied === null;
+      new Uint8Array(batch.buffer).set(length === bytes.length ? bytes : bytes.subarray(0, length), this.#filledBytes);
+      batch.segments.push({ streamId: stream.id, algorithms: stream.algorithms, length, isLast });
+      this.#filledBytes += length;
+      this.#hasLastSegment ||= isLast;
+      if (length < bytes.length) write.bytes = bytes.subarray(length);
+      else this.#writes.shift()?.copied?.resolve();
+      if (this.#filledBytes === BATCH_BYTES || batch.segments.length === MAX_BATCH_SEGMENTS) this.#sendBatch();
+    }
+    // A caller waits for this batch. If the worker has a backlog, sending it before it is full would gain nothing.
+    if (this.#hasLastSegment && this.#batchesInFlight < MAX_BATCHES / 2) this.#sendBatch();
+  }
+
+  #sendBatch(): void {
+    if (this.#batch === null) return;
+    this.#worker.postMessage(this.#batch, [this.#batch.buffer]);
+    this.#batchesInFlight++;
+    this.#batch = null;
+    this.#filledBytes = 0;
+    this.#hasLastSegment = false;
+  }
+
+  #onReply({ buffer, results }: BatchReply): void {
+    this.#batchesInFlight--;
+    this.#freeBuffers.push(buffer);
+    for (const [streamId, digests] of results) {
+      this.#streams.get(streamId)?.result.resolve(digests);
+      this.#streams.delete(streamId);
+    }
+    this.#fillBatches();
+    this.#unrefIfIdle();
+  }
+
+  #unrefIfIdle(): void {
+    if (this.streamCount > 0) return;
+    this.#worker.unref();
+    this.#idleTimer.refresh();
+  }
+}
+
+function createHashingError(): DhtError {
+  return new DhtError('DHT_ERR_INTERNAL', 'the upload could not be hashed and was not stored');
+}

@@ -1,0 +1,59 @@
+/**
+ * Binds a server to a configured interface.
+ *
+ * "::" binds all IPv6 and IPv4 interfaces, falling back to IPv4 on systems without IPv6. A host name binds the first of
+ * its addresses that is local. IPv4 is tried first, because peers prefer it when connecting (name-resolver.ts).
+ */
+import { createServer, type Server } from 'node:net';
+import { getErrnoCode } from '../../../common/domain/errors/caught-errors.ts';
+import { resolveAllAddresses } from './name-resolver.ts';
+
+/** The address family is unsupported, or the address is not local. */
+const UNAVAILABLE_ADDRESS_CODES: readonly unknown[] = ['EAFNOSUPPORT', 'EADDRNOTAVAIL', 'EPROTONOSUPPORT'];
+
+/**
+ * @returns The bound port, which is ephemeral if `port` is 0.
+ * @throws Error with the system error in `code`.
+ */
+export async function bindServer(server: Server, host: string, port: number): Promise<number> {
+  const addresses = await resolveBindAddresses(host);
+  for (const [index, address] of addresses.entries()) {
+    try {
+      return await listen(server, address, port);
+    } catch (error) {
+      const code = getErrnoCode(error);
+      if (index + 1 < addresses.length && UNAVAILABLE_ADDRESS_CODES.includes(code)) continue;
+      const reason = code === 'EADDRINUSE' ? `the port is already in use (${code})` : String(error);
+      throw Object.assign(new Error(`cannot listen on port ${port} of ${host}: ${reason}`, { cause: error }), { code });
+    }
+  }
+  throw Object.assign(new Error(`cannot listen on ${host}: it has no address`), { code: 'ENOTFOUND' });
+}
+
+/** Binds the port and releases it again. @throws Error as `bindServer` does. */
+export async function checkPortIsFree(host: string, port: number): Promise<void> {
+  const server = createServer((socket) => socket.destroy());
+  await bindServer(server, host, port);
+  await new Promise((resolve) => {
+    server.close(resolve);
+  });
+}
+
+async function resolveBindAddresses(host: string): Promise<readonly string[]> {
+  if (host === '::') return ['::', '0.0.0.0'];
+  return await resolveAllAddresses(host).catch((error: unknown) => {
+    const message = `cannot listen on "${host}": the name does not resolve; use a local IP address`;
+    throw Object.assign(new Error(message, { cause: error }), { code: getErrnoCode(error) });
+  });
+}
+
+function listen(server: Server, host: string, port: number): Promise<number> {
+  return new Promise((resolve, reject) => {
+    server.once('error', reject);
+    server.listen({ host, port }, () => {
+      server.off('error', reject);
+      const boundAddress = server.address();
+      resolve(typeof boundAddress === 'object' && boundAddress !== null ? boundAddress.port : port);
+    });
+  });
+}

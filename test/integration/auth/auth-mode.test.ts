@@ -1,0 +1,178 @@
+/** What clients without credentials may do while authentication is disabled, or while the mode is unknown. */
+import { once } from 'node:events';
+import { request as startRequest, type ClientRequest } from 'node:http';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterEach, describe, expect, test } from '@jest/globals';
+import { RECHECK_INTERVAL_MS } from '../../../src/api/http/auth/revocation.ts';
+import { DhtError } from '../../../src/common/domain/errors/error-catalog.ts';
+import { ManualClock } from '../../support/replica-cluster.ts';
+import { HttpFixture, readProblem } from '../http-fixture.ts';
+
+const OPERATOR_TOKEN = 'operator-token';
+const AS_OPERATOR = { authorization: `Bearer ${OPERATOR_TOKEN}` };
+const MANAGEMENT = [
+  'gateway PUT /v1/users/eve',
+  'gateway GET /v1/users',
+  'gateway POST /v1/users/eve/keys',
+  'gateway POST /v1/config/import',
+  'gateway GET /minio/admin/v3/list-users',
+  'console PUT /gateway/v1/users/eve',
+  'console POST /admin/v1/ring/remove',
+  'admin POST /v1/ring/remove',
+  'admin POST /v1/ring/recover',
+  'admin POST /v1/node/join',
+  'admin POST /v1/node/leave',
+  'admin POST /v1/sign-in-link',
+];
+const DATA = ['gateway PUT /photos', 'gateway PUT /photos/a', 'gateway GET /photos/a', 'gateway GET /v1/objects'];
+const STATUS = ['admin GET /v1/node', 'admin GET /v1/ring'];
+
+let fixture: HttpFixture;
+
+afterEach(() => fixture.stop());
+
+function send(request: string, headers: Record<string, string> = {}, body?: string): Promise<Response> {
+  const [portName = '', method = '', path = ''] = request.split(' ');
+  const port = { gateway: fixture.port, admin: fixture.adminPort, console: fixture.consolePort }[portName] ?? 0;
+  return fetch(`http://127.0.0.1:${port}${path}`, {
+    method,
+    headers: { 'x-console': '1', ...headers },
+    body: body ?? null,
+  });
+}
+
+async function expectStatus(requests: readonly string[], status: RegExp, headers = {}): Promise<void> {
+  for (const request of requests)
+    expect(`${(await send(request, headers)).status} ${request}`).toMatch(new RegExp(`^${status.source} `));
+}
+
+/** Resolves once the request has been authorized, and the node waits for its body. */
+async function sendHeaders(path: string, body: string): Promise<ClientRequest> {
+  const headers = { expect: '100-continue', 'content-length': body.length };
+  const request = startRequest({ host: '127.0.0.1', port: fixture.port, method: 'PUT', path, headers, agent: false });
+  await once(request, 'continue');
+  return request;
+}
+
+describe('with authentication disabled', () => {
+  test.each([
+    { client: 'on a non-loopback port', isExposed: true, headers: {} },
+    { client: 'with a made-up key', isExposed: true, headers: { authorization: 'Bearer root:made-up' } },
+    { client: 'that claims to be local', isExposed: true, headers: { 'x-forwarded-for': '127.0.0.1' } },
+    { client: 'behind X-Forwarded-For', isExposed: false, headers: { 'x-forwarded-for': '127.0.0.1, 192.0.2.1' } },
+    { client: 'behind X-Real-IP', isExposed: false, headers: { 'x-real-ip': '192.0.2.1' } },
+    { client: 'behind Forwarded', isExposed: false, headers: { forwarded: 'for="[2001:db8::1]:80";proto=http' } },
+  ])('a client $client accesses data, but manages neither identities nor nodes', async ({ isExposed, headers }) => {
+    fixture = await HttpFixture.start({ isExposed });
+    await expectStatus([...DATA, ...STATUS], /200/, headers);
+    await expectStatus(MANAGEMENT, /40[13]/, headers);
+    expect([(await fixture.identities.listUsers()).items, fixture.node.removedMembers]).toEqual([[], []]);
+  });
+
+  test('a local client manages identities and nodes, and the operator only nodes', async () => {
+    const requests = ['gateway PUT /v1/users/eve', 'admin POST /v1/node/leave'];
+    fixture = await HttpFixture.start();
+    await expectStatus(requests, /20\d/, { 'x-forwarded-for': '::1' });
+    await fixture.stop();
+    fixture = await HttpFixture.start({ adminToken: OPERATOR_TOKEN, isExposed: true });
+    await expectStatus(['admin POST /v1/node/leave'], /20\d/, AS_OPERATOR);
+    await expectStatus(['gateway PUT /v1/users/eve'], /401/, AS_OPERATOR);
+  });
+
+  test.each([
+    { path: '/v1/users/eve', body: '{"roles":["admin"]}' },
+    { path: '/photos', body: '<CreateBucketConfiguration/>' },
+    { path: '/v1/objects/small', body: 'x' },
+    { path: '/v1/objects/large', body: 'x'.repeat(1 << 20) },
+  ])('PUT $path has no effect if the node joins another cluster before the body arrives', async ({ path, body }) => {
+    fixture = await HttpFixture.start();
+    const request = await sendHeaders(path, body);
+    fixture.authMode = 'unknown';
+    await expect(once(request.end(body), 'response')).rejects.toThrow();
+    fixture.authMode = 'open';
+    await expectStatus([`gateway GET ${path}`], /404/);
+  });
+
+  test('a pending request ends if the node cannot confirm that the cluster is still open', async () => {
+    const clock = new ManualClock();
+    fixture = await HttpFixture.start({ clock });
+    const request = await sendHeaders('/v1/users/eve', '{}');
+    const errors: unknown[] = [];
+    request.on('error', (error) => errors.push(error));
+    fixture.isAuthModeOutdated = true;
+    for (let i = 0; i < 200 && errors.length === 0; i++) {
+      const until = clock.monotonicNow() + RECHECK_INTERVAL_MS;
+      while (clock.timerCount > 0 && clock.monotonicNow() < until) clock.step();
+      await sleep(10);
+    }
+    expect(errors).toHaveLength(1);
+  });
+
+  test('an event stream ends when authentication is enabled', async () => {
+    fixture = await HttpFixture.start();
+    const response = await send('admin GET /v1/events');
+    fixture.authMode = 'required';
+    await expect(response.text()).rejects.toThrow();
+  });
+});
+
+describe('while the mode is unknown', () => {
+  const OTHERS = ['gateway GET /v1/none', 'console GET /', 'console GET /session', 'admin GET /v1/activity'];
+  const start = async (isExposed: boolean, isAwaitingCluster: boolean): Promise<void> => {
+    fixture = await HttpFixture.start({ adminToken: OPERATOR_TOKEN, isExposed });
+    Object.assign(fixture, { authMode: 'unknown', isAwaitingCluster });
+  };
+
+  test('only probes, metrics and recovery with the operator token are served', async () => {
+    await start(false, false);
+    await expectStatus([...DATA, ...STATUS, ...MANAGEMENT, ...OTHERS], /503/);
+    await expectStatus([...DATA, 'gateway PUT /v1/users/eve'], /503/, AS_OPERATOR);
+    await expectStatus(['admin GET /livez', 'admin GET /readyz', 'admin GET /metrics'], /200/);
+    await expectStatus([...STATUS, 'admin POST /v1/node/leave'], /20\d/, AS_OPERATOR);
+    expect((await readProblem(await send('admin GET /v1/ring'))).detail).toContain('--cluster-secret-file');
+  });
+
+  test.each(['AssumeRole', 'AssumeRoleWithWebIdentity&WebIdentityToken=a.b.c'])('STS rejects %s', async (action) => {
+    await start(false, false);
+    await expectStatus([`gateway POST /?Version=2011-06-15&Action=${action}`], /503/);
+  });
+
+  test('a node that has not joined serves status and join to local clients', async () => {
+    await start(false, true);
+    await expectStatus(STATUS, /200/);
+    expect((await send('admin POST /v1/node/join', {}, '{"seeds":["localhost:7400"]}')).status).toBe(200);
+    await expectStatus([...DATA, ...OTHERS, 'gateway PUT /v1/users/eve', 'console GET /admin/v1/ring'], /503/);
+    await expectStatus(STATUS, /403/, { origin: 'https://site.example' });
+  });
+
+  test('a node that has not joined serves nothing to remote clients', async () => {
+    await start(true, true);
+    await expectStatus([...STATUS, 'admin POST /v1/node/join'], /503/);
+  });
+
+  test('an open node that has lost its quorum says so, and does not advise a restart', async () => {
+    fixture = await HttpFixture.start({ adminToken: OPERATOR_TOKEN });
+    fixture.isAuthModeOutdated = true;
+    const { detail } = await readProblem(await send('gateway GET /v1/objects'));
+    expect(detail).toMatch(/^This node has no quorum.*"dht status"/);
+    expect(detail).not.toContain('--anonymous');
+  });
+
+  test('a remote client cannot manage a node whose last read of the mode was slow', async () => {
+    fixture = await HttpFixture.start({ isExposed: true });
+    fixture.isAuthModeOutdated = true;
+    await expectStatus(['admin POST /v1/node/leave'], /401/);
+  });
+});
+
+test.each([
+  { adminToken: OPERATOR_TOKEN, advice: '--cluster-secret-file' },
+  { adminToken: null, advice: 'restart it with the root key' },
+])('without a quorum, status and recovery with an access key advise $advice', async ({ adminToken, advice }) => {
+  fixture = await HttpFixture.start({ adminToken, rootKey: { id: 'root', secret: 'root-secret' } });
+  fixture.node.registers.beforeOperation = () => Promise.reject(new DhtError('DHT_ERR_NOT_READY', 'no quorum'));
+  for (const request of [...STATUS, ...MANAGEMENT.filter((each) => /^admin POST \/v1\/(ring|node)/.test(each))]) {
+    const problem = await readProblem(await send(request, { authorization: 'Bearer anna:anna-secret' }));
+    expect([request, problem.status, problem.detail]).toEqual([request, 503, expect.stringContaining(advice)]);
+  }
+});

@@ -1,0 +1,309 @@
+/** Starts `dht server` on volumes in MinIO's format. e2e/minio-volume/conversion.release.ts uses real ones. */
+import { hash, randomBytes, randomInt } from 'node:crypto';
+import * as fs from 'node:fs';
+import * as path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { beforeEach, expect, test } from '@jest/globals';
+import { ConvertingServer, ROOT, snapshotMinioFiles } from '../../support/converting-server.ts';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
+import { MinioVolumeBuilder } from '../../support/minio-volume-builder.ts';
+import { directory, Program } from '../../support/program.ts';
+import { reservePortRange } from '../../support/real-cluster.ts';
+
+const TIMEOUT_MS = 180_000;
+const USER = { id: 'anna', secret: 'anna-secret' };
+const LARGE = randomBytes(300_000);
+const VERSIONED = {
+  VersioningConfigXML: '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>',
+};
+const COMPRESSED = { systemMetadata: { 'X-Minio-Internal-compression': 'klauspost/compress/s2' } };
+const statement = (Effect: string, Action: string): object => ({
+  ...{ Effect, Action, Principal: { AWS: ['*'] } },
+  Resource: 'arn:aws:s3:::photos/*',
+});
+/** Each of these would disturb a repeated import. */
+const LATE_SETTINGS = {
+  PolicyConfigJSON: JSON.stringify({
+    Version: '2012-10-17',
+    Statement: [statement('Allow', 's3:GetObject'), statement('Deny', 's3:PutObject')],
+  }),
+  QuotaConfigJSON: JSON.stringify({ quota: 1, quotatype: 'hard' }),
+  EncryptionConfigXML:
+    '<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256' +
+    '</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>',
+};
+
+let port: number;
+let builder: MinioVolumeBuilder;
+beforeEach(async () => void (port = await reservePortRange(3)));
+
+function createVolume(driveCount: number, settings: Readonly<Record<string, string>> = {}): void {
+  builder = new MinioVolumeBuilder(Array.from({ length: driveCount }, (_, i) => path.join(directory, `d${i}`)));
+  builder.putBucket('photos', { ...VERSIONED, ...settings });
+  builder.putUser(USER.id, USER.secret, ['consoleAdmin']);
+}
+
+const start = (variables = {}): ConvertingServer => new ConvertingServer(port, builder.drives, variables);
+const put = (key: string, data: string | Buffer, options = {}): string =>
+  builder.putObject('photos', key, data, { versionId: 'new', ...options });
+const findPartFile = (key: string): string =>
+  builder.files.entries.keys().find((file) => file.includes(`/photos/${key}/`) && file.endsWith('part.1')) ?? '';
+
+/** Writes the builder's files, and leaves the trace of a run of MinIO. */
+function runMinio(): void {
+  builder.files.writeToDisk();
+  for (const drive of builder.drives) fs.mkdtempSync(path.join(drive, '.minio.sys/tmp/run'));
+}
+
+/** Identifies the files of large objects, which a second copy would replace. */
+function listBodies(): string[] {
+  const files = fs.readdirSync(path.join(directory, 'd0/.dht'), { recursive: true, withFileTypes: true });
+  const paths = files.filter((it) => it.isFile()).map((it) => path.join(it.parentPath, it.name));
+  return paths.filter((file) => file.includes('/bodies/'));
+}
+
+test(
+  'a killed conversion resumes, and the server stops once MinIO changes an object',
+  async () => {
+    createVolume(1);
+    builder.putBucket('empty');
+    const first = put('a', 'first');
+    builder.putDeleteMarker('photos', 'a');
+    put('a/b', 'hidden');
+    builder.putObject('photos', 'parts', new Map([1, 3].map((number) => [number, LARGE])));
+    for (let i = 0; i < 200; i++) put(`small/${i}`, String(i));
+    builder.files.writeToDisk();
+    const before = snapshotMinioFiles(builder.drives);
+
+    const killed = start();
+    await killed.waitForProgress(({ step, versions }) => step === 'copying' && versions > 0, 'SIGSTOP');
+    expect(await killed.stop('SIGKILL')).toBe('SIGKILL');
+
+    const server = start();
+    await server.waitForProgress(({ step }) => step === 'copying');
+    const waiting = await Promise.all([server.check('live'), server.check('ready'), server.send('GET /photos/a/b')]);
+    expect([waiting[0], waiting[1], waiting[2].status]).toEqual([200, 503, 503]);
+    await server.waitUntilReady();
+    expect(await server.read(`/photos/a?versionId=${first}`, USER)).toBe('first');
+    expect((await server.send('GET /photos/a')).status).toBe(404);
+    expect(await server.read('/photos/a/b')).toBe('hidden');
+    expect(await server.read('/photos/small/199')).toBe('199');
+    expect((await server.send('HEAD /photos/parts')).headers.get('content-length')).toBe('600000');
+    expect((await server.send('HEAD /empty')).status).toBe(200);
+    expect(await server.readStatus()).toMatchObject({ minioFiles: { command: 'dht minio-files delete' } });
+    expect(snapshotMinioFiles(builder.drives)).toEqual(before);
+
+    await server.send('PUT /photos/from-dht');
+    put('from-minio', 'new');
+    runMinio();
+    expect(await server.program.exit).toBe(1);
+    expect(server.program.stderr).toContain('has changed since the conversion (objects of photos)');
+    expect(await start().program.exit).toBe(1);
+
+    const accepting = start({ DHT_MINIO_ACCEPT: server.getDigest() });
+    await accepting.waitUntilReady();
+    expect((await accepting.send('HEAD /photos/from-dht')).status).toBe(200);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  'what cannot be carried blocks until it is healed or accepted',
+  async () => {
+    createVolume(1, LATE_SETTINGS);
+    put('intact', LARGE);
+    put('damaged', LARGE);
+    put('compressed', 'old');
+    put('compressed', 'new', COMPRESSED);
+    builder.putPolicy('odd', [{ Effect: 'Deny', Action: 's3:*', Resource: '*', Condition: { Odd: { a: 'b' } } }]);
+    const intactPart = builder.files.entries.get(findPartFile('damaged')) as Buffer;
+    builder.files.corrupt(findPartFile('damaged'), -1);
+    builder.files.writeToDisk();
+
+    const first = start();
+    expect(await first.program.exit).toBe(1);
+    expect(first.listUncarried()).toEqual([
+      expect.stringMatching(/^compressed photos\/compressed .* An older version of this key becomes the current one/),
+      expect.stringMatching(/^damaged photos\/damaged .*heal it in MinIO/),
+      expect.stringMatching(/^identity policy odd/),
+    ]);
+    const bodies = listBodies();
+
+    const second = start({ DHT_MINIO_ACCEPT: '0123456789ab' });
+    expect(await second.program.exit).toBe(1);
+    expect([second.getDigest(), second.program.stderr.includes('Resuming')]).toEqual([first.getDigest(), false]);
+
+    fs.writeFileSync(findPartFile('damaged'), intactPart);
+    const healed = start({ DHT_MINIO_ACCEPT: first.getDigest() });
+    expect(await healed.program.exit).toBe(1);
+    expect(healed.listUncarried()).toHaveLength(2);
+    expect(listBodies()).toEqual(expect.arrayContaining(bodies));
+
+    const server = start({ DHT_MINIO_ACCEPT: healed.getDigest() });
+    await server.waitUntilReady();
+    const response = await fetch(`http://127.0.0.1:${port}/photos/damaged`);
+    expect(response.headers.get('x-amz-server-side-encryption')).toBeNull();
+    expect(LARGE.equals(Buffer.from(await response.arrayBuffer()))).toBe(true);
+  },
+  TIMEOUT_MS,
+);
+
+test.each(['.dht', '.dht/cluster-secret'])(
+  'nothing is written through a symbolic link at %s',
+  async (name) => {
+    createVolume(1);
+    put('a', 'x');
+    builder.files.writeToDisk();
+    const drive = path.join(directory, 'd0');
+    const link = path.join(drive, name);
+    fs.mkdirSync(path.dirname(link), { recursive: true });
+    fs.symlinkSync(path.join(drive, name === '.dht' ? 'photos' : 'photos/new'), link);
+    const before = snapshotMinioFiles([drive]);
+    const server = start();
+    expect(await server.program.exit).toBe(1);
+    expect(server.program.stderr).toContain(`${link} is a symbolic link`);
+    expect(snapshotMinioFiles([drive])).toEqual(before);
+  },
+  60_000,
+);
+
+test('nothing is written if the copy would not fit, or if the URLs name other hosts', async () => {
+  createVolume(1);
+  for (let i = 0; i < 20; i++) builder.putObject('photos', `sparse${i}`, LARGE, { fields: declareSize(2 ** 40) });
+  builder.files.writeToDisk();
+  for (let i = 0; i < 20; i++) fs.truncateSync(findPartFile(`sparse${i}`), 2 ** 40 + 32 * 2 ** 20);
+  const server = start();
+  expect(await server.program.exit).toBe(1);
+  expect(server.program.stderr).toMatch(/the copy needs 20\.0 TiB .* are free.*DHT_MINIO_FILES=delete/);
+  const urls = [port, port + 1000].map((each) => `http://127.0.0.1:${each}${directory}/d0`);
+  const host = new ConvertingServer(port, urls);
+  expect(await host.program.exit).toBe(1);
+  expect(host.program.stderr).toContain('Start this host alone');
+  expect(fs.readdirSync(path.join(directory, 'd0'))).toEqual(['.minio.sys', 'photos']);
+}, 60_000);
+
+function declareSize(size: number): Record<string, unknown> {
+  return { Size: size, PartSizes: [size], PartASizes: [size] };
+}
+
+if (IS_LONG_RUN) {
+  test(
+    "root's service account is converted once the root user is MinIO's",
+    async () => {
+      createVolume(1);
+      put('a', 'x');
+      const sessionToken = `e30.${Buffer.from('{"sa-policy":"inherited-policy"}').toString('base64url')}.`;
+      const credentials = { secretKey: 'app-secret', parentUser: ROOT.id, sessionToken };
+      builder.putSystemFile('config/iam/service-accounts/app/identity.json', { credentials });
+      builder.files.writeToDisk();
+      const mistaken = start({ MINIO_ROOT_USER: 'other' });
+      expect(await mistaken.program.exit).toBe(1);
+      expect(mistaken.listUncarried()).toEqual([expect.stringContaining('MINIO_ROOT_USER')]);
+      const server = start();
+      await server.waitUntilReady();
+      expect(await server.read('/photos/a', { id: 'app', secret: 'app-secret' })).toBe('x');
+      await server.stop('SIGTERM');
+    },
+    TIMEOUT_MS,
+  );
+
+  test.each([1, 4])(
+    'kills at random times lose nothing on %i drives',
+    async (driveCount) => {
+      createVolume(driveCount);
+      const versions = Array.from({ length: 600 }, (_, i) => {
+        const data = randomBytes(i % 10 === 0 ? 400_000 : 100).toString('hex');
+        return { target: `/photos/${i % 200}?versionId=${put(String(i % 200), data)}`, digest: hash('md5', data) };
+      });
+      builder.files.writeToDisk();
+      for (let kills = 0; kills < 8; kills++) {
+        const killed = start();
+        await killed.waitFor(async () => (await killed.check('live')) === 200);
+        await sleep(randomInt(1000 + 1000 * driveCount));
+        expect(await killed.stop(kills % 4 === 3 ? 'SIGTERM' : 'SIGKILL')).not.toBe(1);
+      }
+      const server = start();
+      await server.waitUntilReady();
+      for (const { target, digest } of versions) expect(hash('md5', await server.read(target))).toBe(digest);
+      if (driveCount === 1) return;
+      await server.stop('SIGTERM');
+      fs.rmSync(path.join(directory, 'd0'), { recursive: true });
+      await start().waitUntilReady();
+    },
+    2 * TIMEOUT_MS,
+  );
+
+  test(
+    'a change before the server has served is converted',
+    async () => {
+      createVolume(1);
+      put('compressed', 'x', COMPRESSED);
+      put('deleted', 'x');
+      const older = put('history', LARGE);
+      put('history', 'newer');
+      const intactPart = builder.files.entries.get(findPartFile('history')) as Buffer;
+      builder.files.corrupt(findPartFile('history'), -1);
+      builder.files.writeToDisk();
+      expect(await start().program.exit).toBe(1);
+
+      fs.rmSync(path.join(directory, 'd0/photos/deleted'), { recursive: true });
+      const revised = start();
+      expect(await revised.program.exit).toBe(1);
+      expect(revised.program.stderr).not.toContain('Converting from the start');
+
+      fs.writeFileSync(findPartFile('history'), intactPart);
+      fs.rmSync(path.join(directory, 'd0/photos/compressed'), { recursive: true });
+      const server = start();
+      await server.waitUntilReady();
+      expect((await server.send(`HEAD /photos/history?versionId=${older}`)).status).toBe(200);
+      expect((await server.send('HEAD /photos/deleted')).status).toBe(404);
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
+    'a change during the conversion is refused, and files that are deleted afterward are not missed',
+    async () => {
+      createVolume(1);
+      for (let i = 0; i < 100; i++) put(String(i), 'x');
+      builder.files.writeToDisk();
+      const disturbed = start();
+      await disturbed.waitForProgress(({ step }) => step === 'copying', 'SIGSTOP');
+      builder.putUser('ben', 'ben-secret', ['readwrite']);
+      runMinio();
+      disturbed.program.process.kill('SIGCONT');
+      expect(await disturbed.program.exit).toBe(1);
+      expect(disturbed.program.stderr).toContain('changed during the conversion (users, keys or policies)');
+
+      for (const name of ['', 'photos', '.minio.sys']) {
+        if (name !== '') fs.rmSync(path.join(directory, 'd0', name), { recursive: true });
+        const server = start();
+        await server.waitUntilReady();
+        expect(await server.read('/photos/99', { id: 'ben', secret: 'ben-secret' })).toBe('x');
+        expect('minioFiles' in (await server.readStatus())).toBe(name === '');
+        await server.stop('SIGTERM');
+      }
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
+    '"dht status" shows the progress, and then the space that is left to reclaim',
+    async () => {
+      createVolume(1);
+      for (let i = 0; i < 2000; i++) put(String(i), 'x');
+      builder.files.writeToDisk();
+      const server = new ConvertingServer(port, [`http://127.0.0.1:${port}${directory}/d0`]);
+      const runStatus = async (): Promise<string> => {
+        const status = new Program(['status'], { DHT_ADMIN_URL: server.adminUrl, DHT_TOKEN: 'anna:anna-secret' });
+        await status.exit;
+        return status.stdout + status.stderr;
+      };
+      await server.waitForProgress(({ step }) => step === 'copying');
+      expect(await runStatus()).toMatch(/Converting MinIO's volume: \d+%/);
+      await server.waitUntilReady();
+      expect(await runStatus()).toMatch(/MinIO's files still take [\d.]+ MiB/);
+    },
+    TIMEOUT_MS,
+  );
+}

@@ -1,0 +1,180 @@
+/** Bucket usage and ownership transfer through /v1. */
+import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import type { BucketListJson, UserJson } from '../../../src/common/domain/http/api-types.ts';
+import type { Credential } from '../../../src/iam/identity/identities.ts';
+import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
+
+let gateway: S3Gateway;
+let anna: Credential;
+
+beforeEach(async () => {
+  gateway = await S3Gateway.start();
+  anna = await gateway.addUser('anna', [], true);
+  await gateway.send('PUT', '/photos', { credential: anna });
+  await gateway.send('PUT', '/photos/in/a', { credential: anna, body: 'hello' });
+});
+afterEach(() => gateway.stop());
+
+async function listUsage(credential: Credential): Promise<unknown> {
+  const { buckets } = JSON.parse((await gateway.send('GET', '/v1/buckets', { credential })).text) as BucketListJson;
+  return Object.fromEntries(buckets.map(({ name, used }) => [name, used && [used.bytes, used.objects]]));
+}
+
+async function transfer(credential: Credential, user: string, bucket = 'photos'): Promise<number> {
+  const body = JSON.stringify({ user });
+  return (await gateway.send('PUT', `/v1/buckets/${bucket}/owner`, { credential, body })).status;
+}
+
+const getReadStatus = async (credential: Credential): Promise<number> =>
+  (await gateway.send('GET', '/photos/in/a', { credential })).status;
+
+test('the bucket list has the usage of buckets without a quota', async () => {
+  await gateway.send('PUT', '/empty');
+  expect(await listUsage(ROOT_KEY)).toEqual({ empty: null, photos: null });
+  await gateway.store.jobs.runScan();
+  expect(await listUsage(ROOT_KEY)).toEqual({ empty: [0, 0], photos: [5, 1] });
+});
+
+test('the usage of a small bucket is current, and hidden from a user who may list only a prefix', async () => {
+  const getUsage = async (credential: Credential, bucket = 'photos'): Promise<unknown> =>
+    JSON.parse((await gateway.send('GET', `/v1/buckets/${bucket}/usage`, { credential })).text);
+  await gateway.store.jobs.runScan();
+  await gateway.send('PUT', '/photos/b', { body: 'abc' });
+  expect(await getUsage(anna)).toMatchObject({ used: { bytes: 8, objects: 2 }, isCounting: false });
+  const limited = await gateway.addUser('limited', [{ resource: 'photos/in/', permissions: ['list'] }]);
+  for (const bucket of ['photos', 'missing'])
+    expect(await getUsage(limited, bucket)).toEqual({ used: null, isCounting: false });
+});
+
+test('a count stops once the client has disconnected', async () => {
+  const { jobs, buckets } = gateway.store;
+  await expect(jobs.getCurrentUsage(await buckets.get('photos'), () => false)).rejects.toThrow('disconnected');
+});
+
+test('a bucket that is too costly for a request is counted in the background', async () => {
+  for (let i = 0; i < 110; i++) await gateway.send('POST', `/photos/open-${i}?uploads`);
+  const { jobs, buckets } = gateway.store;
+  const bucket = await buckets.get('photos');
+  expect(await jobs.getCurrentUsage(bucket)).toEqual({ usage: null, isCounting: true });
+  while ((await jobs.getCurrentUsage(bucket)).isCounting) await new Promise((resolve) => setTimeout(resolve, 10));
+  expect((await jobs.getCurrentUsage(bucket)).usage).toMatchObject({ bytes: 5, objects: 1 });
+  expect(await jobs.getUsage(bucket)).toBeNull();
+});
+
+test('the bucket list has the features that are in effect, and that the caller may read', async () => {
+  const listFeatures = async (credential: Credential): Promise<unknown> =>
+    (JSON.parse((await gateway.send('GET', '/v1/buckets', { credential })).text) as BucketListJson).buckets[0]
+      ?.features;
+  expect(await listFeatures(anna)).toEqual([]);
+  await gateway.store.buckets.update('photos', () => ({
+    acl: [{ grantee: { group: 'all' }, permission: 'READ' }],
+    versioning: 'enabled',
+    objectLock: { default: null },
+    encryption: { kind: 'sse-s3' },
+  }));
+  expect(await listFeatures(anna)).toEqual(['public', 'locked', 'versioned', 'encrypted']);
+  const lister = await gateway.addUser('lister', [{ resource: 'photos/', permissions: ['list'] }]);
+  expect(await listFeatures(lister)).toEqual(['locked', 'versioned']);
+  await gateway.store.buckets.update('photos', () => ({ ownership: 'BucketOwnerEnforced' }));
+  expect(await listFeatures(anna)).not.toContain('public');
+});
+
+test('the bucket list shows the owner only to an administrator', async () => {
+  const get = async (path: string, credential: Credential): Promise<unknown> =>
+    JSON.parse((await gateway.send('GET', path, { credential })).text);
+  const { id } = (await get('/v1/users/anna', ROOT_KEY)) as UserJson;
+  expect(await get('/v1/buckets', ROOT_KEY)).toMatchObject({ buckets: [{ owner: id }] });
+  expect(await get('/v1/buckets', anna)).toMatchObject({ buckets: [{ owner: null }] });
+});
+
+test('the bucket list hides usage from a user who may list only a prefix', async () => {
+  const limited = await gateway.addUser('limited', [{ resource: 'photos/in/', permissions: ['list'] }]);
+  const lister = await gateway.addUser('lister', [{ resource: 'photos/', permissions: ['list'] }]);
+  await gateway.store.jobs.runScan();
+  expect(await listUsage(limited)).toEqual({ photos: null });
+  for (const credential of [lister, anna]) expect(await listUsage(credential)).toEqual({ photos: [5, 1] });
+});
+
+test('the bucket list hides usage from a user whom a policy allows to list only a prefix', async () => {
+  const limited = await gateway.addUser('limited', [{ resource: 'photos/in/', permissions: ['read'] }]);
+  const statement = {
+    Effect: 'Allow',
+    Principal: '*',
+    Action: 's3:ListBucketVersions',
+    Resource: 'arn:aws:s3:::photos',
+    Condition: { StringLike: { 's3:prefix': 'in/*' } },
+  };
+  const body = JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
+  expect((await gateway.send('PUT', '/photos?policy', { body })).status).toBe(204);
+  await gateway.store.jobs.runScan();
+  expect(await listUsage(limited)).toEqual({ photos: null });
+  expect(await listUsage(anna)).toEqual({ photos: [5, 1] });
+});
+
+test.each([
+  { permissions: ['administer'], denied: 's3:DeleteBucket' },
+  { permissions: ['administer', 'list'], denied: 's3:ListBucket' },
+] as const)('usage is hidden from a user with $permissions and a Deny of $denied', async ({ permissions, denied }) => {
+  const credential = await gateway.addUser('limited', [{ resource: 'photos/', permissions }]);
+  const Statement = [{ Effect: 'Deny', Principal: '*', Action: denied, Resource: 'arn:aws:s3:::photos' }];
+  await gateway.send('PUT', '/photos?policy', { body: JSON.stringify({ Statement }) });
+  await gateway.store.jobs.runScan();
+  expect(await listUsage(credential)).toEqual({ photos: null });
+  const { text } = await gateway.send('GET', '/v1/buckets/photos/quota', { credential });
+  expect(JSON.parse(text)).toMatchObject({ used: null });
+});
+
+test('a transfer moves access from the previous owner to the new one', async () => {
+  const bert = await gateway.addUser('bert');
+  expect([await getReadStatus(anna), await getReadStatus(bert)]).toEqual([200, 403]);
+  expect(await transfer(ROOT_KEY, 'bert')).toBe(204);
+  expect([await getReadStatus(anna), await getReadStatus(bert)]).toEqual([403, 200]);
+  expect((await gateway.send('GET', '/photos?acl', { credential: bert })).text).toContain('<DisplayName>bert<');
+  expect(await transfer(ROOT_KEY, 'root')).toBe(204);
+  expect(await getReadStatus(bert)).toBe(403);
+});
+
+test('a transfer requires an administrator, and a bucket and user that exist', async () => {
+  expect(await transfer(anna, 'root')).toBe(401);
+  await gateway.identities.saveUser(
+    { name: 'anna', grants: [], mayCreateBuckets: true, roles: ['viewer', 'operator'] },
+    'any',
+  );
+  expect(await transfer(anna, 'root')).toBe(401);
+  expect(await transfer(ROOT_KEY, 'missing')).toBe(404);
+  expect(await transfer(ROOT_KEY, 'anna', 'missing')).toBe(404);
+  expect(await getReadStatus(anna)).toBe(200);
+});
+
+test.each(['PUT', 'DELETE'])('the owner of a bucket cannot %s its quota', async (method) => {
+  const quota = { bytes: 100, objects: null };
+  await gateway.store.buckets.update('photos', () => ({ quota }));
+  const body = method === 'PUT' ? '{"bytes":1000}' : '';
+  expect((await gateway.send('GET', '/v1/buckets/photos/quota', { credential: anna })).status).toBe(200);
+  const { status, text } = await gateway.send(method, '/v1/buckets/photos/quota', { credential: anna, body });
+  expect([status, text]).toEqual([403, expect.stringContaining('admin role')]);
+  expect(await gateway.store.buckets.get('photos')).toMatchObject({ quota });
+});
+
+test.each(['PUT', 'DELETE'])(
+  '%s of a quota does not apply to a bucket that is re-created meanwhile',
+  async (method) => {
+    const { store } = gateway;
+    const quota = { bytes: 100, objects: null };
+    await gateway.send('DELETE', '/photos/in/a');
+    const update = store.buckets.update.bind(store.buckets);
+    store.buckets.update = async (target, change) => {
+      store.buckets.update = update;
+      await store.buckets.delete('photos');
+      await store.buckets.create('photos', { owner: 'root', quota }, false);
+      await update(target, change);
+    };
+    const body = method === 'PUT' ? '{"bytes":1}' : '';
+    expect((await gateway.send(method, '/v1/buckets/photos/quota', { body })).status).toBe(404);
+    expect(await store.buckets.get('photos')).toMatchObject({ quota });
+  },
+);
+
+test('the bucket list omits a bucket whose name only starts that of a granted one', async () => {
+  expect(await listUsage(await gateway.addUser('bert', [{ resource: 'photos2/', permissions: ['list'] }]))).toEqual({});
+});

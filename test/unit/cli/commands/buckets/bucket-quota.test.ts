@@ -1,0 +1,88 @@
+/** `dht bucket`: requests and output. `counted` is the API's field name for the time of measurement. */
+import { expect, test } from '@jest/globals';
+import { runCommandLine } from '../../../../../src/cli/commands/command-line.ts';
+import { EXIT } from '../../../../../src/cli/commands/exit-code.ts';
+import { FakeAdapters, PROGRAM_OPTIONS, jsonResponse } from '../fake-adapters.ts';
+
+const QUOTA = {
+  bytes: 10 * 2 ** 30,
+  objects: 5,
+  used: { bytes: 2 ** 29, objects: 3, counted: '2026-12-20T10:00:00Z' },
+};
+
+const run = (response: object, ...args: string[]) => runBucket(response, 'quota', 'photos', ...args);
+
+async function runBucket(
+  response: object,
+  ...args: string[]
+): Promise<{ code: number; stdout: string; stderr: string; request: unknown }> {
+  const adapters = new FakeAdapters();
+  adapters.responses = [jsonResponse(200, response)];
+  const code = await runCommandLine(['bucket', ...args], adapters.createDeps(), PROGRAM_OPTIONS);
+  const [request] = adapters.requests;
+  const body = request?.body instanceof Uint8Array ? (JSON.parse(request.body.toString()) as unknown) : null;
+  const { stdout, stderr } = adapters;
+  return { code, stdout, stderr, request: request && [request.method, new URL(request.url).pathname, body] };
+}
+
+test.each([
+  ['10GiB', 10 * 2 ** 30],
+  ['500MB', 500e6],
+  ['1.5g', 1.5e9],
+  ['2 TiB', 2 * 2 ** 40],
+  ['4096', 4096],
+])('--size %s is %d bytes', async (size, bytes) => {
+  const { code, request } = await run(QUOTA, '--size', size);
+  expect([code, request]).toEqual([EXIT.OK, ['PUT', '/v1/buckets/photos/quota', { bytes, objects: null }]]);
+});
+
+test.each([
+  ['--size', '10 apples'],
+  ['--size', '-1'],
+  ['--objects', '1.5'],
+])('rejects %s %s', async (flag, value) => {
+  expect(await run(QUOTA, `${flag}=${value}`)).toMatchObject({ code: EXIT.USAGE, request: undefined });
+});
+
+test('shows the quota with its usage, and clears it', async () => {
+  expect(await run(QUOTA)).toMatchObject({
+    stdout: '512.0 MiB of 10.0 GiB, 3 of 5 objects, as of 2026-12-20T10:00:00Z\n',
+    request: ['GET', '/v1/buckets/photos/quota', null],
+  });
+  expect((await run({ ...QUOTA, objects: null, used: null })).stdout).toBe('10.0 GiB, usage not measured yet\n');
+  expect((await run({ bytes: null, objects: 1, used: null })).stdout).toBe('1 object, usage not measured yet\n');
+  expect((await run({ bytes: null, objects: null, used: null })).stdout).toBe('no quota\n');
+  expect((await run({ ...QUOTA, bytes: null, objects: null })).stdout).toBe(
+    'no quota, 512.0 MiB, 3 objects, as of 2026-12-20T10:00:00Z\n',
+  );
+  expect((await run({}, '--clear')).request).toEqual(['DELETE', '/v1/buckets/photos/quota', null]);
+});
+
+test('lists buckets with their usage, if it is known', async () => {
+  const created = '2026-12-01T10:00:00Z';
+  const listed = [
+    { name: 'logs', created, used: QUOTA.used },
+    { name: 'photos', created, used: null },
+  ];
+  const response = { buckets: listed.map((bucket) => ({ ...bucket, owner: null, may: [], folders: [''] })) };
+  expect((await runBucket(response, 'list')).stdout).toBe('logs    512.0 MiB, 3 objects\nphotos\n');
+  expect(JSON.parse((await runBucket(response, 'list', '--json')).stdout)).toEqual(listed);
+});
+
+test('transfers a bucket', async () => {
+  expect(await runBucket({}, 'transfer', 'photos', 'anna')).toMatchObject({
+    code: EXIT.OK,
+    request: ['PUT', '/v1/buckets/photos/owner', { user: 'anna' }],
+  });
+});
+
+test.each([
+  [['--exempt', 'a:1,b'], ['a:1', 'b'], 'sandboxed, except under a:1, b\n'],
+  [['--clear'], [], 'sandboxed under every host\n'],
+])('sandbox %j replaces the exempt hosts', async (flags, exemptHosts, stdout) => {
+  expect(await runBucket({ exemptHosts }, 'sandbox', 'photos', ...flags)).toMatchObject({
+    stdout,
+    stderr: exemptHosts.length > 0 ? expect.stringContaining('never serve the console') : '',
+    request: ['PUT', '/v1/buckets/photos/sandbox', { exemptHosts }],
+  });
+});

@@ -1,0 +1,37 @@
+import { expect, test } from '@jest/globals';
+import { runCommandLine } from '../../../../../src/cli/commands/command-line.ts';
+import type { Salvage, SalvageFinding } from '../../../../../src/common/ports/offline-salvage.ts';
+import { FakeAdapters, PROGRAM_OPTIONS } from '../fake-adapters.ts';
+
+const FINDINGS: readonly SalvageFinding[] = [
+  { status: 'lost', name: 'b/lost' },
+  { status: 'may-be-outdated', name: '\0\0pb/parts\0first' },
+  { status: 'may-be-outdated', name: '\0\0pb/parts\0second' },
+  { status: 'set-aside', bodyId: 'ab' },
+];
+
+async function run(...args: string[]): Promise<string[]> {
+  const adapters = new FakeAdapters();
+  const salvage: Salvage = async function* (directory, { onFinding }) {
+    FINDINGS.forEach(onFinding);
+    yield await Promise.resolve({ directory, outcome: 'rewritten', needsPeers: false, reportFile: 'r' } as const);
+  };
+  const loadOfflineExport = () => Promise.resolve({ salvage } as never);
+  const deps = { ...adapters.createDeps(), loadOfflineExport };
+  await runCommandLine(['salvage', '--data-dir', 'd', ...args], deps, PROGRAM_OPTIONS);
+  return adapters.stdout.split('\n');
+}
+
+test('dht salvage names the rows of a key once, and ends with the losses and the set-aside files', async () => {
+  expect((await run()).slice(0, 5)).toEqual([
+    'b/parts (a version or an upload): may have lost its latest change',
+    expect.stringContaining('body ab: set aside'),
+    'b/lost: its latest change is lost',
+    expect.stringContaining('lost records: 1, records that may be outdated: 2'),
+    expect.stringContaining('d/salvaged/files'),
+  ]);
+});
+
+test('dht salvage --json prints every finding', async () => {
+  expect((await run('--json')).filter((line) => line.includes('"status"'))).toHaveLength(FINDINGS.length);
+});

@@ -1,0 +1,142 @@
+import { expect, test } from '@jest/globals';
+import { NO_OVERLOAD } from '../../../../../src/cluster/ring/cluster-view.ts';
+import type { NodeId } from '../../../../../src/common/domain/ids.ts';
+import type { WallMs } from '../../../../../src/common/domain/instant.ts';
+import type { Layout } from '../../../../../src/common/domain/cluster/layout.ts';
+import {
+  listPlausibleTimes,
+  NO_CONFIRMED_TIME,
+  replaceWallTime,
+} from '../../../../../src/common/ports/cluster-time.ts';
+import { ClockMonitor, JUMP_HOLD_MS } from '../../../../../src/node/lifecycle/monitoring/clock-monitor.ts';
+import type { PeerCaller, PeerTarget } from '../../../../../src/rpc/peer/peer-caller.ts';
+import { EventQueue } from '../../../../simulation/harness/event-queue.ts';
+import { SimClock } from '../../../../simulation/harness/sim-clock.ts';
+import { RecordingLog } from '../../../../support/recording-log.ts';
+
+const HOUR_MS = 3_600_000;
+
+/**
+ * @param skews - In hours by node, starting with the one under test. Null for a peer that does not reply.
+ * @param hanging - Peers that are known to be down, and whose calls never end.
+ */
+function startMonitor(skews: (number | null)[], hanging: readonly string[] = []) {
+  const events = new EventQueue();
+  const clock = new SimClock(events);
+  const read = (node: number): WallMs => (clock.wallNow() + (skews[node] ?? 0) * HOUR_MS) as WallMs;
+  const members = skews.map((_, i) => ({ nodeId: `${i}`, name: `host${i}:1`, zone: '', machine: '' }));
+  const layout = { epoch: 1, members } as unknown as Layout;
+  const view = { self: '0' as NodeId, layout, unreachable: new Set(hanging as NodeId[]), overload: NO_OVERLOAD };
+  const calls: string[] = [];
+  const call = ({ nodeId }: PeerTarget): Promise<unknown> => {
+    calls.push(String(nodeId));
+    if (hanging.includes(String(nodeId))) return new Promise(() => {});
+    const reply = { kind: 'time-reply', wallMs: read(Number(nodeId)), agreedMs: 0 };
+    return Promise.resolve(skews[Number(nodeId)] === null ? { kind: 'no-reply' } : { kind: 'reply', reply });
+  };
+  const log = new RecordingLog();
+  const deps = { log, caller: { call } as PeerCaller, views: { current: () => view } };
+  const monitor = new ClockMonitor({ ...deps, clock: replaceWallTime(clock, () => read(0)) });
+  monitor.start();
+  const toHours = (ms: number): number => Math.round((ms - clock.wallNow()) / HOUR_MS) + 0;
+  /** Lets time pass, and returns the errors of the monitor's times in hours. */
+  const advance = async (ms: number) => {
+    for (const endMs = clock.nowMs() + ms; clock.nowMs() < endMs;) {
+      await new Promise(setImmediate);
+      const event = events.pop();
+      clock.advanceTo(event?.atMs ?? endMs);
+      event?.run?.();
+    }
+    const [confirmed, timestamp] = [toHours(monitor.getConfirmed()), toHours(monitor.getTimestamp())];
+    return { confirmed, timestamp, ballot: toHours(monitor.getEstimate()), skew: monitor.skewMs / HOUR_MS };
+  };
+  const listSigningTimes = (): number[] => listPlausibleTimes(monitor, { wallNow: () => read(0) }).map(toHours);
+  return { advance, calls, log, monitor, listSigningTimes };
+}
+
+test.each([
+  [[0, 0, 0], { confirmed: 0, timestamp: 0, ballot: 0, skew: 0 }],
+  [[5, 0, 0], { confirmed: 0, timestamp: 0, ballot: 0, skew: 5 }],
+  [[-5, 0, 0], { confirmed: 0, timestamp: 0, ballot: 0, skew: -5 }],
+  [[0, 5, 0], { confirmed: 0, timestamp: 0, ballot: 0, skew: 0 }],
+  [[0, 5, null], { confirmed: 0, timestamp: 5, ballot: 0, skew: -5 }],
+  [[-5, 0], { confirmed: -5, timestamp: 0, ballot: -5, skew: -5 }],
+  [[5, 5, 0, 0], { confirmed: 0, timestamp: 5, ballot: 5, skew: 5 }],
+  [[5, null, null], { confirmed: NO_CONFIRMED_TIME, timestamp: 5, ballot: 5, skew: 0 }],
+])('clocks that are off by %j hours give %j', async (skews, expected) => {
+  expect(await startMonitor(skews).advance(3_000)).toEqual(expected);
+});
+
+test.each([5, -5])('clients may sign by either of two clocks that differ by %i hours', async (skew) => {
+  const { advance, listSigningTimes } = startMonitor([skew, 0]);
+  await advance(3_000);
+  expect(new Set(listSigningTimes())).toEqual(new Set([skew, 0]));
+});
+
+test.each([[[0]], [[0, 0, 0]]])('a jump of the first of the clocks %j is logged once', async (skews) => {
+  const { advance, log } = startMonitor(skews);
+  await advance(2_000);
+  expect(log.lines).toEqual([]);
+  skews[0] = 5;
+  await advance(30_000);
+  expect(log.lines).toHaveLength(1);
+});
+
+test('an agreement outlasts the jump of one of two clocks', async () => {
+  const skews = [0, 0];
+  const { advance } = startMonitor(skews);
+  await advance(1_000);
+  skews[1] = 5;
+  expect(await advance(30_000)).toMatchObject({ confirmed: 0, timestamp: 0 });
+});
+
+test('a confirmation follows the monotonic clock, and expires without a majority', async () => {
+  const skews: (number | null)[] = [0, 0, 0];
+  const { advance } = startMonitor(skews);
+  await advance(1_000);
+  skews.splice(0, 3, 5, null, null);
+  expect(await advance(30_000)).toMatchObject({ confirmed: 0, timestamp: 0 });
+  expect(await advance(40_000)).toMatchObject({ confirmed: NO_CONFIRMED_TIME, timestamp: 0 });
+});
+
+test('a single node confirms a forward jump only once it has lasted', async () => {
+  const skews = [0];
+  const { advance } = startMonitor(skews);
+  await advance(1_000);
+  skews[0] = 5;
+  expect(await advance(JUMP_HOLD_MS - 1_000)).toMatchObject({ confirmed: 0, timestamp: 5, skew: 5 });
+  expect(await advance(20_000)).toMatchObject({ confirmed: 5, skew: 0 });
+});
+
+test('a second jump of a single clock restarts the hold', async () => {
+  const skews = [0];
+  const { advance } = startMonitor(skews);
+  await advance(1_000);
+  skews[0] = 1;
+  await advance(JUMP_HOLD_MS - 60_000);
+  skews[0] = 5;
+  expect(await advance(120_000)).toMatchObject({ confirmed: 0, skew: 5 });
+});
+
+test('a single node reports a backward jump, and then holds back a jump to its earlier time', async () => {
+  const skews = [5];
+  const { advance } = startMonitor(skews);
+  await advance(1_000);
+  skews[0] = 0;
+  expect(await advance(2_000)).toMatchObject({ confirmed: 0, timestamp: 0, skew: -5 });
+  expect(await advance(JUMP_HOLD_MS + 20_000)).toMatchObject({ skew: 0 });
+  skews[0] = 5;
+  expect(await advance(2_000)).toMatchObject({ confirmed: 0, skew: 5 });
+});
+
+test('writes do not wait for a peer that is down while the other one does not report its time', async () => {
+  const { monitor } = startMonitor([0, null, 0], ['2']);
+  await new Promise(setImmediate);
+  await expect(Promise.race([monitor.waitForSample(), Promise.resolve('waits')])).resolves.not.toBe('waits');
+});
+
+test('a node of a large cluster sends less than one request per second', async () => {
+  const { advance, calls } = startMonitor(Array.from({ length: 200 }, () => 0));
+  await advance(99_000);
+  expect(calls).toHaveLength(80);
+});
