@@ -4,6 +4,8 @@
  *
  * For /v1, the reads made after the workload has stopped (the audit) get an extra check. They must all return the same
  * value, and that value must not have been overwritten by a later acknowledged write.
+ *
+ * Source: [Herlihy & Wing 1990]; [Jepsen].
  */
 import {
   checkLinearizability,
