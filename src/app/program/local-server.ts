@@ -1,7 +1,8 @@
 /** Connects the commands to the server on their machine, or in their container. */
 import { resolve } from 'node:path';
 import type { LocalServer, ServerUrls } from '../../cli/commands/command-context.ts';
-import { CommandFailure, EXIT } from '../../cli/commands/exit-code.ts';
+import { EXIT } from '../../common/domain/errors/exit-codes.ts';
+import { CommandFailure } from '../../cli/commands/command-failure.ts';
 import { formatAddress, isLoopback, isWildcardHost } from '../../common/domain/cluster/node-address.ts';
 import { readRootKey } from '../../compat/minio/server/root-credentials.ts';
 import { ServerEnvironment } from '../../compat/minio/server/server-environment.ts';

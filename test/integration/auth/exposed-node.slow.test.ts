@@ -2,7 +2,7 @@
 import { mkdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
-import { EXIT } from '../../../src/cli/commands/exit-code.ts';
+import { EXIT } from '../../../src/common/domain/errors/exit-codes.ts';
 import { RealCluster, reservePortRange, waitUntil, type RealNode } from '../../support/real-cluster.ts';
 
 const EXPOSED = ['--http-listen', '0.0.0.0'];

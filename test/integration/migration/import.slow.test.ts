@@ -4,7 +4,8 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/g
 import { S3_OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
 import type { CommandDeps } from '../../../src/cli/commands/command-context.ts';
 import { runCommandLine } from '../../../src/cli/commands/command-line.ts';
-import { CommandFailure, EXIT } from '../../../src/cli/commands/exit-code.ts';
+import { EXIT } from '../../../src/common/domain/errors/exit-codes.ts';
+import { CommandFailure } from '../../../src/cli/commands/command-failure.ts';
 import { WINDOW_VERSIONS } from '../../../src/migration/copy/listing.ts';
 import { NoResponseError, type HttpClient } from '../../../src/common/ports/http-client.ts';
 import { encodeComponent } from '../../../src/common/s3-client/signing.ts';

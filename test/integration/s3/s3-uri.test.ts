@@ -5,7 +5,7 @@ import path from 'node:path';
 import { Readable } from 'node:stream';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../src/cli/commands/command-line.ts';
-import { EXIT } from '../../../src/cli/commands/exit-code.ts';
+import { EXIT } from '../../../src/common/domain/errors/exit-codes.ts';
 import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../../src/platform/runtime/http/node-http-client.ts';
 import { NodeLocalFiles } from '../../../src/platform/runtime/cli-files/node-local-files.ts';

@@ -9,7 +9,7 @@ import * as net from 'node:net';
 import * as path from 'node:path';
 import { DEFAULT_SETTINGS } from '../../../src/config/settings.ts';
 import { needsSupervisor } from '../../../src/app/program/supervise.ts';
-import { EXIT } from '../../../src/cli/commands/exit-code.ts';
+import { EXIT } from '../../../src/common/domain/errors/exit-codes.ts';
 import { directory, Program, waitUntil } from '../../support/program.ts';
 import { reservePortRange } from '../../support/real-cluster.ts';
 import { sendRaw } from '../../support/raw-request.ts';

@@ -5,7 +5,8 @@ import { MAX_DECLARATION_BYTES } from '../../../common/domain/limits.ts';
 import { GetDeclarationStatus, ValidateDeclaration } from '../../../common/operations/configuration.ts';
 import type { CommandContext } from '../command-context.ts';
 import { readInputFile } from '../recovery/config-command.ts';
-import { EXIT, ReportedFailure } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { ReportedFailure } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { printResult } from '../output.ts';
 

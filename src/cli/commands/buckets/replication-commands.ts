@@ -13,7 +13,8 @@ import {
 } from '../../../common/operations/configuration.ts';
 import { readKeyFile } from '../security/access-commands.ts';
 import type { CommandContext } from '../command-context.ts';
-import { CommandFailure, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure } from '../command-failure.ts';
 import { printLostRecords } from '../recovery/lost-commands.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { createIntegerParser } from '../option-parsers.ts';

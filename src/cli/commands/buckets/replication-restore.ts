@@ -8,7 +8,8 @@ import {
   ResumeBucketReplication,
 } from '../../../common/operations/buckets.ts';
 import type { CommandContext } from '../command-context.ts';
-import { CommandFailure, EXIT, type ItemFailure } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure, type ItemFailure } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { formatObjectCount, printNotice, printResult } from '../output.ts';
 import { readWithRetries } from '../objects/retries.ts';

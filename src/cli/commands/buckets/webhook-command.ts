@@ -7,7 +7,8 @@ import { MAX_WEBHOOK_CA_BYTES } from '../../../common/domain/targets/webhook.ts'
 import { GetWebhookLag } from '../../../common/operations/cluster.ts';
 import { DeleteWebhook, ListWebhooks, PutWebhook, TestWebhook } from '../../../common/operations/configuration.ts';
 import type { CommandContext } from '../command-context.ts';
-import { CommandFailure, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure } from '../command-failure.ts';
 import { printLostRecords } from '../recovery/lost-commands.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { printNotice, printResult } from '../output.ts';

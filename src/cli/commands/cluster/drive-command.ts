@@ -4,7 +4,8 @@ import { elapsedMs } from '../../../common/domain/instant.ts';
 import { BringDriveOnline, ReplaceDrive, TakeDriveOffline } from '../../../common/operations/drives.ts';
 import { sleep } from '../../../common/ports/clock.ts';
 import type { CommandContext } from '../command-context.ts';
-import { CommandFailure, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { printResult } from '../output.ts';
 

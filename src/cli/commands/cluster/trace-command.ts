@@ -6,7 +6,8 @@ import { traceMessageSchema, type TracedRequest, type TraceMessage } from '../..
 import { TraceRequests } from '../../../common/operations/trace.ts';
 import { sleep } from '../../../common/ports/clock.ts';
 import type { CommandContext } from '../command-context.ts';
-import { CommandFailure, createUsageError, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure, createUsageError } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { parseNonEmpty } from '../option-parsers.ts';
 import { escapeControlCharacters, printNotice } from '../output.ts';

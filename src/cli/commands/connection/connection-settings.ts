@@ -5,7 +5,8 @@
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import type { AccessKey } from '../../../common/s3-client/signing.ts';
 import type { CommandContext, LocalServer } from '../command-context.ts';
-import { CommandFailure, createUsageError, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure, createUsageError } from '../command-failure.ts';
 
 const MAX_FILE_BYTES = 1024 * 1024;
 /** Matches ACCESS_KEY:SECRET_KEY, whose secret may contain ":", or the operator token. */

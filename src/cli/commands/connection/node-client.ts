@@ -30,7 +30,8 @@ import {
   type GatewayCredentials,
   type TargetPort,
 } from './connection-settings.ts';
-import { CommandFailure, createUsageError, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure, createUsageError } from '../command-failure.ts';
 import { HttpStatusError, parseJsonResponse, toStatusError } from './node-response.ts';
 import { printNotice } from '../output.ts';
 import { readWithRetries, writeWithRetries } from '../objects/retries.ts';

@@ -2,7 +2,8 @@
 import type { z } from 'zod';
 import { parseProblem, type ProblemDocument } from './problem-document.ts';
 import type { HttpResponse } from '../../../common/ports/http-client.ts';
-import { CommandFailure, EXIT, type ExitCode } from '../exit-code.ts';
+import { EXIT, type ExitCode } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure } from '../command-failure.ts';
 
 const CREDENTIALS_HINT =
   'Check DHT_TOKEN or MINIO_ROOT_PASSWORD; a replaced root key stays revoked. Status and recovery also accept the ' +

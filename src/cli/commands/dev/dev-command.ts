@@ -23,7 +23,8 @@ import {
 } from './dev-plan.ts';
 import { DevProcesses, formatShellCommand } from './dev-processes.ts';
 import { fetchSignInLink, READY_TIMEOUT_MS, waitUntilReady } from './dev-readiness.ts';
-import { CommandFailure, createUsageError, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure, createUsageError } from '../command-failure.ts';
 import { createIntegerParser, MAX_PORT, parseCodeOption } from '../option-parsers.ts';
 import { formatTable, printNotice } from '../output.ts';
 

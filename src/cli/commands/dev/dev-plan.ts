@@ -1,7 +1,7 @@
 /** Determines which nodes `dht dev` starts, and their ports and arguments. */
 import { formatCode, type ErasureCode } from '../../../common/domain/bodies/erasure-code.ts';
 import type { CommandContext } from '../command-context.ts';
-import { CommandFailure, createUsageError } from '../exit-code.ts';
+import { CommandFailure, createUsageError } from '../command-failure.ts';
 import { MAX_PORT } from '../option-parsers.ts';
 
 export const MAX_DEV_NODES = 50;

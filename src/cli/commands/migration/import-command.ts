@@ -19,7 +19,8 @@ import {
   resolveGatewayUrls,
   resolveSourceKey,
 } from '../connection/connection-settings.ts';
-import { CommandFailure, createUsageError, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure, createUsageError } from '../command-failure.ts';
 import { ReportPrinter } from './import-printer.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { HttpStatusError } from '../connection/node-response.ts';

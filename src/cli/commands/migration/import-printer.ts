@@ -11,7 +11,8 @@ import {
   type Subject,
 } from '../../../migration/copy/report.ts';
 import type { CommandContext } from '../command-context.ts';
-import { EXIT, ReportedFailure } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { ReportedFailure } from '../command-failure.ts';
 import { printNotice, printResult } from '../output.ts';
 
 const PROGRESS_INTERVAL_MS = 5_000;

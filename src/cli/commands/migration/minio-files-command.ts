@@ -11,7 +11,8 @@ import { isReportable } from '../../../migration/copy/run.ts';
 import { describeCluster, findRisk, type KeptReason, type MinioFilesReport } from '../../../migration/minio-files.ts';
 import type { CommandContext } from '../command-context.ts';
 import { resolveGatewayCredentials, resolveGatewayUrls } from '../connection/connection-settings.ts';
-import { CommandFailure, createUsageError, EXIT, ReportedFailure } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure, createUsageError, ReportedFailure } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { printNotice, printResult } from '../output.ts';
 

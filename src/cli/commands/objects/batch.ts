@@ -1,6 +1,7 @@
 import pMap from 'p-map';
 import type { Terminal } from '../../../common/ports/terminal.ts';
-import { CommandFailure, EXIT, type ExitCode, type ItemFailure } from '../exit-code.ts';
+import { EXIT, type ExitCode } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure, type ItemFailure } from '../command-failure.ts';
 import { printNotice } from '../output.ts';
 
 /** Enough to hide the round-trip latency of small files. Large files are limited by bandwidth anyway. */

@@ -1,7 +1,8 @@
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import type { FileTarget, OpenFile, PartialFile } from '../../../common/ports/local-files.ts';
 import type { DownloadSink } from './download.ts';
-import { CommandFailure, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure } from '../command-failure.ts';
 
 /** Smaller partial files are deleted on failure, because downloading them again is cheap. */
 const MIN_RESUMABLE_BYTES = 1024 * 1024;

@@ -13,7 +13,8 @@ import { startBlake3 } from '../../../common/encoding/blake3.ts';
 import { sleep, type Clock } from '../../../common/ports/clock.ts';
 import type { HttpDownload } from '../../../common/ports/http-client.ts';
 import type { OpenFile } from '../../../common/ports/local-files.ts';
-import { CommandFailure, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure } from '../command-failure.ts';
 import { HttpStatusError } from '../connection/node-response.ts';
 import type { NodeClient } from '../connection/node-client.ts';
 

@@ -2,7 +2,8 @@
 import { basename, normalize } from 'node:path';
 import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts';
 import type { LocalFiles } from '../../../common/ports/local-files.ts';
-import { CommandFailure, createUsageError, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure, createUsageError } from '../command-failure.ts';
 import { parseS3Uri, rejectDotSegments, S3_SCHEME, toDirectoryPrefix } from './s3-uri.ts';
 
 /** A file that is literally named "-" can be given as `./-`. */

@@ -12,7 +12,8 @@ import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts'
 import type { LocalFiles, OpenFile, SkippedFile } from '../../../common/ports/local-files.ts';
 import { runBatch } from './batch.ts';
 import type { CommandContext } from '../command-context.ts';
-import { CommandFailure, EXIT, type ItemFailure } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure, type ItemFailure } from '../command-failure.ts';
 import { NodeClient, type PutResultJson } from '../connection/node-client.ts';
 import { parseNonEmpty } from '../option-parsers.ts';
 import { printNotice, ResultWriter } from '../output.ts';

@@ -1,5 +1,6 @@
 import type { OpenFile } from '../../../common/ports/local-files.ts';
-import { CommandFailure, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure } from '../command-failure.ts';
 
 const MAX_BUFFERED_BYTES = 8 * 1024 * 1024;
 

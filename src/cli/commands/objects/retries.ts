@@ -1,6 +1,7 @@
 import type { IdempotencyKeyGenerator } from '../../../common/domain/registers/operation-key.ts';
 import { sleep, type Clock } from '../../../common/ports/clock.ts';
-import { CommandFailure, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure } from '../command-failure.ts';
 import { HttpStatusError } from '../connection/node-response.ts';
 
 const MAX_ATTEMPTS = 3;

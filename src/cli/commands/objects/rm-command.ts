@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { runBatch } from './batch.ts';
 import type { CommandContext } from '../command-context.ts';
-import { createUsageError } from '../exit-code.ts';
+import { createUsageError } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { printResult } from '../output.ts';
 import { parseObjectArgument, parseS3Uri, rejectDotSegments, toDirectoryPrefix } from './s3-uri.ts';

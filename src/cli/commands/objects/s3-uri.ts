@@ -1,6 +1,7 @@
 /** Parses `s3://BUCKET/KEY` arguments. As in the AWS CLI, the key is literal: "%", "?", "#" and "*" have no meaning. */
 import { hasDotSegment } from '../../../common/domain/http/url-path.ts';
-import { CommandFailure, createUsageError, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure, createUsageError } from '../command-failure.ts';
 
 export const S3_SCHEME = 's3://';
 

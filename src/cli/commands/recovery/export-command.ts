@@ -7,7 +7,8 @@ import type { ExportDirectory, ExportEntry, OfflineCluster } from '../../../comm
 import { runBatch } from '../objects/batch.ts';
 import type { CommandContext } from '../command-context.ts';
 import { resolveClusterSecret } from '../connection/connection-settings.ts';
-import { CommandFailure, createUsageError, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure, createUsageError } from '../command-failure.ts';
 import { DISCARDING_OUTPUT, saveObject } from './export-files.ts';
 import { parseNonEmpty } from '../option-parsers.ts';
 import { formatObjectCount, formatShare, printNotice, printResult } from '../output.ts';

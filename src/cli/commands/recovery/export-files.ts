@@ -7,7 +7,8 @@ import {
   type ExportSource,
   type ObjectEntry,
 } from '../../../common/ports/offline-export.ts';
-import { CommandFailure, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure } from '../command-failure.ts';
 import { toPathSegments } from '../objects/key-path.ts';
 
 export interface SaveDeps {

@@ -16,7 +16,8 @@ import type { SkippedRange } from '../../../common/domain/registers/object-opera
 import { CheckObjects, GetCheckResults, GetCluster, RecordCheckResults } from '../../../common/operations/cluster.ts';
 import { sleep } from '../../../common/ports/clock.ts';
 import type { CommandContext, CommandDeps } from '../command-context.ts';
-import { CommandFailure, EXIT, ReportedFailure } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure, ReportedFailure } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import {
   CLEAR_LINE,

@@ -13,7 +13,8 @@ import {
 import type { Output } from '../../../common/operations/operation.ts';
 import type { OpenFile } from '../../../common/ports/local-files.ts';
 import type { CommandContext } from '../command-context.ts';
-import { CommandFailure, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { parseNonEmpty } from '../option-parsers.ts';
 import { printNotice, printResult, ResultWriter } from '../output.ts';

@@ -5,7 +5,8 @@ import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import { findPartitionKey, isSystemName, SYSTEM_PREFIX } from '../../../common/domain/registers/partition.ts';
 import type { SalvageFinding, SalvageResult, SkippedLogRange } from '../../../common/ports/offline-salvage.ts';
 import type { CommandContext } from '../command-context.ts';
-import { CommandFailure, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure } from '../command-failure.ts';
 import { parseNonEmpty } from '../option-parsers.ts';
 import { printResult } from '../output.ts';
 

@@ -10,7 +10,8 @@ import { sleep } from '../../../common/ports/clock.ts';
 import type { CommandContext } from '../command-context.ts';
 import { createPrivateFile } from '../recovery/config-command.ts';
 import { resolveClusterSecret } from '../connection/connection-settings.ts';
-import { createUsageError, EXIT, ReportedFailure } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { createUsageError, ReportedFailure } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { formatTable, printNotice, printResult } from '../output.ts';
 

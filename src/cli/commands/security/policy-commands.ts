@@ -20,7 +20,8 @@ import {
 } from '../../../common/operations/identities.ts';
 import type { Input, Operation } from '../../../common/operations/operation.ts';
 import type { CommandContext } from '../command-context.ts';
-import { CommandFailure, createUsageError, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure, createUsageError } from '../command-failure.ts';
 import { printLostRecords } from '../recovery/lost-commands.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { collectValues } from '../option-parsers.ts';

@@ -4,7 +4,8 @@ import type { UserJson } from '../../../common/domain/http/api-types.ts';
 import { ChangeUserTrust, GetUser } from '../../../common/operations/identities.ts';
 import type { Input } from '../../../common/operations/operation.ts';
 import type { CommandContext } from '../command-context.ts';
-import { CommandFailure, EXIT } from '../exit-code.ts';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { CommandFailure } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { printResult } from '../output.ts';
 

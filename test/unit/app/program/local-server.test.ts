@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { describeLocalServer } from '../../../../src/app/program/local-server.ts';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
-import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
+import { EXIT } from '../../../../src/common/domain/errors/exit-codes.ts';
 import { NodeHttpClient } from '../../../../src/platform/runtime/http/node-http-client.ts';
 import { detectProcessManager } from '../../../../src/platform/runtime/process/process-manager.ts';
 import {

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { createProgram, runCommandLine } from '../../../../src/cli/commands/command-line.ts';
-import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
+import { EXIT } from '../../../../src/common/domain/errors/exit-codes.ts';
 import { escapeControlCharacters } from '../../../../src/cli/commands/output.ts';
 import { formatBytes } from '../../../../src/common/domain/formatting/byte-text.ts';
 import { NoResponseError, type HttpResponse } from '../../../../src/common/ports/http-client.ts';

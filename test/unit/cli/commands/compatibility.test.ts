@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
-import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
+import { EXIT } from '../../../../src/common/domain/errors/exit-codes.ts';
 import type { HttpResponse, HttpUpload } from '../../../../src/common/ports/http-client.ts';
 import { FakeAdapters, PROGRAM_OPTIONS, jsonResponse } from './fake-adapters.ts';
 

@@ -1,7 +1,7 @@
 /** `dht bucket`: requests and output. `counted` is the API's field name for the time of measurement. */
 import { expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../../src/cli/commands/command-line.ts';
-import { EXIT } from '../../../../../src/cli/commands/exit-code.ts';
+import { EXIT } from '../../../../../src/common/domain/errors/exit-codes.ts';
 import { FakeAdapters, PROGRAM_OPTIONS, jsonResponse } from '../fake-adapters.ts';
 
 const QUOTA = {

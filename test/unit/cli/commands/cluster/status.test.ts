@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from '@jest/globals';
 import { NO_TOLERANCE } from '../../../../../src/node/status/health/tolerance.ts';
 import { runCommandLine } from '../../../../../src/cli/commands/command-line.ts';
-import { EXIT } from '../../../../../src/cli/commands/exit-code.ts';
+import { EXIT } from '../../../../../src/common/domain/errors/exit-codes.ts';
 import { FakeAdapters, jsonResponse, PROGRAM_OPTIONS, type FakeResponse } from '../fake-adapters.ts';
 
 let adapters: FakeAdapters;

@@ -1,7 +1,7 @@
 /** Resolution of tokens, secrets and URLs from flags, environment variables and files. */
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../../src/cli/commands/command-line.ts';
-import { EXIT } from '../../../../../src/cli/commands/exit-code.ts';
+import { EXIT } from '../../../../../src/common/domain/errors/exit-codes.ts';
 import { FakeAdapters, PROGRAM_OPTIONS, jsonResponse } from '../fake-adapters.ts';
 
 const TOKEN = 'abcdefghijklmnopqrst';

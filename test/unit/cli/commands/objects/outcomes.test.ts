@@ -1,7 +1,7 @@
 /** How responses, network errors and retries map to exit codes. */
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../../src/cli/commands/command-line.ts';
-import { EXIT } from '../../../../../src/cli/commands/exit-code.ts';
+import { EXIT } from '../../../../../src/common/domain/errors/exit-codes.ts';
 import type { WallMs } from '../../../../../src/common/domain/instant.ts';
 import { NoResponseError } from '../../../../../src/common/ports/http-client.ts';
 import { PROGRAM_OPTIONS, FakeAdapters, jsonResponse, type FakeResponse } from '../fake-adapters.ts';

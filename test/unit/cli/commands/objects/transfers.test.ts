@@ -3,7 +3,7 @@ import { setImmediate as nextTick } from 'node:timers/promises';
 import { computeBodyDigest, getDigestHex } from '../../../../../src/common/encoding/body-digest.ts';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../../src/cli/commands/command-line.ts';
-import { EXIT } from '../../../../../src/cli/commands/exit-code.ts';
+import { EXIT } from '../../../../../src/common/domain/errors/exit-codes.ts';
 import { NoResponseError, type HttpRequest } from '../../../../../src/common/ports/http-client.ts';
 import { PROGRAM_OPTIONS, FakeAdapters, jsonResponse, type FakeResponse } from '../fake-adapters.ts';
 

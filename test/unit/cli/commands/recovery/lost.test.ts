@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../../src/cli/commands/command-line.ts';
-import { EXIT } from '../../../../../src/cli/commands/exit-code.ts';
+import { EXIT } from '../../../../../src/common/domain/errors/exit-codes.ts';
 import { FakeAdapters, jsonResponse, PROGRAM_OPTIONS } from '../fake-adapters.ts';
 
 async function run(bodies: readonly object[], ...args: string[]): Promise<FakeAdapters> {

@@ -1,7 +1,5 @@
 import { EXIT, type ExitCode } from '../../common/domain/errors/exit-codes.ts';
 
-export { EXIT, type ExitCode };
-
 /** The failure of one file or object in a batch. */
 export interface ItemFailure {
   readonly name: string;
