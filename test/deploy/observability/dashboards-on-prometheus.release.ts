@@ -55,6 +55,15 @@ async function sendOtherRequests(url: string): Promise<void> {
   expect(statuses).toEqual([201, 200, 200, 204, 404]);
 }
 
+/** Leaves a part for the garbage collector, so that a background job runs a task. */
+async function abortMultipartUpload(url: string): Promise<void> {
+  await sendRequest('PUT', `${url}/uploads`);
+  const { body } = await sendRequest('POST', `${url}/uploads/key?uploads`);
+  const uploadUrl = `${url}/uploads/key?uploadId=${/<UploadId>(.+?)</.exec(body.toString())?.[1] ?? ''}`;
+  expect((await sendRequest('PUT', `${uploadUrl}&partNumber=1`, Buffer.from('part'))).status).toBe(200);
+  expect((await sendRequest('DELETE', uploadUrl)).status).toBe(204);
+}
+
 if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is not on the PATH');
 
 (HAS_PROMETHEUS ? describe : describe.skip)('dashboard queries against a real Prometheus', () => {
@@ -83,6 +92,7 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
       'the third node has joined',
     );
     await sendOtherRequests(secondNode.url);
+    await abortMultipartUpload(secondNode.url);
     await sleepSeconds(3);
     const reportsDownMember = (node: RealNode): Promise<boolean> =>
       node.ring().then((view) => view.members.some((member) => member.liveness === 'down'));
