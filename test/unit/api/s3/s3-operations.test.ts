@@ -24,6 +24,11 @@ test('docs/reference/s3.md lists exactly the implemented operations', () => {
   expect(new Set(listed)).toEqual(new Set(S3_OPERATIONS.map(({ name }) => name)));
 });
 
+test.each(S3_OPERATIONS.map(({ name, route }) => [route, name]))('%s reaches %s', (declared, name) => {
+  const request = declared.replace(/ with (?:x-amz-copy-source)?/, '');
+  expect(route(request, name.includes('Copy') ? { 'x-amz-copy-source': 'a/b' } : {})).toBe(name);
+});
+
 test.each([
   ['POST /photos', 'metadataConfiguration metadataTable'],
   ['GET /photos', 'session abac analytics default-storage-class intelligent-tiering inventory'],
