@@ -22,11 +22,21 @@ export function formatSettingsList(settings: readonly Setting[]): string {
   return entries.join('');
 }
 
+/** Appends the allowed values if they are an enumeration, a range or a length. The placeholder implies the others. */
+function formatDescription({ help, allowedValues }: Setting): string {
+  if (!/^(?:one of|an integer|a number|up to|K\+M|\d+ to)/.test(allowedValues)) return help;
+  return `${help} Allowed: ${allowedValues.replace(/^(?:one of|an integer from) |, in MiB$| \(repeat.*/g, '')}.`;
+}
+
 export function formatSettingsDocument(): string {
   const rows = SETTINGS.map((setting) => {
-    const { flag, environment, defaultText, help } = setting;
-    const names = flag === null ? [environment] : [formatFlag(setting), environment];
-    const cells = [names.map((name) => `\`${name}\``).join(', '), defaultText === 'none' ? '' : defaultText, help];
+    const { flag, environment, defaultText, isList } = setting;
+    const names = flag === null ? [environment] : [formatFlag(setting) + (isList === true ? ',...' : ''), environment];
+    const cells = [
+      names.map((name) => `\`${name}\``).join(', '),
+      defaultText === 'none' ? '' : defaultText,
+      formatDescription(setting),
+    ];
     return `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`;
   });
   return `# Node settings
@@ -37,7 +47,8 @@ Flags take precedence over environment variables, and an empty variable is treat
 setting, including any unknown \`DHT_*\` variable, makes the node exit with code 2 and a one-line error. In Kubernetes,
 set \`enableServiceLinks: false\`; otherwise a Service named \`dht\` injects variables such as \`DHT_PORT=tcp://...\`.
 
-\`dht node --help\` also shows the allowed values. For a list, repeat the flag or separate the values with commas.
+The variable of a flag without a value is \`true\` or \`false\`. Port 0 selects an ephemeral port.
+For a list (\`,...\`), repeat the flag or separate the values with commas.
 
 \`dht server\` takes the same flags and variables, which take precedence over MinIO's variables. The exceptions are:
 
