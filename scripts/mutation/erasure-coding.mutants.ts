@@ -6,7 +6,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const ROUNDS = ['test/unit/kv/register/shard-count.test.ts'];
 const WRITES = ['test/simulation/cluster/erasure-coding/coded-writes.slow.test.ts'];
-const STORE = ['test/unit/storage/shard-files.test.ts'];
+const STORE = ['test/unit/storage/bodies/shard-files.test.ts'];
 const PINS = ['test/unit/storage/pinned-records.test.ts'];
 const SHARD_SWEEPER = ['test/unit/kv/replication/shard-sweeper.test.ts'];
 const SWEEPING = ['test/simulation/cluster/erasure-coding/shard-sweeping.slow.test.ts'];

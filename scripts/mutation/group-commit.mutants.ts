@@ -2,7 +2,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const SHARDS = ['test/simulation/cluster/erasure-coding/small-shards.slow.test.ts'];
-const UPLOADS = ['test/unit/storage/body-uploads.test.ts'];
+const UPLOADS = ['test/unit/storage/bodies/body-uploads.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/local-store.ts', UPLOADS, [

@@ -42,7 +42,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/api/console/sign-in-links.ts',
-    ['test/unit/api/sign-in-links.test.ts'],
+    ['test/unit/api/console/sign-in-links.test.ts'],
     [
       ['a link outlives its secret key', 'toKeyParent(key).fingerprint === link.creator.fingerprint', 'true'],
       ['a link outlives the admin role', '&& isAdmin(key.user)', ''],

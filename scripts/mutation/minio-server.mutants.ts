@@ -2,7 +2,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const SERVER = 'src/compat/minio/server';
-const PLAN_TESTS = ['test/unit/compat/minio/server-plan.test.ts'];
+const PLAN_TESTS = ['test/unit/compat/minio/server/server-plan.test.ts'];
 const TOKEN_TESTS = ['test/integration/auth/prometheus-token.test.ts'];
 const STALE_TESTS = ['test/unit/model/jobs/stale-uploads.test.ts'];
 const ROUTE_TESTS = ['test/unit/compat/minio/minio-routes.test.ts'];

@@ -3,7 +3,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const SIMULATION = ['test/simulation/swarm/damage.slow.test.ts'];
 const BATCHES = ['test/simulation/budgets/rebuild.slow.test.ts'];
-const STORE = ['test/unit/storage/body-links.test.ts'];
+const STORE = ['test/unit/storage/bodies/body-links.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/bodies/local-bodies.ts', SIMULATION, [
@@ -31,7 +31,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/storage/bodies/body-files.ts',
-    ['test/unit/storage/body-files.test.ts'],
+    ['test/unit/storage/bodies/body-files.test.ts'],
     [['a file that was put back is collected', 'this.#orphans.get(bodyId)?.isNeeded?.() === true', 'false']],
   ),
   ...createMutants('src/kv/bodies/shard-commits.ts', BATCHES, [

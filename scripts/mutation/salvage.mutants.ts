@@ -1,7 +1,7 @@
 /** Mutants for `dht salvage` and the detection of log damage. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/unit/storage/salvage.slow.test.ts'];
+const TESTS = ['test/unit/storage/salvage/salvage.slow.test.ts'];
 const SIMULATION = ['test/simulation/cluster/damage/salvage.slow.test.ts'];
 const ISOLATION = ['test/simulation/cluster/damage/damage-isolation.slow.test.ts'];
 

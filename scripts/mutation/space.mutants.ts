@@ -35,7 +35,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/storage/bodies/body-references.ts',
-    ['test/unit/storage/large-index.test.ts'],
+    ['test/unit/storage/index/large-index.test.ts'],
     [['one link hides the others', "if (links !== 'all') prefixes", 'prefixes']],
   ),
   ...createMutants(
@@ -78,7 +78,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/storage/index/entry-format.ts',
-    ['test/unit/storage/large-index.test.ts'],
+    ['test/unit/storage/index/large-index.test.ts'],
     [['a search for a body misses its links', 'BODY_TAG_OFFSET = 4', 'BODY_TAG_OFFSET = 8']],
   ),
   ...createMutants(
@@ -88,7 +88,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/storage/volume/space-guard.ts',
-    ['test/unit/storage/full-volume.slow.test.ts'],
+    ['test/unit/storage/volume/full-volume.slow.test.ts'],
     [
       ['no space is kept for checkpoints', 'this.#reclaimer?.estimateHeadroomBytes() ?? 0', '0'],
       ['the whole ballast is released at once', 'RELEASE_FRACTION = 1 / 16', 'RELEASE_FRACTION = 1'],
@@ -97,12 +97,12 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/storage/local-store.ts',
-    ['test/unit/storage/full-volume.slow.test.ts'],
+    ['test/unit/storage/volume/full-volume.slow.test.ts'],
     [['segments do not fit the volume', 'space.fitSegmentBytes(options.segmentBytes)', 'options.segmentBytes']],
   ),
   ...createMutants(
     'src/storage/log/segment-usage.ts',
-    ['test/unit/storage/full-volume.slow.test.ts'],
+    ['test/unit/storage/volume/full-volume.slow.test.ts'],
     [['compaction counts its own overhead as a gain', 'MOVE_RECORD_BYTES = 64', 'MOVE_RECORD_BYTES = 0']],
   ),
   ...createMutants(

@@ -1,0 +1,187 @@
+/**
+ * Compaction must bound the log size under overwrites, change only the location of data, and never undo a concurrent
+ * change.
+ */
+import { describe, expect, test } from '@jest/globals';
+import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
+import type { DiskFile } from '../../../../src/common/ports/disk.ts';
+import { groupSegments } from '../../../../src/storage/log/log-compaction.ts';
+import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
+import { SEGMENT_HEADER_BYTES } from '../../../../src/storage/log/log-format.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
+import { dumpStore } from '../store-dump.ts';
+import {
+  createSmallLogOptions,
+  ballot,
+  bodyId,
+  DIRECTORY,
+  buildKeyAt,
+  buildLiveRecord,
+  openStoreOrThrow,
+} from '../store-fixture.ts';
+import { createTestRandom, createTestDisk, waitTicks, tick } from '../test-disk.ts';
+
+const CHECKPOINT_BYTES = 20_000;
+const OPTIONS: Partial<LocalStoreOptions> = createSmallLogOptions(CHECKPOINT_BYTES, 8192);
+const KEY_COUNT = 150;
+const BODY_BYTES = 400;
+const OVERWRITES = 20;
+
+const makeKey = (n: number): ObjectKey => buildKeyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
+const makeBody = (n: number): Buffer => Buffer.alloc(BODY_BYTES, n & 255);
+
+async function put(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
+  void store.promise(key, `name of ${key}`, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
+  await store.accept(key, `name of ${key}`, ballot(n), buildLiveRecord(ballot(n), bodyId(n), BODY_BYTES));
+}
+
+const listSegments = (disk: SimDisk): string[] =>
+  [...disk.snapshot().keys()].filter((path) => path.endsWith('.seg')).sort();
+const getLogBytes = (disk: SimDisk): number =>
+  listSegments(disk).reduce((sum, path) => sum + (disk.snapshot().get(path)?.length ?? 0), 0);
+
+describe('compaction', () => {
+  test.each([1, 10, 100])('scans no more index bytes than it compacts, with %d million keys', (millions) => {
+    const segmentBytes = 2 ** 26;
+    const indexBytes = millions * 64e6;
+    const segments = Array.from({ length: 20 * millions }, (_, number) => ({
+      number,
+      position: number * segmentBytes,
+      end: (number + 1) * segmentBytes,
+      file: {} as DiskFile,
+    }));
+    const groups = groupSegments(segments, indexBytes);
+    expect(groups.flat()).toEqual(segments);
+    expect((groups.length - 1) * indexBytes).toBeLessThanOrEqual(segments.length * segmentBytes);
+    // The size of a group bounds the memory for its live items.
+    for (const group of groups) expect(group.length * segmentBytes).toBeLessThan(indexBytes + segmentBytes);
+  });
+
+  test.each(['random order', 'sequential order'] as const)(
+    'bounds the log at twice the live data plus a few checkpoint intervals under overwrites in %s',
+    async (order) => {
+      const disk = createTestDisk('short');
+      const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+      const random = createTestRandom('short');
+      let peakBytes = 0;
+      for (let n = 0; n < OVERWRITES * KEY_COUNT; n++) {
+        await put(store, makeKey(order === 'random order' ? random.intBelow(KEY_COUNT) : n % KEY_COUNT), n + 1);
+        if (n % KEY_COUNT === 0) peakBytes = Math.max(peakBytes, getLogBytes(disk));
+      }
+      await waitTicks(20);
+      const { liveBytes, compactedSegments, removedSegments, copiedBytes } = store.maintenanceStats();
+      expect(liveBytes).toBeGreaterThan(KEY_COUNT * BODY_BYTES);
+      expect(getLogBytes(disk)).toBeLessThan(2 * liveBytes + 3 * CHECKPOINT_BYTES);
+      expect(peakBytes).toBeLessThan(2 * liveBytes + 4 * CHECKPOINT_BYTES);
+      expect(removedSegments).toBeGreaterThan(50);
+      // Compaction copies no more than it reclaims.
+      expect(copiedBytes).toBeLessThanOrEqual(store.recoveredPosition + removedSegments * 8192);
+      if (order === 'random order') expect(compactedSegments).toBeGreaterThan(5);
+      const dump = await dumpStore(store);
+      await store.close();
+      const reopened = await openStoreOrThrow(disk.boot(), OPTIONS);
+      expect(await dumpStore(reopened)).toEqual(dump);
+    },
+  );
+
+  test('preserves staged (uploaded but uncommitted) bodies', async () => {
+    const disk = createTestDisk('staged');
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    await store.stage(makeKey(9999), bodyId(77_777), makeBody(7));
+    for (let n = 0; n < 10 * KEY_COUNT; n++) await put(store, makeKey(n % KEY_COUNT), n + 1);
+    await waitTicks(20);
+    expect(listSegments(disk)[0]).not.toBe(`${DIRECTORY}/log/000001.seg`);
+    expect((await store.readBody(makeKey(9999), bodyId(77_777), 0, BODY_BYTES))?.bytes).toEqual(makeBody(7));
+    await store.accept(makeKey(9999), 'late', ballot(1), buildLiveRecord(ballot(1), bodyId(77_777), BODY_BYTES));
+    await store.close();
+    const reopened = await openStoreOrThrow(disk.boot(), OPTIONS);
+    expect((await reopened.readBody(makeKey(9999), bodyId(77_777), 0, BODY_BYTES))?.bytes).toEqual(makeBody(7));
+  });
+
+  test('never undoes a concurrent Paxos promise, accept or key removal', async () => {
+    for (let seed = 0; seed < 4; seed++) {
+      const disk = createTestDisk(`races ${seed}`);
+      const random = createTestRandom(`races ${seed}`);
+      const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+      const promised = new Map<ObjectKey, number>();
+      const accepted = new Map<ObjectKey, number>();
+      for (let n = 1; n < 1500; n++) {
+        const key = makeKey(random.intBelow(KEY_COUNT));
+        const roll = random.intBelow(10);
+        if (roll < 2) {
+          void store.promise(key, `name of ${key}`, ballot(n), null);
+          promised.set(key, n);
+        } else if (roll === 2) {
+          void store.dropRegisters([{ key, accepted: ballot(accepted.get(key) ?? 0) }]);
+          const isRemoved = store.getSummary(key) === null;
+          if (isRemoved) {
+            promised.delete(key);
+            accepted.delete(key);
+          }
+        } else {
+          void put(store, key, n);
+          promised.set(key, n);
+          accepted.set(key, n);
+        }
+        if (random.intBelow(8) === 0) await tick();
+      }
+      await store.waitForFlush();
+      await waitTicks(10);
+      expect(store.maintenanceStats().compactedSegments).toBeGreaterThan(0);
+      const check = (candidate: LocalStore): void => {
+        for (let k = 0; k < KEY_COUNT; k++) {
+          const indexEntry = candidate.getSummary(makeKey(k));
+          expect([indexEntry?.promised.hlc ?? 0, indexEntry?.accepted.hlc ?? 0]).toEqual([
+            promised.get(makeKey(k)) ?? 0,
+            accepted.get(makeKey(k)) ?? 0,
+          ]);
+        }
+      };
+      check(store);
+      const dump = await dumpStore(store);
+      await store.close();
+      const reopened = await openStoreOrThrow(disk.boot(), OPTIONS);
+      check(reopened);
+      expect(await dumpStore(reopened)).toEqual(dump);
+    }
+  });
+
+  test('an index entry read before compaction still loads its record, unless the record was overwritten', async () => {
+    const disk = createTestDisk('readers');
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    for (let n = 0; n < KEY_COUNT; n++) await put(store, makeKey(n), n + 1);
+    const unchangedEntry = store.getSummary(makeKey(1));
+    const overwrittenEntry = store.getSummary(makeKey(2));
+    for (let n = KEY_COUNT; n < 12 * KEY_COUNT; n++) await put(store, makeKey(2 + (n % (KEY_COUNT - 2))), n + 1);
+    await waitTicks(20);
+    if (unchangedEntry === null || overwrittenEntry === null) throw new Error('no index entry');
+    expect((await store.load(makeKey(1), unchangedEntry))?.record.version).toEqual(ballot(2));
+    expect(await store.load(makeKey(2), overwrittenEntry)).toBeNull();
+  });
+
+  test('reports corrupt data without copying it, and keeps its segment', async () => {
+    const disk = createTestDisk('corruption');
+    const corruptKeys: (ObjectKey | null)[] = [];
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS, { onCorruption: (_, key) => corruptKeys.push(key) });
+    for (let n = 0; n < 3; n++) await put(store, makeKey(1000 + n), n + 1);
+    await store.waitForFlush();
+    const firstSegment = `${DIRECTORY}/log/000001.seg`;
+    const stored = disk.snapshot().get(firstSegment) ?? Buffer.alloc(0);
+    // Corrupt the body of the first object and the record of the second.
+    disk.flipBit(firstSegment, stored.indexOf(makeBody(1)) + 5, 1);
+    const recordOffset = (store.getSummary(makeKey(1001))?.recordLocation as { position: number }).position;
+    disk.flipBit(firstSegment, SEGMENT_HEADER_BYTES + recordOffset + 40, 1);
+    for (let n = 10; n < 10 * KEY_COUNT; n++) await put(store, makeKey(n % KEY_COUNT), n + 1);
+    await waitTicks(20);
+    // The keys are reported so that repair starts immediately instead of waiting for scrub.
+    expect(new Set(corruptKeys)).toEqual(new Set([makeKey(1000), makeKey(1001)]));
+    expect(corruptKeys).toHaveLength(2);
+    await store.verify(makeKey(1000), () => Promise.resolve());
+    expect(store.hasPartialBody(makeKey(1000), bodyId(1))).toBe(true);
+    expect(listSegments(disk)[0]).toBe(firstSegment);
+    const indexEntry = store.getSummary(makeKey(1001));
+    if (indexEntry === null) throw new Error('no index entry');
+    await expect(store.load(makeKey(1001), indexEntry)).rejects.toThrow();
+    expect((await store.readBody(makeKey(1002), bodyId(3), 0, BODY_BYTES))?.bytes).toEqual(makeBody(3));
+  });
+});

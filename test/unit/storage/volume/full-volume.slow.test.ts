@@ -1,0 +1,515 @@
+/**
+ * Running out of space at any operation must lose no acknowledged change, and the store must resume automatically once
+ * space is freed. The ballast is a file that reserves space; the store deletes it when the volume is full.
+ */
+import { describe, expect, jest, test } from '@jest/globals';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import type { Disk } from '../../../../src/common/ports/disk.ts';
+import { SimDisk, type SimDiskOperation } from '../../../simulation/harness/sim-disk.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
+import type { SpaceTuning } from '../../../../src/storage/volume/space-guard.ts';
+import {
+  ballot,
+  bodyId,
+  DIRECTORY,
+  buildKeyAt,
+  buildLiveRecord,
+  openStoreOrThrow,
+  storeOptions,
+  tombstone,
+} from '../store-fixture.ts';
+import { createTestClock, createTestRandom } from '../test-disk.ts';
+
+const NO_LATENCY = { minMs: 0, maxMs: 0 };
+const RETRY_MS = storeOptions.space.retryMs;
+const MIB = 2 ** 20;
+
+function createDisk(capacityBytes: number): SimDisk {
+  return new SimDisk(
+    { clock: createTestClock(), random: createTestRandom('disk') },
+    { capacityBytes, syncLatency: NO_LATENCY, otherLatency: NO_LATENCY },
+  );
+}
+
+/** Fills the remaining space with an unrelated file. */
+async function fillVolume(mountedDisk: Disk): Promise<void> {
+  const fillerFile = await mountedDisk
+    .open('/data/other', 'update')
+    .catch(() => mountedDisk.open('/data/other', 'create'));
+  const { freeBytes } = await mountedDisk.getSpace('/data');
+  const size = await fillerFile.size();
+  await fillerFile.write(size, [Buffer.alloc(freeBytes)]);
+  await fillerFile.sync();
+  await expect(fillerFile.write(size + freeBytes, [Buffer.alloc(1)])).rejects.toMatchObject({ code: 'ENOSPC' });
+  await fillerFile.close();
+}
+
+async function flushMicrotasks(): Promise<void> {
+  for (let i = 0; i < 200; i++) await Promise.resolve();
+}
+
+function put(store: LocalStore, n: number, bytes: number): Promise<void> {
+  const key = buildKeyAt(n * 1000);
+  const staged = store.promise(key, `file ${n}`, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(bytes, n) });
+  return staged.then(() => store.accept(key, `file ${n}`, ballot(n), buildLiveRecord(ballot(n), bodyId(n), bytes)));
+}
+
+const isStored = (store: LocalStore, n: number): boolean =>
+  store.getSummary(buildKeyAt(n * 1000))?.kind === 'object' && store.hasBody(buildKeyAt(n * 1000), bodyId(n));
+
+test('the first write to an idle volume restores the normal interval of the space samples', async () => {
+  const clock = createTestClock();
+  const disk = createDisk(4 * MIB).boot();
+  const store = await openStoreOrThrow(disk, {}, { clock });
+  const advanceOneInterval = async (): Promise<void> => {
+    clock.advance(storeOptions.space.sampleMs);
+    await flushMicrotasks();
+  };
+  for (let i = 0; i < 7; i++) await advanceOneInterval();
+  await fillVolume(disk);
+  await advanceOneInterval();
+  expect(store.checkCapacity(buildKeyAt(1000), 'client')).toBeNull();
+  await advanceOneInterval();
+  expect(store.checkCapacity(buildKeyAt(1000), 'client')).toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+});
+
+describe('a shared volume', () => {
+  /** Reports the returned `space` as the volume's, so that a test can change it. */
+  async function openShared(
+    freeMib: number,
+    tuning: Partial<SpaceTuning> = {},
+  ): Promise<{ store: LocalStore; space: { freeBytes: number }; clock: ReturnType<typeof createTestClock> }> {
+    const clock = createTestClock();
+    const space = { totalBytes: 200 * 1024 * MIB, freeBytes: freeMib * MIB, totalInodes: 0, freeInodes: 0 };
+    const disk = Object.assign(createDisk(16 * MIB).boot(), { getSpace: () => Promise.resolve({ ...space }) });
+    const store = await openStoreOrThrow(disk, { space: { ...storeOptions.space, ...tuning } }, { clock });
+    return { store, space, clock };
+  }
+
+  async function passTime(clock: ReturnType<typeof createTestClock>): Promise<void> {
+    for (let i = 0; i < 20; i++) {
+      clock.advance(500);
+      await flushMicrotasks();
+    }
+  }
+
+  test.each([
+    [1100, {}, true],
+    [1000, {}, false],
+    [1000, { lendsReserve: true }, true],
+    [200, { reserveMib: 128 }, true],
+    [14_000, { reserveMib: 20_000 }, false],
+  ])('with %i MiB free and %j accepts uploads: %s', async (freeMib, tuning, isAccepted) => {
+    const { store } = await openShared(freeMib, tuning);
+    expect(store.checkCapacity(buildKeyAt(1000), 'client') === null).toBe(isAccepted);
+  });
+
+  test('keeps uploads from using up the reserve between two samples', async () => {
+    const { store, space } = await openShared(2000);
+    space.freeBytes = 300 * MIB;
+    const opening = store.openBody(buildKeyAt(1000), bodyId(1), 'size', 'client');
+    await expect(opening).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+  });
+
+  test('gets a ballast although it is too full for uploads', async () => {
+    const { store, clock } = await openShared(500, { ballastBytes: MIB, ballastChunkBytes: MIB });
+    await passTime(clock);
+    expect(store.spaceView()).toMatchObject({ level: 'full', ballastBytes: MIB });
+  });
+
+  test('gets the ballast for its keys without the startup delay', async () => {
+    const tuning = { ballastBytes: 8 * MIB, ballastChunkBytes: MIB, ballastDelayMs: 1e9 };
+    const { store, clock } = await openShared(14_000, tuning);
+    for (let n = 1; n <= 10; n++) await put(store, n, 60_000);
+    await passTime(clock);
+    expect(store.spaceView().ballastBytes).toBe(2 * MIB);
+  });
+
+  test('that has no space for the lock gives up a part of the ballast to start', async () => {
+    const clock = createTestClock();
+    const disk = createDisk(256 * MIB).boot();
+    const space = { ...storeOptions.space, ballastBytes: 3 * MIB, ballastChunkBytes: MIB };
+    const store = await openStoreOrThrow(disk, { space }, { clock });
+    await passTime(clock);
+    await store.close();
+    jest.spyOn(disk, 'lock').mockRejectedValueOnce(Object.assign(new Error('full'), { code: 'ENOSPC' }));
+    expect((await openStoreOrThrow(disk, { space }, { clock })).spaceView().ballastBytes).toBe(2 * MIB);
+  });
+
+  test('logs deletes although another program takes the released space again and again', async () => {
+    const clock = createTestClock();
+    const disk = createDisk(16 * MIB).boot();
+    const space = { ...storeOptions.space, ballastBytes: 128 * 1024, ballastChunkBytes: 16 * 1024 };
+    const store = await openStoreOrThrow(disk, { space }, { clock });
+    for (let n = 1; n <= 400; n++) await put(store, n, 10);
+    await passTime(clock);
+    for (let n = 1; n <= 400; n++) {
+      if (n % 100 === 1) await fillVolume(disk);
+      void store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
+      await flushMicrotasks();
+      expect(store.isKeyDurable(buildKeyAt(n * 1000))).toBe(true);
+    }
+  });
+});
+
+describe('a full volume', () => {
+  test('above 97% usage, stores a large body only if that is a step of freeing space', async () => {
+    const space = { totalBytes: 10_000 * MIB, freeBytes: 200 * MIB, totalInodes: 0, freeInodes: 0 };
+    const disk = Object.assign(createDisk(4 * MIB).boot(), { getSpace: () => Promise.resolve(space) });
+    const store = await openStoreOrThrow(disk, {}, { clock: createTestClock() });
+    const key = buildKeyAt(2000);
+    await expect(store.openBody(key, bodyId(2), 'size')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    const writer = await store.openBody(key, bodyId(2), 'size', 'frees-space');
+    if (writer === 'busy') throw new Error('Expected a writer.');
+    await writer.append(Buffer.alloc(100));
+    expect(await writer.finish({ size: 100, digest: '0'.repeat(64) })).toBe('stored');
+  });
+
+  test('above 97% usage, rejects object data but allows deletes and Paxos promises until space is freed', async () => {
+    const clock = createTestClock();
+    const disk = createDisk(4 * MIB);
+    const store = await openStoreOrThrow(disk.boot(), {}, { clock });
+    await put(store, 1, 1000);
+    for (const n of [3, 4, 5]) await put(store, n, 60_000);
+    disk.setUsedFraction(0.975);
+    clock.advance(storeOptions.space.sampleMs);
+    await flushMicrotasks();
+    expect(store.spaceView().level).toBe('read-only');
+    await expect(put(store, 2, 1000)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    expect(store.getSummary(buildKeyAt(2000))).toBeNull();
+    await expect(store.openBody(buildKeyAt(2000), bodyId(2), 'SHA256')).rejects.toMatchObject({
+      code: 'DHT_ERR_DISK_FULL',
+    });
+    await store.promise(buildKeyAt(2000), 'file 2', ballot(20), null);
+    await store.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
+    disk.setCapacity(4 * MIB);
+    clock.advance(storeOptions.space.sampleMs);
+    await flushMicrotasks();
+    expect(store.spaceView().level).toBe('ample');
+    await put(store, 22, 1000);
+    await store.close();
+  });
+
+  test('releases the ballast to log a delete, and recreates it later', async () => {
+    const clock = createTestClock();
+    const disk = createDisk(16 * MIB);
+    const space: SpaceTuning = { ...storeOptions.space, ballastBytes: 64 * 1024, ballastChunkBytes: 16 * 1024 };
+    const store = await openStoreOrThrow(disk.boot(), { space }, { clock });
+    const ballastBytes = (): number => disk.snapshot().get(`${DIRECTORY}/ballast`)?.length ?? 0;
+    const advanceTime = async (): Promise<void> => {
+      for (let i = 0; i < 20; i++) {
+        clock.advance(500);
+        await flushMicrotasks();
+      }
+    };
+    await put(store, 1, 20_000);
+    await advanceTime();
+    expect(ballastBytes()).toBe(space.ballastBytes);
+    const ballast = Buffer.from(disk.snapshot().get(`${DIRECTORY}/ballast`) ?? []);
+    const pages = Array.from({ length: 16 }, (_, i) => ballast.toString('hex', i * 4096, (i + 1) * 4096));
+    expect(new Set(pages).size).toBe(pages.length);
+    await store.close();
+    const reopened = await openStoreOrThrow(disk.boot(), { space }, { clock });
+    disk.setUsedFraction(1);
+    await reopened.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
+    expect(ballastBytes()).toBe(space.ballastBytes - space.ballastChunkBytes);
+    expect(reopened.spaceView().level).toBe('read-only');
+    disk.setCapacity(16 * MIB);
+    await advanceTime();
+    expect(ballastBytes()).toBe(space.ballastBytes);
+    expect(reopened.spaceView().level).toBe('ample');
+    await reopened.close();
+  });
+
+  test('allows startup and deletes if it was filled while the node was down', async () => {
+    const clock = createTestClock();
+    const disk = createDisk(16 * MIB);
+    const space: SpaceTuning = { ...storeOptions.space, ballastBytes: 64 * 1024, ballastChunkBytes: 16 * 1024 };
+    const store = await openStoreOrThrow(disk.boot(), { space }, { clock });
+    await put(store, 1, 20_000);
+    for (let i = 0; i < 20; i++) {
+      clock.advance(500);
+      await flushMicrotasks();
+    }
+    await store.close();
+    await fillVolume(disk.boot());
+    const reopened = await openStoreOrThrow(disk.boot(), { space }, { clock });
+    expect(isStored(reopened, 1)).toBe(true);
+    await reopened.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
+    await reopened.close();
+    expect((await openStoreOrThrow(disk.boot(), { space }, { clock })).getSummary(buildKeyAt(1000))?.kind).toBe(
+      'tombstone',
+    );
+  });
+
+  test('allows startup and deletes if it is filled right after startup and again after each crash', async () => {
+    const options: Partial<LocalStoreOptions> = {
+      space: { ...storeOptions.space, ballastBytes: MIB, ballastChunkBytes: 64 * 1024, ballastDelayMs: 1e9 },
+      segmentBytes: 4 * MIB,
+    };
+    const disk = createDisk(16 * MIB);
+    let mountedDisk = disk.boot();
+    let store = await openStoreOrThrow(mountedDisk, options);
+    for (const n of [1, 2, 3]) await put(store, n, 1000);
+    for (const n of [1, 2, 3]) {
+      await fillVolume(mountedDisk);
+      disk.kill();
+      mountedDisk = disk.boot();
+      await fillVolume(mountedDisk);
+      store = await openStoreOrThrow(mountedDisk, options);
+      await store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(20 + n), tombstone(ballot(20 + n)));
+      await expect(put(store, 9, 1000)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    }
+    expect([1, 2, 3].map((n) => store.getSummary(buildKeyAt(n * 1000))?.kind)).toEqual([
+      'tombstone',
+      'tombstone',
+      'tombstone',
+    ]);
+  });
+
+  test('lets a starting node reclaim the ballast of a stopped node but not of a running one', async () => {
+    const space: SpaceTuning = {
+      ...storeOptions.space,
+      ballastBytes: 256 * 1024,
+      ballastChunkBytes: 64 * 1024,
+      ballastDelayMs: 1e9,
+    };
+    const disk = createDisk(16 * MIB);
+    const mountedDisk = disk.boot();
+    const store = await openStoreOrThrow(mountedDisk, { space });
+    await put(store, 1, 1000);
+    await flushMicrotasks();
+    await fillVolume(mountedDisk);
+    const sibling = { space, directory: '/data/127.0.0.1_7002', name: '127.0.0.1:7002' };
+    await expect(openStoreOrThrow(mountedDisk, sibling)).rejects.toMatchObject({ code: 'ENOSPC' });
+    expect(disk.snapshot().has(`${DIRECTORY}/ballast`)).toBe(true);
+    disk.kill();
+    const reopened = await openStoreOrThrow(disk.boot(), sibling);
+    expect(disk.snapshot().has(`${DIRECTORY}/ballast`)).toBe(false);
+    await reopened.savePromisedBootstrapNode(reopened.nodeId);
+    await reopened.close();
+  });
+
+  test('rejects bodies but allows deletes when out of inodes', async () => {
+    const clock = createTestClock();
+    const disk = createDisk(2 ** 40);
+    const mountedDisk = disk.boot();
+    const store = await openStoreOrThrow(mountedDisk, {}, { clock });
+    await put(store, 1, 1000);
+    disk.totalInodes = 1000;
+    for (let n = 0; disk.space().freeInodes >= 10; n++) await (await mountedDisk.open(`/data/${n}`, 'create')).close();
+    await expect(store.openBody(buildKeyAt(2000), bodyId(2), 'SHA256')).rejects.toThrow(
+      /^the remaining 9 of 1000 inodes/,
+    );
+    expect(store.spaceView().level).toBe('ample');
+    expect(store.spaceView().lastRejection).toContain('inodes');
+    clock.advance(storeOptions.space.sampleMs);
+    await flushMicrotasks();
+    expect(store.spaceView()).toMatchObject({ level: 'read-only', limitingResource: 'inodes' });
+    expect(store.checkCapacity(buildKeyAt(2000), 'client')?.message).toContain('inodes');
+    await store.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
+    await store.close();
+  });
+
+  test('without a ballast, stalls log writes and rejects new changes, then resumes without a restart', async () => {
+    const clock = createTestClock();
+    const disk = createDisk(4 * MIB);
+    const store = await openStoreOrThrow(disk.boot(), {}, { clock });
+    await put(store, 1, 1000);
+    disk.setUsedFraction(1);
+    let isDone = false;
+    // Exceed the log's preallocated space.
+    const blockedWrites = Promise.all(
+      Array.from({ length: 40 }, (_, i) => store.promise(buildKeyAt(i), 'waits'.repeat(100), ballot(50), null)),
+    ).then(() => {
+      isDone = true;
+    });
+    await flushMicrotasks();
+    expect(store.spaceView().isStalled).toBe(true);
+    await expect(store.promise(buildKeyAt(77), 'n', ballot(51), null)).rejects.toMatchObject({
+      code: 'DHT_ERR_DISK_FULL',
+    });
+    clock.advance(10 * RETRY_MS);
+    await flushMicrotasks();
+    expect(isDone).toBe(false);
+    expect(
+      (await store.load(buildKeyAt(1000), assertDefined(store.getSummary(buildKeyAt(1000)), 'the register')))?.name,
+    ).toBe('file 1');
+    disk.setCapacity(4 * MIB);
+    clock.advance(RETRY_MS);
+    await flushMicrotasks();
+    await blockedWrites;
+    expect(store.spaceView().isStalled).toBe(false);
+    await store.promise(buildKeyAt(77), 'n', ballot(51), null);
+    await store.close();
+    const reopened = await openStoreOrThrow(disk.boot(), {}, { clock });
+    expect(reopened.getSummary(buildKeyAt(39))?.promised).toEqual(ballot(50));
+    await reopened.close();
+  });
+
+  test.each<SimDiskOperation>(['open', 'write', 'sync', 'sync-directory'])(
+    'loses no acknowledged change after ENOSPC at any %s followed by a crash',
+    async (operation) => {
+      for (let skip = 0; skip < 25; skip++) {
+        const clock = createTestClock();
+        const disk = createDisk(64 * MIB);
+        let failure: unknown = null;
+        const store = await openStoreOrThrow(
+          disk.boot(),
+          { segmentBytes: 4096 },
+          {
+            clock,
+            onFailure: (error) => {
+              failure = error;
+            },
+          },
+        );
+        disk.failNext(operation, 'ENOSPC', skip, '/log/');
+        const acknowledged = new Set<number>();
+        for (let n = 1; n <= 12; n++) {
+          void put(store, n, 900).then(
+            () => acknowledged.add(n),
+            () => undefined,
+          );
+          await flushMicrotasks();
+          clock.advance(storeOptions.space.sampleMs);
+          await flushMicrotasks();
+        }
+        expect(failure).toBeNull();
+        expect(acknowledged.size).toBeGreaterThan(9);
+        disk.clearFaults();
+        disk.crash();
+        const recovered = await openStoreOrThrow(disk.boot(), { segmentBytes: 4096 }, { clock });
+        for (const n of acknowledged) expect(isStored(recovered, n)).toBe(true);
+        await recovered.close();
+      }
+    },
+  );
+});
+
+describe('a volume that is full of small objects', () => {
+  const BODY_BYTES = 16_000;
+
+  /** Fills a volume. `pass` lets some seconds go by. */
+  async function createFullStore(
+    segmentBytes = 64 * 1024,
+    bodyBytes = BODY_BYTES,
+  ): Promise<{
+    store: LocalStore;
+    disk: SimDisk;
+    count: number;
+    pass: (seconds: number) => Promise<void>;
+  }> {
+    const clock = createTestClock();
+    const disk = createDisk(3 * MIB);
+    const maintenance = { ...storeOptions.maintenance, checkpointBytes: 256 * MIB };
+    const store = await openStoreOrThrow(disk.boot(), { segmentBytes, maintenance }, { clock });
+    const pass = async (seconds: number): Promise<void> => {
+      for (let i = 0; i < seconds; i++) {
+        clock.advance(1000);
+        await new Promise(setImmediate);
+      }
+    };
+    let count = 0;
+    while (store.spaceView().level !== 'full') {
+      for (let bytes = 0; bytes < BODY_BYTES; bytes += bodyBytes) await put(store, ++count, bodyBytes);
+      await pass(1);
+    }
+    return { store, disk, count, pass };
+  }
+
+  test.each([
+    ['all', () => false],
+    ['two thirds', (n: number) => n % 3 === 0],
+    ['40%', (n: number) => n % 5 > 1],
+  ])('regains space after %s of them are deleted, without ever running out', async (_, isKept) => {
+    const { store, disk, count, pass } = await createFullStore();
+    const numbers = Array.from({ length: count }, (_, i) => i + 1);
+    for (const n of numbers.filter((each) => !isKept(each)))
+      await store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
+    await pass(120);
+    expect(store.spaceView()).toMatchObject({ level: 'ample', isStalled: false, lastRejection: null });
+    disk.crash();
+    const recovered = await openStoreOrThrow(disk.boot());
+    expect(numbers.filter((n) => isStored(recovered, n))).toEqual(numbers.filter(isKept));
+    await recovered.close();
+  });
+
+  test.each([
+    ['nearly full', false, false],
+    ['completely full', true, false],
+    ['completely full and the node restarts', true, true],
+  ])('regains the space of a tenth of them when it is %s', async (_, isExhausted, isRestarted) => {
+    const clock = createTestClock();
+    const disk = createDisk(32 * MIB);
+    const space = { ...storeOptions.space, ballastBytes: MIB, ballastChunkBytes: MIB };
+    const options = { segmentBytes: 64 * MIB, space };
+    let store = await openStoreOrThrow(disk.boot(), options, { clock });
+    const pass = async (seconds: number): Promise<void> => {
+      for (let i = 0; i < seconds; i++) {
+        clock.advance(1000);
+        await new Promise(setImmediate);
+      }
+    };
+    let count = 0;
+    while (store.spaceView().level !== 'full') {
+      await put(store, ++count, 20_000);
+      if (count % 20 === 0) await pass(1);
+    }
+    if (isExhausted) disk.setUsedFraction(1);
+    const { freeBytes } = disk.space();
+    for (let n = 10; n <= count; n += 10)
+      await store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(9000), tombstone(ballot(9000)));
+    if (isRestarted) {
+      disk.crash();
+      store = await openStoreOrThrow(disk.boot(), options, { clock });
+    }
+    await pass(30);
+    const gainedBytes = disk.space().freeBytes - freeBytes + store.spaceView().ballastBytes - (32 * MIB) / 64;
+    expect(gainedBytes).toBeGreaterThan(0.07 * count * 20_000);
+    expect(store.spaceView().isStalled).toBe(false);
+    for (let n = 1; n <= count; n++) expect(isStored(store, n)).toBe(n % 10 !== 0);
+    await store.close();
+  });
+
+  test('keeps room for the checkpoints of tiny objects', async () => {
+    const { store, count, pass } = await createFullStore(64 * 1024, 1000);
+    for (let n = 2; n <= count; n += 2) {
+      await store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(9000), tombstone(ballot(9000)));
+      if (n % 200 === 0) await pass(1);
+    }
+    await pass(60);
+    expect(store.spaceView()).toMatchObject({ level: 'ample', lastRejection: null });
+  });
+
+  test('does not copy tiny objects again and again', async () => {
+    const { store, pass } = await createFullStore(64 * 1024, 500);
+    await pass(60);
+    const { copiedBytes } = store.maintenanceStats();
+    for (let n = 1; n <= 5; n++) {
+      await store.promise(buildKeyAt(1000), 'file 1', ballot(9000 + n), null);
+      await pass(10);
+    }
+    expect(store.maintenanceStats().copiedBytes - copiedBytes).toBeLessThan(2 * 64 * 1024);
+  });
+
+  test.each([64 * 1024, MIB])('is not exhausted by rewrites that bypass the limit (segments of %i)', async (bytes) => {
+    const { store, pass } = await createFullStore(bytes);
+    const key = buildKeyAt(1000);
+    for (let n = 1000; n < 1200 && !store.spaceView().isStalled; n++) {
+      const body = { bodyId: bodyId(n), bytes: Buffer.alloc(4000) };
+      void store.promise(key, 'file 1', ballot(n), body, 'frees-space');
+      void store.accept(key, 'file 1', ballot(n), buildLiveRecord(ballot(n), bodyId(n), 4000), 'frees-space');
+      await pass(1);
+    }
+    expect(store.spaceView().isStalled).toBe(false);
+  });
+
+  test('writes no more checkpoints while it is idle', async () => {
+    const { store, pass } = await createFullStore();
+    await pass(120);
+    const { checkpoints } = store.maintenanceStats();
+    await pass(120);
+    expect(store.maintenanceStats().checkpoints).toBe(checkpoints);
+  });
+});
