@@ -1,6 +1,5 @@
 /** Builds the gateway's object, bucket and identity services on top of the node's replicated key-value store. */
 import type { IndexCapacityJson } from '../../common/domain/http/api-types.ts';
-import type { VersionGate } from '../../common/ports/version-gate.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { runInSlice } from '../../common/pacing/time-slice.ts';
 import type { NodeSettings } from '../../config/settings.ts';
@@ -237,7 +236,7 @@ function createKeyServices(
     encryptsAll: deps.encryptsAll,
     keyService: deps.keyService,
     isOnline: true,
-    versionGate: createLazyVersionGate(node),
+    versionGate: { enable: async (version) => (await node()?.versionGate.enable(version)) ?? false },
     meter,
     clock,
     random: random.fork('encryption'),
@@ -507,13 +506,5 @@ function createLazyReplica(node: () => DhtNode | null, startedNode: () => DhtNod
     createBatch: () => node()?.localReplica.createBatch() ?? null,
     readState: async (file) => (await startedNode()?.localReplica.readState(file)) ?? null,
     writeState: async (file, text) => await startedNode()?.localReplica.writeState(file, text),
-  };
-}
-
-/** Nothing is enabled until the node has started. */
-function createLazyVersionGate(getNode: () => DhtNode | null): VersionGate {
-  return {
-    isEnabled: (version) => getNode()?.versionGate.isEnabled(version) ?? false,
-    enable: async (version) => (await getNode()?.versionGate.enable(version)) ?? false,
   };
 }

@@ -52,7 +52,7 @@ export interface KeyringDeps {
   /** Leaves the master key wrapped as it is, for registers that cannot be written. */
   readonly isReadOnly?: boolean;
   /** Without it, the keyring keeps the format of release 0.5.0. */
-  readonly versionGate?: VersionGate;
+  readonly versionGate?: Pick<VersionGate, 'enable'>;
   /** Runs before the cluster gets its first master key. If it fails, none is created. */
   readonly beforeCreate?: () => Promise<void>;
 }
