@@ -52,7 +52,7 @@ import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/se
 import { DigestWorkerPool, getDefaultThreadCount } from '../../platform/runtime/digests/digest-worker-pool.ts';
 import { createBrokerPublisher } from '../../platform/runtime/brokers/create-publisher.ts';
 import { NodeHttpClient } from '../../platform/runtime/http/node-http-client.ts';
-import { DependencyMonitor, type DependencyCheck } from './dependency-monitor.ts';
+import { DependencyMonitor, type DependencyCheck } from '../../node/lifecycle/monitoring/dependency-monitor.ts';
 import { getNodeAccess } from './node-access.ts';
 import { createOidcProviders } from './oidc-providers.ts';
 

@@ -22,7 +22,7 @@ import { checkExportDirectory, NodeExportDirectory } from '../../platform/runtim
 import { isDirectoryLocked } from '../../platform/runtime/disk/directory-lock.ts';
 import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
 import { createGuardedDisk } from '../../host/guarded-disk.ts';
-import { findSecretCorrection, readLocalSecret, type SecretCorrection } from './secret-correction.ts';
+import { findSecretCorrection, readLocalSecret, type SecretCorrection } from '../../host/secret-correction.ts';
 import { createServerFiles } from './server-files.ts';
 import { parseStoredSecret } from '../../host/stored-secret.ts';
 import { loadOfflineKeyService } from './vault.ts';

@@ -59,8 +59,8 @@ import {
 import { rejectDriveOfCluster, rejectUnmountedVolume } from './foreign-volume.ts';
 import { createInitialBuckets } from './initial-buckets.ts';
 import { getEffectiveConnectionLimits } from './limits.ts';
-import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
-import { warnIfMembersMissing } from './missing-members.ts';
+import { registerLoopDelayMetrics } from '../../platform/runtime/process/loop-delay-metrics.ts';
+import { warnIfMembersMissing } from '../../node/lifecycle/monitoring/missing-members.ts';
 import { MissingRootKeyError, watchAuthMode } from './node-access.ts';
 import { configureOidc, provisionKeys, registerKmsKey, watchKeys, watchKeyService } from './provision-server.ts';
 import { checkInitialNodes, checkParity, createJoinCheck, getParity, RefusalError } from '../../host/refusal.ts';

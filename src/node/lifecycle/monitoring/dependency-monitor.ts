@@ -2,11 +2,11 @@
  * Checks this node's dependencies periodically. Client requests never count as evidence, so a client cannot fake an
  * outage, and an idle node notices a recovery.
  */
-import { DEPENDENCIES, type Dependency, type DependencyOutage } from '../../common/domain/status/dependency.ts';
-import { DhtError } from '../../common/domain/errors/error-catalog.ts';
-import type { TaskScope } from '../../common/pacing/task-scope.ts';
-import type { Log } from '../../common/ports/log.ts';
-import type { Gauge, Meter } from '../../common/ports/meter.ts';
+import { DEPENDENCIES, type Dependency, type DependencyOutage } from '../../../common/domain/status/dependency.ts';
+import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
+import type { TaskScope } from '../../../common/pacing/task-scope.ts';
+import type { Log } from '../../../common/ports/log.ts';
+import type { Gauge, Meter } from '../../../common/ports/meter.ts';
 
 /**
  * Returns why the dependency is unavailable, or null if it works or is not in use. Must take bounded time.

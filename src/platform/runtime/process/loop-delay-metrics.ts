@@ -1,6 +1,6 @@
 /** Exports event loop delay under the metric names that standard Node.js dashboards expect. */
-import type { Meter } from '../../common/ports/meter.ts';
-import { LoopDelayMonitor } from '../../platform/runtime/process/loop-delay-monitor.ts';
+import type { Meter } from '../../../common/ports/meter.ts';
+import { LoopDelayMonitor } from './loop-delay-monitor.ts';
 
 /** A coarse interval is enough, because scrapes are many seconds apart. */
 const SAMPLE_MS = 1_000;

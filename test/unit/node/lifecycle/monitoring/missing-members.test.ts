@@ -1,9 +1,9 @@
 import { setImmediate as nextTick } from 'node:timers/promises';
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import { warnIfMembersMissing } from '../../../../src/app/program/missing-members.ts';
-import { RecordingLog } from '../../../support/recording-log.ts';
-import { createTestScope } from '../../../support/test-scope.ts';
-import { FakeAdapters } from '../../cli/commands/fake-adapters.ts';
+import { warnIfMembersMissing } from '../../../../../src/node/lifecycle/monitoring/missing-members.ts';
+import { RecordingLog } from '../../../../support/recording-log.ts';
+import { createTestScope } from '../../../../support/test-scope.ts';
+import { FakeAdapters } from '../../../cli/commands/fake-adapters.ts';
 
 describe('missing member warning', () => {
   let log: RecordingLog;

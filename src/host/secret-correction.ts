@@ -3,17 +3,17 @@
  * but only the original unwraps the keyring.
  */
 import { dirname, join } from 'node:path';
-import { DhtError } from '../../common/domain/errors/error-catalog.ts';
-import type { Disk } from '../../common/ports/disk.ts';
-import type { Documents } from '../../documents/documents.ts';
-import { KEYRING_NAME } from '../../documents/reserved-names.ts';
-import type { StaticKey } from '../../iam/identity/secret-encryption.ts';
-import { unwrapKeys, type StoredKeyring } from '../../iam/identity/stored-keyring.ts';
-import { deriveWrappingKey } from '../../platform/runtime/secrets/cluster-secret.ts';
-import { SECRET_FILE } from '../../platform/runtime/disk/drive-files.ts';
-import { withFile } from '../../storage/bodies/disk-errors.ts';
-import { correctBit, type Correction } from '../../storage/log/damaged-batch.ts';
-import { parseStoredSecret } from '../../host/stored-secret.ts';
+import { DhtError } from '../common/domain/errors/error-catalog.ts';
+import type { Disk } from '../common/ports/disk.ts';
+import type { Documents } from '../documents/documents.ts';
+import { KEYRING_NAME } from '../documents/reserved-names.ts';
+import type { StaticKey } from '../iam/identity/secret-encryption.ts';
+import { unwrapKeys, type StoredKeyring } from '../iam/identity/stored-keyring.ts';
+import { deriveWrappingKey } from '../platform/runtime/secrets/cluster-secret.ts';
+import { SECRET_FILE } from '../platform/runtime/disk/drive-files.ts';
+import { withFile } from '../storage/bodies/disk-errors.ts';
+import { correctBit, type Correction } from '../storage/log/damaged-batch.ts';
+import { parseStoredSecret } from './stored-secret.ts';
 
 export interface SecretCorrection extends Correction {
   readonly file: string;

@@ -1,5 +1,5 @@
-import type { TaskScope } from '../../common/pacing/task-scope.ts';
-import type { Log } from '../../common/ports/log.ts';
+import type { TaskScope } from '../../../common/pacing/task-scope.ts';
+import type { Log } from '../../../common/ports/log.ts';
 
 /** Time after startup by which the other members should have responded. */
 const STARTUP_GRACE_MS = 5_000;
