@@ -413,6 +413,14 @@ describe('import ranks', () => {
     expect(listSources('src').filter((file) => findModule(file) === undefined)).toEqual([]);
   });
 
+  test('src/README.md lists every module with its rank', () => {
+    const rows = readFileSync(path.join(ROOT, 'src/README.md'), 'utf8').matchAll(/^\| `(\S+)` \| (\d+) \|/gm);
+    const ranked = RANKS.flatMap((names, rank) => names.map((name) => `${MODULES[name]} ${rank}`));
+    expect(new Set(rows.map(([, directory, rank]) => `src/${directory} ${rank}`))).toEqual(
+      new Set(ranked.filter((entry) => entry.startsWith('src/'))),
+    );
+  });
+
   test('every module is ranked and may import only lower ranks', () => {
     const findRank = (name: string): number => RANKS.findIndex((names) => names.includes(name as Module));
     const upwardImports = Object.entries(MAY_IMPORT).flatMap(([from, allowed]) =>
