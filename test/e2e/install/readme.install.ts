@@ -1,6 +1,6 @@
 /**
- * Runs the README's commands as written, in a copy of the checkout and on the default ports. No other dht server may
- * run on the machine.
+ * Runs the README's commands as written, in a copy of the checkout and on the default ports, which must be free.
+ * As for a reader, the later sections rely on the installation in the first.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,6 +8,7 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { ServerRegistry } from '../../../src/platform/runtime/network/server-registry.ts';
 import { listRunnableBlocks } from '../../deploy/kube/guide-coverage.ts';
 import { listCodeBlocks } from '../../deploy/kube/guide.ts';
 import { waitUntil } from '../../support/program.ts';
@@ -22,14 +23,24 @@ const blocks = listCodeBlocks(README).filter(({ language }) => language !== 'mer
 const readBlocks = (section: string): string[] =>
   blocks.flatMap(({ heading, text }) => (heading === section ? text : []));
 
-const cwd = fs.mkdtempSync(path.join(tmpdir(), 'dht-readme-'));
-const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(DHT|MINIO|NODE_ENV)/.test(name)));
+const cwd = fs.realpathSync(fs.mkdtempSync(path.join(tmpdir(), 'dht-readme-')));
+const env = {
+  ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(DHT|MINIO|NODE_ENV)/.test(name))),
+  npm_config_prefer_offline: 'true',
+  npm_config_audit: 'false',
+};
 
 beforeAll(() => {
   const ignored = ['.git', 'node_modules', 'dist', 'release', 'data', 'store'].map((name) => path.join(ROOT, name));
   fs.cpSync(ROOT, cwd, { recursive: true, filter: (source) => !ignored.includes(source) });
 });
 afterAll(() => fs.rmSync(cwd, { recursive: true, force: true }));
+
+/** The commands refuse to choose among unrelated servers. Without any, they get no help in finding the README's. */
+function selectOwnServer(): Record<string, string> {
+  const isAlone = new ServerRegistry().list().every(({ cluster }) => cluster?.startsWith(cwd));
+  return isAlone ? {} : { DHT_ADMIN_PORT: '9464' };
+}
 
 /** Runs a section's first block until it prints `readyText`, then its second in another shell, and then `check`. */
 async function runSection(
@@ -49,7 +60,7 @@ async function runSection(
       START_TIMEOUT_MS,
     );
     expect(log).toContain(readyText);
-    await check(await run('bash', ['-ec', commands], { cwd, env }));
+    await check(await run('bash', ['-ec', commands], { cwd, env: { ...env, ...selectOwnServer() } }));
   } finally {
     // Ctrl-C signals the whole process group.
     if (terminal.exitCode === null && terminal.pid !== undefined) process.kill(-terminal.pid, 'SIGINT');
