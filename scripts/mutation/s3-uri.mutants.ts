@@ -7,6 +7,6 @@ export const MUTANTS: readonly Mutant[] = createMutants(
   [
     ['rm -r also deletes sibling prefixes', 'toDirectoryPrefix(uri.name)', 'uri.name'],
     ['rm deletes before it has checked every key', 'rejectDotSegments(name);', 'void name;'],
-    ['rm deletes before it has checked every bucket', 'keys.length > 1', 'false'],
+    ['rm deletes before it has checked every bucket', 'await client.requireBuckets(names);', ''],
   ],
 );

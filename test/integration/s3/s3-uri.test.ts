@@ -81,6 +81,7 @@ test.each([
   ['s3://demo/p/x file', ['file']],
   ['s3://demo/p/x -o file', ['file']],
   ['s3://demo/p/x dir', ['dir/x']],
+  ['s3://demo/p/x new/sub/file', ['new/sub/file']],
   ['s3://demo/p/x new/sub/', ['new/sub/x']],
   ['-r s3://demo/p', ['q/y', 'x']],
   ['-r s3://demo/p/ new', ['new/q/y', 'new/x']],
@@ -118,12 +119,22 @@ test.each([
   expect(await listNames()).toEqual(names);
 });
 
+test('rm -r names a key that it cannot delete, and deletes the others', async () => {
+  await gateway.send('PUT', '/demo/p/../up', { body: 'x' });
+  expect(await run('rm -r s3://demo/p')).toMatchObject({
+    code: EXIT.ERROR,
+    stderr: expect.stringContaining('p/../up'),
+  });
+  expect(await listNames('ls -r s3://demo/p/')).toEqual(['p/../up']);
+});
+
 test.each([
   ['put a demo/', EXIT.ERROR, 'write s3://demo/'],
   ['put a dir', EXIT.ERROR, 'write s3://dir'],
   ['put a missing s3://demo', EXIT.ERROR, 'nothing was uploaded'],
   ['put a b s3://demo/k', EXIT.USAGE, 's3://demo/k/'],
   ['put -r a dir s3://demo', EXIT.USAGE, 'separately'],
+  ['put -r a dir', EXIT.ABSENT, 'NoSuchBucket'],
   ['put - s3://demo', EXIT.USAGE, 'requires a key'],
   ['put s3://demo/k a', EXIT.USAGE, 'expected local files'],
   ['put a s3://none/', EXIT.ABSENT, 'dht bucket add'],
@@ -135,6 +146,7 @@ test.each([
   ['rm s3://demo/p s3://demo', EXIT.USAGE, 'has no key'],
   ['rm s3://demo/p s3://demo/../x', EXIT.USAGE, 'segment'],
   ['rm s3://demo/p s3://none/x', EXIT.ABSENT, 'NoSuchBucket'],
+  ['rm demo/p none/x', EXIT.ABSENT, 'NoSuchBucket'],
   ['rm -r s3://none', EXIT.ABSENT, 'NoSuchBucket'],
   ['rm -r --all s3://', EXIT.USAGE, 'has no bucket'],
   ['bucket remove s3://demo/p', EXIT.USAGE, 'not a bucket'],

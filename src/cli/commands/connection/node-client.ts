@@ -171,6 +171,13 @@ export class NodeClient extends ApiClient {
     });
   }
 
+  /** Checks the buckets of these /v1 names if they differ, so that a command does not fail halfway. */
+  async requireBuckets(names: readonly string[]): Promise<void> {
+    const buckets = new Set(names.map((name) => /^([^/]+)\//.exec(name)?.[1]));
+    if (buckets.size === 1) return;
+    for (const bucket of buckets) if (bucket !== undefined) await this.requireBucket(bucket);
+  }
+
   /** Sends an S3 request without a body. Does not retry. */
   async callS3(method: Method, path: string): Promise<HttpResponse> {
     return await this.#send(method, this.#gatewayUrl + path, await this.#getUserAuth());

@@ -1,4 +1,5 @@
 /** `dht get`: downloads one object, or with `-r` all objects under a prefix. */
+import { dirname } from 'node:path';
 import { Option, type Command } from 'commander';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import type { FileTarget } from '../../../common/ports/local-files.ts';
@@ -60,7 +61,10 @@ async function downloadObject(context: CommandContext, source: string, path = '.
   if (name.endsWith('/'))
     throw createUsageError(`"${name}" ends with a slash; add -r for all objects under it, or specify a file with -o`);
   const isDirectory = path.endsWith('/') || (await context.deps.files.isDirectory(path).catch(() => false));
-  if (path === '-' || !isDirectory) return await downloadToFile(context, name, path);
+  if (path === '-' || !isDirectory) {
+    await context.deps.files.makeDirectory(dirname(path)).catch(throwSaveError);
+    return await downloadToFile(context, name, path);
+  }
   const mapping = uri && { directory: path, strippedPrefix: name.slice(0, name.lastIndexOf('/') + 1) };
   const target = await resolveLocalPath(context, name, mapping ?? FULL_NAME_AS_PATH);
   await downloadTo(context, name, new FileSink(target), target.path);

@@ -45,6 +45,7 @@ async function uploadAll(context: CommandContext, { sources, bucket }: PutPlan, 
   const client = new NodeClient(context);
   const isBatch = sources.length > 1 || flags.recursive === true;
   if (isBatch && bucket !== undefined) await client.requireBucket(bucket);
+  else await client.requireBuckets(sources.map(({ name }) => name));
   const progress = new TransferProgress(deps);
   const results = new ResultWriter(progress, context.flags.json, isBatch);
   const failures: ItemFailure[] = [];

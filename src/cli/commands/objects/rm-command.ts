@@ -1,5 +1,6 @@
 /** `dht rm`: deletes objects by key or by prefix. Deleting a missing object is not an error. */
 import type { Command } from 'commander';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
 import { runBatch } from './batch.ts';
 import type { CommandContext } from '../command-context.ts';
 import { createUsageError } from '../command-failure.ts';
@@ -25,9 +26,7 @@ async function removeObjects(context: CommandContext, keys: readonly string[]): 
   const client = new NodeClient(context);
   const names = keys.map(parseObjectArgument);
   for (const name of names) rejectDotSegments(name);
-  if (keys.length > 1)
-    for (const bucket of new Set(keys.flatMap((key) => parseS3Uri(key)?.bucket ?? [])))
-      await client.requireBucket(bucket);
+  await client.requireBuckets(names);
   await runBatch(context.deps.terminal, { items: names, getName: String, concurrency: 1 }, async (name) => {
     await removeObject(context, client, name);
   });
@@ -59,6 +58,8 @@ async function removeByPrefix(context: CommandContext, prefix: string): Promise<
   }
   try {
     await runBatch(context.deps.terminal, { items: listKeys(), getName: String }, async (key) => {
+      // A usage error would stop the batch.
+      rejectDotSegments(key, EXIT.ERROR);
       if (await removeObject(context, client, key)) removedCount += 1;
     });
   } finally {

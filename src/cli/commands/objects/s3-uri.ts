@@ -1,6 +1,6 @@
 /** Parses `s3://BUCKET/KEY` arguments. As in the AWS CLI, the key is literal: "%", "?", "#" and "*" have no meaning. */
 import { hasDotSegment } from '../../../common/domain/http/url-path.ts';
-import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
+import { EXIT, type ExitCode } from '../../../common/domain/errors/exit-codes.ts';
 import { CommandFailure, createUsageError } from '../command-failure.ts';
 
 export const S3_SCHEME = 's3://';
@@ -48,7 +48,7 @@ export function toDirectoryPrefix(name: string): string {
 }
 
 /** The node also rejects them, but a proxy may normalize them first, and `rm` would then delete the wrong object. */
-export function rejectDotSegments(name: string): void {
+export function rejectDotSegments(name: string, exitCode: ExitCode = EXIT.USAGE): void {
   if (hasDotSegment(name))
-    throw new CommandFailure(EXIT.USAGE, 'keys with a "." or ".." segment require an S3 client or the console');
+    throw new CommandFailure(exitCode, 'keys with a "." or ".." segment require an S3 client or the console');
 }
