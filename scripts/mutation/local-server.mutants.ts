@@ -9,6 +9,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['any node of dht dev leaves', 'urls.length > 1', 'false'],
     ["dht node gets MinIO's credentials", "file === null ? ['server'] :", "false ? ['server'] :"],
   ]),
+  ...createMutants('src/cli/commands/connection/node-client.ts', TESTS, [
+    ['a default port receives credentials', "'authorization' in headers ||", ''],
+    ['a default port receives documents', '|| Buffer.isBuffer(body)', ''],
+    ['a default port receives cluster changes', 'url.startsWith(DEFAULT_URLS.gateway)', 'true'],
+  ]),
   ...createMutants('src/app/program/local-server.ts', TESTS, [
     ['the root key goes to another machine', 'return isLocal &&', 'return'],
     ['later connections are not checked', 'restricted.set(new URL(url).origin, commands)', 'void url'],

@@ -2,7 +2,7 @@
 import { resolve } from 'node:path';
 import type { LocalServer, ServerUrls } from '../../cli/commands/command-context.ts';
 import { EXIT } from '../../common/domain/errors/exit-codes.ts';
-import { CommandFailure } from '../../cli/commands/command-failure.ts';
+import { CommandFailure, NoServerFailure } from '../../cli/commands/command-failure.ts';
 import { formatAddress, isLoopback, isWildcardHost } from '../../common/domain/cluster/node-address.ts';
 import { readRootKey } from '../../compat/minio/server/root-credentials.ts';
 import { ServerEnvironment } from '../../compat/minio/server/server-environment.ts';
@@ -16,6 +16,11 @@ const PORTS = [
   { field: 'gatewayUrl', variable: 'DHT_HTTP_PORT' },
   { field: 'adminUrl', variable: 'DHT_ADMIN_PORT' },
 ] as const;
+
+const URL_ADVICE =
+  'Start one with "dht server DIRECTORY". For a forwarded port, a container, another user\'s server, or a system ' +
+  'without /dev/shm such as macOS, run "export DHT_URL=http://localhost:8080 DHT_ADMIN_URL=http://localhost:9464" ' +
+  '(the S3 port of "dht server" is 9000)';
 
 export function announceServer(
   command: ServerEndpoints['command'],
@@ -74,7 +79,7 @@ export function describeLocalServer(
   };
 }
 
-/** Never falls back to a default port, which any program may have, or to a server that the user did not name. */
+/** Never falls back to a server that the user did not name. */
 function selectServer(
   servers: readonly ServerEndpoints[],
   given: Partial<ServerUrls>,
@@ -84,7 +89,7 @@ function selectServer(
   const [first, ...others] = (
     givenUrl === undefined ? filterByPorts(servers, variables) : filterByUrls(servers, given)
   ).toSorted((a, b) => parseEndpoint(a.gatewayUrl).port - parseEndpoint(b.gatewayUrl).port);
-  if (first === undefined) throw new CommandFailure(EXIT.UNAVAILABLE, describeMissingServer(given, variables));
+  if (first === undefined) throw createMissingServerError(given, variables);
   if (others.every(({ cluster }) => cluster !== undefined && cluster === first.cluster)) return [first, ...others];
   const urls = [first, ...others].map(({ gatewayUrl }) => gatewayUrl).join(', ');
   throw new CommandFailure(EXIT.USAGE, `several servers are running; set --url or DHT_URL to one of ${urls}`);
@@ -110,16 +115,14 @@ function findPortVariable(variables: Environment): (typeof PORTS)[number] | unde
   return PORTS.findLast(({ variable }) => Number(variables[variable]) > 0);
 }
 
-function describeMissingServer({ gatewayUrl, adminUrl }: Partial<ServerUrls>, variables: Environment): string {
+function createMissingServerError({ gatewayUrl, adminUrl }: Partial<ServerUrls>, variables: Environment): Error {
+  const create = (detail: string): Error => new CommandFailure(EXIT.UNAVAILABLE, `found no local server ${detail}`);
   if (gatewayUrl !== undefined)
-    return `found no local server at ${gatewayUrl}; set --admin-url or DHT_ADMIN_URL to its admin port (usually 9464)`;
-  if (adminUrl !== undefined) return `found no local server at ${adminUrl}; set --url or DHT_URL to its S3 port`;
+    return create(`at ${gatewayUrl}; set --admin-url or DHT_ADMIN_URL to its admin port (usually 9464)`);
+  if (adminUrl !== undefined) return create(`at ${adminUrl}; set --url or DHT_URL to its S3 port`);
   const selector = findPortVariable(variables);
-  return (
-    `found no local server${selector ? ` with the port in ${selector.variable}` : ''}. Start one with ` +
-    '"dht server DIRECTORY". For a server on another machine, in a container, of another user or on macOS, set ' +
-    'DHT_URL (such as http://localhost:9000) and, for cluster commands, DHT_ADMIN_URL (http://localhost:9464)'
-  );
+  if (selector !== undefined) return create(`with the port in ${selector.variable}. ${URL_ADVICE}`);
+  return new NoServerFailure(EXIT.UNAVAILABLE, `found no local server. ${URL_ADVICE}`);
 }
 
 function listOrigins(servers: readonly ServerUrls[]): readonly string[] {

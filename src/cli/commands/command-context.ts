@@ -52,7 +52,7 @@ export interface LocalServer {
    * they reach a local server. Later calls return the same result.
    *
    * @param given - The URL that the user has set for the server's other port, if any.
-   * @throws CommandFailure if no server matches, or several do.
+   * @throws NoServerFailure, or another CommandFailure if no server matches the user's choice, or several do.
    */
   readonly find: (given: Partial<ServerUrls>) => readonly [ServerUrls, ...ServerUrls[]];
   /** Reads MinIO's variables as `dht server` does. @throws DhtError if they are invalid. */

@@ -33,6 +33,9 @@ export class CommandFailure extends Error {
 /** A failure that the command's own output describes, so `--json` must not print a second document. */
 export class ReportedFailure extends CommandFailure {}
 
+/** No local server is recorded, and the user has named neither a URL nor a port. */
+export class NoServerFailure extends CommandFailure {}
+
 export function createUsageError(message: string): CommandFailure {
   return new CommandFailure(EXIT.USAGE, `${message} (see "dht help")`);
 }

@@ -22,7 +22,7 @@ import type { CommandContext } from '../command-context.ts';
 import { requireSingleNode } from '../connection/connection-settings.ts';
 import { formatDriveTable } from './drive-table.ts';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
-import { CommandFailure, createUsageError, ReportedFailure } from '../command-failure.ts';
+import { CommandFailure, createUsageError, NoServerFailure, ReportedFailure } from '../command-failure.ts';
 import { runFsck } from '../recovery/fsck-command.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { createIntegerParser } from '../option-parsers.ts';
@@ -148,7 +148,7 @@ async function showStatus(context: CommandContext, waitSeconds: number | null, s
   const client = new NodeClient(context);
   const ring = await (waitSeconds === null
     ? client.callFor(statusSchema, GetCluster)
-    : waitUntilHealthy(context, client, waitSeconds));
+    : waitUntilHealthy(context, waitSeconds));
   const node = context.flags.json ? null : await client.callFor(neighborsSchema, GetNode).catch(() => null);
   const lines = formatStatus(ring, showsRing);
   if (node !== null) {
@@ -161,11 +161,9 @@ async function showStatus(context: CommandContext, waitSeconds: number | null, s
 }
 
 /** Returns the first healthy status, or the last one on timeout. Also waits for a node that is restarting. */
-async function waitUntilHealthy(
-  { deps: { clock, terminal } }: CommandContext,
-  client: NodeClient,
-  seconds: number,
-): Promise<z.infer<typeof statusSchema>> {
+async function waitUntilHealthy(context: CommandContext, seconds: number): Promise<z.infer<typeof statusSchema>> {
+  const { clock, terminal } = context.deps;
+  let client = new NodeClient(context);
   const startedAt = clock.monotonicNow();
   const isExpired = (): boolean => elapsedMs(startedAt, clock.monotonicNow()) >= seconds * 1000;
   for (let shownReason = ''; ; await sleep(clock, POLL_INTERVAL_MS)) {
@@ -174,6 +172,8 @@ async function waitUntilHealthy(
       throw error;
     });
     if (!(result instanceof CommandFailure) && (result.isSafe === true || isExpired())) return result;
+    // A new client looks for the server again.
+    if (result instanceof NoServerFailure) client = new NodeClient(context);
     const reason = result instanceof CommandFailure ? result.message : result.safety;
     if (reason !== shownReason) printNotice(terminal, `waiting: ${reason}`);
     shownReason = reason;

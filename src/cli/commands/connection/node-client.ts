@@ -31,7 +31,7 @@ import {
   type TargetPort,
 } from './connection-settings.ts';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
-import { CommandFailure, createUsageError } from '../command-failure.ts';
+import { CommandFailure, createUsageError, NoServerFailure } from '../command-failure.ts';
 import { HttpStatusError, parseJsonResponse, toStatusError } from './node-response.ts';
 import { printNotice } from '../output.ts';
 import { readWithRetries, writeWithRetries } from '../objects/retries.ts';
@@ -44,6 +44,8 @@ const UPLOAD_IDLE_TIMEOUT_MS = 120_000;
 const SLOW_RESPONSE_WARNING_MS = 5_000;
 const MAX_ERROR_BODY_BYTES = 64 * 1024;
 const STS_VERSION = '2011-06-15';
+/** The ports of `dht dev`, `dht node` and the Helm chart. */
+const DEFAULT_URLS = { gateway: 'http://localhost:8080', admin: 'http://localhost:9464' } as const;
 
 const putResultSchema = receiptSchema.pick({
   name: true,
@@ -57,6 +59,8 @@ export type PutResultJson = z.infer<typeof putResultSchema>;
 
 type Headers = HttpRequest['headers'];
 type Method = HttpRequest['method'];
+/** A streamed upload has no `body`. */
+type AnyRequest = Pick<HttpRequest, 'method' | 'url' | 'headers'> & Partial<Pick<HttpRequest, 'body'>>;
 
 export interface FileUpload {
   readonly contentType: string;
@@ -73,6 +77,8 @@ export class NodeClient extends ApiClient {
   readonly #credentials: Partial<Record<TargetPort, Promise<GatewayCredentials | null>>> = {};
   /** Null until a request has been sent to the admin port. */
   #adminUrl: string | null = null;
+  /** Set permanently once this client has fallen back to the default ports. */
+  #noServer: NoServerFailure | null = null;
   #hasWarnedSlow = false;
   readonly #slowResponseMs: number;
 
@@ -85,7 +91,7 @@ export class NodeClient extends ApiClient {
   }
 
   get #gatewayUrl(): string {
-    return resolveGatewayUrl(this.#context);
+    return this.#resolveUrl('gateway');
   }
 
   async put(name: string, upload: FileUpload): Promise<PutResultJson> {
@@ -251,7 +257,18 @@ export class NodeClient extends ApiClient {
   }
 
   #getAdminUrl(): string {
-    return (this.#adminUrl ??= resolveAdminUrl(this.#context));
+    return (this.#adminUrl ??= this.#resolveUrl('admin'));
+  }
+
+  #resolveUrl(port: TargetPort): string {
+    if (this.#noServer !== null) return DEFAULT_URLS[port];
+    try {
+      return port === 'admin' ? resolveAdminUrl(this.#context) : resolveGatewayUrl(this.#context);
+    } catch (error) {
+      if (!(error instanceof NoServerFailure)) throw error;
+      this.#noServer = error;
+      return DEFAULT_URLS[port];
+    }
   }
 
   async #getUserAuth(port?: TargetPort): Promise<Headers> {
@@ -339,10 +356,11 @@ export class NodeClient extends ApiClient {
    * @param isFullySent - A write whose body was not sent completely cannot have been applied.
    */
   async #execute<T extends HttpResponse | HttpDownload>(
-    request: Pick<HttpRequest, 'method' | 'url' | 'headers'>,
+    request: AnyRequest,
     send: (onActivity: () => void) => Promise<T>,
     isFullySent = () => true,
   ): Promise<T> {
+    if (this.#noServer !== null && !mayUseDefaultPort(request)) throw this.#noServer;
     const { method, url } = request;
     const { origin } = new URL(url);
     const isWrite = method !== 'GET';
@@ -356,13 +374,7 @@ export class NodeClient extends ApiClient {
         if (isPending) timer = startTimer();
       });
     } catch (error) {
-      const isWriteSent = isWrite && (!(error instanceof NoResponseError) || error.mayHaveArrived);
-      const isUnknown = isWriteSent && isFullySent();
-      const isUnreachable = error instanceof NoResponseError && !error.mayHaveArrived;
-      const isAdmin = this.#adminUrl !== null && url.startsWith(`${this.#adminUrl}/`);
-      const advice = isUnreachable ? `; check ${isAdmin ? '--admin-url or DHT_ADMIN_URL' : '--url or DHT_URL'}` : '';
-      const message = getErrorMessage(error) + (isUnknown ? '; the write may or may not have been applied' : advice);
-      throw new CommandFailure(isUnknown ? EXIT.UNKNOWN : EXIT.UNAVAILABLE, message, null, isWriteSent);
+      throw this.#toConnectionFailure(error, request, isFullySent());
     } finally {
       isPending = false;
       timer.cancel();
@@ -373,6 +385,17 @@ export class NodeClient extends ApiClient {
     throw toStatusError(rejection, origin, isWrite && isFullySent(), !('authorization' in request.headers));
   }
 
+  #toConnectionFailure(error: unknown, { method, url }: AnyRequest, isFullySent: boolean): CommandFailure {
+    const isUnreachable = error instanceof NoResponseError && !error.mayHaveArrived;
+    if (isUnreachable && this.#noServer !== null) return this.#noServer;
+    const isWriteSent = method !== 'GET' && !isUnreachable;
+    const isUnknown = isWriteSent && isFullySent;
+    const isAdmin = this.#adminUrl !== null && url.startsWith(`${this.#adminUrl}/`);
+    const advice = isUnreachable ? `; check ${isAdmin ? '--admin-url or DHT_ADMIN_URL' : '--url or DHT_URL'}` : '';
+    const message = getErrorMessage(error) + (isUnknown ? '; the write may or may not have been applied' : advice);
+    return new CommandFailure(isUnknown ? EXIT.UNKNOWN : EXIT.UNAVAILABLE, message, null, isWriteSent);
+  }
+
   #warnSlow(origin: string): void {
     if (this.#hasWarnedSlow) return;
     this.#hasWarnedSlow = true;
@@ -381,6 +404,15 @@ export class NodeClient extends ApiClient {
       `still waiting for ${origin} after ${this.#slowResponseMs / 1000} s; "dht status" shows cluster health`,
     );
   }
+}
+
+/**
+ * Any program may listen on a default port, so it receives no credentials, and no JSON documents, which can contain
+ * secrets. A change to the cluster must not reach a node that was only guessed.
+ */
+function mayUseDefaultPort({ method, url, headers, body }: AnyRequest): boolean {
+  if ('authorization' in headers || Buffer.isBuffer(body)) return false;
+  return method === 'GET' || url.startsWith(DEFAULT_URLS.gateway);
 }
 
 function toSessionHeader({ sessionToken }: GatewayCredentials): Headers {

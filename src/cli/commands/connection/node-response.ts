@@ -10,8 +10,8 @@ const CREDENTIALS_HINT =
   'cluster secret (--cluster-secret-file), even without a quorum. If the cluster has no administrator, restart a ' +
   'node with DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY set.';
 const ANONYMOUS_HINT =
-  'No credentials were sent. Export DHT_TOKEN=ACCESS_KEY:SECRET_KEY or, for a local "dht server", its ' +
-  'MINIO_ROOT_USER and MINIO_ROOT_PASSWORD.';
+  'No credentials were sent. Export DHT_TOKEN=ACCESS_KEY:SECRET_KEY. MINIO_ROOT_USER and MINIO_ROOT_PASSWORD also ' +
+  'work, but only for a "dht server" that the command finds without a URL.';
 const BUCKET_HINT = '"dht ls" lists the buckets, and "dht bucket add NAME" creates one.';
 
 export class HttpStatusError extends CommandFailure {

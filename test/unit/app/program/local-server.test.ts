@@ -6,10 +6,11 @@ import { createServer as createTlsServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { describeLocalServer } from '../../../../src/app/program/local-server.ts';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/common/domain/errors/exit-codes.ts';
+import { NoResponseError } from '../../../../src/common/ports/http-client.ts';
 import { NodeHttpClient } from '../../../../src/platform/runtime/http/node-http-client.ts';
 import { detectProcessManager } from '../../../../src/platform/runtime/process/process-manager.ts';
 import {
@@ -17,7 +18,7 @@ import {
   type ServerRegistryOptions,
 } from '../../../../src/platform/runtime/network/server-registry.ts';
 import { CERTIFICATE_KEY, DOMAIN_CERTIFICATE } from '../../../support/gateway-certificate.ts';
-import { FakeAdapters, PROGRAM_OPTIONS } from '../../cli/commands/fake-adapters.ts';
+import { FakeAdapters, jsonResponse, PROGRAM_OPTIONS } from '../../cli/commands/fake-adapters.ts';
 
 const ROOT = { MINIO_ROOT_USER: 'admin', MINIO_ROOT_PASSWORD: 'password' };
 const FILES = {
@@ -205,6 +206,58 @@ test.each(['ls', 'status'])('without a server, %s sends nothing to a program on 
   const result = await run({ DHT_TOKEN: 'a:b', DHT_ADMIN_PORT: `${port}` }, [command]);
   expect(result).toEqual({ exitCode: EXIT.UNAVAILABLE, stderr: expect.stringMatching(/dht server.*DHT_URL/) });
   expect(countRequests()).toEqual([0, 0]);
+});
+
+describe('if no server is recorded', () => {
+  const REFUSED = new NoResponseError('ECONNREFUSED', false);
+  const REMEDY = /DHT_URL=.*DHT_ADMIN_URL=/;
+
+  async function runFake(environment: Record<string, string>, command: string, handler: FakeAdapters['handler']) {
+    const adapters = Object.assign(new FakeAdapters(), { handler });
+    adapters.inputFiles.set('file', Buffer.from('root:secret'));
+    const options = { ...PROGRAM_OPTIONS, environment, localServer: describeServer(environment) };
+    await runCommandLine(command.split(' '), adapters.createDeps(), options);
+    return { origins: adapters.requests.map(({ url }) => new URL(url).origin), stderr: adapters.stderr };
+  }
+
+  test.each([
+    ['ls', 8080],
+    ['bucket add demo', 8080],
+    ['put file s3://demo/', 8080],
+    ['status', 9464],
+  ])('an anonymous "%s" tries port %d', async (command, port) => {
+    const result = await runFake({}, command, () => REFUSED);
+    expect(result).toEqual({ origins: [`http://localhost:${port}`], stderr: expect.stringMatching(REMEDY) });
+  });
+
+  test.each<[Record<string, string>, string]>([
+    [{ DHT_TOKEN: 'a:b' }, 'ls'],
+    [{ DHT_TOKEN: 'a:b' }, 'status'],
+    [{ DHT_TOKEN: 'a:b' }, 'put file s3://demo/'],
+    [{ DHT_TOKEN: 'a:b' }, 'sts assume-role'],
+    [{ DHT_ROOT_KEY_FILE: 'file' }, 'ls'],
+    [ROOT, 'status'],
+    [{ DHT_HTTP_PORT: '1' }, 'ls'],
+    [{}, 'user add alice'],
+    [{}, 'leave a:1'],
+  ])('with %j, "%s" sends nothing', async (environment, command) => {
+    expect(await runFake(environment, command, null)).toEqual({ origins: [], stderr: expect.stringMatching(REMEDY) });
+  });
+
+  test('a default port cannot ask for the operator token', async () => {
+    const reject = () => jsonResponse(401, { code: 'DHT_ERR_UNAUTHORIZED' });
+    const result = await runFake({ DHT_CLUSTER_SECRET: 'secret' }, 'status', reject);
+    expect(result).toEqual({ origins: ['http://localhost:9464'], stderr: expect.stringMatching(REMEDY) });
+  });
+
+  test('"status --wait" finds a server that starts later', async () => {
+    const { url } = await listen();
+    const { origins } = await runFake({}, 'status --wait 5', (request) => {
+      new ServerRegistry({ directory }).publish({ command: 'node', gatewayUrl: url, adminUrl: url });
+      return request.url.startsWith(url) ? jsonResponse(404, {}) : REFUSED;
+    });
+    expect(origins).toEqual(['http://localhost:9464', url]);
+  });
 });
 
 test.each([
