@@ -240,6 +240,7 @@ describe('if no server is recorded', () => {
     [{ DHT_HTTP_PORT: '1' }, 'ls'],
     [{}, 'user add alice'],
     [{}, 'leave a:1'],
+    [{}, 'lost adopt demo/a file'],
   ])('with %j, "%s" sends nothing', async (environment, command) => {
     expect(await runFake(environment, command, null)).toEqual({ origins: [], stderr: expect.stringMatching(REMEDY) });
   });
