@@ -38,9 +38,10 @@ export class UngatedLayout {
   async #enable(version: number): Promise<void> {
     const { member, transfers } = this.#node.getComponents();
     const gate = this.#getGate();
+    let hasPassed = false;
     while (!transfers.sleeper.isStopped && !gate.isEnabled(version)) {
       // The check is not repeated once it has passed, so that one outdated member that returns cannot stop the others.
-      if (this.#obstacle !== null) await this.#checkMembers();
+      hasPassed ||= await this.#checkMembers();
       const mayEnable = this.#obstacle === null && member.driver.current()?.unreachable.size === 0;
       if (!mayEnable || !(await gate.enable(version))) await transfers.sleeper.wait(RETRY_MS);
     }
@@ -48,9 +49,15 @@ export class UngatedLayout {
     this.#isRunning = false;
   }
 
-  /** A member that is down passes, because a dead drive must not prevent an upgrade. */
-  async #checkMembers(): Promise<void> {
-    const { store, caller } = this.#node.getComponents();
+  /**
+   * A member that is down passes, because a dead drive must not prevent an upgrade.
+   *
+   * @returns Whether the check has passed permanently. Until a majority has responded to this node, the silent members
+   *   may only be slow, or about to start.
+   */
+  async #checkMembers(): Promise<boolean> {
+    const { store, caller, member: self } = this.#node.getComponents();
+    const hasMajority = self.confirmation.isConfirmed;
     const checks = (store.layout()?.members ?? []).map(async (member) => {
       const outcome = await caller.call<'version-check'>(member, { kind: 'version-check' }, CHECK_TIMEOUT_MS);
       return outcome.kind === 'not-sent' && outcome.detail.includes('DHT_ERR_PEER_VERSION') ? [member.name] : [];
@@ -59,6 +66,7 @@ export class UngatedLayout {
     const detail = outdated.length === 0 ? null : describeOutdated(outdated.sort());
     if (detail !== null && detail !== this.#obstacle) this.#node.deps.log.error('The upgrade is blocked', { detail });
     this.#obstacle = detail;
+    return hasMajority && detail === null;
   }
 }
 

@@ -148,7 +148,7 @@ export class StatusReporter {
       drives: this.#components.drives?.list() ?? new Map(),
       fork: this.#components.member.membership.fork,
       overload: this.#components.member.driver.current()?.overload ?? NO_OVERLOAD,
-      localWarnings: [...this.#listUpgradeWarnings(), ...configuration.listWarnings(), ...this.platformWarnings],
+      localWarnings: [...configuration.listWarnings(), ...this.platformWarnings],
       storageProblem: detail === 'ok' ? null : detail,
       moves: {
         ranges: catchUp?.rangesLeft ?? 0,
@@ -160,6 +160,7 @@ export class StatusReporter {
       reports: this.#indexReports([this.#components.reporter.buildReport(), ...this.#components.collector.reports]),
       expectedHostOutages: this.expectedHostOutages,
       maintenanceReason: this.#maintenanceReason,
+      upgradeObstacle: this.#node.getUpgradeObstacle(),
       isWaitingForDisk: this.#isWaitingForDisk(),
       deployment: this.#node.options.deployment,
       conflict: this.#components.conflicts.conflict,
@@ -320,11 +321,6 @@ export class StatusReporter {
       isOk: state === 'serving' || state === 'leaving',
       reason: diskStatus === 'ok' ? detail : `${detail}. ${diskStatus}`,
     };
-  }
-
-  #listUpgradeWarnings(): readonly string[] {
-    const obstacle = this.#node.getUpgradeObstacle();
-    return obstacle === null ? [] : [`This node serves no clients: ${obstacle}.`];
   }
 
   getStartupHealth(): HealthView {

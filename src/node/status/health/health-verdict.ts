@@ -34,6 +34,8 @@ export interface HealthInput {
   readonly liveness: (nodeId: NodeId) => Liveness;
   /** Why the cluster rejects all clients regardless of its quorums, such as a restore from snapshots, or null. */
   readonly maintenanceReason: string | null;
+  /** Why this node may not serve clients in an upgraded cluster yet. */
+  readonly upgradeObstacle?: string | null;
   /** Whether this node's disk is stalled or its lease is overdue, and no other replicas can serve in its place. */
   readonly isWaitingForDisk?: boolean;
   /** Whether a member rejects this node's cluster secret, and so only seems to be down. */
@@ -85,7 +87,7 @@ const STANDALONE_SUMMARY = 'the node is up. A single node has no redundancy, so 
 
 export function assessHealth(input: HealthInput): HealthVerdict {
   const cluster = input.layout === null ? null : describeCluster(input, input.layout);
-  const causes = cluster === null ? [describeNotJoined(input)] : CHECKS.flatMap((check) => check(cluster) ?? []);
+  const causes = cluster === null ? [describeNotJoined(input)] : listCauses(cluster);
   const coding = cluster?.coding ?? null;
   const tolerance = cluster && { ...cluster.tolerance, isAvailable: isAvailableHere(cluster) };
   const details = { causes, tolerance, ...(coding !== null && { coding }) };
@@ -206,6 +208,15 @@ const CHECKS: readonly ((cluster: Cluster) => HealthCause | HealthCause[] | null
   checkHostTolerance,
   checkDependencies,
 ];
+
+function listCauses(cluster: Cluster): HealthCause[] {
+  const { upgradeObstacle = null } = cluster;
+  if (upgradeObstacle === null) return CHECKS.flatMap((check) => check(cluster) ?? []);
+  // Outdated members only seem to be down, and the checks would advise replacing them.
+  const summary = `This node serves no clients: ${upgradeObstacle}.`;
+  const nextStep = 'Keep all nodes and disks. A member that is listed as down may be running.';
+  return [{ code: 'maintenance', health: 'unavailable', nodes: [], summary, nextStep }];
+}
 
 function checkMaintenance({ maintenanceReason }: Cluster): HealthCause | null {
   if (maintenanceReason === null) return null;

@@ -119,13 +119,26 @@ describe('a cluster that release 0.5.0 left at version 10', () => {
     }, createUngated());
   });
 
+  test('names the members of version 10 that start after the upgraded node', async () => {
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
+      await Promise.all([b.stop(), c.stop()]);
+      await restart(scenario, a, OLD, NEW);
+      for (const node of [b, c]) await restart(scenario, node, UNGATED_VERSION, UNGATED_VERSION);
+      expect(getNode(scenario, a).readiness().reason).toContain('version 10 (node:2, node:3)');
+    }, createUngated());
+  });
+
   test('gets no write from an upgraded node while a member of version 10 runs', async () => {
     await runOnThreeNodes(async (scenario, [a, , c]) => {
       await restart(scenario, c, UNGATED_VERSION, UNGATED_VERSION);
       await restart(scenario, a, OLD, NEW);
       const node = getNode(scenario, a);
       expect(node.readiness()).toEqual({ isOk: false, reason: expect.stringContaining('version 10 (node:3)') });
-      expect(node.ring().warnings.join()).toContain('DHT_PROTOCOL_MAX');
+      // The member only seems to be down, so nothing may advise replacing it.
+      expect(node.ring()).toMatchObject({
+        safety: expect.stringMatching(/^Unavailable: .*version 10 \(node:3\).*DHT_PROTOCOL_MAX/),
+        causes: [{ code: 'maintenance' }],
+      });
       expect(await node.objects.stage('x', Buffer.from('text'), 'BLAKE3')).toMatchObject({ code: 'DHT_ERR_NOT_READY' });
       await restart(scenario, c, UNGATED_VERSION, OLD);
       expect([node.readiness().isOk, node.view().protocolMin]).toEqual([true, OLD]);
