@@ -32,7 +32,7 @@ const ROWS: readonly Row[] = readFileSync(path.join(import.meta.dirname, 'README
 
 const TEST_SOURCES = new Map(
   ['must-fail', 'swarm', 'cluster'].flatMap((directory) =>
-    readdirSync(path.join(ROOT, directory))
+    readdirSync(path.join(ROOT, directory), { recursive: true, encoding: 'utf8' })
       .filter((name) => name.endsWith('.test.ts'))
       .map((name): [string, string] => [
         (directory === 'cluster' ? '../cluster/' : '') + name.replace(/(?:\.slow)?\.test\.ts$/, ''),
