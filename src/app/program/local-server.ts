@@ -4,9 +4,11 @@ import type { LocalServer, ServerUrls } from '../../cli/commands/command-context
 import { EXIT } from '../../common/domain/errors/exit-codes.ts';
 import { CommandFailure, NoServerFailure } from '../../cli/commands/command-failure.ts';
 import { formatAddress, isLoopback, isWildcardHost } from '../../common/domain/cluster/node-address.ts';
+import type { Log } from '../../common/ports/log.ts';
 import { readRootKey } from '../../compat/minio/server/root-credentials.ts';
 import { ServerEnvironment } from '../../compat/minio/server/server-environment.ts';
 import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
+import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
 import type { ConnectionVerifier } from '../../platform/runtime/http/node-http-client.ts';
 import { ServerRegistry, type ServerEndpoints } from '../../platform/runtime/network/server-registry.ts';
 import { getBindInterfaces, type Environment } from '../../config/parse-settings.ts';
@@ -28,15 +30,32 @@ export function announceServer(
   ports: { readonly httpPort: number; readonly adminPort: number },
 ): void {
   const { httpListen, adminListen } = getBindInterfaces(settings);
-  const toAddress = (host: string, port: number): string =>
-    formatAddress({ host: isWildcardHost(host) ? 'localhost' : host, port });
   new ServerRegistry().publish({
     command,
     cluster: `${resolve(settings.dataDir)} ${formatAddress(settings.join[0] ?? settings)}`,
-    gatewayUrl: `${settings.tlsCertFile === null ? 'http' : 'https'}://${toAddress(httpListen, ports.httpPort)}`,
-    adminUrl: `http://${toAddress(adminListen, ports.adminPort)}`,
+    gatewayUrl: formatLocalUrl(httpListen, ports.httpPort, settings.tlsCertFile !== null),
+    adminUrl: formatLocalUrl(adminListen, ports.adminPort, false),
     certsDirectory: settings.certificates && resolve(settings.certificates.directory),
   });
+}
+
+/** Tells the user of `dht server` where to connect. A conversion's private cluster is not for clients. */
+export function logServerUrls(
+  settings: NodeSettings,
+  { command, consoleListen, conversionKey }: ServerOptions,
+  ports: { readonly httpPort: number; readonly consolePort: number },
+  log: Log,
+): void {
+  if (command !== 'server' || conversionKey) return;
+  const hasTls = settings.tlsCertFile !== null;
+  log.info('Serving clients', {
+    s3: formatLocalUrl(getBindInterfaces(settings).httpListen, ports.httpPort, hasTls),
+    ...(consoleListen && { console: formatLocalUrl(consoleListen, ports.consolePort, hasTls) }),
+  });
+}
+
+function formatLocalUrl(host: string, port: number, hasTls: boolean): string {
+  return `${hasTls ? 'https' : 'http'}://${formatAddress({ host: isWildcardHost(host) ? 'localhost' : host, port })}`;
 }
 
 /** The commands' HTTP client must use the result as its `verifier`. */

@@ -64,7 +64,7 @@ import { warnIfMembersMissing } from '../../node/lifecycle/monitoring/missing-me
 import { MissingRootKeyError, watchAuthMode } from './node-access.ts';
 import { configureOidc, provisionKeys, registerKmsKey, watchKeys, watchKeyService } from './provision-server.ts';
 import { checkInitialNodes, checkParity, createJoinCheck, getParity, RefusalError } from '../../host/refusal.ts';
-import { announceServer } from './local-server.ts';
+import { announceServer, logServerUrls } from './local-server.ts';
 import { toNodeOptions } from './node-options.ts';
 import { watchOidcProviders } from './oidc-providers.ts';
 import { loadDeclaredTargets } from './declared-targets.ts';
@@ -318,14 +318,16 @@ function finishRestore({ state, scope, log }: ProcessContext, node: DhtNode): Pr
 }
 
 function provisionNode(
-  { settings, options, supervisor, installation, state, services, scope, log }: ServingContext,
+  { settings, ports, options, supervisor, installation, state, services, scope, log }: ServingContext,
   node: DhtNode,
   hooks: Pick<Provisioning, 'whenRestored' | 'dropSecondSecret' | 'refuse'>,
 ): void {
   const onProvisioned = (): void => {
     state.isProvisioned = true;
     supervisor?.reportProvisioned();
-    if (supervisor === null && state.drainReason === null) notifySystemd('READY', log);
+    if (supervisor !== null || state.drainReason !== null) return;
+    logServerUrls(settings, options, ports, log);
+    notifySystemd('READY', log);
   };
   const provisioning = { ...hooks, services, hasSecret: state.secret !== null, installation, onProvisioned, options };
   startBackgroundWork(settings, node, provisioning, { scope, log });

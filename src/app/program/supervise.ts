@@ -39,7 +39,7 @@ import {
 } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { getConfiguredConnectionLimits, HTTP_STALL_THRESHOLDS } from './limits.ts';
-import { announceServer } from './local-server.ts';
+import { announceServer, logServerUrls } from './local-server.ts';
 import { bindConsolePort, withPortHint, type App } from './servers.ts';
 import { startWaitingGateway, type WaitingGateway } from './waiting-server.ts';
 import { DRIVE_TIMEOUT_MS } from '../../host/drives/drive.ts';
@@ -130,7 +130,9 @@ export async function supervise(settings: NodeSettings, log: Log, server?: Super
   await supervisor.start(ports);
   if (supervisor.isStopping) return;
   log.info('Supervisor listening', { ...ports, drives: supervisor.listStatuses().length });
-  if (await supervisor.waitUntilServing()) notifySystemd('READY', log);
+  if (!(await supervisor.waitUntilServing())) return;
+  if (server !== undefined) logServerUrls(settings, server.minio, ports, log);
+  notifySystemd('READY', log);
 }
 
 /** `routeGateway` keeps `dht server` live while its nodes cannot start. */

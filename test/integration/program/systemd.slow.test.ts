@@ -34,22 +34,32 @@ async function stop(program: Program): Promise<string> {
   return readCalls();
 }
 
+async function expectUrlsLoggedOnce(server: Program, httpPort: unknown, consolePort: unknown): Promise<void> {
+  expect(await server.waitForLog('Serving clients')).toMatchObject({
+    s3: `http://127.0.0.1:${String(httpPort)}`,
+    console: `http://127.0.0.1:${String(consolePort)}`,
+  });
+  expect((server.stdout + server.stderr).match(/Serving clients/g)).toHaveLength(1);
+}
+
 test('dht server reports readiness once it serves, and passes on no secret', async () => {
   const server = start(['server', ...SERVER_PORTS, 'data'], ROOT_KEY);
-  const { httpPort } = await server.waitForLog('Node listening');
+  const { httpPort, consolePort } = await server.waitForLog('Node listening');
   await waitForCall(server, 'READY');
   expect((await fetch(`http://127.0.0.1:${String(httpPort)}/minio/health/ready`)).status).toBe(200);
   expect(await stop(server)).toBe('READY=1\nSTOPPING=1\n');
+  await expectUrlsLoggedOnce(server, httpPort, consolePort);
 });
 
 test('with several drives, only the supervisor notifies, once a node is provisioned', async () => {
   for (const drive of ['data1', 'data2']) fs.mkdirSync(`${directory}/${drive}`);
   const variables = { ...ROOT_KEY, DHT_PORT: String(await reservePortRange(2)) };
   const host = start(['server', ...SERVER_PORTS, 'data{1...2}'], variables);
-  const { httpPort } = await host.waitForLog('Supervisor listening');
+  const { httpPort, consolePort } = await host.waitForLog('Supervisor listening');
   await waitForCall(host, 'READY');
   expect((await fetch(`http://127.0.0.1:${String(httpPort)}/minio/health/ready`)).status).toBe(200);
   expect(await stop(host)).toBe('READY=1\nSTOPPING=1\n');
+  await expectUrlsLoggedOnce(host, httpPort, consolePort);
 });
 
 test('a node that cannot reach its cluster is not ready', async () => {
