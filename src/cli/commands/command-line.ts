@@ -117,18 +117,18 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   // main.ts handles `dht node` and `dht server`. These entries only provide the help text and reject `dht FLAGS node`.
   program
     .commandsGroup('Nodes:')
-    .command('node [settings...]')
-    .description('start a node; "dht node --help" lists its settings')
-    .allowUnknownOption()
-    .action(() => {
-      throw createUsageError('"node" must be the first argument: dht node [settings...]');
-    });
-  program
     .command('server [arguments...]')
     .description('start a server with the command line and variables of MinIO; see "dht server --help"')
     .allowUnknownOption()
     .action(() => {
       throw createUsageError('"server" must be the first argument: dht server [options...] DRIVE...');
+    });
+  program
+    .command('node [settings...]')
+    .description('start a node; "dht node --help" lists its settings')
+    .allowUnknownOption()
+    .action(() => {
+      throw createUsageError('"node" must be the first argument: dht node [settings...]');
     });
   registerDevCommand(program, context);
   registerExportCommand(program, context);

@@ -50,7 +50,8 @@ function validateDestination(source: string, path: string | undefined, { output,
   if ((path ?? output)?.startsWith(S3_SCHEME))
     throw createUsageError('the destination must be local: dht get s3://BUCKET/KEY PATH');
   if (path === undefined) return;
-  if (parseS3Uri(source) === null) throw createUsageError('too many arguments; expected dht get s3://BUCKET/KEY PATH');
+  if (parseS3Uri(source) === null)
+    throw createUsageError('the source must start with s3://, as in dht get s3://BUCKET/KEY PATH');
   if (output !== undefined) throw createUsageError('-o cannot be combined with a destination');
   if (recursive && path === '-') throw createUsageError('-r cannot write to stdout');
 }

@@ -98,7 +98,9 @@ export async function inspectVolumes(
  */
 export function rejectServerVolume(directory: string, names: readonly string[]): void {
   if (names.includes(DATA_DIRECTORY))
-    rejectVolume(`${directory} is a volume of "dht server". Start it with: dht server ${directory}`);
+    rejectVolume(
+      `${directory} is a volume of "dht server". Run its original "dht server" command, with all its drives.`,
+    );
   if (names.includes(MINIO_DIRECTORY))
     rejectVolume(
       `${directory} holds MinIO's data, which only "dht server" converts. Stop MinIO, and run "dht server" with the ` +

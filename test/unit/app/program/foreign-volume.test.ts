@@ -7,7 +7,7 @@ import { directory } from '../../../support/program.ts';
 const check = (dataDir: string): Promise<void> => rejectForeignVolumes({ ...DEFAULT_SETTINGS, dataDir }, true);
 
 test.each([
-  ['.dht', 'Start it with: dht server'],
+  ['.dht', 'original "dht server" command, with all its drives'],
   ['.minio.sys', 'only "dht server" converts'],
 ])('a new node does not start empty beside %s', async (name, advice) => {
   const volume = `${directory}/volume`;

@@ -122,7 +122,7 @@ describe('dht', () => {
     [['rm', 'a', '--all'], '--all requires -r'],
     [['put', '-'], 'reading from stdin requires a key'],
     [['put', '-r', '..'], 'cannot derive a key from ".."'],
-    [['get', '-r', 'a', 'b'], 'too many arguments'],
+    [['get', '-r', 'a', 'b'], 'the source must start with s3://'],
     [['get', '-r', 'a', '-o', 'b'], "cannot be used with option '-r, --recursive'"],
     [['ls', 'a', 'b'], "too many arguments for 'ls'"],
     [['ls', '--delimiter', ''], 'must not be empty'],
