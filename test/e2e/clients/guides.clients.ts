@@ -31,7 +31,7 @@ let server: DhtServer;
 beforeAll(async () => {
   aws = requireProgram('aws');
   directory = await mkdtemp(path.join(os.tmpdir(), 'dht-guides-'));
-  server = await startDhtServer({ id: 'root', secret: 'example-secret' });
+  server = await startDhtServer({ id: 'admin', secret: 'example-secret' });
 });
 
 afterAll(async () => {
@@ -61,6 +61,7 @@ async function checkExamples(examples: readonly Example[], node: Endpoints): Pro
   const env = {
     PATH: [`${ROOT}/bin`, path.dirname(aws), process.env['PATH']].join(path.delimiter),
     HOME: cwd,
+    TMPDIR: cwd,
     DHT_URL: node.url,
     AWS_EC2_METADATA_DISABLED: 'true',
   };

@@ -84,7 +84,7 @@ test('every code block is run here, by the test of the Kubernetes guide, or by C
 });
 
 test('the quick start leads to an object in the console', () =>
-  runSection('Quick start', 'Ready', async (stdout) => {
+  runSection('Quick start', 'Serving clients', async (stdout) => {
     expect(stdout).toMatch(/ hello\.txt\nHello, world\n$/);
     const [, url = '', accessKey, secretKey] =
       /console\*\* at <(.+?)>.*?access key `(.+?)`.*?secret key `(.+?)`/s.exec(fs.readFileSync(README, 'utf8')) ?? [];
@@ -104,6 +104,6 @@ test('the development cluster serves an object through another node', () =>
 
 test("the Chord exercise's ring stores a bare name", () =>
   runSection('The Chord exercise', 'is ready', (stdout) => {
-    expect(stdout).toMatch(/^LICENSE .* owner localhost:740\d$/m);
-    expect(JSON.parse(stdout.slice(stdout.indexOf('{')))).toMatchObject({ M: 16, files: expect.anything() });
+    expect(stdout).toMatch(/^LICENSE .* owner localhost:7401$/m);
+    expect(JSON.parse(stdout.slice(stdout.indexOf('{')))).toMatchObject({ M: 16, files: ['LICENSE'] });
   }));
