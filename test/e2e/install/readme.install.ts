@@ -103,7 +103,11 @@ test('the development cluster serves an object through another node', () =>
   }));
 
 test("the Chord exercise's ring stores a bare name", () =>
-  runSection('The Chord exercise', 'is ready', (stdout) => {
+  runSection('The Chord exercise', 'is ready', async (stdout) => {
     expect(stdout).toMatch(/^LICENSE .* owner localhost:7401$/m);
-    expect(JSON.parse(stdout.slice(stdout.indexOf('{')))).toMatchObject({ M: 16, files: ['LICENSE'] });
+    expect(JSON.parse(stdout.slice(stdout.indexOf('{')))).toMatchObject({ M: 16, port: 7401 });
+    // The other two replicas can acknowledge the write before the owner has it.
+    const [url = ''] = /http:[^']+/.exec(readBlocks('The Chord exercise')[1] ?? '') ?? [];
+    const showsFile = async (): Promise<boolean> => /"files":\s*\[\s*"LICENSE"/.test(await (await fetch(url)).text());
+    await waitUntil(showsFile, () => `${url} does not show the file`);
   }));
