@@ -287,7 +287,7 @@ test('the nodes of one cluster count as one server, except for a command that ac
   await startServer({ cluster: 'a' });
   await run({}, ['status']);
   for (const args of [['leave'], ['join', 'a:1']]) expect((await run({}, args)).exitCode).toBe(EXIT.USAGE);
-  expect(countRequests().toSorted()).toEqual([0, 1]);
+  expect(countRequests().toSorted((a, b) => a - b)).toEqual([0, 1]);
 });
 
 test('the certificate is checked for a given URL, but not for the verified local server', async () => {
