@@ -42,13 +42,12 @@ function selectOwnServer(): Record<string, string> {
   return isAlone ? {} : { DHT_ADMIN_PORT: '9464' };
 }
 
-/** Runs a section's first block until it prints `readyText`, then its second in another shell, and then `check`. */
-async function runSection(
-  section: string,
+/** Runs the first block until it prints `readyText`, then the second in another shell, and then `check`. */
+async function runBlocks(
+  [start = '', commands = '']: readonly string[],
   readyText: string,
   check: (stdout: string) => Promise<void> | void,
 ): Promise<void> {
-  const [start = '', commands = ''] = readBlocks(section);
   const terminal = spawn('bash', ['-ec', `exec 2>&1\n${start}`], { cwd, env, detached: true });
   const closed = once(terminal, 'close');
   let log = '';
@@ -84,7 +83,7 @@ test('every code block is run here, by the test of the Kubernetes guide, or by C
 });
 
 test('the quick start leads to an object in the console', () =>
-  runSection('Quick start', 'Serving clients', async (stdout) => {
+  runBlocks(readBlocks('Quick start'), 'Serving clients', async (stdout) => {
     expect(stdout).toMatch(/ hello\.txt\nHello, world\n$/);
     const [, url = '', accessKey, secretKey] =
       /console\*\* at <(.+?)>.*?access key `(.+?)`.*?secret key `(.+?)`/s.exec(fs.readFileSync(README, 'utf8')) ?? [];
@@ -97,13 +96,27 @@ test('the quick start leads to an object in the console', () =>
     expect(await read('/gateway/demo?list-type=2')).toContain('<Key>hello.txt</Key>');
   }));
 
+test("the backup guide restores the quick start's object after it was deleted", async () => {
+  const [exports = ''] = /^export .*\n/m.exec(readBlocks('Quick start')[1] ?? '') ?? [];
+  const [backUp = '', restore = ''] = listCodeBlocks(path.join(ROOT, 'docs/operations/backup.md')).map(
+    ({ text }) => exports + text.replaceAll('/mnt/backup', cwd),
+  );
+  await runBlocks([backUp, `${exports}dht rm s3://demo/hello.txt`], 'Serving clients', (stdout) => {
+    expect(stdout).toContain('removed');
+  });
+  const verify = `${exports}dht get s3://demo/hello.txt -\ndht fsck --deep`;
+  await runBlocks([restore, verify], 'Serving clients', (stdout) => {
+    expect(stdout).toMatch(/^Hello, world\n/);
+  });
+});
+
 test('the development cluster serves an object through another node', () =>
-  runSection('A development cluster', 'is ready', (stdout) => {
+  runBlocks(readBlocks('A development cluster'), 'is ready', (stdout) => {
     expect(stdout).toMatch(/^Hello, world$.*Reported by localhost:7400/ms);
   }));
 
 test("the Chord exercise's ring stores a bare name", () =>
-  runSection('The Chord exercise', 'is ready', async (stdout) => {
+  runBlocks(readBlocks('The Chord exercise'), 'is ready', async (stdout) => {
     expect(stdout).toMatch(/^LICENSE .* owner localhost:7401$/m);
     expect(JSON.parse(stdout.slice(stdout.indexOf('{')))).toMatchObject({ M: 16, port: 7401 });
     // The other two replicas can acknowledge the write before the owner has it.
