@@ -143,6 +143,7 @@ test.each([
   ['get -r s3://demo -', EXIT.USAGE, 'stdout'],
   ['get -r s3://demo a', EXIT.USAGE, 'not a directory'],
   ['ls s3://none', EXIT.ABSENT, 'NoSuchBucket'],
+  ['ls s3://demo/none', EXIT.ABSENT, 'no objects'],
   ['rm s3://demo/p s3://demo', EXIT.USAGE, 'has no key'],
   ['rm s3://demo/p s3://demo/../x', EXIT.USAGE, 'segment'],
   ['rm s3://demo/p s3://none/x', EXIT.ABSENT, 'NoSuchBucket'],
@@ -153,6 +154,20 @@ test.each([
 ])('%s changes nothing, and exits with %i', async (command, code, message) => {
   expect(await run(command)).toMatchObject({ code, stderr: expect.stringContaining(message) });
   expect([await listNames(), listNewFiles()]).toEqual([OBJECTS, []]);
+});
+
+test.each([
+  ['rm', `s3://demo/p s3://demo/${'ä'.repeat(513)}`],
+  ['put', `a longer s3://demo/${'k'.repeat(1022)}/`],
+])('%s changes nothing if a later key is too long', async (command, args) => {
+  fs.writeFileSync('longer', '');
+  expect(await run(`${command} ${args}`)).toMatchObject({ code: EXIT.USAGE, stderr: expect.stringContaining('1024') });
+  expect(await listNames()).toEqual(OBJECTS);
+});
+
+test('ls of an empty bucket succeeds', async () => {
+  await run('bucket add empty');
+  expect(await run('ls s3://empty/')).toEqual({ code: EXIT.OK, stdout: '', stderr: '' });
 });
 
 test.each(['ls', 'bucket add new', 'put a s3://demo'])(

@@ -1,9 +1,11 @@
 /** `dht ls`: lists buckets, or objects by prefix, printing each page as it arrives. */
 import { Option, type Command } from 'commander';
+import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
 import { formatBytes } from '../../../common/domain/formatting/byte-text.ts';
 import { compareNames } from '../../../common/domain/registers/name-order.ts';
 import { printBuckets } from '../buckets/bucket-command.ts';
 import type { CommandContext } from '../command-context.ts';
+import { ReportedFailure } from '../command-failure.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { parseNonEmpty } from '../option-parsers.ts';
 import { ResultWriter } from '../output.ts';
@@ -32,19 +34,29 @@ async function list(context: CommandContext, target: string | undefined, flags: 
   const { recursive, delimiter } = flags;
   if (target === undefined && !recursive && delimiter === undefined) return await printBuckets(context);
   const uri = parseS3Uri(target ?? '');
-  if (uri === null) return await listObjects(context, target ?? '', delimiter, 0);
+  if (uri === null) {
+    await listObjects(context, target ?? '', delimiter, 0);
+    return;
+  }
   await new NodeClient(context).requireBucket(uri.bucket);
-  if (recursive) await listObjects(context, uri.name, undefined, uri.bucket.length + 1);
-  else await listObjects(context, uri.name, delimiter ?? '/', uri.name.lastIndexOf('/') + 1);
+  const rowCount = recursive
+    ? await listObjects(context, uri.name, undefined, uri.bucket.length + 1)
+    : await listObjects(context, uri.name, delimiter ?? '/', uri.name.lastIndexOf('/') + 1);
+  // As with `aws s3 ls`, scripts can test whether a key exists.
+  if (rowCount === 0 && uri.key !== '') throw new ReportedFailure(EXIT.ABSENT, `no objects match ${target}`);
 }
 
-/** @param nameOffset - How many leading characters of each name the text output omits. */
+/**
+ * @param nameOffset - How many leading characters of each name the text output omits.
+ * @returns The number of objects and common prefixes.
+ */
 async function listObjects(
   context: CommandContext,
   prefix: string,
   delimiter: string | undefined,
   nameOffset: number,
-): Promise<void> {
+): Promise<number> {
+  let rowCount = 0;
   const results = new ResultWriter(context.deps.terminal, context.flags.json, true);
   try {
     for await (const { objects, commonPrefixes } of new NodeClient(context).list(prefix, delimiter)) {
@@ -57,9 +69,11 @@ async function listObjects(
         })),
         ...commonPrefixes.map((name) => ({ json: { prefix: name }, name, size: '', time: '' })),
       ];
+      rowCount += rows.length;
       for (const { json, name, size, time } of rows.sort((a, b) => compareNames(a.name, b.name)))
         results.write(json, `${size.padStart(SIZE_WIDTH)}  ${time.padEnd(TIME_WIDTH)}  ${name.slice(nameOffset)}`);
     }
+    return rowCount;
   } finally {
     results.end();
   }

@@ -4,7 +4,7 @@ import { getErrorMessage } from '../../../common/domain/errors/caught-errors.ts'
 import type { LocalFiles } from '../../../common/ports/local-files.ts';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
 import { CommandFailure, createUsageError } from '../command-failure.ts';
-import { parseS3Uri, rejectDotSegments, S3_SCHEME, toDirectoryPrefix } from './s3-uri.ts';
+import { parseS3Uri, rejectDotSegments, rejectLongKey, S3_SCHEME, toDirectoryPrefix } from './s3-uri.ts';
 
 /** A file that is literally named "-" can be given as `./-`. */
 export const STDIN_PATH = '-';
@@ -50,7 +50,10 @@ export async function planUploads(files: LocalFiles, args: readonly string[], fl
       throw createUsageError(`upload the directory ${path} separately, because keys could collide`);
     sources.push({ ...source, name: deriveName(source, destination) });
   }
-  for (const { name } of sources) rejectDotSegments(name);
+  for (const { name } of sources) {
+    rejectDotSegments(name);
+    if (uri !== null) rejectLongKey(name.slice(uri.bucket.length + 1));
+  }
   return { sources, bucket: uri?.bucket };
 }
 

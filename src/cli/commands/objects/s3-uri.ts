@@ -1,5 +1,6 @@
 /** Parses `s3://BUCKET/KEY` arguments. As in the AWS CLI, the key is literal: "%", "?", "#" and "*" have no meaning. */
 import { hasDotSegment } from '../../../common/domain/http/url-path.ts';
+import { MAX_OBJECT_KEY_BYTES } from '../../../common/domain/limits.ts';
 import { EXIT, type ExitCode } from '../../../common/domain/errors/exit-codes.ts';
 import { CommandFailure, createUsageError } from '../command-failure.ts';
 
@@ -13,13 +14,20 @@ export interface S3Uri {
   readonly name: string;
 }
 
-/** Returns null for an argument without the scheme. @throws CommandFailure if the bucket is missing. */
+/** Returns null for an argument without the scheme. @throws CommandFailure if the bucket or key is invalid. */
 export function parseS3Uri(text: string): S3Uri | null {
   if (!text.startsWith(S3_SCHEME)) return null;
   const [bucket = '', ...segments] = text.slice(S3_SCHEME.length).split('/');
   if (bucket === '') throw createUsageError(`"${text}" has no bucket; expected s3://BUCKET/KEY`);
   const key = segments.join('/');
+  rejectLongKey(key);
   return { bucket, key, name: `${bucket}/${key}` };
+}
+
+export function rejectLongKey(key: string): void {
+  const length = Buffer.byteLength(key);
+  if (length > MAX_OBJECT_KEY_BYTES)
+    throw createUsageError(`a key has ${length} bytes (limit ${MAX_OBJECT_KEY_BYTES})`);
 }
 
 /** Parses BUCKET or s3://BUCKET. */
