@@ -5,6 +5,7 @@ import { getContext, withRequestContext, type RequestContextDeps } from '../../a
 import { RequestIds } from '../../api/http/request/request-ids.ts';
 import { isApiPath, parseRequestTarget } from '../../api/http/request/request-target.ts';
 import { S3Error } from '../../api/http/errors/s3-error.ts';
+import { sendProblem } from '../../api/http/routing/router.ts';
 import { buildCorsHeaders } from '../../api/s3/cors.ts';
 import { sendS3Error } from '../../api/s3/s3-routes.ts';
 import { TaskScope } from '../../common/pacing/task-scope.ts';
@@ -36,7 +37,8 @@ export function createWaitingGateway(
   return (req, res) => {
     if (health.tryHandle(req, res)) return;
     const { path } = parseRequestTarget(req.url ?? '');
-    if (isApiPath(path) || ADMIN_PATH.test(path)) return void res.writeHead(503, { 'retry-after': '1' }).end();
+    if (isApiPath(path)) return sendProblem(getContext(req), 'DHT_ERR_NOT_READY', message);
+    if (ADMIN_PATH.test(path)) return void res.writeHead(503, { 'retry-after': '1' }).end();
     // No preflight is approved: the browser would cache that, although the bucket's own rules may forbid the request.
     getContext(req).corsHeaders = buildCorsHeaders(req, defaultCors);
     sendS3Error(getContext(req), new S3Error('ServiceUnavailable', message));
