@@ -137,8 +137,8 @@ function findPortVariable(variables: Environment): (typeof PORTS)[number] | unde
 function createMissingServerError({ gatewayUrl, adminUrl }: Partial<ServerUrls>, variables: Environment): Error {
   const create = (detail: string): Error => new CommandFailure(EXIT.UNAVAILABLE, `found no local server ${detail}`);
   if (gatewayUrl !== undefined)
-    return create(`at ${gatewayUrl}; set --admin-url or DHT_ADMIN_URL to its admin port (usually 9464)`);
-  if (adminUrl !== undefined) return create(`at ${adminUrl}; set --url or DHT_URL to its S3 port`);
+    return create(`at ${gatewayUrl}; start it, or set --admin-url or DHT_ADMIN_URL to its admin port (usually 9464)`);
+  if (adminUrl !== undefined) return create(`at ${adminUrl}; start it, or set --url or DHT_URL to its S3 port`);
   const selector = findPortVariable(variables);
   if (selector !== undefined) return create(`with the port in ${selector.variable}. ${URL_ADVICE}`);
   return new NoServerFailure(EXIT.UNAVAILABLE, `found no local server. ${URL_ADVICE}`);

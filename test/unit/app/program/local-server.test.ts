@@ -282,6 +282,12 @@ test.each([
   expect(countRequests()).toEqual([0]);
 });
 
+test('if the server at DHT_URL has stopped, the first advice is to start it', async () => {
+  const { server, url } = await startServer();
+  await once(server.close(), 'close');
+  expect((await run({ DHT_URL: url }, ['status'])).stderr).toMatch(/start it.*DHT_ADMIN_URL/);
+});
+
 test('the nodes of one cluster count as one server, except for a command that acts on a node', async () => {
   await startServer({ cluster: 'a', pid: 1 });
   await startServer({ cluster: 'a' });
