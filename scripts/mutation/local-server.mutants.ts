@@ -10,9 +10,8 @@ export const MUTANTS: readonly Mutant[] = [
     ["dht node gets MinIO's credentials", "file === null ? ['server'] :", "false ? ['server'] :"],
   ]),
   ...createMutants('src/cli/commands/connection/node-client.ts', TESTS, [
-    ['a default port receives credentials', "'authorization' in headers ||", ''],
-    ['a default port receives documents', '|| Buffer.isBuffer(body)', ''],
-    ['a default port receives cluster changes', 'url.startsWith(DEFAULT_URLS.gateway)', 'true'],
+    ['a default port receives credentials', "&& !('authorization' in headers)", ''],
+    ['a default port receives writes', "return method === 'GET' &&", 'return'],
   ]),
   ...createMutants('src/app/program/local-server.ts', TESTS, [
     ['the root key goes to another machine', 'return isLocal &&', 'return'],

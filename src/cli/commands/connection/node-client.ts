@@ -59,8 +59,7 @@ export type PutResultJson = z.infer<typeof putResultSchema>;
 
 type Headers = HttpRequest['headers'];
 type Method = HttpRequest['method'];
-/** A streamed upload has no `body`. */
-type AnyRequest = Pick<HttpRequest, 'method' | 'url' | 'headers'> & Partial<Pick<HttpRequest, 'body'>>;
+type RequestHead = Pick<HttpRequest, 'method' | 'url' | 'headers'>;
 
 export interface FileUpload {
   readonly contentType: string;
@@ -356,7 +355,7 @@ export class NodeClient extends ApiClient {
    * @param isFullySent - A write whose body was not sent completely cannot have been applied.
    */
   async #execute<T extends HttpResponse | HttpDownload>(
-    request: AnyRequest,
+    request: RequestHead,
     send: (onActivity: () => void) => Promise<T>,
     isFullySent = () => true,
   ): Promise<T> {
@@ -385,7 +384,7 @@ export class NodeClient extends ApiClient {
     throw toStatusError(rejection, origin, isWrite && isFullySent(), !('authorization' in request.headers));
   }
 
-  #toConnectionFailure(error: unknown, { method, url }: AnyRequest, isFullySent: boolean): CommandFailure {
+  #toConnectionFailure(error: unknown, { method, url }: RequestHead, isFullySent: boolean): CommandFailure {
     const isUnreachable = error instanceof NoResponseError && !error.mayHaveArrived;
     if (isUnreachable && this.#noServer !== null) return this.#noServer;
     const isWriteSent = method !== 'GET' && !isUnreachable;
@@ -406,13 +405,9 @@ export class NodeClient extends ApiClient {
   }
 }
 
-/**
- * Any program may listen on a default port, so it receives no credentials, and no JSON documents, which can contain
- * secrets. A change to the cluster must not reach a node that was only guessed.
- */
-function mayUseDefaultPort({ method, url, headers, body }: AnyRequest): boolean {
-  if ('authorization' in headers || Buffer.isBuffer(body)) return false;
-  return method === 'GET' || url.startsWith(DEFAULT_URLS.gateway);
+/** Any program may listen on a default port, so it receives no credentials, no data and no changes. */
+function mayUseDefaultPort({ method, headers }: RequestHead): boolean {
+  return method === 'GET' && !('authorization' in headers);
 }
 
 function toSessionHeader({ sessionToken }: GatewayCredentials): Headers {

@@ -222,8 +222,6 @@ describe('if no server is recorded', () => {
 
   test.each([
     ['ls', 8080],
-    ['bucket add demo', 8080],
-    ['put file s3://demo/', 8080],
     ['status', 9464],
   ])('an anonymous "%s" tries port %d', async (command, port) => {
     const result = await runFake({}, command, () => REFUSED);
@@ -238,6 +236,9 @@ describe('if no server is recorded', () => {
     [{ DHT_ROOT_KEY_FILE: 'file' }, 'ls'],
     [ROOT, 'status'],
     [{ DHT_HTTP_PORT: '1' }, 'ls'],
+    [{}, 'put file'],
+    [{}, 'rm a'],
+    [{}, 'bucket add demo'],
     [{}, 'user add alice'],
     [{}, 'leave a:1'],
     [{}, 'lost adopt demo/a file'],
