@@ -33,9 +33,7 @@ test('the replica count tracks the member count (1, 2, 3, 2, 1) and every object
       stages.push(`${members.length} members, ${replicaCount} replicas`);
     };
     await cluster.start(a, null);
-    await cluster.waitFor(2000, async () =>
-      (await cluster.getState(a)).successors.length === 1 ? null : 'the single-node ring has not formed',
-    );
+    await cluster.waitFor(2000, async () => await cluster.get(a, 'absent').then(() => null, String));
     for (const key of OBJECT_KEYS) await cluster.put(a, key, makeBody(key));
     await expectReplicas([a], 1);
     await cluster.start(b, a);
