@@ -88,6 +88,7 @@ export const groupSchema = z.object({ name: string, policies: strings, isDisable
 export type GroupJson = InferJson<typeof groupSchema>;
 
 export const groupDetailsSchema = groupSchema.extend({ members: strings });
+export type GroupDetailsJson = InferJson<typeof groupDetailsSchema>;
 
 export const groupListSchema = z.object({ groups: z.array(groupSchema), lost: lostNames, cursor: nextCursor });
 
