@@ -165,6 +165,10 @@ test.each([
   expect(await listNames()).toEqual(OBJECTS);
 });
 
+test.each(['ls', 'get -r'])('%s --json prints one document if no object matches', async (command) => {
+  expect(await run(`${command} s3://demo/none --json`)).toMatchObject({ code: EXIT.ABSENT, stdout: '[]\n' });
+});
+
 test('ls of an empty bucket succeeds', async () => {
   await run('bucket add empty');
   expect(await run('ls s3://empty/')).toEqual({ code: EXIT.OK, stdout: '', stderr: '' });

@@ -8,7 +8,7 @@ import type { CommandContext } from '../command-context.ts';
 import { Download, type DownloadSink } from './download.ts';
 import { FileSink, StreamSink, throwSaveError } from './download-sinks.ts';
 import { EXIT } from '../../../common/domain/errors/exit-codes.ts';
-import { CommandFailure, createUsageError } from '../command-failure.ts';
+import { CommandFailure, createUsageError, ReportedFailure } from '../command-failure.ts';
 import { toPathSegments } from './key-path.ts';
 import { NodeClient } from '../connection/node-client.ts';
 import { parseNonEmpty } from '../option-parsers.ts';
@@ -73,13 +73,14 @@ async function downloadObject(context: CommandContext, source: string, path = '.
 
 async function downloadDirectory(context: CommandContext, source: string, directory = '.'): Promise<void> {
   const uri = parseS3Uri(source);
-  if (uri === null) return await downloadByPrefix(context, source, FULL_NAME_AS_PATH);
+  const client = new NodeClient(context);
+  if (uri === null) return await downloadByPrefix(context, client, source, FULL_NAME_AS_PATH);
   // A missing directory is created with its first file.
   if (!(await context.deps.files.isDirectory(directory).catch(() => true)))
     throw createUsageError(`${directory} is not a directory`);
-  await new NodeClient(context).requireBucket(uri.bucket);
+  await client.requireBucket(uri.bucket);
   const prefix = toDirectoryPrefix(uri.name);
-  await downloadByPrefix(context, prefix, { directory, strippedPrefix: prefix });
+  await downloadByPrefix(context, client, prefix, { directory, strippedPrefix: prefix });
 }
 
 async function downloadToFile(context: CommandContext, key: string, output: string): Promise<void> {
@@ -132,9 +133,13 @@ async function downloadTo(
     );
 }
 
-async function downloadByPrefix(context: CommandContext, prefix: string, mapping: PathMapping): Promise<void> {
+async function downloadByPrefix(
+  context: CommandContext,
+  client: NodeClient,
+  prefix: string,
+  mapping: PathMapping,
+): Promise<void> {
   const { flags, deps } = context;
-  const client = new NodeClient(context);
   const progress = new TransferProgress(deps);
   const results = new ResultWriter(progress, flags.json, true);
   let objectCount = 0;
@@ -157,5 +162,5 @@ async function downloadByPrefix(context: CommandContext, prefix: string, mapping
     progress.stop();
     results.end();
   }
-  if (objectCount === 0) throw new CommandFailure(EXIT.ABSENT, `no objects found with prefix "${prefix}"`);
+  if (objectCount === 0) throw new ReportedFailure(EXIT.ABSENT, `no objects found with prefix "${prefix}"`);
 }

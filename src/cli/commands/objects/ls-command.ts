@@ -33,33 +33,34 @@ export function registerLsCommand(program: Command, context: CommandContext): vo
 async function list(context: CommandContext, target: string | undefined, flags: LsFlags): Promise<void> {
   const { recursive, delimiter } = flags;
   if (target === undefined && !recursive && delimiter === undefined) return await printBuckets(context);
+  const client = new NodeClient(context);
   const uri = parseS3Uri(target ?? '');
   if (uri === null) {
-    await listObjects(context, target ?? '', delimiter, 0);
+    await printObjects(context, client.list(target ?? '', delimiter), 0);
     return;
   }
-  await new NodeClient(context).requireBucket(uri.bucket);
+  await client.requireBucket(uri.bucket);
   const rowCount = recursive
-    ? await listObjects(context, uri.name, undefined, uri.bucket.length + 1)
-    : await listObjects(context, uri.name, delimiter ?? '/', uri.name.lastIndexOf('/') + 1);
+    ? await printObjects(context, client.list(uri.name), uri.bucket.length + 1)
+    : await printObjects(context, client.list(uri.name, delimiter ?? '/'), uri.name.lastIndexOf('/') + 1);
   // As with `aws s3 ls`, scripts can test whether a key exists.
-  if (rowCount === 0 && uri.key !== '') throw new ReportedFailure(EXIT.ABSENT, `no objects match ${target}`);
+  if (rowCount === 0 && uri.key !== '')
+    throw new ReportedFailure(EXIT.ABSENT, `no objects found with prefix "${uri.name}"`);
 }
 
 /**
  * @param nameOffset - How many leading characters of each name the text output omits.
  * @returns The number of objects and common prefixes.
  */
-async function listObjects(
+async function printObjects(
   context: CommandContext,
-  prefix: string,
-  delimiter: string | undefined,
+  pages: ReturnType<NodeClient['list']>,
   nameOffset: number,
 ): Promise<number> {
   let rowCount = 0;
   const results = new ResultWriter(context.deps.terminal, context.flags.json, true);
   try {
-    for await (const { objects, commonPrefixes } of new NodeClient(context).list(prefix, delimiter)) {
+    for await (const { objects, commonPrefixes } of pages) {
       const rows = [
         ...objects.map((object) => ({
           json: object,

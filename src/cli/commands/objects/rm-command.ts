@@ -15,7 +15,7 @@ export function registerRmCommand(program: Command, context: CommandContext): vo
     .option('-r, --recursive', 'delete all objects under s3://BUCKET[/PREFIX]')
     .option('--all', 'with -r, allow any bare prefix; without a prefix, delete every object')
     .action(async (keys: string[], { recursive, all = false }: { recursive?: boolean; all?: boolean }) => {
-      if (recursive) return await removeByPrefix(context, await resolvePrefix(context, keys, all));
+      if (recursive) return await removeByPrefix(context, keys, all);
       if (all) throw createUsageError('--all requires -r');
       if (keys.length === 0) throw createUsageError("missing required argument 'keys'");
       await removeObjects(context, keys);
@@ -34,7 +34,7 @@ async function removeObjects(context: CommandContext, keys: readonly string[]): 
 
 /** The result ends with a slash by default, because "photos" would also match "photos-backup/". */
 async function resolvePrefix(
-  context: CommandContext,
+  client: NodeClient,
   [prefix = '', ...extra]: readonly string[],
   allowAny: boolean,
 ): Promise<string> {
@@ -42,7 +42,7 @@ async function resolvePrefix(
   const uri = parseS3Uri(prefix);
   if (uri !== null) {
     if (allowAny) throw createUsageError('--all cannot be combined with s3://');
-    await new NodeClient(context).requireBucket(uri.bucket);
+    await client.requireBucket(uri.bucket);
     return toDirectoryPrefix(uri.name);
   }
   if (allowAny || prefix.endsWith('/')) return prefix;
@@ -50,8 +50,9 @@ async function resolvePrefix(
   throw createUsageError(`prefix "${prefix}" does not end with a slash; use "${prefix}/" or add --all`);
 }
 
-async function removeByPrefix(context: CommandContext, prefix: string): Promise<void> {
+async function removeByPrefix(context: CommandContext, args: readonly string[], allowAny: boolean): Promise<void> {
   const client = new NodeClient(context);
+  const prefix = await resolvePrefix(client, args, allowAny);
   let removedCount = 0;
   async function* listKeys(): AsyncGenerator<string> {
     for await (const { objects } of client.list(prefix)) yield* objects.map(({ name }) => name);
