@@ -27,9 +27,9 @@ const LABELS: Readonly<Record<RewindOutcome, readonly [string, string?]>> = {
   restored: ['To restore', 'Restored'],
   deleted: ['To get a delete marker', 'Got a delete marker'],
   unchanged: ['Unchanged'],
-  newer: ['Kept, because they were created later or have lost their history'],
+  newer: ['Kept, because they were created later'],
   conflict: ['Kept, because they were written after the rewind began'],
-  missing: ['Kept, because the version from that time no longer exists'],
+  missing: ['Kept, because their history is incomplete'],
   denied: ['Access denied'],
   failed: ['Failed'],
 };

@@ -20,7 +20,7 @@ import type { Buckets } from '../buckets/buckets.ts';
 import { isLostVersion, rejectLostVersion } from '../records/lost-versions.ts';
 import { NO_PROTECTION, type ObjectProtection, type ObjectVersion, type Version } from '../records/object-version.ts';
 import { decodeVersionRow } from '../records/record-codec.ts';
-import { overlayPending, type Head } from '../records/records.ts';
+import { getLastClientWrite, overlayPending, type Head } from '../records/records.ts';
 import { toVersionRow } from '../records/row-names.ts';
 import { parseSeq, type Seq } from '../records/seq.ts';
 import { findAuthorizedBucket, requireVersioning, type Precondition } from '../transaction/guards.ts';
@@ -90,9 +90,11 @@ interface KeyHistory {
   /** The newest version that is not newer than the requested time, or null if there is none. */
   target: Version | null;
   isTargetLatest: boolean;
-  /** The version that was current when the target's successor was written. */
+  /** The version that was current when the oldest of the newer versions was written. */
   prev: Seq | null;
 }
+
+type KeyResult = Omit<RewindResult, 'key' | 'versionId'>;
 
 export const REWIND_PAGE_VERSIONS = 500;
 const KEY_CONCURRENCY = 16;
@@ -168,26 +170,38 @@ export class Rewinds {
     return { results, next: results.length < histories.length ? skipKey(results.at(-1)?.key ?? '') : next };
   }
 
-  async #rewindKey(
-    bucket: Bucket,
-    { key, target, isTargetLatest, prev }: KeyHistory,
-    { toMs, start, deletesNewer, authorize, isClientWaiting = () => true }: RewindRequest,
-  ): Promise<Omit<RewindResult, 'key' | 'versionId'>> {
+  async #rewindKey(bucket: Bucket, history: KeyHistory, request: RewindRequest): Promise<KeyResult> {
+    const { target, isTargetLatest, prev } = history;
     if (isTargetLatest) return { outcome: 'unchanged' };
-    if (target === null && !deletesNewer) return { outcome: 'newer' };
-    if (target !== null && prev !== null && prev > target.seq && getCommitMs(prev) <= toMs)
-      return { outcome: 'missing' };
+    if (prev !== null && prev > (target?.seq ?? '') && getCommitMs(prev) <= request.toMs) return { outcome: 'missing' };
+    // Only a complete history shows that the key was created later.
+    if (target === null && !request.deletesNewer) return { outcome: prev === null ? 'newer' : 'missing' };
     rejectLostVersion(target);
+    try {
+      return await this.#restoreTarget(bucket, history, request);
+    } catch (error) {
+      if (!isConflict(error)) throw error;
+      // The new head tells whether the concurrent commit was a client's or an expiry.
+      return await this.#restoreTarget(bucket, history, request);
+    }
+  }
+
+  async #restoreTarget(
+    bucket: Bucket,
+    { key, target }: KeyHistory,
+    { start, authorize, isClientWaiting = () => true }: RewindRequest,
+  ): Promise<KeyResult> {
     const registers = new KeyRegisters(this.#deps.registers, formatName(bucket.name, key));
     const { head } = await registers.readHead();
     const source = target?.kind === 'object' ? await readSource(registers, head, target.seq) : null;
-    if (source === null && target?.kind === 'object') return { outcome: 'conflict' };
+    const isWritten = start !== null && isWrittenSince(head, start);
+    if (source === null && target?.kind === 'object') return { outcome: isWritten ? 'conflict' : 'missing' };
     if (source === null && head.current?.kind !== 'object') return { outcome: 'unchanged' };
     // This comes first, because the comparison confirms a guess of the source's metadata and tags.
     const authz = await authorize(bucket, key, source);
     if (authz === null) return { outcome: 'denied' };
     if (describeState(head.current, bucket) === describeState(source, bucket)) return { outcome: 'unchanged' };
-    if (start !== null && isWrittenSince(head, start)) return { outcome: 'conflict' };
+    if (isWritten) return { outcome: 'conflict' };
     if (start === null) return { outcome: source === null ? 'deleted' : 'restored' };
 
     const holds: Precondition['holds'] = (_, revision) => revision === head.revision;
@@ -245,9 +259,10 @@ async function readSource(registers: KeyRegisters, head: Head, seq: Seq): Promis
  * Only the time reveals a write that was made while the new generation was reaching the nodes. A version that is dated
  * much later is misdated or imported, and must not escape every rewind.
  */
-function isWrittenSince({ bucket, current }: Head, { generation, startedMs }: RewindStart): boolean {
-  const delayMs = (current?.modifiedMs ?? startedMs) - startedMs;
-  return bucket.generation > generation || (delayMs > 0 && delayMs <= MAX_HLC_SKEW_MS);
+function isWrittenSince(head: Head, { generation, startedMs }: RewindStart): boolean {
+  const write = getLastClientWrite(head);
+  const delayMs = write.modifiedMs - startedMs;
+  return write.generation > generation || (delayMs > 0 && delayMs <= MAX_HLC_SKEW_MS);
 }
 
 /** A lock belongs to its version. The new one gets the bucket's default retention, as any write does. */
@@ -264,6 +279,9 @@ function describeState(version: Version | null, bucket: Bucket): string | null {
 
 function describeFailure(error: unknown): Pick<RewindResult, 'outcome' | 'error'> {
   if (!(error instanceof DhtError || error instanceof ModelError)) throw error;
-  const isConflict = error.code === 'PreconditionFailed' || error.code === 'SourceChanged';
-  return isConflict ? { outcome: 'conflict' } : { outcome: 'failed', error };
+  return isConflict(error) ? { outcome: 'conflict' } : { outcome: 'failed', error };
+}
+
+function isConflict(error: unknown): boolean {
+  return error instanceof ModelError && (error.code === 'PreconditionFailed' || error.code === 'SourceChanged');
 }

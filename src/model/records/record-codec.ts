@@ -62,6 +62,7 @@ export function decodeHead(record: LiveRecord): Head {
     hasAliases: stored.hasAliases ?? EMPTY_HEAD.hasAliases,
     isAfterDiscard: stored.isAfterDiscard ?? EMPTY_HEAD.isAfterDiscard,
     bucket: stored.bucket ?? EMPTY_HEAD.bucket,
+    clientWrite: stored.clientWrite ?? EMPTY_HEAD.clientWrite,
     pending: stored.pending ?? EMPTY_HEAD.pending,
     events: stored.events ?? EMPTY_HEAD.events,
     dirty: stored.dirty ?? EMPTY_HEAD.dirty,

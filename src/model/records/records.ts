@@ -85,6 +85,14 @@ export interface OutboxEvent extends ChangeEvent {
   readonly subscriptions: readonly string[];
 }
 
+/** What a client's change to the versions of a key left in its head. A rewind keeps the changes since its start. */
+export interface ClientWrite {
+  /** The generation of the bucket's settings. */
+  readonly generation: Seq;
+  /** Of the current version, in Unix milliseconds, or 0 if there was none. */
+  readonly modifiedMs: number;
+}
+
 export interface Head {
   /** Null if the key has no versions. */
   readonly current: Version | null;
@@ -105,6 +113,8 @@ export interface Head {
   readonly isAfterDiscard: boolean;
   /** The bucket of the last commit. */
   readonly bucket: BucketStamp;
+  /** Null if it is the last commit, or if release 0.5.0 has written the head since. Use `getLastClientWrite`. */
+  readonly clientWrite: ClientWrite | null;
   readonly pending: readonly PendingChange[];
   /** Oldest first. */
   readonly events: readonly OutboxEvent[];
@@ -121,6 +131,7 @@ export const EMPTY_HEAD: Head = {
   hasAliases: false,
   isAfterDiscard: false,
   bucket: BUILT_IN_STAMP,
+  clientWrite: null,
   pending: [],
   events: [],
   dirty: {},
@@ -166,6 +177,10 @@ export interface UploadRow<Parameters = unknown> extends Stamped, UploadState {
   readonly isSpread: boolean;
   /** The upload is attached, and the parts and manifests that it does not use have been deleted. */
   readonly isSwept: boolean;
+}
+
+export function getLastClientWrite({ clientWrite, bucket, current }: Head): ClientWrite {
+  return clientWrite ?? { generation: bucket.generation, modifiedMs: current?.modifiedMs ?? 0 };
 }
 
 export function hasUndeliveredChanges({ events, dirty }: Head): boolean {

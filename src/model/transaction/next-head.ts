@@ -5,6 +5,7 @@ import { findNotificationRule, getTargetId } from '../buckets/notification-rules
 import type { Version } from '../records/object-version.ts';
 import {
   BUILT_IN_STAMP,
+  getLastClientWrite,
   isBuiltIn,
   type ChangeEvent,
   type EventType,
@@ -68,6 +69,7 @@ export function buildNextHead(
     hasAliases: head.hasAliases || (next.kind === 'added' && next.imported !== null && !isNullAdded),
     isAfterDiscard: added?.kind !== 'object' && (isDiscard || head.isAfterDiscard),
     bucket: isBuiltIn(bucket) ? BUILT_IN_STAMP : { id: bucket.id, generation: bucket.generation },
+    clientWrite: trackClientWrite(head, change, source),
     pending: added === null ? change.pending : change.pending.map((pending) => recordCompletion(pending, added)),
     events: isOutboxFull(head) ? [] : head.events,
     dirty: head.dirty,
@@ -75,6 +77,15 @@ export function buildNextHead(
   if (bucket.subscriptions.length === 0 || source === null) return committed;
   const event = describeChange(bucket, change, source, stamp);
   return event === null ? committed : publish(committed, bucket, name, { ...event, ...selectMetadata(bucket, added) });
+}
+
+function trackClientWrite(head: Head, change: Change, source: EventSource | null): Head['clientWrite'] {
+  const isClientWrite = source !== null && !getEventType(source, change).startsWith('LifecycleExpiration:');
+  return isClientWrite || head.current === null ? null : getLastClientWrite(head);
+}
+
+function getEventType({ type }: EventSource, change: Change): EventType {
+  return typeof type === 'string' ? type : type(change);
 }
 
 function trackNullDeletion(head: Head, { destroyed }: Change, current: Head['current']): Head['isNullDeleted'] {
@@ -97,7 +108,7 @@ export function describeChange(
   return {
     seq: toSeq(ballot),
     ...(timeMs !== getBallotWallMs(ballot) && { timeMs }),
-    type: typeof source.type === 'string' ? source.type : source.type(change),
+    type: getEventType(source, change),
     bucketId: bucket.id,
     versionId: subject.id,
     // The ETag of an SSE-C object from release 0.2 or from an import can be a digest of its plaintext.

@@ -574,7 +574,7 @@ describeWithBrowser('console bucket settings', () => {
     const rewind = dialog.getByRole('button', { name: 'Rewind' });
     await dialog.getByRole('textbox', { name: 'Time' }).fill(to.replace(/:00$/, ''));
     await dialog.getByRole('button', { name: 'Preview changes' }).click();
-    await dialog.getByText('have lost their history: 1').click();
+    await dialog.getByText('were created later: 1').click();
     await dialog.getByText('ransom.txt').waitFor();
     expect(await findA11yViolations(page)).toEqual([]);
     await dialog.getByLabel('Add a delete marker').check();

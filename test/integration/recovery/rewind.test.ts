@@ -127,7 +127,11 @@ test('--resume keeps the writes since the first start', async () => {
   await put('in/a', 'bad');
   const id = /--resume (\S+)/.exec((await runCli(`data/in/ --to ${to}`)).err)?.[1] ?? '';
   await put('in/a', 'later');
-  expect((await runCli(`data/in/ --to ${to} --resume ${id}`)).out).toMatch(/^conflict +in\/a\n/);
+  expect(await runCli(`data/in/ --to ${to} --resume ${id}`)).toEqual({
+    code: 1,
+    out: expect.stringMatching(/^conflict +in\/a\n/),
+    err: expect.not.stringContaining('to retry'),
+  });
   expect(await read('in/a')).toBe('later');
 });
 

@@ -25,11 +25,9 @@ const PROGRESS_INTERVAL_MS = 5_000;
 const SLOW_RESPONSE_MS = 15_000;
 const UNIT_MS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 const EXPLANATIONS: Partial<Record<RewindOutcome, string>> = {
-  newer:
-    'newer: the key has no version from that time. Either it was created later, or its history has expired or was ' +
-    'deleted. It stays as it is; --delete-newer adds a delete marker.',
+  newer: 'newer: the history of the key begins later. It stays as it is; --delete-newer adds a delete marker.',
   conflict: 'conflict: the key was written after the rewind began. It stays as it is.',
-  missing: 'missing: the version from that time has expired or was deleted. Only older and newer ones remain.',
+  missing: 'missing: the versions that would show the state at that time have expired or were deleted.',
 };
 
 export function registerRewindCommand(program: Command, context: CommandContext): void {
@@ -41,7 +39,7 @@ export function registerRewindCommand(program: Command, context: CommandContext)
       parseTime(text, context.deps.clock.wallNow()),
     )
     .option('--dry-run', 'list the changes without making them')
-    .option('--delete-newer', 'add a delete marker to each key whose oldest version is newer than the time')
+    .option('--delete-newer', 'add a delete marker to each key whose history begins after the time')
     .option('--resume <id>', 'continue a rewind, and keep all writes since it first began')
     .action((path: string, flags: RewindFlags) => rewind(context, path, flags));
 }
@@ -113,8 +111,9 @@ async function rewind(context: CommandContext, path: string, flags: RewindFlags)
     `${dryRun ? 'dry run, nothing was changed. ' : ''}${summarize(counts)}`,
     ...REWIND_OUTCOMES.flatMap((outcome) => (counts[outcome] > 0 ? (EXPLANATIONS[outcome] ?? []) : [])),
   ]);
-  const failedCount = counts.missing + counts.denied + counts.failed;
-  const hint = dryRun || failedCount === counts.missing ? '' : `; to retry, ${resumeHint}`;
+  const retryableCount = counts.denied + counts.failed;
+  const failedCount = retryableCount + counts.missing + counts.conflict;
+  const hint = dryRun || retryableCount === 0 ? '' : `; to retry, ${resumeHint}`;
   if (failedCount > 0) throw new ReportedFailure(EXIT.ERROR, `${failedCount} of the keys cannot be rewound${hint}`);
 }
 

@@ -1,13 +1,21 @@
 /** Which version a rewind selects, how it pages, and how it races with other writes. */
 import { expect, jest, test } from '@jest/globals';
 import type { BucketSettings } from '../../../../src/model/buckets/bucket.ts';
-import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
+import { DAY_MS, type LifecycleRule } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { REWIND_PAGE_VERSIONS, type RewindStart } from '../../../../src/model/objects/rewind.ts';
 import { formatRowName, toVersionRow } from '../../../../src/model/records/row-names.ts';
 import { KeyRegisters } from '../../../../src/model/transaction/key-registers.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { runRewind, type RewindOptions } from '../../../support/rewind.ts';
-import { BUCKET, buildPut, forEachInterleaving, LEGAL_HOLD, StoreFixture } from '../../../support/store-fixture.ts';
+import {
+  BUCKET,
+  buildLifecycleRule,
+  buildPut,
+  forEachInterleaving,
+  LEGAL_HOLD,
+  StoreFixture,
+} from '../../../support/store-fixture.ts';
+import { JobNode } from '../jobs/job-node.ts';
 
 const create = (settings: Partial<BucketSettings> = {}): Promise<StoreFixture> =>
   StoreFixture.create({ versioning: 'enabled', ...settings });
@@ -78,13 +86,15 @@ test('a key that has lost its version from that time is reported, and is not set
   await fixture.put('good', {}, 'tidied');
   const toMs = await markTime(fixture);
   ids.set('tidied', await fixture.put('bad', {}, 'tidied'));
-  for (const key of ['gap', 'only', 'tidied']) await fixture.put('bad', {}, key);
+  ids.set('unknown', await fixture.put('bad', {}, 'unknown'));
+  for (const key of ['gap', 'only', 'tidied', 'unknown']) await fixture.put('bad', {}, key);
   await fixture.delete('marker');
   for (const [key, id] of ids) await fixture.deleteVersion(id, key);
-  expect(await rewind(fixture, toMs)).toEqual({ gap: 'missing', marker: 'newer', only: 'newer', tidied: 'restored' });
+  const missing = { gap: 'missing', marker: 'missing', only: 'missing' };
+  expect(await rewind(fixture, toMs)).toEqual({ ...missing, tidied: 'restored', unknown: 'missing' });
   expect(await fixture.read(null, 'only')).toBe('bad');
   const results = await rewind(fixture, toMs, { deletesNewer: true });
-  expect(results).toEqual({ gap: 'missing', marker: 'unchanged', only: 'deleted', tidied: 'unchanged' });
+  expect(results).toEqual({ ...missing, tidied: 'unchanged', unknown: 'deleted' });
 });
 
 test('lost records fail only their own keys', async () => {
@@ -175,6 +185,57 @@ test('a write after the start stays current, however it is dated', async () => {
   await fixture.deleteVersion(worse, 'promoted');
   await fixture.update(null, { tags: [['a', 'b']] }, 'tagged');
   expect(Object.values(await rewind(fixture, toMs, options))).toEqual(Array(4).fill('conflict'));
+});
+
+/** Starts the rewind of a key on which the rule is due. */
+async function startBeforeExpiry(
+  rule: Partial<LifecycleRule>,
+): Promise<{ fixture: StoreFixture; run: () => Promise<object>; expire: () => Promise<void> }> {
+  const fixture = await create({ lifecycle: [buildLifecycleRule(rule)] });
+  for (const body of ['oldest', 'older', 'good']) await fixture.put(body);
+  const toMs = await markTime(fixture);
+  await fixture.put('bad');
+  await fixture.startUpload('part');
+  await fixture.advance(2 * DAY_MS);
+  const options = { start: await start(fixture) };
+  const expire = async (): Promise<void> => void (await new JobNode(fixture).jobs.runScan());
+  return { fixture, run: () => rewind(fixture, toMs, options), expire };
+}
+
+test.each([{ noncurrent: { days: 1, kept: 2 } }, { expiration: { days: 1 } }, { abortUploadsDays: 1 }])(
+  'the rule %j does not keep the bad version, at whichever step it applies',
+  async (rule) => {
+    await forEachInterleaving(async () => {
+      const { fixture, run, expire } = await startBeforeExpiry(rule);
+      return { fixture, work: run, concurrent: expire, check: async () => expect(await fixture.read()).toBe('good') };
+    });
+  },
+);
+
+test.each([
+  ['', 'restored'],
+  ['before', 'conflict'],
+  ['after', 'conflict'],
+])('with several expiries and a write "%s" them, the outcome is %s', async (order, outcome) => {
+  const { fixture, run, expire } = await startBeforeExpiry({ noncurrent: { days: 1, kept: 1 } });
+  if (order === 'before') await fixture.update(null, { tags: [['a', 'b']] });
+  await expire();
+  if (order === 'after') await fixture.update(null, { tags: [['a', 'b']] });
+  expect(await fixture.listVersionBodies()).toEqual(['bad', 'good']);
+  expect(await run()).toEqual({ a: outcome });
+});
+
+test('a version that expires during its rewind is reported as missing', async () => {
+  await forEachInterleaving(async () => {
+    const { fixture, run, expire } = await startBeforeExpiry({ noncurrent: { days: 1, kept: 0 } });
+    let results: object;
+    return {
+      fixture,
+      work: async () => (results = await run()),
+      concurrent: expire,
+      check: async () => expect(results).toEqual({ a: (await fixture.read()) === 'good' ? 'restored' : 'missing' }),
+    };
+  });
 });
 
 test('a version that is dated in the future can be rewound', async () => {
