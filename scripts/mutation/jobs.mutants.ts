@@ -78,8 +78,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['the objects of a deleted bucket are kept', "state === 'deleted' && head.current !== null", 'false'],
       ['a changed bucket is skipped', 'last?.fingerprint === fingerprint', 'last !== undefined'],
       ['an unchanged bucket is read again', 'isExact ? result : undefined', 'undefined'],
-      ['a skipped bucket counts as empty', 'if (last.amount !== null)', 'if (false)'],
-      ['a new version row goes unnoticed', 'const other of otherPrefixes', 'const other of []'],
+      ['a skipped bucket counts as empty', 'if (reused.amount !== null)', 'if (false)'],
       ['a due rule does not end the skipping', '&& lifecycle.getTime().nowMs < last.dueMs', ''],
       ['a failed action is not retried', 'this.#result.dueMs = -Infinity;', ''],
     ],
@@ -88,8 +87,8 @@ export const MUTANTS: readonly Mutant[] = [
     'src/model/jobs/local-source.ts',
     ['test/unit/model/jobs/scanner.slow.test.ts'],
     [
-      ['a count with an unreadable record is reused', '!this.#hasFailed &&', ''],
-      ['a count of other records is reused', '&& this.#fingerprints.get(prefix) === fingerprint', ''],
+      ['a count with an unreadable record is reused', 'this.#damaged.add(section);', ''],
+      ['version rows are not read', 'if (isOfHead) joined.push(row);', ''],
       ['an overwrite goes unnoticed', '${version.hlc}', ''],
     ],
   ),
@@ -102,12 +101,12 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/storage/log/record-batch.ts',
+    'src/storage/log/ordered-reader.ts',
     ['test/simulation/cluster/costs/scan-seeks.slow.test.ts'],
     [
-      ['a hard disk seeks for every record', 'if (isSlow) await', 'if (false) await'],
-      ['a fast drive reads through the gaps', 'if (isSlow) await', 'await'],
-      ['a batch is read in name order', 'b.position - a.position', '0'],
+      ['a hard disk seeks for every record', '>= SLOW_ROUND_MS', '< 0'],
+      ['a fast drive reads through the gaps', '>= SLOW_ROUND_MS', '>= 0'],
+      ['the log is read in name order', 'b.position - a.position', '0'],
     ],
   ),
   ...createMutants(

@@ -41,7 +41,7 @@ import { isOutOfSpace, toBodyWriteError } from './bodies/disk-errors.ts';
 import { getBodyPath, getStagedPath } from './bodies/body-format.ts';
 import { findReferences, isFullyStored, listPartitionBodies, type BodyReference } from './bodies/body-references.ts';
 import { LogCache } from './log/log-cache.ts';
-import { RecordBatch } from './log/record-batch.ts';
+import { BULK_READ_TUNING, BulkReader } from './log/bulk-reader.ts';
 import { LocalBodies } from './bodies/local-bodies.ts';
 import { raiseFormat, type DirectoryFormat, writeIdentity, type Identity } from './volume/identity-file.ts';
 import { IndexBudget, type IndexMemory } from './index/index-budget.ts';
@@ -181,6 +181,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   #persistedLayout: Layout | null = null;
   /** Peers whose last known log position has changed since the previous batch. */
   readonly #dirtyPeers = new Set<NodeId>();
+  readonly bulkReader: BulkReader;
   readonly recoveredPosition: number;
   /** The wall clock of the previous process at about its last log write, in Unix milliseconds, or Infinity. */
   readonly recoveredBatchMs: number;
@@ -269,6 +270,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       },
       segments,
       end,
+    );
+    this.bulkReader = new BulkReader(
+      { ...deps, index: state.index, log: this.#log, cache: this.#recordCache, space },
+      { ...BULK_READ_TUNING, directory: options.directory, bootCount: identity.bootCount },
     );
     this.#maintenance = new LogMaintenance(
       {
@@ -430,11 +435,6 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     }
     this.#recordCache.put(position, stored);
     return loaded;
-  }
-
-  createRecordBatch(): RecordBatch {
-    const { clock } = this.#deps;
-    return new RecordBatch({ clock, index: this.#state.index, log: this.#log, cache: this.#recordCache });
   }
 
   /** Returns the next key after `after` (the first key if null), or null if there is none. */

@@ -204,6 +204,9 @@ export interface NamedEntry {
   /** The flags of the record (see LiveRecord). False for a tombstone. */
   readonly hasWork: boolean;
   readonly isHidden: boolean;
+  /** Where the record was in the log when it was listed. */
+  readonly recordAt: number;
+  readonly recordBytes: number;
 }
 
 export interface NamedPage {

@@ -484,8 +484,8 @@ export class StoreState {
       const entry = this.index.find(key);
       if (entry === null || entry.kind === 'none') return 'continue';
       if (entries.length === limit) return 'stop';
-      const { accepted, version, kind, size, hasWork, isHidden } = entry;
-      entries.push({ name, key, accepted, version, kind, size, hasWork, isHidden });
+      const { accepted, version, kind, size, hasWork, isHidden, recordAt, recordBytes } = entry;
+      entries.push({ name, key, accepted, version, kind, size, hasWork, isHidden, recordAt, recordBytes });
       return 'continue';
     });
     return { entries, isLast: result === 'end' };

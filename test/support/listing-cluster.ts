@@ -138,7 +138,14 @@ export class ListingCluster {
   write(id: NodeId, name: string, accepted: Ballot, kind: ListedEntry['recordKind'], size = 0): void {
     const isHidden = kind === 'hidden';
     const state = { accepted, version: accepted, kind: isHidden ? 'object' : kind, size, hasWork: false } as const;
-    this.node(id).names.set({ name, key: objectKey(name, this.#keyBits), ...state, isHidden });
+    this.node(id).names.set({
+      recordAt: 0,
+      recordBytes: 0,
+      name,
+      key: objectKey(name, this.#keyBits),
+      ...state,
+      isHidden,
+    });
   }
 
   list(coordinator: ListingNode, request: Partial<ListRequest>): Promise<ListOutcome> {

@@ -3,7 +3,15 @@ import { getNamePosition } from '../../src/common/domain/cluster/hasher.ts';
 import { isLostRecord } from '../../src/common/domain/registers/lost-record.ts';
 import { compareNames } from '../../src/common/domain/registers/name-order.ts';
 import type { LiveRecord } from '../../src/common/domain/registers/stored-object.ts';
-import type { LocalPage, LocalReplica, Ownership, Span, StateFile } from '../../src/common/ports/local-replica.ts';
+import type {
+  LocalEntry,
+  LocalPage,
+  LocalRecord,
+  LocalReplica,
+  Ownership,
+  Span,
+  StateFile,
+} from '../../src/common/ports/local-replica.ts';
 import type { MemoryObjects } from './memory-objects.ts';
 import { DhtError } from '../../src/common/domain/errors/error-catalog.ts';
 
@@ -60,8 +68,11 @@ export class MemoryReplica implements LocalReplica {
     return Promise.resolve(record?.kind === 'object' ? record : null);
   }
 
-  createBatch(): null {
-    return null;
+  /** Leaves every record to `load`. */
+  async *readRecords(pages: AsyncIterable<readonly LocalEntry[]>): AsyncGenerator<LocalRecord, void> {
+    const entries = [];
+    for await (const page of pages) entries.push(...page);
+    for (const entry of entries) yield { ...entry, record: null };
   }
 
   readState(file: StateFile): Promise<string | null> {

@@ -1,4 +1,5 @@
 /** Builds the gateway's object, bucket and identity services on top of the node's replicated key-value store. */
+import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { IndexCapacityJson } from '../../common/domain/http/api-types.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { runInSlice } from '../../common/pacing/time-slice.ts';
@@ -503,7 +504,8 @@ function createLazyReplica(node: () => DhtNode | null, startedNode: () => DhtNod
     subscribeToWork: (listener) => startedNode()?.localReplica.subscribeToWork(listener) ?? (() => undefined),
     scanNames: (prefix, after, limit) => node()?.localReplica.scanNames(prefix, after, limit) ?? emptyPage,
     load: async (name) => (await node()?.localReplica.load(name)) ?? null,
-    createBatch: () => node()?.localReplica.createBatch() ?? null,
+    readRecords: (...args) =>
+      assertDefined(startedNode(), 'node that listed records').localReplica.readRecords(...args),
     readState: async (file) => (await startedNode()?.localReplica.readState(file)) ?? null,
     writeState: async (file, text) => await startedNode()?.localReplica.writeState(file, text),
   };

@@ -22,6 +22,8 @@ export interface LocalEntry {
   readonly name: string;
   readonly position: number;
   readonly version: Ballot;
+  /** Opaque. Spares `readRecords` a lookup in the index. */
+  readonly location?: unknown;
 }
 
 export interface LocalPage {
@@ -31,14 +33,9 @@ export interface LocalPage {
   readonly next: string | null;
 }
 
-/** Reads many local records with few seeks, in bounded memory. */
-export interface LocalBatch {
-  isFull(): boolean;
-  add(name: string): void;
-  /** Call once, after the last `add`. Never rejects. */
-  read(isStopped: () => boolean): Promise<void>;
-  /** Returns the record that was added as number `index`, from 0. If it returns null, use `LocalReplica.load`. */
-  get(index: number): LiveRecord | null;
+export interface LocalRecord extends Pick<LocalEntry, 'name' | 'version'> {
+  /** At least as new as `version`. If it is null, use `LocalReplica.load`. */
+  readonly record: LiveRecord | null;
 }
 
 export type StateFile =
@@ -71,8 +68,17 @@ export interface LocalReplica {
    * @throws DhtError DHT_ERR_DATA_DAMAGED if the record is corrupt.
    */
   load(name: string): Promise<LiveRecord | null>;
-  /** Returns null if the records must be loaded one by one. */
-  createBatch(): LocalBatch | null;
+  /**
+   * Yields a result for each entry from `scanNames`, in order, with one pass over the log and in bounded memory. It may
+   * consume all pages first. The caller must exhaust or close the generator, which holds temporary files.
+   *
+   * @param throttle - Awaited after fetching this many records. Its errors propagate.
+   * @throws If a temporary file fails. The next call does without them.
+   */
+  readRecords(
+    pages: AsyncIterable<readonly LocalEntry[]>,
+    throttle: (records: number) => Promise<void>,
+  ): AsyncGenerator<LocalRecord, void>;
   /**
    * Returns the text that was last saved, or null if there is none.
    *

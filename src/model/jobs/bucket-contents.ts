@@ -15,6 +15,8 @@ import type { Registers } from '../../common/domain/registers/register-update.ts
 /** Yields the records under a prefix whose names follow `after`, in order, including hidden and lost ones. */
 export type RecordSource = (prefix: string, after: string | null) => AsyncGenerator<ScannedRecord, void>;
 
+type RowSource = (prefix: string) => AsyncIterable<ScannedRecord>;
+
 export interface KeyContents {
   /** The key's full name, "bucket/key". */
   readonly name: string;
@@ -26,6 +28,11 @@ export interface KeyContents {
 /** Returns the prefixes of the records that `readKeys` reads: the heads, and the version rows. */
 export function getKeyPrefixes(bucket: string): [string, string] {
   return [`${bucket}/`, `${getTablePrefix('version')}${bucket}/`];
+}
+
+/** Returns the prefix of one key's version rows. */
+export function getVersionPrefix(name: string): string {
+  return formatRowName(name, { table: 'version', id: '' });
 }
 
 export function getUploadPrefix(bucket: string): string {
@@ -52,29 +59,42 @@ export function createClusterSource(registers: Pick<Registers, 'list'>, throttle
   };
 }
 
-/** Yields the keys under a bucket's name that follow `after`. They may belong to any bucket that has had the name. */
-export async function* readKeys(
-  source: RecordSource,
-  bucket: string,
-  after: string | null,
-): AsyncGenerator<KeyContents> {
+/** Yields the keys under a bucket's name. They may belong to any bucket that has had the name. */
+export async function* readKeys(source: RecordSource, bucket: string): AsyncGenerator<KeyContents> {
   const [headPrefix, rowPrefix] = getKeyPrefixes(bucket);
   const rows = new VersionRows(source, rowPrefix);
-  for await (const { name, record } of source(headPrefix, after)) {
-    // A record without a value was written directly to the registers, and is not an object of the model.
-    if (record.value === undefined) continue;
-    const head = isLostRecord(record) ? describeLostHead({ ...record, isHidden: false }, true) : decodeHead(record);
-    yield { name, head, versions: rows.readVersions(name, head) };
+  for await (const record of source(headPrefix, null)) {
+    const key = decodeKey(record, (prefix) => rows.read(prefix));
+    if (key !== null) yield key;
   }
 }
 
-/** Yields the open uploads under a bucket's name. Every upload row is yielded, with null if it is not open. */
+/** Returns null for a record that was written directly to the registers, and is not an object of the model. */
+export function decodeKey({ name, record }: ScannedRecord, readRows: RowSource): KeyContents | null {
+  if (record.value === undefined) return null;
+  const head = isLostRecord(record) ? describeLostHead({ ...record, isHidden: false }, true) : decodeHead(record);
+  return { name, head, versions: readVersions(name, head, readRows) };
+}
+
+async function* readVersions(name: string, head: Head, readRows: RowSource): AsyncGenerator<Version> {
+  const { current } = head;
+  if (current === null) return;
+  yield current;
+  if (current.prev === null) return;
+  for await (const { record } of readRows(getVersionPrefix(name))) {
+    if (isLostRecord(record)) continue;
+    const stored = decodeVersionRow(record).version;
+    // The current version can also have a row.
+    const version = stored.seq < current.seq ? overlayPending(head, toVersionRow(stored.seq), stored) : null;
+    if (version !== null) yield version;
+  }
+}
+
+/** Decodes upload rows. Every row is yielded, with null if its upload is not open. */
 export async function* readUploads(
-  source: RecordSource,
-  bucket: string,
-  after: string | null,
+  rows: AsyncIterable<ScannedRecord>,
 ): AsyncGenerator<{ readonly name: string; readonly upload: Upload | null }> {
-  for await (const { name, record } of source(getUploadPrefix(bucket), after))
+  for await (const { name, record } of rows)
     yield { name, upload: isLostRecord(record) ? null : decodeOpenUpload(name, record) };
 }
 
@@ -90,21 +110,10 @@ class VersionRows {
     this.#prefix = prefix;
   }
 
-  async *readVersions(name: string, head: Head): AsyncGenerator<Version> {
-    const { current } = head;
-    if (current === null) return;
-    yield current;
-    if (current.prev === null) return;
-    const prefix = formatRowName(name, { table: 'version', id: '' });
+  async *read(prefix: string): AsyncGenerator<ScannedRecord, void> {
     if (this.#rows === null) await this.#advance(prefix);
     while (this.#next !== null && compareNames(this.#next.name, prefix) < 0) await this.#advance(prefix);
-    for (; this.#next?.name.startsWith(prefix) === true; await this.#advance(prefix)) {
-      if (isLostRecord(this.#next.record)) continue;
-      const stored = decodeVersionRow(this.#next.record).version;
-      // The current version can also have a row.
-      const version = stored.seq < current.seq ? overlayPending(head, toVersionRow(stored.seq), stored) : null;
-      if (version !== null) yield version;
-    }
+    for (; this.#next?.name.startsWith(prefix) === true; await this.#advance(prefix)) yield this.#next;
   }
 
   async #advance(start: string): Promise<void> {

@@ -1,12 +1,18 @@
-/** Reads the records in this node's spans from its own store, and tells from the index whether they have changed. */
+/**
+ * Reads the records in this node's spans from its own store, and tells from the index whether they have changed. All
+ * sections of a scan form one stream, in which version rows follow their head, so that the store reads its log once.
+ */
 import { createHash, type Hash } from 'node:crypto';
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { describeUnreadableRecord } from '../../common/domain/registers/lost-record.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
-import type { LocalEntry, LocalReplica, Span } from '../../common/ports/local-replica.ts';
+import type { LocalEntry, LocalPage, LocalRecord, LocalReplica, Span } from '../../common/ports/local-replica.ts';
 import type { ScannedRecord } from '../records/scan.ts';
-import type { RecordSource } from './bucket-contents.ts';
+import { decodeKey, getKeyPrefixes, getUploadPrefix, getVersionPrefix, type KeyContents } from './bucket-contents.ts';
 import type { JobMetrics } from './job-metrics.ts';
+import type { ScanPosition } from './scan-state.ts';
 import { NAME_COST, type Throttle } from './throttle.ts';
 
 export interface LocalSourceDeps {
@@ -15,18 +21,25 @@ export interface LocalSourceDeps {
   readonly scope: TaskScope;
 }
 
+/** The keys or the uploads of one bucket, from a position on. */
+export type Section = ScanPosition;
+
 const PAGE_SIZE = 256;
 /** The cost of finding where a prefix starts. */
 const SEEK_COST = 1 / 8;
+/** The cost of fetching a record ahead of its turn. */
+const PREFETCH_COST = 1 / 16;
 
-/** Every method ends early once the scope is stopped. */
+/** Every method ends early once the scope is stopped. Once the store's stream has failed, every read throws. */
 export class LocalSource {
   readonly #deps: LocalSourceDeps;
   readonly #getSpans: () => readonly Span[];
   readonly #throttle: Throttle;
-  /** The fingerprint of the latest listing of each prefix. */
-  readonly #fingerprints = new Map<string, string | null>();
-  #hasFailed = false;
+  /** Of the latest listing of each section. */
+  readonly #fingerprints = new WeakMap<Section, string | null>();
+  readonly #damaged = new WeakSet<Section>();
+  #records: AsyncGenerator<LocalRecord, void> | null = null;
+  #next: Promise<LocalRecord | null> | null = null;
 
   constructor(deps: LocalSourceDeps, getSpans: () => readonly Span[], throttle: Throttle) {
     this.#deps = deps;
@@ -34,70 +47,145 @@ export class LocalSource {
     this.#throttle = throttle;
   }
 
-  /** A record that cannot be read is yielded as lost. */
-  readonly read: RecordSource = (prefix, after) => this.#read(prefix, after);
-
-  /** Returns a hash of the names and versions under the prefix, or null if there are none. Does not read the disk. */
-  async computeFingerprint(prefix: string): Promise<string | null> {
-    const pages = this.#list(prefix, null);
+  /** Returns a hash of the section's names and versions, or null if there are none. Does not read the log. */
+  async computeFingerprint(section: Section): Promise<string | null> {
+    const pages = this.#list([section]);
     while ((await pages.next()).done !== true);
-    return this.#fingerprints.get(prefix) ?? null;
+    return this.getFingerprint(section);
   }
 
-  /** Whether `read` has listed exactly the records with this fingerprint, and no record was unreadable. */
-  hasRead(prefix: string, fingerprint: string): boolean {
-    return !this.#hasFailed && this.#fingerprints.get(prefix) === fingerprint;
+  /** Returns the fingerprint of a section as it was read, or null if it was empty or a record was unreadable. */
+  getFingerprint(section: Section): string | null {
+    return this.#damaged.has(section) ? null : (this.#fingerprints.get(section) ?? null);
   }
 
-  async *#read(prefix: string, after: string | null): AsyncGenerator<ScannedRecord, void> {
-    const { localReplica, metrics, scope } = this.#deps;
-    const pages = this.#list(prefix, after);
-    for (let isLast = false; !isLast;) {
-      const batch = localReplica.createBatch();
-      const entries: LocalEntry[] = [];
-      do {
-        const page = await pages.next();
-        isLast = page.done === true;
-        for (const entry of page.value ?? []) {
-          entries.push(entry);
-          batch?.add(entry.name);
-        }
-      } while (!isLast && batch?.isFull() === false);
-      await batch?.read(() => scope.isStopped);
-      for (const [index, entry] of entries.entries()) {
-        if (scope.isStopped) return;
-        const record = batch?.get(index) ?? (await this.#load(entry));
-        metrics.recordScanned(1);
-        if (record !== null) yield { name: entry.name, record };
-        await this.#throttle(1);
-      }
+  /** Fetches the sections. Each must then be read to its end or skipped, in this order. */
+  async open(sections: readonly Section[]): Promise<void> {
+    if (sections.length === 0) return;
+    this.#records = this.#deps.localReplica.readRecords(this.#list(sections), async (records) => {
+      await this.#throttle(records * PREFETCH_COST);
+      if (this.#deps.scope.isStopped) throw new DhtError('DHT_ERR_NOT_READY', 'the node is stopping');
+    });
+    await this.#peek();
+  }
+
+  async close(): Promise<void> {
+    await this.#records?.return();
+  }
+
+  async *readKeys(section: Section): AsyncGenerator<KeyContents, void> {
+    const [headPrefix, rowPrefix] = getKeyPrefixes(section.bucket);
+    for await (const record of this.#read(section, [headPrefix, rowPrefix])) {
+      // The caller need not read all versions of a key.
+      if (!record.name.startsWith(headPrefix)) continue;
+      const key = decodeKey(record, (prefix) => this.#read(section, [prefix]));
+      if (key !== null) yield key;
     }
   }
 
-  #load({ name, version }: LocalEntry): Promise<LiveRecord | null> {
+  /** Yields what is left of the section. A record that cannot be read is yielded as lost. */
+  read(section: Section): AsyncGenerator<ScannedRecord, void> {
+    return this.#read(section, getPrefixes(section));
+  }
+
+  async skip(section: Section): Promise<void> {
+    const records = this.read(section);
+    while ((await records.next()).done !== true);
+  }
+
+  async *#read(section: Section, prefixes: readonly string[]): AsyncGenerator<ScannedRecord, void> {
+    while (!this.#deps.scope.isStopped) {
+      const next = await this.#peek();
+      if (next === null || !prefixes.some((prefix) => next.name.startsWith(prefix))) return;
+      this.#next = null;
+      const record = next.record ?? (await this.#load(section, next));
+      this.#deps.metrics.recordScanned(1);
+      if (record !== null) yield { name: next.name, record };
+      await this.#throttle(1);
+    }
+  }
+
+  #peek(): Promise<LocalRecord | null> {
+    return (this.#next ??= this.#fetchNext());
+  }
+
+  async #fetchNext(): Promise<LocalRecord | null> {
+    try {
+      return (await this.#records?.next())?.value ?? null;
+    } catch (error) {
+      if (this.#deps.scope.isStopped) return null;
+      throw error;
+    }
+  }
+
+  #load(section: Section, { name, version }: LocalRecord): Promise<LiveRecord | null> {
     return this.#deps.localReplica.load(name).catch((error: unknown) => {
-      this.#hasFailed = true;
+      this.#damaged.add(section);
       this.#deps.metrics.recordFailure('usage', null, error);
       return describeUnreadableRecord(version);
     });
   }
 
-  async *#list(prefix: string, first: string | null): AsyncGenerator<readonly LocalEntry[], undefined> {
-    this.#fingerprints.delete(prefix);
-    let hash: Hash | null = null;
-    let after = first;
+  async *#list(sections: readonly Section[]): AsyncGenerator<readonly LocalEntry[], void> {
+    for (const section of sections) {
+      let hash: Hash | null = null;
+      for await (const entries of this.#listSection(section)) {
+        (hash ??= createHash('sha256')).update(entries.map(formatEntry).join(''));
+        yield entries;
+      }
+      this.#fingerprints.set(section, hash?.digest('base64') ?? null);
+    }
+  }
+
+  async *#listSection(section: Section): AsyncGenerator<readonly LocalEntry[], void> {
+    const [prefix, rowPrefix] = getPrefixes(section);
+    let { after } = section;
     do {
-      const { entries, next } = this.#deps.localReplica.scanNames(prefix, after, PAGE_SIZE);
+      const { entries, next } = await this.#listPage(prefix, after);
       const spans = this.#getSpans();
       const owned = entries.filter(({ position }) => spans.some(([start, end]) => position >= start && position < end));
-      if (owned.length > 0) (hash ??= createHash('sha256')).update(owned.map(formatEntry).join(''));
-      yield owned;
-      if (next === null) await this.#throttle(SEEK_COST + entries.length * NAME_COST);
-      else await this.#throttle(PAGE_SIZE * NAME_COST, true);
+      if (owned.length > 0) yield* rowPrefix === undefined ? [owned] : this.#joinRows(owned, rowPrefix);
       after = next;
-    } while (after !== null && !this.#deps.scope.isStopped);
-    this.#fingerprints.set(prefix, hash?.digest('base64') ?? null);
+    } while (after !== null);
   }
+
+  /** Follows each head with its version rows. They are listed after the heads, so they have every older version. */
+  async *#joinRows(heads: readonly LocalEntry[], rowPrefix: string): AsyncGenerator<readonly LocalEntry[], void> {
+    let joined: LocalEntry[] = [];
+    let page: LocalPage = { entries: [], next: '' };
+    let index = 0;
+    for (const head of heads) {
+      const prefix = getVersionPrefix(head.name);
+      joined.push(head);
+      for (;;) {
+        const row = page.entries[index];
+        const name = row?.name ?? page.next;
+        if (name === null) break;
+        const isOfHead = name.startsWith(prefix);
+        if (!isOfHead && compareNames(name, prefix) > 0) break;
+        index++;
+        if (row !== undefined) {
+          if (isOfHead) joined.push(row);
+          continue;
+        }
+        yield joined;
+        [joined, page, index] = [[], await this.#listPage(rowPrefix, isOfHead ? name : prefix), 0];
+      }
+    }
+    yield joined;
+  }
+
+  async #listPage(prefix: string, after: string | null): Promise<LocalPage> {
+    if (this.#deps.scope.isStopped) return { entries: [], next: null };
+    const page = this.#deps.localReplica.scanNames(prefix, after, PAGE_SIZE);
+    if (page.next === null) await this.#throttle(SEEK_COST + page.entries.length * NAME_COST);
+    else await this.#throttle(PAGE_SIZE * NAME_COST, true);
+    return page;
+  }
+}
+
+function getPrefixes({ bucket, phase }: Section): readonly [string, ...string[]] {
+  return phase === 'keys' ? getKeyPrefixes(bucket) : [getUploadPrefix(bucket)];
 }
 
 function formatEntry({ name, version }: LocalEntry): string {

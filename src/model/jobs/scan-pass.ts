@@ -13,15 +13,16 @@ import type { Log } from '../../common/ports/log.ts';
 import type { StorageAmount } from '../buckets/bucket.ts';
 import { addAmounts, NO_STORAGE } from '../buckets/usage.ts';
 import { isLostVersion } from '../records/lost-versions.ts';
+import type { Seq } from '../records/seq.ts';
 import { measureStoredVersion } from '../transaction/commit-results.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import type { Upload } from '../uploads/upload-records.ts';
 import type { Uploads } from '../uploads/uploads.ts';
-import { getKeyPrefixes, getUploadPrefix, readKeys, readUploads, type KeyContents } from './bucket-contents.ts';
+import { readUploads, type KeyContents } from './bucket-contents.ts';
 import { classifyBucketId, type BucketDirectory, type BucketSummary, type ListedBucket } from './bucket-directory.ts';
 import type { JobMetrics, ScanJob } from './job-metrics.ts';
 import { CandidateFinder, type Candidate, type Lifecycle } from './lifecycle.ts';
-import { LocalSource } from './local-source.ts';
+import { LocalSource, type Section } from './local-source.ts';
 import { saveScanState, type ScanCounts, type ScanCursor, type ScanPosition, type ScanState } from './scan-state.ts';
 import type { StaleUploads } from './stale-uploads.ts';
 import type { Throttle } from './throttle.ts';
@@ -51,6 +52,16 @@ interface PhaseResult {
 
 /** Any change to a bucket's settings replaces its summary, and the cache of the summaries bounds this one. */
 export type ScanResults = WeakMap<BucketSummary, Partial<Record<ScanPosition['phase'], PhaseResult>>>;
+
+interface PlannedSection extends Section {
+  /** Set if the last result still holds, so that the section is not read. */
+  readonly reused: { readonly id: Seq; readonly amount: StorageAmount | null } | null;
+}
+
+interface PlannedBucket extends ListedBucket {
+  /** Those in which this node owns records. */
+  readonly sections: readonly PlannedSection[];
+}
 
 export interface ScanPassOptions {
   readonly results: ScanResults;
@@ -93,21 +104,19 @@ export class ScanPass {
   /**
    * Scans to the end, or until the scope is stopped. Returns the usage, or null if the count is incomplete.
    *
-   * @throws DhtError if the buckets cannot be listed. Calling it again resumes the scan.
+   * @throws If the buckets cannot be listed, or their records cannot be fetched. Calling it again resumes the scan.
    */
   async run(): Promise<ScanCounts | null> {
-    const { directory, scope, metrics } = this.#deps;
-    for await (const listed of directory.list(this.#position.bucket)) {
-      if (listed.name !== this.#position.bucket) this.#position = { bucket: listed.name, phase: 'keys', after: null };
-      await this.#scanBucket(listed).catch((error: unknown) => {
-        // A bucket whose record is lost must not withhold the usage of all others.
-        if (!isDataLost(error)) this.#counts = null;
-        this.#recordFailure('usage', error);
-      });
-      await Promise.all(this.#actions);
-      this.#logReport();
-      if (scope.isStopped) return null;
+    const { scope, metrics } = this.#deps;
+    const source = new LocalSource(this.#deps, () => this.#getSpans(), this.#options.throttle);
+    const buckets = await this.#plan(source);
+    try {
+      await source.open(buckets.flatMap(({ sections }) => sections.filter(({ reused }) => reused === null)));
+      for (const bucket of buckets) if (!scope.isStopped) await this.#scanBucket(source, bucket);
+    } finally {
+      await source.close();
     }
+    if (scope.isStopped) return null;
     for (const job of ['lifecycle', 'orphans'] as const) metrics.setScanBacklog(job, this.#failures[job]);
     this.#getSpans();
     return this.#counts;
@@ -120,51 +129,90 @@ export class ScanPass {
     return (this.#counts?.ownership ?? ownership)?.spans ?? [];
   }
 
-  async #scanBucket(listed: ListedBucket): Promise<void> {
-    if (this.#position.phase === 'keys') {
-      await this.#scanPhase(listed, getKeyPrefixes(listed.name), async (source, bucket) => {
-        for await (const key of readKeys(source.read, listed.name, this.#position.after)) {
-          await this.#visitKey(bucket, key);
-          if (!(await this.#advance(key.name))) return;
-        }
+  /** Decides for all remaining buckets what to read, because their records are interleaved in the log. */
+  async #plan(source: LocalSource): Promise<PlannedBucket[]> {
+    const buckets: PlannedBucket[] = [];
+    for await (const listed of this.#deps.directory.list(this.#position.bucket)) {
+      if (this.#deps.scope.isStopped) break;
+      const sections = await this.#planSections(source, listed).catch((error: unknown) => {
+        this.#failBucket(listed, error);
+        return [];
       });
-      if (this.#deps.scope.isStopped) return;
-      this.#position = { bucket: listed.name, phase: 'uploads', after: null };
+      buckets.push({ ...listed, sections });
     }
-    await this.#scanPhase(listed, [getUploadPrefix(listed.name)], async (source, bucket) => {
-      for await (const { name, upload } of readUploads(source.read, listed.name, this.#position.after)) {
-        if (upload !== null) await this.#visitUpload(bucket, upload);
-        if (!(await this.#advance(name))) return;
-      }
-    });
+    return buckets;
   }
 
-  /** Runs `scan`, unless its last result still holds. It must read all of the first prefix, and may read the others. */
-  async #scanPhase(
-    listed: ListedBucket,
-    [prefix, ...otherPrefixes]: readonly [string, ...string[]],
-    scan: (source: LocalSource, bucket: BucketSummary) => Promise<void>,
-  ): Promise<void> {
+  async #planSections(source: LocalSource, listed: ListedBucket): Promise<PlannedSection[]> {
     const { directory, lifecycle, scope } = this.#deps;
-    const { results, throttle } = this.#options;
-    const { phase, after } = this.#position;
-    const source = new LocalSource(this.#deps, () => this.#getSpans(), throttle);
-    const first = await source.computeFingerprint(prefix);
-    // Most buckets are small, so a node of a large cluster has no records of them and need not read their settings.
-    if (first === null || scope.isStopped) return;
-    let fingerprint = first;
-    for (const other of otherPrefixes) fingerprint += (await source.computeFingerprint(other)) ?? '-';
-    const bucket = await directory.describe(listed);
-    const last = results.get(bucket)?.[phase];
-    if (after === null && last?.fingerprint === fingerprint && lifecycle.getTime().nowMs < last.dueMs) {
-      if (last.amount !== null) this.#count(bucket, last.amount);
-      return;
+    const start = this.#getStart(listed);
+    const starts: Section[] = start.phase === 'keys' ? [start, { ...start, phase: 'uploads', after: null }] : [start];
+    const sections: PlannedSection[] = [];
+    for (const section of starts) {
+      const fingerprint = await source.computeFingerprint(section);
+      // Most buckets are small, so a node of a large cluster has no records of them and need not read their settings.
+      if (fingerprint === null || scope.isStopped) continue;
+      const bucket = await directory.describe(listed);
+      const last = this.#options.results.get(bucket)?.[section.phase];
+      const isValid = last?.fingerprint === fingerprint && lifecycle.getTime().nowMs < last.dueMs;
+      sections.push({ ...section, reused: isValid ? { id: bucket.id, amount: last.amount } : null });
     }
-    const result = (this.#result = { fingerprint, amount: null, dueMs: Infinity });
-    await scan(source, bucket);
-    // A key that was written after the fingerprint and is deleted later would otherwise stay counted.
-    const isExact = source.hasRead(prefix, first) && this.#counts !== null && !scope.isStopped;
-    results.set(bucket, { ...results.get(bucket), [phase]: isExact ? result : undefined });
+    return sections;
+  }
+
+  #getStart({ name }: ListedBucket): ScanPosition {
+    return name === this.#position.bucket ? this.#position : { bucket: name, phase: 'keys', after: null };
+  }
+
+  async #scanBucket(source: LocalSource, planned: PlannedBucket): Promise<void> {
+    this.#position = this.#getStart(planned);
+    for (const section of planned.sections) {
+      const { reused, ...position } = section;
+      if (this.#deps.scope.isStopped) break;
+      this.#position = position;
+      if (reused === null)
+        await this.#scanSection(source, planned, section).catch((error: unknown) => {
+          this.#failBucket(planned, error);
+          return source.skip(section);
+        });
+      else if (reused.amount !== null) this.#count({ name: planned.name, id: reused.id }, reused.amount);
+    }
+    await Promise.all(this.#actions);
+    this.#logReport();
+  }
+
+  async #scanSection(source: LocalSource, listed: ListedBucket, section: Section): Promise<void> {
+    const { directory, scope } = this.#deps;
+    const { results } = this.#options;
+    const bucket = await directory.describe(listed);
+    const result = (this.#result = { fingerprint: '', amount: null, dueMs: Infinity });
+    await (section.phase === 'keys'
+      ? this.#scanKeys(source, bucket, section)
+      : this.#scanUploads(source, bucket, section));
+    // Not the fingerprint of the plan, or a key that was written since and is deleted later would stay counted.
+    result.fingerprint = source.getFingerprint(section) ?? '';
+    const isExact = this.#counts !== null && !scope.isStopped;
+    results.set(bucket, { ...results.get(bucket), [section.phase]: isExact ? result : undefined });
+  }
+
+  async #scanKeys(source: LocalSource, bucket: BucketSummary, section: Section): Promise<void> {
+    for await (const key of source.readKeys(section)) {
+      await this.#visitKey(bucket, key);
+      if (!(await this.#advance(key.name))) return;
+    }
+  }
+
+  async #scanUploads(source: LocalSource, bucket: BucketSummary, section: Section): Promise<void> {
+    for await (const { name, upload } of readUploads(source.read(section))) {
+      if (upload !== null) await this.#visitUpload(bucket, upload);
+      if (!(await this.#advance(name))) return;
+    }
+  }
+
+  #failBucket({ name }: ListedBucket, error: unknown): void {
+    // A bucket whose record is lost must not withhold the usage of all others.
+    if (!isDataLost(error)) this.#counts = null;
+    this.#deps.metrics.recordFailure('usage', name, error);
   }
 
   /** Moves the cursor past a register. Returns false if the scan must stop. */
@@ -230,7 +278,7 @@ export class ScanPass {
     });
   }
 
-  #count({ name, id }: BucketSummary, amount: StorageAmount, factor: 1 | -1 = 1): void {
+  #count({ name, id }: Pick<BucketSummary, 'name' | 'id'>, amount: StorageAmount, factor: 1 | -1 = 1): void {
     const totals = this.#counts?.totals;
     const total = totals?.get(name);
     totals?.set(name, { bucketId: id, ...addAmounts(total?.bucketId === id ? total : NO_STORAGE, amount, factor) });

@@ -18,7 +18,7 @@ import {
 } from '../buckets/usage.ts';
 import { measureStoredVersion } from '../transaction/commit-results.ts';
 import type { Uploads } from '../uploads/uploads.ts';
-import { createClusterSource, readKeys, readUploads } from './bucket-contents.ts';
+import { createClusterSource, getUploadPrefix, readKeys, readUploads } from './bucket-contents.ts';
 import type { JobMetrics } from './job-metrics.ts';
 import { createThrottle, UNTHROTTLED } from './throttle.ts';
 import { isInBucket } from '../records/records.ts';
@@ -149,7 +149,7 @@ export class UsageRecounts {
     });
     const mustStop = (): boolean => scope.isStopped || records > maxRecords;
     let total = NO_STORAGE;
-    for await (const { name, head, versions } of readKeys(source, bucket.name, null)) {
+    for await (const { name, head, versions } of readKeys(source, bucket.name)) {
       if (mustStop()) return null;
       if (!isInBucket(head, bucket.id)) continue;
       for await (const version of versions) {
@@ -157,7 +157,7 @@ export class UsageRecounts {
         total = addAmounts(total, measureStoredVersion(name, version));
       }
     }
-    for await (const { upload } of readUploads(source, bucket.name, null)) {
+    for await (const { upload } of readUploads(source(getUploadPrefix(bucket.name), null))) {
       if (mustStop()) return null;
       if (upload?.bucketId !== bucket.id) continue;
       throwIfDisconnected(isClientWaiting);

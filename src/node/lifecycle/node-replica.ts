@@ -16,8 +16,9 @@ import {
 import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type {
-  LocalBatch,
+  LocalEntry,
   LocalPage,
+  LocalRecord,
   LocalReplica,
   Ownership,
   Span,
@@ -25,14 +26,11 @@ import type {
 } from '../../common/ports/local-replica.ts';
 import { openIfExists } from '../../storage/bodies/disk-errors.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
-import type { NamedPage } from '../../storage/register-store.ts';
+import type { NamedEntry, NamedPage } from '../../storage/register-store.ts';
 import { isUnreadable } from '../../storage/unreadable.ts';
 
 export interface NodeReplicaDeps {
-  readonly store: Pick<
-    LocalStore,
-    'scanWork' | 'subscribeToWork' | 'scanNames' | 'getSummary' | 'load' | 'createRecordBatch'
-  >;
+  readonly store: Pick<LocalStore, 'scanWork' | 'subscribeToWork' | 'scanNames' | 'getSummary' | 'load' | 'bulkReader'>;
   /** Returns null before the node has joined a cluster, and after it has terminated. */
   readonly getView: () => ClusterView | null;
   readonly disk: Disk;
@@ -96,19 +94,9 @@ export class NodeReplica implements LocalReplica {
     return record?.kind === 'object' ? record : null;
   }
 
-  createBatch(): LocalBatch | null {
-    const layout = this.#deps.getView()?.layout;
-    if (layout === undefined) return null;
-    const batch = this.#deps.store.createRecordBatch();
-    return {
-      isFull: () => batch.isFull,
-      add: (name) => batch.add(computeObjectKey(name, layout.keyBits)),
-      read: (isStopped) => batch.read(isStopped),
-      get: (index) => {
-        const record = batch.get(index)?.record;
-        return record?.kind === 'object' && !isLostRecord(record) ? record : null;
-      },
-    };
+  async *readRecords(...[pages, throttle]: Parameters<LocalReplica['readRecords']>): AsyncGenerator<LocalRecord, void> {
+    for await (const { name, version, record } of this.#deps.store.bulkReader.read(toNamedEntries(pages), throttle))
+      yield { name, version, record: record?.kind === 'object' && !isLostRecord(record) ? record : null };
   }
 
   async readState(name: StateFile): Promise<string | null> {
@@ -150,9 +138,7 @@ export class NodeReplica implements LocalReplica {
     if (layout === undefined) return END_OF_SCAN;
     const { entries, isLast } = read();
     return {
-      entries: entries
-        .filter(({ kind }) => kind === 'object')
-        .map(({ name, key, version }) => ({ name, version, position: getKeyPosition(key, layout.keyBits) })),
+      entries: entries.filter(({ kind }) => kind === 'object').map((entry) => toLocalEntry(entry, layout.keyBits)),
       next: isLast ? null : (entries.at(-1)?.name ?? null),
     };
   }
@@ -160,6 +146,14 @@ export class NodeReplica implements LocalReplica {
   #getPath(name: StateFile): string {
     return `${this.#deps.directory}/${name}`;
   }
+}
+
+function toLocalEntry(entry: NamedEntry, keyBits: number): LocalEntry {
+  return { name: entry.name, version: entry.version, position: getKeyPosition(entry.key, keyBits), location: entry };
+}
+
+async function* toNamedEntries(pages: AsyncIterable<readonly LocalEntry[]>): AsyncGenerator<NamedEntry[], void> {
+  for await (const entries of pages) yield entries.map(({ location }) => location as NamedEntry);
 }
 
 function toSpans({ from, to }: TokenRange, ringSize: number): Span[] {

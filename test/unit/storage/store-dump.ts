@@ -2,6 +2,7 @@
 import type { BodyId } from '../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
+import type { NamedEntry } from '../../../src/storage/register-store.ts';
 import { tokenRange, buildKeyAt, node } from './store-fixture.ts';
 
 export interface StagedBody {
@@ -29,8 +30,8 @@ export async function dumpStore(store: LocalStore, staged: readonly StagedBody[]
     registers,
     bodies,
     totals,
-    names: store.scanNames('', null, 1e6).entries,
-    work: store.scanWork(null, 1e6).entries,
+    names: store.scanNames('', null, 1e6).entries.map(omitLocation),
+    work: store.scanWork(null, 1e6).entries.map(omitLocation),
     watermarks: Array.from({ length: 64 }, (_, i) => store.watermark(buildKeyAt(i * 2 ** 42))),
     layout: store.layout(),
     slot: store.getLayoutSlot(),
@@ -39,4 +40,8 @@ export async function dumpStore(store: LocalStore, staged: readonly StagedBody[]
     peers: [1, 2, 3].map((n) => store.getPeerPosition(node(n))),
     nodeId: store.nodeId,
   };
+}
+
+function omitLocation({ recordAt: _recordAt, recordBytes: _recordBytes, ...entry }: NamedEntry): object {
+  return entry;
 }

@@ -194,6 +194,8 @@ describe('store listings', () => {
         size: 0,
         hasWork: false,
         isHidden: false,
+        recordAt: expect.any(Number),
+        recordBytes: expect.any(Number),
       });
     }
     const first = store.scanNames('a', null, 2);

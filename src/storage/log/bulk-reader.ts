@@ -1,0 +1,270 @@
+/**
+ * Reads any number of records in the caller's order, with one pass over the log and in bounded memory. One spool sorts
+ * their locations into log order, and another sorts the records back, into batches that fit in memory. The index is
+ * consulted only for the records of a segment that compaction removes in the meantime.
+ *
+ * The spools never use the disk reserve, so a nearly full volume needs several passes, at worst one for each batch.
+ *
+ * Damage is not reported. For a record that is missing, the caller makes an ordinary read, which handles it.
+ */
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { isAtLeast } from '../../common/domain/drives/space-level.ts';
+import { assertDefined } from '../../common/domain/errors/assert.ts';
+import type { Ballot } from '../../common/domain/registers/ballot.ts';
+import type { ObjectRecord } from '../../common/domain/registers/stored-object.ts';
+import type { BinaryReader } from '../../common/encoding/binary-reader.ts';
+import { hex, struct, u32, u64 } from '../../common/encoding/field-codecs.ts';
+import { yieldIfDue } from '../../common/pacing/time-slice.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import type { KeyIndex } from '../index/key-index.ts';
+import type { NamedEntry } from '../register-store.ts';
+import type { SpaceGuard } from '../volume/space-guard.ts';
+import type { LogCache } from './log-cache.ts';
+import { RECORD_HEADER_BYTES } from './log-format.ts';
+import { OrderedReader, type LogRange } from './ordered-reader.ts';
+import { Spool, type SpoolOptions } from './spool.ts';
+import { parseAcceptedRecord } from './stored-record.ts';
+import type { WriteAheadLog } from './write-ahead-log.ts';
+
+export interface BulkReaderDeps {
+  readonly clock: Clock;
+  readonly disk: Disk;
+  readonly index: Pick<KeyIndex, 'find'>;
+  readonly log: Pick<WriteAheadLog, 'segments' | 'durablePosition'>;
+  readonly cache: Pick<LogCache, 'view' | 'put'>;
+  readonly space: Pick<SpaceGuard, 'view' | 'freeBytes'>;
+}
+
+export interface BulkReadTuning extends SpoolOptions {
+  /** The size of the records that are put in order in memory. */
+  readonly batchBytes: number;
+  /** The length of log whose locations are sorted in memory. */
+  readonly extentBytes: number;
+}
+
+export interface BulkReaderOptions extends BulkReadTuning {
+  /** The node's data directory. */
+  readonly directory: string;
+  readonly bootCount: number;
+}
+
+export interface BulkRecord {
+  readonly name: string;
+  /** As listed. The record is newer if the listed one has been replaced and compacted away. */
+  readonly version: Ballot;
+  /** Null if it could not be read. */
+  readonly record: ObjectRecord | null;
+}
+
+/** Awaited after reading this many records from the log. Its errors end the read. */
+export type BulkThrottle = (records: number) => Promise<void>;
+
+interface Location extends LogRange {
+  readonly key: ObjectKey;
+  readonly batch: number;
+  /** Within the batch. */
+  readonly index: number;
+}
+
+const MIB = 2 ** 20;
+/** A batch and an extent each cost a seek, which must stay small compared with reading them. */
+export const BULK_READ_TUNING: BulkReadTuning = {
+  batchBytes: 16 * MIB,
+  extentBytes: 32 * MIB,
+  memoryBytes: 8 * MIB,
+  partitionsPerGroup: 256,
+};
+
+const FILE_PREFIX = 'spool-';
+const KEY_BYTES = 20;
+/** In a stored record, the name follows the key and its own 16-bit length. */
+const NAME_OFFSET = RECORD_HEADER_BYTES + KEY_BYTES + 2;
+const LOCATION = struct({ position: u64, bytes: u32, key: hex<ObjectKey>(KEY_BYTES), batch: u32, index: u32 });
+
+export class BulkReader {
+  readonly #deps: BulkReaderDeps;
+  readonly #options: BulkReaderOptions;
+  #fileCount = 0;
+  #cleanup: Promise<void> | null = null;
+  /** The next read then uses no files, so that a retry succeeds on a volume that rejects them. */
+  #hasFailed = false;
+
+  constructor(deps: BulkReaderDeps, options: BulkReaderOptions) {
+    this.#deps = deps;
+    this.#options = options;
+  }
+
+  /**
+   * Yields one result for each entry, in order. Usually consumes all pages before the first result.
+   *
+   * @throws If a temporary file cannot be written or read.
+   */
+  async *read(
+    pages: AsyncIterator<readonly NamedEntry[], void>,
+    throttle: BulkThrottle,
+  ): AsyncGenerator<BulkRecord, void> {
+    await (this.#cleanup ??= this.#removeLeftovers().catch(() => undefined));
+    const mayUseFiles = !this.#hasFailed;
+    this.#hasFailed = false;
+    for (let isLast = false; !isLast;) {
+      const spareBytes = mayUseFiles ? this.#getSpareBytes() : 0;
+      const { batchBytes } = this.#options;
+      const pass = this.#createPass(throttle, spareBytes > batchBytes);
+      try {
+        isLast = await pass.collect(pages, Math.max(batchBytes, spareBytes));
+        await pass.readLog();
+        yield* pass.takeRecords();
+      } catch (error) {
+        this.#hasFailed = true;
+        throw error;
+      } finally {
+        await pass.close();
+      }
+    }
+  }
+
+  #createPass(throttle: BulkThrottle, usesFiles: boolean): LogPass {
+    const { directory, bootCount, memoryBytes } = this.#options;
+    const createPath = (): string => `${directory}/${FILE_PREFIX}${bootCount}-${this.#fileCount++}`;
+    const pace = async (records = 0): Promise<void> => {
+      await yieldIfDue(this.#deps.clock);
+      await throttle(records);
+    };
+    const tuning = { ...this.#options, memoryBytes: usesFiles ? memoryBytes : Infinity };
+    return new LogPass({ ...this.#deps, createPath, pace }, tuning);
+  }
+
+  /** Leaves half of the space above the reserve to clients, even if the records are incompressible. */
+  #getSpareBytes(): number {
+    const { space } = this.#deps;
+    const { level, reserveBytes } = space.view();
+    return isAtLeast(level, 'full') ? 0 : (space.freeBytes - reserveBytes) / 2;
+  }
+
+  async #removeLeftovers(): Promise<void> {
+    const { disk } = this.#deps;
+    const { directory } = this.#options;
+    for (const name of await disk.list(directory))
+      if (name.startsWith(FILE_PREFIX)) await disk.remove(`${directory}/${name}`);
+  }
+}
+
+interface LogPassDeps extends BulkReaderDeps {
+  readonly createPath: () => string;
+  readonly pace: (records?: number) => Promise<void>;
+}
+
+class LogPass {
+  readonly #deps: LogPassDeps;
+  readonly #tuning: BulkReadTuning;
+  /** Partitioned by extent of the log, counted from `#logStart`. */
+  readonly #locations: Spool;
+  readonly #logStart: number;
+  /** Each batch has the names and versions of its entries, in order, and the records that could be read. */
+  readonly #batches: Spool;
+
+  constructor(deps: LogPassDeps, tuning: BulkReadTuning) {
+    this.#deps = deps;
+    this.#tuning = tuning;
+    this.#locations = new Spool(deps, tuning);
+    this.#logStart = deps.log.segments.all()[0]?.position ?? 0;
+    this.#batches = new Spool(deps, tuning);
+  }
+
+  /** Takes pages until their records have `maxBytes`. Returns true if there are no more. */
+  async collect(pages: AsyncIterator<readonly NamedEntry[], void>, maxBytes: number): Promise<boolean> {
+    for (let totalBytes = 0, lastBatch = 0, index = 0; totalBytes < maxBytes;) {
+      const page = await pages.next();
+      if (page.done === true) return true;
+      for (const { name, version, key, recordAt, recordBytes } of page.value) {
+        const batch = Math.floor(totalBytes / this.#tuning.batchBytes);
+        if (batch !== lastBatch) index = 0;
+        this.#batches.add(batch, (writer) => {
+          writer.u32(index);
+          writer.text(name);
+          writer.ballot(version);
+        });
+        this.#request({ position: recordAt, bytes: recordBytes, key, batch, index: index++ });
+        lastBatch = batch;
+        totalBytes += recordBytes;
+      }
+      await this.#pause(0);
+    }
+    return false;
+  }
+
+  async readLog(): Promise<void> {
+    const reader = new OrderedReader<Location>(this.#deps.clock, this.#deps.log.segments);
+    const locations: Location[] = [];
+    while (await this.#locations.take((item) => locations.push(LOCATION.read(item))))
+      for await (const results of reader.read(locations.splice(0))) {
+        for (const [location, stored] of results)
+          if (stored === null) this.#requestIfMoved(location);
+          else this.#addRecord(location, stored);
+        await this.#pause(results.length);
+      }
+  }
+
+  async *takeRecords(): AsyncGenerator<BulkRecord, void> {
+    const slots: { readonly entry: BinaryReader; record: BinaryReader | null }[] = [];
+    const visit = (item: BinaryReader): void => {
+      const index = item.u32();
+      if (index === slots.length) slots.push({ entry: item, record: null });
+      else assertDefined(slots[index], 'entry of a spooled record').record = item;
+    };
+    while (await this.#batches.take(visit))
+      for (const { entry, record } of slots.splice(0)) {
+        const name = entry.raw(entry.u16());
+        yield { name: name.toString(), version: entry.ballot(), record: record && this.#decodeRecord(name, record) };
+      }
+  }
+
+  async close(): Promise<void> {
+    await this.#locations.close();
+    await this.#batches.close();
+  }
+
+  async #pause(records: number): Promise<void> {
+    await this.#deps.pace(records);
+    await this.#locations.spillIfFull();
+    await this.#batches.spillIfFull();
+  }
+
+  #request(location: Location): void {
+    const { position, bytes } = location;
+    const cached = this.#deps.cache.view(position);
+    if (cached !== null) return this.#addRecord(location, cached);
+    if (position + bytes > this.#deps.log.durablePosition) return;
+    const extent = Math.floor(Math.max(0, position - this.#logStart) / this.#tuning.extentBytes);
+    this.#locations.add(extent, (writer) => LOCATION.write(writer, location));
+  }
+
+  /** Records move only to the end of the log, which this pass has yet to reach. */
+  #requestIfMoved(location: Location): void {
+    const entry = this.#deps.index.find(location.key);
+    if (entry?.kind === 'object' && entry.recordAt > location.position)
+      this.#request({ ...location, position: entry.recordAt, bytes: entry.recordBytes });
+  }
+
+  /** Omits the name, which the batch already has and which can be most of the record. */
+  #addRecord({ position, batch, index }: Location, stored: Buffer): void {
+    if (stored.length < NAME_OFFSET) return;
+    this.#batches.add(batch, (writer) => {
+      writer.u32(index);
+      writer.u64(position);
+      writer.raw(stored.subarray(0, NAME_OFFSET));
+      writer.raw(stored.subarray(NAME_OFFSET + stored.readUInt16BE(NAME_OFFSET - 2)));
+    });
+  }
+
+  /** The record's checksum also proves that it belongs to this name. */
+  #decodeRecord(name: Buffer, item: BinaryReader): ObjectRecord | null {
+    const position = item.u64();
+    const stored = Buffer.concat([item.raw(NAME_OFFSET), name, item.raw(item.remaining)]);
+    const loaded = parseAcceptedRecord(stored, stored.length);
+    // A caller that acts on the record reads it again, which would cost a seek.
+    if (loaded !== null) this.#deps.cache.put(position, stored);
+    return loaded?.record ?? null;
+  }
+}
