@@ -79,16 +79,16 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/model/jobs/lifecycle.test.ts'],
     [
       ['a newer null version is deleted', 'version?.seq !== candidate.version.seq', 'version === null'],
-      ['the rules are rechecked from the cache', 'buckets.findUncached(planned.name)', 'buckets.find(planned.name)'],
+      ['the rules are rechecked from the cache', 'buckets.findLatest(planned.name)', 'buckets.find(planned.name)'],
       [
         'rules that cannot be read are assumed to be unchanged',
-        'buckets.findUncached(planned.name)',
-        'buckets.findUncached(planned.name).catch(() => planned)',
+        'buckets.findLatest(planned.name)',
+        'buckets.findLatest(planned.name).catch(() => planned)',
       ],
       ['an object expires under a stale versioning state', '|| bucket.versioning !== planned.versioning', ''],
       [
         'an object expires although its rule was removed or no longer matches',
-        '&& isCurrentVersionDue(bucket.lifecycle, object, isMarker, this.getTime())',
+        '&& isCurrentVersionDue(rules, object, isMarker, this.getTime())',
         '',
       ],
       ['a noncurrent delete marker counts as expired', 'version === head.current &&', ''],
@@ -96,7 +96,7 @@ export const MUTANTS: readonly Mutant[] = [
       [
         'a version expires although its successor was deleted',
         'yield* findBySeq(head, candidate.successor)',
-        '(yield* findBySeq(head, candidate.successor)) ?? version',
+        '(yield* findBySeq(head, candidate.successor)) ?? versions[0] ?? null',
       ],
       ['a removed rule deletes noncurrent versions', 'return required === 0;', 'return true;'],
       [
@@ -116,7 +116,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['a removed rule aborts uploads', '|| !this.isUploadDue(bucket.lifecycle, upload)', ''],
       [
         'the rules for uploads are rechecked from the cache',
-        'buckets.findUncached(upload.bucket)',
+        'buckets.findLatest(upload.bucket)',
         'buckets.find(upload.bucket)',
       ],
     ],

@@ -53,6 +53,7 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   const app = createJsonApp(deps, sandbox, options.version);
   return (req, res) => {
     try {
+      deps.services.store.jobs.recordRequest();
       const { website } = getContext(req);
       if (website !== null) return handleWebsiteRequest({ admission, service: deps.services }, req, website.bucket);
       if (hasRequestBody(req)) getContext(req).accessChecks.closeOnRevocation();

@@ -39,6 +39,7 @@ import {
 import { planDroppingBucket, type KeyScanDeps } from './legacy/key-scan.ts';
 import { REPLICATION_SUBSCRIPTION } from './replication-rules.ts';
 import { throwIfDisconnected } from '../../common/domain/registers/object-operation.ts';
+import { SharedReads } from '../../common/pacing/shared-reads.ts';
 import { runInSlice } from '../../common/pacing/time-slice.ts';
 
 interface BucketListOptions {
@@ -76,9 +77,8 @@ export class Buckets {
   readonly migratesLeadingSlash: boolean;
   readonly #deps: BucketsDeps;
   readonly #cache: DocumentCache<Bucket>;
-  /** Confirmations that have not started yet, by bucket name. Each resolves to the ID of the open bucket, or null. */
-  readonly #queuedChecks = new Map<string, Promise<Seq | null>>();
-  readonly #runningChecks = new Map<string, Promise<Seq | null>>();
+  readonly #openIds = new SharedReads((name) => this.#readOpenId(name));
+  readonly #latest = new SharedReads((name) => this.#readLatest(name));
 
   constructor(deps: BucketsDeps) {
     this.#deps = deps;
@@ -97,6 +97,11 @@ export class Buckets {
   async findUncached(name: string): Promise<Bucket | null> {
     this.#cache.invalidate(BUCKET_PREFIX + name);
     return await this.find(name);
+  }
+
+  /** Like `findUncached`, for frequent calls: they share reads, and requests go on using an unchanged cache entry. */
+  findLatest(name: string): Promise<Bucket | null> {
+    return this.#latest.read(name);
   }
 
   /** Returns the settings that this node last read, however outdated. They must authorize nothing. */
@@ -330,26 +335,22 @@ export class Buckets {
    * flight fail. Call it after a commit and before delivering events. Concurrent callers share one read.
    */
   async confirmExists({ name, id }: Pick<Bucket, 'name' | 'id'>): Promise<boolean> {
-    const exists = (await (this.#queuedChecks.get(name) ?? this.#queueCheck(name))) === id;
+    const exists = (await this.#openIds.read(name)) === id;
     if (!exists) this.#cache.invalidate(BUCKET_PREFIX + name);
     return exists;
   }
 
-  #queueCheck(name: string): Promise<Seq | null> {
-    const previous = this.#runningChecks.get(name) ?? Promise.resolve(null);
-    const check = previous
-      .catch(() => null)
-      .then(async () => {
-        this.#queuedChecks.delete(name);
-        this.#runningChecks.set(name, check);
-        const record = await this.#readRecord(name);
-        return getOpenId(record?.state === 'closing' ? await this.#reopen(name) : record);
-      })
-      .finally(() => {
-        if (this.#runningChecks.get(name) === check) this.#runningChecks.delete(name);
-      });
-    this.#queuedChecks.set(name, check);
-    return check;
+  async #readOpenId(name: string): Promise<Seq | null> {
+    const record = await this.#readRecord(name);
+    return getOpenId(record?.state === 'closing' ? await this.#reopen(name) : record);
+  }
+
+  async #readLatest(name: string): Promise<Bucket | null> {
+    const document = await this.#deps.documents.read(BUCKET_PREFIX + name);
+    const known = this.findLastKnown(name);
+    if (document !== null && known?.generation === toSeq(document.version)) return known;
+    this.#cache.invalidate(BUCKET_PREFIX + name);
+    return document && parseBucket(document, this.migratesLeadingSlash);
   }
 
   async #readRecord(name: string): Promise<BucketRecord | null> {

@@ -86,8 +86,8 @@ export class JobMetrics {
     });
   }
 
-  recordSuccess(kind: JobName): void {
-    this.#tasks.add(1, { kind, result: 'ok' });
+  recordSuccess(kind: JobName, count = 1): void {
+    this.#tasks.add(count, { kind, result: 'ok' });
   }
 
   recordFailure(kind: JobName, bucket: string | null, error: unknown): void {

@@ -11,6 +11,7 @@ import {
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import type { IsClientWaiting } from '../../common/domain/registers/object-operation.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
+import { ActionPacer } from '../../common/pacing/action-pacer.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
@@ -68,6 +69,10 @@ export interface JobsDeps extends JobsEnvironment {
   readonly log: Log;
 }
 
+/** The concurrency of a job under any client load: of all nodes together, and of each. */
+const MIN_CLUSTER_CONCURRENCY = 8;
+const MIN_NODE_CONCURRENCY = 2;
+
 export class Jobs {
   /** The length of a lifecycle rule's day in milliseconds. */
   readonly dayMs: number;
@@ -78,6 +83,7 @@ export class Jobs {
   readonly #scanner: Scanner;
   readonly #recounts: UsageRecounts;
   readonly #directory: BucketDirectory;
+  #requestCount = 0;
 
   constructor(deps: JobsDeps, options: JobsOptions) {
     const metrics = new JobMetrics(
@@ -89,19 +95,36 @@ export class Jobs {
     const services = { ...deps, metrics };
     const outbox = new Outbox(services);
     const backlog = new OutboxBacklog(services, options.maxBacklogEvents);
-    const sources = [createKeyWork({ ...deps, outbox, backlog }), createUploadWork(new UploadCollector(deps), metrics)];
+    const keySweeper = new WorkSweeper(services, createKeyWork({ ...deps, outbox, backlog }), options);
+    const uploadWork = createUploadWork(new UploadCollector(deps), this.#createPacer(deps), metrics);
     const reports: UsageReports = new UsageReports(services, options);
     const directory = new BucketDirectory(deps.registers, deps.documents, deps.buckets);
-    const lifecycle = new Lifecycle(deps, options.dayMs);
+    const lifecycle = new Lifecycle({ ...deps, onPublished: (name) => keySweeper.expectDelivery(name) }, options.dayMs);
     const staleUploads = new StaleUploads({ ...deps, lifecycle }, options.staleUploadMs);
     this.dayMs = options.dayMs;
     this.#deps = deps;
     this.#directory = directory;
     this.#outbox = outbox;
     this.#backlog = backlog;
-    this.#sweepers = sources.map((source) => new WorkSweeper(services, source, options));
-    this.#scanner = new Scanner({ ...services, directory, lifecycle, staleUploads, reports }, options);
+    this.#sweepers = [keySweeper, new WorkSweeper(services, uploadWork, options)];
+    const isOutboxCongested = (name: string): boolean => keySweeper.isCongested(name);
+    const pacing = { pacer: this.#createPacer(deps), isOutboxCongested };
+    this.#scanner = new Scanner({ ...services, ...pacing, directory, lifecycle, staleUploads, reports }, options);
     this.#recounts = new UsageRecounts(services);
+  }
+
+  #createPacer({ clock, scope, localReplica }: JobsDeps): ActionPacer {
+    const getMinConcurrency = (): number => {
+      const { spans, ringSize } = localReplica.getOwnership() ?? { spans: [], ringSize: 1 };
+      const share = spans.reduce((sum, [start, end]) => sum + end - start, 0) / ringSize;
+      return Math.max(MIN_NODE_CONCURRENCY, Math.round(MIN_CLUSTER_CONCURRENCY * share));
+    };
+    return new ActionPacer({ clock, scope, getMinConcurrency, countRequests: () => this.#requestCount });
+  }
+
+  /** Call when a client request arrives. Expiry and garbage collection back off if they lower the request rate. */
+  recordRequest(): void {
+    this.#requestCount++;
   }
 
   /** @param scans - Whether to apply lifecycle rules and count usage. */

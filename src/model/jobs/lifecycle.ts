@@ -23,15 +23,20 @@ import type { Quotas } from '../buckets/quotas.ts';
 import { getDeletionEvent } from '../objects/objects.ts';
 import { isLostVersion } from '../records/lost-versions.ts';
 import { isLocked, type Version } from '../records/object-version.ts';
+import type { EventType } from '../records/records.ts';
 import { formatRowName, toVersionRow } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
-import type { Seq } from '../records/seq.ts';
+import { formatVersionId, type Seq } from '../records/seq.ts';
 import { getAddedVersion, releaseDestroyed } from '../transaction/commit-results.ts';
+import { listEventSubscriptions } from '../transaction/next-head.ts';
 import {
   findBySeq,
   planDelete,
+  planDeleteNoncurrent,
   planDeleteVersion,
   read,
+  runPlan,
+  type Change,
   type Guard,
   type Plan,
   type PlanContext,
@@ -47,6 +52,8 @@ export interface LifecycleDeps {
   readonly uploads: Pick<Uploads, 'abort'>;
   readonly quotas: Quotas;
   readonly clusterTime: ClusterTime;
+  /** Called after each commit that a subscription of the bucket must receive. */
+  readonly onPublished: (bucket: string) => void;
   readonly onLifecycleAction?: ((action: LifecycleAction) => void) | undefined;
 }
 
@@ -64,10 +71,16 @@ export interface LifecycleAction {
 
 /** A version that appears to be due. */
 export interface Candidate {
-  readonly version: Version;
+  readonly version: Pick<Version, 'kind' | 'seq' | 'id'>;
   /** A newer version, since whose creation this one has been noncurrent. Null if this one is current. */
   readonly successor: Seq | null;
 }
+
+/** The candidates of one transaction. If there are several, they are newest first and have the same successor. */
+export type Batch = [Candidate, ...Candidate[]];
+
+/** The row changes of a batch must fit into a head that is full of metadata and events. */
+const MAX_BATCH_SIZE = 32;
 
 /** Finds the candidates among the versions of one key. */
 export class CandidateFinder {
@@ -102,14 +115,14 @@ export class CandidateFinder {
         version.kind === 'object' &&
         !isLostVersion(version) &&
         isCurrentVersionDue(this.#rules, object, false, this.#time);
-      return isDue ? { version, successor: null } : null;
+      return isDue ? nominate(version, null) : null;
     }
     this.#isOnlyVersion = false;
     const required = isLostVersion(successor)
       ? Infinity
       : newerVersionsRequired(this.#rules, object, successor.modifiedMs, this.#time);
     if (this.#newerNoncurrent >= required && !isLocked(version, this.#time.nowMs, false))
-      return { version, successor: successor.seq };
+      return nominate(version, successor.seq);
     this.#successor = version;
     this.#newerNoncurrent++;
     return null;
@@ -120,7 +133,7 @@ export class CandidateFinder {
     const version = this.#successor;
     if (version?.kind !== 'delete-marker' || !this.#isOnlyVersion) return null;
     const isDue = isCurrentVersionDue(this.#rules, describeVersion(this.#name, version), true, this.#time);
-    return isDue ? { version, successor: null } : null;
+    return isDue ? nominate(version, null) : null;
   }
 
   #updateNextDue(version: Version, object: LifecycleObject): void {
@@ -148,38 +161,47 @@ export class Lifecycle {
     return { nowMs: this.#deps.clusterTime.getConfirmed(), dayMs: this.#dayMs };
   }
 
-  /** Deletes a version, or hides it behind a delete marker, if it is still due. Returns null if it is not. */
-  async expire(target: Pick<Bucket, 'name' | 'id'>, name: string, candidate: Candidate): Promise<Commit | null> {
+  /** Divides a key's candidates, newest first, into transactions. */
+  createBatches(bucketName: string, name: string, candidates: readonly Candidate[]): Batch[] {
+    const bucket = this.#deps.buckets.findLastKnown(bucketName);
+    const maxSize = bucket !== undefined && needsEventPerVersion(bucket, name) ? 1 : MAX_BATCH_SIZE;
+    const batches: Batch[] = [];
+    for (const candidate of candidates) {
+      const last = batches.at(-1);
+      if (last !== undefined && last.length < maxSize && canShareBatch(last[0], candidate)) last.push(candidate);
+      else batches.push([candidate]);
+    }
+    return batches;
+  }
+
+  /** Deletes the versions, or hides one behind a delete marker. Returns null unless all of them are still due. */
+  async expire(target: Pick<Bucket, 'name' | 'id'>, name: string, batch: Batch): Promise<Commit | null> {
     const { buckets, transactions, quotas } = this.#deps;
     const cached = await buckets.find(target.name);
     const bucket = cached?.id === target.id ? cached : await buckets.findUncached(target.name);
     if (bucket?.id !== target.id) return null;
-    const { version, successor } = candidate;
-    const isExpiration = successor === null && version.kind === 'object';
-    const guard = this.#createGuard(name, candidate);
-    const action = {
-      operation: 'DeleteObject',
-      bucket: bucket.name,
-      key: getKey(name),
-      ...(!isExpiration && { versionId: version.id, deleteMarker: version.kind === 'delete-marker' }),
-    } as const;
+    const [{ version, successor }] = batch;
+    const isExpiration = isCurrentObject(batch[0]);
+    const actions = batch.map((candidate) => describeDeletion(bucket, name, candidate));
     if (bucket.quota !== null) await quotas.prepareRelease(bucket);
-    const commit = await this.#attempt(action, () =>
+    const commit = await this.#attempt(actions, () =>
       transactions.run({
         name,
         bucket,
         plan: (context) =>
-          isExpiration ? planDelete(context, guard, null) : planDeleteVersion(context, version.id, guard, 'none'),
-        event: { type: (change) => `LifecycleExpiration:${getDeletionEvent(change)}`, principal: null },
-        target: successor === null ? null : { versionId: version.id, needsVerifiedRow: true },
+          batch.length > 1 ? this.#planBatch(name, batch, context) : this.#planSingle(name, batch[0], context),
+        readsRows: true,
+        event: { type: getEventType, principal: null },
+        target: successor === null || batch.length > 1 ? null : { versionId: version.id, needsVerifiedRow: true },
         freesSpace: !isExpiration || bucket.versioning !== 'enabled',
       }),
     );
     if (commit === null) return null;
     releaseDestroyed(quotas, name, commit);
+    if (isPublished(name, commit)) this.#deps.onPublished(bucket.name);
     const marker = commit.change?.current.kind === 'added' && getAddedVersion(commit, { kind: 'delete-marker' }, null);
     const created = marker && { createdVersionId: marker.id, deleteMarker: true };
-    this.#deps.onLifecycleAction?.({ ...action, ...created, outcome: 'success' });
+    for (const action of actions) this.#deps.onLifecycleAction?.({ ...action, ...created, outcome: 'success' });
     return commit;
   }
 
@@ -195,7 +217,7 @@ export class Lifecycle {
   async abort(upload: Upload, guard = (): Plan<void> => this.#checkUpload(upload)): Promise<boolean> {
     const { bucket, key, id: uploadId } = upload;
     const action = { operation: 'AbortMultipartUpload', bucket, key, uploadId } as const;
-    const isAborted = await this.#attempt(action, async () => {
+    const isAborted = await this.#attempt([action], async () => {
       await this.#deps.uploads.abort(upload, guard);
       return true;
     });
@@ -204,53 +226,75 @@ export class Lifecycle {
   }
 
   /** Returns null if the transaction rejects the action: it is no longer due, or its target is locked or gone. */
-  async #attempt<T>(action: Omit<LifecycleAction, 'outcome'>, run: () => Promise<T>): Promise<T | null> {
+  async #attempt<T>(actions: Omit<LifecycleAction, 'outcome'>[], run: () => Promise<T>): Promise<T | null> {
     try {
       return await run();
     } catch (error) {
       if (error instanceof ModelError) return null;
       if (error instanceof DhtError && isOutcomeUnknown(error.code))
-        this.#deps.onLifecycleAction?.({ ...action, outcome: 'unknown' });
+        for (const action of actions) this.#deps.onLifecycleAction?.({ ...action, outcome: 'unknown' });
       throw error;
     }
   }
 
   *#checkUpload(upload: Upload): Plan<void> {
-    const bucket = yield* read(() => this.#deps.buckets.findUncached(upload.bucket));
+    const bucket = yield* read(() => this.#deps.buckets.findLatest(upload.bucket));
     if (bucket?.id !== upload.bucketId || !this.isUploadDue(bucket.lifecycle, upload)) throw createNotDueError();
   }
 
-  #createGuard(name: string, candidate: Candidate): Guard {
-    return (version, context) => this.#checkVersion(name, candidate, version, context);
+  #planSingle(name: string, candidate: Candidate, context: PlanContext): Plan<Change | null> {
+    const guard: Guard = (version) => this.#checkVersion(name, candidate, version, context);
+    return isCurrentObject(candidate)
+      ? planDelete(context, guard, null)
+      : planDeleteVersion(context, candidate.version.id, guard, 'none');
   }
 
-  *#checkVersion(name: string, candidate: Candidate, version: Version | null, context: PlanContext): Plan<void> {
-    const { head, bucket: planned } = context;
-    // The ID "null" may belong to a newer version by now.
-    if (version?.seq !== candidate.version.seq || head.current === null || planned === null) throw createNotDueError();
-    // The tags and age of a lost version are unknown.
-    if (isLostVersion(version)) throw createNotDueError();
-    const bucket = yield* read(() => this.#deps.buckets.findUncached(planned.name));
+  *#planBatch(name: string, batch: Batch, context: PlanContext): Plan<Change> {
+    if (needsEventPerVersion(context.bucket, name)) throw createNotDueError();
+    const found = yield* read((key, ciphers) =>
+      Promise.all(batch.map(({ version }) => runPlan(findBySeq(context.head, version.seq), key, ciphers))),
+    );
+    const versions = batch.map((candidate, i) => requireNominated(candidate, found[i] ?? null));
+    yield* this.#checkNoncurrent(name, batch[0], versions, context);
+    return yield* planDeleteNoncurrent(context, versions);
+  }
+
+  *#checkVersion(name: string, candidate: Candidate, found: Version | null, context: PlanContext): Plan<void> {
+    const version = requireNominated(candidate, found);
+    if (candidate.successor !== null) return yield* this.#checkNoncurrent(name, candidate, [version], context);
+    const { head } = context;
+    const rules = yield* this.#readRules(context);
+    const object = describeVersion(name, version);
+    const isMarker = version.kind === 'delete-marker';
+    const isDue = version === head.current && isCurrentVersionDue(rules, object, isMarker, this.getTime());
+    // Removing a marker that hides a version would restore the object.
+    if (!isDue || (isMarker && (yield* hasOlderVersion(version)))) throw createNotDueError();
+  }
+
+  /** @param candidate - That of the newest of the versions. */
+  *#checkNoncurrent(name: string, candidate: Candidate, versions: Version[], context: PlanContext): Plan<void> {
+    const { head } = context;
+    if (head.current === null || candidate.successor === null) throw createNotDueError();
+    const rules = yield* this.#readRules(context);
+    // While the successor exists, these versions have been noncurrent ever since the successor was created.
+    const successor = yield* findBySeq(head, candidate.successor);
+    if (successor === null || isLostVersion(successor)) throw createNotDueError();
+    const countRequired = (version: Version): number =>
+      newerVersionsRequired(rules, describeVersion(name, version), successor.modifiedMs, this.getTime());
+    const required = Math.max(...versions.map(countRequired));
+    // Behind a lost head, the newest row may be the current version.
+    const margin = isLostVersion(head.current) && required > 0 ? 1 : 0;
+    const between = { name, above: candidate.version.seq, below: head.current.seq };
+    if (!(yield* read(() => this.#hasVersionsBetween(between, required + margin)))) throw createNotDueError();
+  }
+
+  *#readRules({ bucket: planned }: PlanContext): Plan<readonly LifecycleRule[]> {
+    const bucket = yield* read(() => this.#deps.buckets.findLatest(planned.name));
     // The versioning state decides whether an expiration destroys the object.
     if (bucket?.id !== planned.id || bucket.versioning !== planned.versioning) throw createNotDueError();
     // A recovery since the nomination may have rolled the key back.
     if (this.#deps.buckets.isReplicationHeld(bucket)) throw createNotDueError();
-    const object = describeVersion(name, version);
-    if (candidate.successor === null) {
-      const isMarker = version.kind === 'delete-marker';
-      const isDue = version === head.current && isCurrentVersionDue(bucket.lifecycle, object, isMarker, this.getTime());
-      // Removing a marker that hides a version would restore the object.
-      if (!isDue || (isMarker && (yield* hasOlderVersion(version)))) throw createNotDueError();
-      return;
-    }
-    // While the successor exists, this version has been noncurrent ever since the successor was created.
-    const successor = yield* findBySeq(head, candidate.successor);
-    if (successor === null || isLostVersion(successor)) throw createNotDueError();
-    const required = newerVersionsRequired(bucket.lifecycle, object, successor.modifiedMs, this.getTime());
-    // Behind a lost head, the newest row may be the current version.
-    const margin = isLostVersion(head.current) && required > 0 ? 1 : 0;
-    const between = { name, above: version.seq, below: head.current.seq };
-    if (!(yield* read(() => this.#hasVersionsBetween(between, required + margin)))) throw createNotDueError();
+    return bucket.lifecycle;
   }
 
   async #hasVersionsBetween(range: { name: string; above: Seq; below: Seq }, required: number): Promise<boolean> {
@@ -267,6 +311,47 @@ export class Lifecycle {
     }
     return false;
   }
+}
+
+/** Omits the metadata, because many candidates can be waiting. */
+function nominate({ kind, seq, id }: Version, successor: Seq | null): Candidate {
+  return { version: { kind, seq, id }, successor };
+}
+
+function requireNominated(candidate: Candidate, version: Version | null): Version {
+  // The ID "null" may belong to a newer version by now.
+  if (version?.seq !== candidate.version.seq) throw createNotDueError();
+  // The tags and age of a lost version are unknown.
+  if (isLostVersion(version)) throw createNotDueError();
+  return version;
+}
+
+function isCurrentObject({ version, successor }: Candidate): boolean {
+  return successor === null && version.kind === 'object';
+}
+
+/** Excludes the null version, and imported IDs, whose aliases would not fit into the head. */
+function canShareBatch(a: Candidate, b: Candidate): boolean {
+  return a.successor === b.successor && [a, b].every(({ version }) => version.id === formatVersionId(version.seq));
+}
+
+function needsEventPerVersion(bucket: Bucket, name: string): boolean {
+  return listEventSubscriptions(bucket, name, 'LifecycleExpiration:Delete').length > 0;
+}
+
+function isPublished(name: string, { bucket, change }: Commit): boolean {
+  if (bucket.subscriptions.some(({ kind }) => kind === 'latest-state')) return true;
+  return change !== null && listEventSubscriptions(bucket, name, getEventType(change)).length > 0;
+}
+
+function getEventType(change: Change): EventType {
+  return `LifecycleExpiration:${getDeletionEvent(change)}`;
+}
+
+function describeDeletion(bucket: Bucket, name: string, candidate: Candidate): Omit<LifecycleAction, 'outcome'> {
+  const { id, kind } = candidate.version;
+  const version = !isCurrentObject(candidate) && { versionId: id, deleteMarker: kind === 'delete-marker' };
+  return { operation: 'DeleteObject', bucket: bucket.name, key: getKey(name), ...version };
 }
 
 function* hasOlderVersion({ prev }: Version): Plan<boolean> {

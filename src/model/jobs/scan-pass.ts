@@ -6,13 +6,12 @@
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { ignoreLost, isDataLost } from '../../common/domain/registers/lost-record.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';
-import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica, Span } from '../../common/ports/local-replica.ts';
-import type { Log } from '../../common/ports/log.ts';
 import type { StorageAmount } from '../buckets/bucket.ts';
 import { addAmounts, NO_STORAGE } from '../buckets/usage.ts';
 import { isLostVersion } from '../records/lost-versions.ts';
+import type { Version } from '../records/object-version.ts';
 import type { Seq } from '../records/seq.ts';
 import { measureStoredVersion } from '../transaction/commit-results.ts';
 import type { Transactions } from '../transaction/transaction.ts';
@@ -20,24 +19,23 @@ import type { Upload } from '../uploads/upload-records.ts';
 import type { Uploads } from '../uploads/uploads.ts';
 import { readUploads, type KeyContents } from './bucket-contents.ts';
 import { classifyBucketId, type BucketDirectory, type BucketSummary, type ListedBucket } from './bucket-directory.ts';
-import type { JobMetrics, ScanJob } from './job-metrics.ts';
-import { CandidateFinder, type Candidate, type Lifecycle } from './lifecycle.ts';
+import type { ScanJob } from './job-metrics.ts';
+import { CandidateFinder, type Candidate } from './lifecycle.ts';
 import { LocalSource, type Section } from './local-source.ts';
+import { MAX_CANDIDATES, ScanActions, type ScanActionsDeps } from './scan-actions.ts';
 import { saveScanState, type ScanCounts, type ScanCursor, type ScanPosition, type ScanState } from './scan-state.ts';
 import type { StaleUploads } from './stale-uploads.ts';
-import type { Throttle } from './throttle.ts';
+import type { ReadCredit, Throttle } from './throttle.ts';
 
-export interface ScanPassDeps {
+export interface ScanPassDeps extends ScanActionsDeps {
   readonly localReplica: LocalReplica;
   readonly directory: BucketDirectory;
-  readonly lifecycle: Lifecycle;
   readonly staleUploads: StaleUploads;
   readonly transactions: Pick<Transactions, 'purge' | 'restore'>;
   readonly uploads: Pick<Uploads, 'abort' | 'measure'>;
   readonly clock: Clock;
-  readonly scope: TaskScope;
-  readonly metrics: JobMetrics;
-  readonly log: Log;
+  /** Whether the bucket's subscriptions are far behind the changes in this node's ranges. */
+  readonly isOutboxCongested: (bucket: string) => boolean;
 }
 
 /** What one phase of a scan found in a bucket. */
@@ -66,31 +64,32 @@ interface PlannedBucket extends ListedBucket {
 export interface ScanPassOptions {
   readonly results: ScanResults;
   readonly throttle: Throttle;
+  readonly credit: ReadCredit;
   readonly saveIntervalMs: number;
 }
 
-const ACTION_CONCURRENCY = 8;
 /** The cost of an operation on a quorum, relative to reading a local record. */
 const QUORUM_COST = 4;
+/** A full outbox blocks client writes. Expiry slows down before that, but must free space even if a target is down. */
+const CONGESTED_EXPIRY_COST = 8;
 
 export class ScanPass {
   readonly #deps: ScanPassDeps;
   readonly #options: ScanPassOptions;
   readonly #cursor: ScanCursor;
-  readonly #actions = new Set<Promise<void>>();
-  readonly #failures: Record<ScanJob, number> = { lifecycle: 0, orphans: 0, usage: 0 };
+  readonly #actions: ScanActions;
   #position: ScanPosition;
   /** Null once the count is known to be incomplete. */
   #counts: ScanCounts | null;
   #savedAt: MonotonicMs;
   /** Of the running phase. */
   #result: PhaseResult = { fingerprint: '', amount: null, dueMs: Infinity };
-  #report = { deleted: 0, aborted: 0, failed: 0, lastError: '' };
 
   constructor(deps: ScanPassDeps, options: ScanPassOptions, { cursor, counts }: ScanState) {
     this.#deps = deps;
     this.#options = options;
     this.#cursor = cursor;
+    this.#actions = new ScanActions(deps, (count) => options.credit.earn(count));
     this.#position = cursor.position ?? { bucket: '', phase: 'keys', after: null };
     this.#counts = counts;
     this.#savedAt = deps.clock.monotonicNow();
@@ -107,8 +106,9 @@ export class ScanPass {
    * @throws If the buckets cannot be listed, or their records cannot be fetched. Calling it again resumes the scan.
    */
   async run(): Promise<ScanCounts | null> {
-    const { scope, metrics } = this.#deps;
-    const source = new LocalSource(this.#deps, () => this.#getSpans(), this.#options.throttle);
+    const { scope } = this.#deps;
+    const { credit, throttle } = this.#options;
+    const source = new LocalSource(this.#deps, () => this.#getSpans(), credit.discount(throttle));
     const buckets = await this.#plan(source);
     try {
       await source.open(buckets.flatMap(({ sections }) => sections.filter(({ reused }) => reused === null)));
@@ -117,7 +117,7 @@ export class ScanPass {
       await source.close();
     }
     if (scope.isStopped) return null;
-    for (const job of ['lifecycle', 'orphans'] as const) metrics.setScanBacklog(job, this.#failures[job]);
+    this.#actions.finishScan();
     this.#getSpans();
     return this.#counts;
   }
@@ -177,8 +177,7 @@ export class ScanPass {
         });
       else if (reused.amount !== null) this.#count({ name: planned.name, id: reused.id }, reused.amount);
     }
-    await Promise.all(this.#actions);
-    this.#logReport();
+    await this.#actions.finishBucket(planned.name);
   }
 
   async #scanSection(source: LocalSource, listed: ListedBucket, section: Section): Promise<void> {
@@ -189,6 +188,7 @@ export class ScanPass {
     await (section.phase === 'keys'
       ? this.#scanKeys(source, bucket, section)
       : this.#scanUploads(source, bucket, section));
+    await this.#actions.drain();
     // Not the fingerprint of the plan, or a key that was written since and is deleted later would stay counted.
     result.fingerprint = source.getFingerprint(section) ?? '';
     const isExact = this.#counts !== null && !scope.isStopped;
@@ -221,7 +221,7 @@ export class ScanPass {
     if (scope.isStopped) return false;
     this.#position = { ...this.#position, after };
     if (elapsedMs(this.#savedAt, clock.monotonicNow()) < this.#options.saveIntervalMs) return true;
-    await Promise.all(this.#actions);
+    await this.#actions.drain();
     const state = { cursor: { ...this.#cursor, position: this.#position }, counts: this.#counts };
     await saveScanState(localReplica, state).catch((error: unknown) => this.#recordFailure('usage', error));
     this.#savedAt = clock.monotonicNow();
@@ -236,44 +236,48 @@ export class ScanPass {
     if (isLostVersion(head.current))
       await this.#start('orphans', async () => void (await transactions.restore(name).catch(ignoreLost)));
     const finder = bucket.rules.length > 0 ? new CandidateFinder(bucket.rules, name, lifecycle.getTime()) : null;
+    const candidates: Candidate[] = [];
     for await (const version of versions) {
       if (scope.isStopped) return;
       const amount = measureStoredVersion(name, version);
       this.#count(bucket, amount);
       this.#result.amount = addAmounts(this.#result.amount ?? NO_STORAGE, amount);
       const candidate = finder?.visit(version);
-      if (candidate) await this.#expire(bucket, name, candidate);
+      if (candidate) candidates.push(candidate);
+      if (candidates.length === MAX_CANDIDATES) await this.#expire(bucket, name, candidates.splice(0));
     }
     const marker = finder?.finish();
-    if (marker) await this.#expire(bucket, name, marker);
+    if (marker) candidates.push(marker);
+    if (candidates.length > 0) await this.#expire(bucket, name, candidates);
     this.#result.dueMs = Math.min(this.#result.dueMs, finder?.nextDueMs ?? Infinity);
   }
 
-  #expire(bucket: BucketSummary, name: string, candidate: Candidate): Promise<void> {
-    return this.#start('lifecycle', async () => {
-      const commit = await this.#deps.lifecycle.expire(bucket, name, candidate);
-      if (commit !== null) this.#report.deleted++;
-      const destroyed = commit?.change?.destroyed;
-      if (destroyed) this.#count(bucket, measureStoredVersion(name, destroyed), -1);
-    });
+  async #expire(bucket: BucketSummary, name: string, candidates: readonly Candidate[]): Promise<void> {
+    this.#requireRescan();
+    if (this.#deps.isOutboxCongested(bucket.name))
+      await this.#options.throttle(candidates.length * CONGESTED_EXPIRY_COST);
+    const onDestroyed = (version: Version): void => this.#count(bucket, measureStoredVersion(name, version), -1);
+    await this.#actions.expire({ bucket, name, candidates, onDestroyed });
   }
 
   async #visitUpload(bucket: BucketSummary, upload: Upload): Promise<void> {
     const { lifecycle, staleUploads, uploads } = this.#deps;
     const state = classifyBucketId(bucket, upload.bucketId);
-    const measure = (): Promise<void> =>
-      this.#run('usage', async () => this.#count(bucket, await uploads.measure(upload)));
+    const measure = async (): Promise<void> => this.#count(bucket, await uploads.measure(upload));
     if (state === 'deleted') await this.#start('orphans', () => uploads.abort(upload).catch(ignoreClosedUpload));
     if (state !== 'live') return;
     const isStale = staleUploads.isCandidate(bucket.abortPrefixes, upload);
-    if (!isStale && !lifecycle.isUploadDue(bucket.rules, upload)) return await this.#enqueue(measure);
+    if (!isStale && !lifecycle.isUploadDue(bucket.rules, upload)) {
+      await this.#options.throttle(QUORUM_COST);
+      return await this.#start('usage', measure);
+    }
     await this.#start('lifecycle', async () => {
       let isAborted = false;
       try {
         isAborted = await (isStale ? staleUploads.abort(upload) : lifecycle.abort(upload));
       } finally {
-        if (isAborted) this.#report.aborted++;
-        else await measure();
+        if (isAborted) this.#actions.recordAbort();
+        else await measure().catch((error: unknown) => this.#recordFailure('usage', error));
       }
     });
   }
@@ -285,43 +289,17 @@ export class ScanPass {
   }
 
   #start(job: ScanJob, action: () => Promise<void>): Promise<void> {
-    return this.#enqueue(() => this.#run(job, action));
+    this.#requireRescan();
+    return this.#actions.start(job, this.#position.bucket, action);
   }
 
-  /** Starts an action that never rejects. Resolves when there is room for another. */
-  async #enqueue(action: () => Promise<void>): Promise<void> {
-    // The action may fail, or depend on more than the local records.
+  /** An action may fail, or depend on more than the local records. */
+  #requireRescan(): void {
     this.#result.dueMs = -Infinity;
-    const running: Promise<void> = action().finally(() => this.#actions.delete(running));
-    this.#actions.add(running);
-    if (this.#actions.size >= ACTION_CONCURRENCY) await Promise.race(this.#actions);
-    await this.#options.throttle(QUORUM_COST);
-  }
-
-  async #run(job: ScanJob, action: () => Promise<void>): Promise<void> {
-    try {
-      await action();
-      this.#deps.metrics.recordSuccess(job);
-    } catch (error) {
-      this.#recordFailure(job, error);
-    }
   }
 
   #recordFailure(job: ScanJob, error: unknown): void {
-    this.#deps.metrics.recordFailure(job, this.#position.bucket, error);
-    this.#failures[job]++;
-    if (job !== 'lifecycle') return;
-    this.#report.failed++;
-    this.#report.lastError = String(error);
-  }
-
-  #logReport(): void {
-    const { log } = this.#deps;
-    const { bucket } = this.#position;
-    const { deleted, aborted, failed, lastError } = this.#report;
-    if (deleted + aborted > 0) log.info('Applied lifecycle rules', { bucket, deleted, aborted });
-    if (failed > 0) log.warn('Lifecycle actions failed; the next scan retries', { bucket, failed, lastError });
-    this.#report = { deleted: 0, aborted: 0, failed: 0, lastError: '' };
+    this.#actions.recordFailure(job, this.#position.bucket, error);
   }
 }
 

@@ -3,17 +3,17 @@ import { elapsedMs } from '../../common/domain/instant.ts';
 import type { JobsOptions } from './jobs-options.ts';
 import { ScanPass, type ScanPassDeps, type ScanResults } from './scan-pass.ts';
 import { loadScanState, saveScanState, type ScanCounts, type ScanCursor, type ScanState } from './scan-state.ts';
-import { createThrottle, UNTHROTTLED } from './throttle.ts';
+import { createThrottle, ReadCredit, UNTHROTTLED } from './throttle.ts';
 import type { UsageReports } from './usage-reports.ts';
 
 export interface ScannerDeps extends ScanPassDeps {
   readonly reports: UsageReports;
 }
 
-/** At most 2,560 records per second. */
+/** At most 2,560 records per second, without `ReadCredit`. */
 const THROTTLE_RECORDS = 256;
 const THROTTLE_PAUSE_MS = 100;
-/** The pause after a scan, as a multiple of its duration. */
+/** The pause after a scan that removed little, as a multiple of its duration. */
 const PAUSE_FACTOR = 3;
 const RETRY_DELAY_MS = 10_000;
 const CLOCK_CHECK_INTERVAL_MS = 10_000;
@@ -22,6 +22,7 @@ export class Scanner {
   readonly #deps: ScannerDeps;
   readonly #options: JobsOptions;
   readonly #results: ScanResults = new WeakMap();
+  readonly #credit = new ReadCredit();
   #finishedMs: number | null = null;
 
   constructor(deps: ScannerDeps, options: JobsOptions) {
@@ -54,7 +55,8 @@ export class Scanner {
       const isCounted = await this.#scan(state.cursor.position === null ? this.#createState() : state);
       if (scope.isStopped) return;
       const pauseMs = Math.min(maxScanPauseMs, PAUSE_FACTOR * elapsedMs(startedAt, clock.monotonicNow()));
-      state = await this.#scheduleScan(isCounted ? pauseMs : 0);
+      const isProductive = this.#credit.endScan();
+      state = await this.#scheduleScan(isCounted && !isProductive ? pauseMs : 0);
     }
   }
 
@@ -72,7 +74,12 @@ export class Scanner {
   /** Runs one whole scan without throttling, and publishes the usage. @throws DhtError without a system quorum. */
   async runOnce(): Promise<void> {
     const state = this.#createState();
-    const options = { results: this.#results, throttle: UNTHROTTLED, saveIntervalMs: Infinity };
+    const options = {
+      results: this.#results,
+      throttle: UNTHROTTLED,
+      credit: new ReadCredit(),
+      saveIntervalMs: Infinity,
+    };
     const pass = new ScanPass(this.#deps, options, state);
     const counts = await pass.run();
     if (counts === null || !pass.hasBuckets) return;
@@ -91,7 +98,8 @@ export class Scanner {
   async #scan(state: ScanState): Promise<boolean> {
     const { scope, metrics, reports } = this.#deps;
     const throttle = createThrottle(scope, THROTTLE_RECORDS, THROTTLE_PAUSE_MS);
-    const pass = new ScanPass(this.#deps, { ...this.#options, results: this.#results, throttle }, state);
+    const options = { ...this.#options, results: this.#results, throttle, credit: this.#credit };
+    const pass = new ScanPass(this.#deps, options, state);
     let counts: ScanCounts | null | undefined;
     while (counts === undefined && !scope.isStopped)
       counts = await pass.run().catch(async (error: unknown) => {

@@ -14,7 +14,7 @@ import type { Lifecycle } from './lifecycle.ts';
 
 export interface StaleUploadsDeps {
   readonly registers: Registers;
-  readonly buckets: Pick<Buckets, 'findUncached'>;
+  readonly buckets: Pick<Buckets, 'findLatest'>;
   readonly lifecycle: Pick<Lifecycle, 'abort'>;
   readonly clusterTime: ClusterTime;
 }
@@ -51,7 +51,7 @@ export class StaleUploads {
 
   *#check(upload: Upload, cutoffMs: number): Plan<void> {
     const row = yield* read((key) => key.readUpload(upload.id));
-    const bucket = yield* read(() => this.#deps.buckets.findUncached(upload.bucket));
+    const bucket = yield* read(() => this.#deps.buckets.findLatest(upload.bucket));
     const isStale =
       bucket?.id === upload.bucketId &&
       // The listing of the parts relied on the scan's copy of the flag.

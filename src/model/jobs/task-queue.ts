@@ -9,6 +9,7 @@ import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 
 export interface LanePolicy {
+  readonly concurrency: number;
   /** After this many consecutive failures, the lane backs off. */
   readonly failuresBeforePause: number;
   /** How many tasks may keep running without a slot, so that tasks that hang do not block the waiting ones. */
@@ -27,7 +28,6 @@ export interface QueuedTask {
   readonly run: () => Promise<boolean>;
 }
 
-const LANE_CONCURRENCY = 8;
 const MAX_LANE_LENGTH = 1_000;
 const MAX_QUEUED_TASKS = 20_000;
 const MAX_OVERDUE_TASKS = 128;
@@ -52,10 +52,12 @@ class Lane {
   lastStarted: string | null = null;
   hasRefused = false;
   isOffered = false;
+  /** The lane has been full since it last ran empty. */
+  hasOverflowed = false;
 
   /** A lane that has been failing runs one task at a time, so that timeouts do not use up the job's slots. */
   get hasFreeSlot(): boolean {
-    return this.running.size < (this.pauseMs > 0 ? 1 : LANE_CONCURRENCY);
+    return this.running.size < (this.pauseMs > 0 ? 1 : (this.waiting[0]?.policy.concurrency ?? 0));
   }
 }
 
@@ -63,6 +65,7 @@ export class TaskQueue {
   readonly #clock: Clock;
   readonly #concurrency: number;
   readonly #getShare: () => number;
+  readonly #onStarved: () => void;
   readonly #lanes = new Map<string, Lane>();
   /** The IDs of the waiting and running tasks. */
   readonly #ids = new Set<string>();
@@ -72,11 +75,15 @@ export class TaskQueue {
   #overdue = 0;
   #queued = 0;
 
-  /** @param getShare - The fraction of its concurrency and capacity that the queue may use now. */
-  constructor(clock: Clock, concurrency: number, getShare: () => number) {
+  /**
+   * @param getShare - The fraction of its concurrency and capacity that the queue may use now.
+   * @param onStarved - Called when a healthy lane runs empty although it had to refuse tasks.
+   */
+  constructor(clock: Clock, concurrency: number, getShare: () => number, onStarved: () => void) {
     this.#clock = clock;
     this.#concurrency = concurrency;
     this.#getShare = getShare;
+    this.#onStarved = onStarved;
   }
 
   /** Whether the queue has no tasks, and no lane is backing off. */
@@ -89,6 +96,7 @@ export class TaskQueue {
     this.#lanes.set(task.lane, lane);
     lane.isOffered = true;
     if (this.#ids.has(task.id) || (lane.resumeAfter !== null && compareNames(task.name, lane.resumeAfter) <= 0)) return;
+    lane.hasOverflowed ||= lane.waiting.length >= MAX_LANE_LENGTH;
     lane.hasRefused ||=
       lane.waiting.length >= MAX_LANE_LENGTH || this.#queued >= this.#scale(MAX_QUEUED_TASKS) || this.#isPaused(lane);
     if (lane.hasRefused) return;
@@ -159,6 +167,9 @@ export class TaskQueue {
     if (isOk) lane.pauseMs = 0;
     else if (lane.failures >= task.policy.failuresBeforePause && !this.#isPaused(lane)) this.#pause(lane);
     this.#startTasks(lane);
+    if (!isOk || !lane.hasOverflowed || lane.waiting.length > 0) return;
+    lane.hasOverflowed = false;
+    this.#onStarved();
   }
 
   #pause(lane: Lane): void {

@@ -22,3 +22,36 @@ export function createThrottle(scope: TaskScope, budget: number, pauseMs: number
     await scope.wait(delayMs);
   };
 }
+
+/** The cost that each removal pays for. Under a retention of 30 days, a daily scan reads 30 records for each. */
+const CREDIT_PER_REMOVAL = 64;
+const CREDIT_SPEEDUP = 16;
+
+/** Speeds up the reads of a scan in proportion to what it removes, so that its throttle does not limit expiry. */
+export class ReadCredit {
+  #balance = 0;
+  #earned = 0;
+  #spent = 0;
+
+  earn(removals: number): void {
+    this.#balance += removals * CREDIT_PER_REMOVAL;
+    this.#earned += removals * CREDIT_PER_REMOVAL;
+  }
+
+  discount(throttle: Throttle): Throttle {
+    return (cost, pausesNow) => {
+      const covered = Math.min(cost, this.#balance);
+      this.#balance -= covered;
+      this.#spent += cost;
+      return throttle(cost - covered + covered / CREDIT_SPEEDUP, pausesNow);
+    };
+  }
+
+  /** Returns whether the scan paid for all its reads. The next one inherits its credit, to reach its first removal. */
+  endScan(): boolean {
+    const isPaid = this.#earned > this.#spent;
+    this.#balance = Math.min(this.#balance, this.#earned);
+    this.#earned = this.#spent = 0;
+    return isPaid;
+  }
+}

@@ -4,6 +4,7 @@
  */
 import { getPrefixUpperBound } from '../../common/domain/registers/name-order.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
+import type { ActionPacer } from '../../common/pacing/action-pacer.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import { getBucketName } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
@@ -14,7 +15,7 @@ import type { Seq } from '../records/seq.ts';
 import { KeyRegisters } from '../transaction/key-registers.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import { GARBAGE_RETENTION_MS } from '../uploads/download-leases.ts';
-import type { UploadCollector } from '../uploads/upload-collector.ts';
+import { DELETE_CONCURRENCY, type UploadCollector } from '../uploads/upload-collector.ts';
 import { findRowUpload, UPLOAD_TABLES } from '../uploads/upload-records.ts';
 import type { JobMetrics } from './job-metrics.ts';
 import type { OutboxBacklog } from './outbox-backlog.ts';
@@ -48,19 +49,21 @@ export function createKeyWork(deps: KeyWorkDeps): WorkSource {
 }
 
 /** Uploads, parts and manifests. */
-export function createUploadWork(collector: UploadCollector, metrics: JobMetrics): WorkSource {
+export function createUploadWork(collector: UploadCollector, pacer: ActionPacer, metrics: JobMetrics): WorkSource {
   const describe = (name: string): Promise<Work> => {
+    const upload = findRowUpload(name);
+    const operations = upload?.table === 'upload' ? DELETE_CONCURRENCY : 1;
     const run = async (): Promise<number | null> => {
-      const { dueInMs, freedBytes } = await collector.collect(name);
+      const { dueInMs, freedBytes } = await pacer.run(() => collector.collect(name), operations);
       metrics.recordFreed(freedBytes);
       return dueInMs;
     };
-    const bucket = getBucketName(findRowUpload(name)?.name ?? '');
+    const bucket = getBucketName(upload?.name ?? '');
     return Promise.resolve({ tasks: [{ job: 'gc', bucket, id: name, delayMs: WRITER_DELAY_MS, run }], events: 0 });
   };
   const ranges = UPLOAD_TABLES.map(getTableRange).sort(([a], [b]) => (a < b ? -1 : 1));
   // Without a record of when garbage is due, every sweep would ask a quorum again.
-  return { concurrency: { gc: 16 }, ranges, untrackedDelayMs: GARBAGE_RETENTION_MS, describe };
+  return { concurrency: { gc: 256 }, ranges, untrackedDelayMs: GARBAGE_RETENTION_MS, describe };
 }
 
 async function describeKeyWork(deps: KeyWorkDeps, name: string): Promise<Work> {

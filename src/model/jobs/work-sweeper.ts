@@ -89,15 +89,19 @@ const MAX_RETRY_DELAY_MS = 60_000;
 const MAX_ROUNDS = 32;
 /** Any more queues divide the limits of this many, which bounds a node's connections and memory. */
 const MAX_FULL_QUEUES = 4;
+/** A backlog of this fraction of the event limit, or of the tracked items, is congestion. */
+const CONGESTED_FRACTION = 1 / 4;
 /** Each bucket has its own lanes. Source: protocol#outbox, "Stuck deliveries". */
 const LANE_POLICIES = {
   // A few failures in a row are normal while some token ranges lack a quorum.
-  internal: { failuresBeforePause: 4, maxOverdue: 0 },
+  internal: { concurrency: 8, failuresBeforePause: 4, maxOverdue: 0 },
+  // An ActionPacer decides how many of these run.
+  paced: { concurrency: 128, failuresBeforePause: 4, maxOverdue: 0 },
   // No number of failures proves that a consumer would reject the next key, so every change gets one attempt.
-  first: { failuresBeforePause: Infinity, maxOverdue: 96 },
+  first: { concurrency: 8, failuresBeforePause: Infinity, maxOverdue: 96 },
   // Each round continues with the next keys, so that those that still fail after an outage cannot block the rest.
-  retry: { failuresBeforePause: 16, maxOverdue: 16 },
-  stuck: { failuresBeforePause: Infinity, maxOverdue: 0 },
+  retry: { concurrency: 8, failuresBeforePause: 16, maxOverdue: 16 },
+  stuck: { concurrency: 8, failuresBeforePause: Infinity, maxOverdue: 0 },
 } satisfies Record<string, LanePolicy>;
 
 export class WorkSweeper {
@@ -116,6 +120,9 @@ export class WorkSweeper {
   #events = new Map<string, number>();
   #stuckCount = 0;
   #sweptStuckCount = 0;
+  /** By bucket: the backlog of the last sweep, plus the deliveries that have been announced since. */
+  #expected = new Map<string, number>();
+  #starvation = Promise.withResolvers<true>();
 
   constructor(deps: WorkSweeperDeps, source: WorkSource, options: JobsOptions) {
     this.#deps = deps;
@@ -134,12 +141,26 @@ export class WorkSweeper {
     return this.#sweptStuckCount;
   }
 
+  /** Announces a delivery. A sweep may not end, and so count nothing, while deliveries arise ahead of it. */
+  expectDelivery(bucket: string): void {
+    this.#expected.set(bucket, (this.#expected.get(bucket) ?? 0) + 1);
+  }
+
+  /** Whether background jobs should add fewer deliveries to the bucket's backlog in this node's own ranges. */
+  isCongested(bucket: string): boolean {
+    const { maxBacklogEvents, maxTrackedItems } = this.#options;
+    return (this.#expected.get(bucket) ?? 0) > CONGESTED_FRACTION * Math.min(maxBacklogEvents, maxTrackedItems);
+  }
+
   /** Sweeps until the scope stops. */
   start(): void {
     const { scope } = this.#deps;
     scope.every(this.#options.pollIntervalMs, 'work-sweep', async () => {
+      this.#starvation = Promise.withResolvers();
       await this.#sweep();
-      return await this.#waitWhileIdle();
+      // Otherwise a bucket could not exceed one full lane of tasks per interval.
+      await scope.withTimeout(this.#starvation.promise, await this.#waitWhileIdle());
+      return 0;
     });
     scope.onStop(() => this.#queues.forEach((queue) => queue.clear()));
   }
@@ -197,6 +218,9 @@ export class WorkSweeper {
     for (const job of Object.keys(this.#source.concurrency) as WorkJob[])
       this.#deps.metrics.setBacklog(job, this.#backlogs.get(job) ?? { items: 0, ageMs: 0 });
     this.#sweptDeliveries = this.#deliveries;
+    this.#expected = new Map(this.#events);
+    for (const [bucket, { items }] of this.#deliveries.values().flatMap((buckets) => buckets))
+      this.#expected.set(bucket, Math.max(items, this.#expected.get(bucket) ?? 0));
     this.#sweptStuckCount = this.#stuckCount;
     void this.#source.onEvents?.(this.#events);
   }
@@ -244,8 +268,9 @@ export class WorkSweeper {
   #getQueue({ job, subscription = '' }: Task): TaskQueue {
     const key = `${job}/${subscription}`;
     const getShare = (): number => (subscription === '' ? 1 : Math.min(1, MAX_FULL_QUEUES / this.#queues.size));
+    const onStarved = (): void => this.#starvation.resolve(true);
     const queue =
-      this.#queues.get(key) ?? new TaskQueue(this.#deps.clock, this.#source.concurrency[job] ?? 1, getShare);
+      this.#queues.get(key) ?? new TaskQueue(this.#deps.clock, this.#source.concurrency[job] ?? 1, getShare, onStarved);
     this.#queues.set(key, queue);
     return queue;
   }
@@ -328,6 +353,7 @@ export class WorkSweeper {
 /** @param isTracked - False if earlier attempts would have been forgotten. */
 function selectLane({ task, attempts, isStuck }: Schedule, isTracked: boolean): keyof typeof LANE_POLICIES {
   if (isStuck) return 'stuck';
+  if (task.job === 'gc') return 'paced';
   if (task.subscription === undefined) return 'internal';
   return attempts === 0 && isTracked ? 'first' : 'retry';
 }

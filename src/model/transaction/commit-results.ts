@@ -8,7 +8,7 @@ import { isLostVersion } from '../records/lost-versions.ts';
 import type { MarkerDraft, ObjectDraft, Version } from '../records/object-version.ts';
 import { measureMetadata } from '../records/record-codec.ts';
 import { assignIdentity } from './next-head.ts';
-import type { ImportedIdentity } from './plans.ts';
+import { listDestroyed, type ImportedIdentity } from './plans.ts';
 import type { Commit, Transactions } from './transaction.ts';
 
 /** Approximate bytes that a record takes besides its name and metadata. */
@@ -89,13 +89,15 @@ async function settleAfter<T>(
 }
 
 /**
- * Credits the version that a commit destroyed to its bucket's quota.
+ * Credits the versions that a commit destroyed to their bucket's quota.
  *
- * @param keptBytes - Its data that the new version took over without reserving it.
+ * @param keptBytes - The data that the new version took over without reserving it.
  */
 export function releaseDestroyed(quotas: Quotas, name: string, commit: Commit | null, keptBytes = 0): void {
-  const version = commit?.change?.destroyed;
-  if (!version || isLostVersion(version) || commit.bucket.quota === null) return;
-  const object = version.kind === 'object' ? version : null;
-  quotas.release(commit.bucket, measureVersion(name, (object?.content.size ?? 0) - keptBytes, object));
+  if (commit === null || commit.bucket.quota === null) return;
+  for (const version of listDestroyed(commit.change)) {
+    if (isLostVersion(version)) continue;
+    const object = version.kind === 'object' ? version : null;
+    quotas.release(commit.bucket, measureVersion(name, (object?.content.size ?? 0) - keptBytes, object));
+  }
 }

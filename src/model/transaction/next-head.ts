@@ -139,16 +139,20 @@ function recordCompletion(change: PendingChange, { seq, id, prev, modifiedMs }: 
   return { ...change, set: { ...change.set, completion: { seq, id, prev, modifiedMs } } };
 }
 
-function publish(head: Head, bucket: Bucket, name: string, event: ChangeEvent): Head {
+/** Returns the IDs of the subscriptions that receive an event of this type. @param name - The key's full name. */
+export function listEventSubscriptions(bucket: Bucket, name: string, type: EventType): string[] {
   const key = name.slice(bucket.name.length + 1);
-  const subscriptions: string[] = [];
-  const dirty = { ...head.dirty };
-  for (const { id, kind } of bucket.subscriptions) {
+  return bucket.subscriptions.flatMap(({ id, kind }) => {
+    if (kind === 'latest-state') return [];
     const webhook = getTargetId(id);
-    if (kind === 'latest-state') dirty[id] = event.seq;
-    else if (webhook === null || findNotificationRule(bucket, webhook, key, event.type) !== null)
-      subscriptions.push(id);
-  }
+    return webhook === null || findNotificationRule(bucket, webhook, key, type) !== null ? [id] : [];
+  });
+}
+
+function publish(head: Head, bucket: Bucket, name: string, event: ChangeEvent): Head {
+  const subscriptions = listEventSubscriptions(bucket, name, event.type);
+  const dirty = { ...head.dirty };
+  for (const { id, kind } of bucket.subscriptions) if (kind === 'latest-state') dirty[id] = event.seq;
   const events = subscriptions.length === 0 ? head.events : [...head.events, { ...event, subscriptions }];
   return { ...head, events, dirty };
 }

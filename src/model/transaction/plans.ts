@@ -68,6 +68,8 @@ export interface Change {
   readonly archives: boolean;
   readonly pending: readonly PendingChange[];
   readonly destroyed: Version | null;
+  /** See `planDeleteNoncurrent`. */
+  readonly destroyedBatch?: readonly Version[];
   /** The existing version that an event about this change describes. */
   readonly subject: Version | null;
 }
@@ -167,6 +169,24 @@ export function* planDeleteVersion(
   const version = prev === null ? null : yield* read((key) => key.readNewestVersion(prev, head.nullSeq));
   if (version === null) return { ...change, current: { kind: 'none' }, body: 'none' };
   return { ...change, current: { kind: 'promoted', version }, body: locateBody(head, version) };
+}
+
+/**
+ * Permanently deletes several noncurrent versions, or none. A commit has room for one event, so the caller must ensure
+ * that no subscription needs an event for each.
+ *
+ * @param victims - Read by the same plan. None may be the null version, whose deletion the head tracks.
+ */
+export function* planDeleteNoncurrent(context: PlanContext, victims: readonly Version[]): Plan<Change> {
+  const refs = new ReferenceChanges(context.head);
+  const rows: PendingChange[] = [];
+  for (const version of victims) rows.push(...(yield* destroy(context, version, refs, 'none')));
+  const subject = victims[0] ?? null;
+  return { ...NO_CHANGE, pending: rows.concat(refs.toPending()), destroyedBatch: victims, subject };
+}
+
+export function listDestroyed(change: Change | null): readonly Version[] {
+  return change?.destroyedBatch ?? (change?.destroyed ? [change.destroyed] : []);
 }
 
 /** Changes the tags, ACL, retention or legal hold of a version. Changes nothing for a delete marker. */

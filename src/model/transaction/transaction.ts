@@ -230,8 +230,10 @@ class Transaction {
     const { changeFeed } = this.#deps;
     const { name, event: source } = this.#request;
     if (change === null || source === null || changeFeed?.isRecording(bucket) !== true) return;
-    const event = describeChange(bucket, change, source, { ballot, nowMs });
-    if (event !== null) changeFeed.record(bucket, { key: name.slice(bucket.name.length + 1), event });
+    for (const subject of change.destroyedBatch ?? [change.subject]) {
+      const event = describeChange(bucket, { ...change, subject }, source, { ballot, nowMs });
+      if (event !== null) changeFeed.record(bucket, { key: name.slice(bucket.name.length + 1), event });
+    }
   }
 
   async #commit(onConflict: () => Promise<void>): Promise<Commit | null> {

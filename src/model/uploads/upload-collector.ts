@@ -51,7 +51,7 @@ export interface CollectionResult {
 }
 
 const PROBE_INTERVAL_MS = 10_000;
-const DELETE_CONCURRENCY = 16;
+export const DELETE_CONCURRENCY = 16;
 const DONE: CollectionResult = { dueInMs: null, freedBytes: 0 };
 
 export class UploadCollector {

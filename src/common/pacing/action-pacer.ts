@@ -1,0 +1,175 @@
+/**
+ * An adaptive concurrency limit that gives background writes the capacity that clients leave.
+ *
+ * Each period begins with a probe at the minimum concurrency, and the rest of it is compared with that probe. Clients
+ * that leave spare capacity send at the same rate in both, so the limit grows. Clients that saturate the CPU, a disk or
+ * the network are faster during the probe, so it shrinks. It also shrinks if the actions themselves only queue up.
+ *
+ * Periods follow the wall clock, so that the nodes of a cluster probe at the same time.
+ */
+import { elapsedMs } from '../domain/instant.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { TaskScope } from './task-scope.ts';
+
+export interface ActionPacerDeps {
+  readonly clock: Clock;
+  readonly scope: TaskScope;
+  /** Returns the number of client requests that this node has received so far. */
+  readonly countRequests: () => number;
+  /** Returns the concurrency that the actions get under any load. */
+  readonly getMinConcurrency: () => number;
+}
+
+/** Not a whole second, so that a client that sends once a second does not hit every probe. */
+const PERIOD_MS = 900;
+const PROBE_MS = 180;
+/** Group commit shares an fsync among all actions, so a slow disk needs many. */
+const MAX_CONCURRENCY = 512;
+/** Leaves most of the coordinator's operation slots to clients. */
+const MAX_OPERATIONS = 1_024;
+/** The fraction of their request rate that clients may lose. */
+const MAX_CLIENT_LOSS = 0.1;
+const MAX_LATENCY_FACTOR = 3;
+/** The largest factor by which one period changes the limit. */
+const MAX_STEP = 2;
+/** After this long without actions, the load may be a different one. */
+const RESET_AFTER_MS = 30_000;
+
+interface Traffic {
+  readonly requests: number;
+  readonly durationMs: number;
+}
+
+export class ActionPacer {
+  readonly #deps: ActionPacerDeps;
+  readonly #waiters: { readonly operations: number; readonly start: () => void }[] = [];
+  readonly #roomWaiters: (() => void)[] = [];
+  /** Of the actions that started at the minimum concurrency, and above it. */
+  readonly #baseLatency = new GeometricMean();
+  readonly #latency = new GeometricMean();
+  #baseMs: number | null = null;
+  #minLimit = 1;
+  #limit = 1;
+  #running = 0;
+  #operations = 0;
+  #isProbing = false;
+  /** An action has had to wait since the last probe. */
+  #isLimiting = false;
+  #isControlling = false;
+  /** Monotonic milliseconds. */
+  #activeAt = -Infinity;
+
+  constructor(deps: ActionPacerDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Runs the action when a slot is free, in FIFO order. The caller must bound the number of waiting actions.
+   *
+   * @param operations - How many register operations the action may have in flight at once.
+   * @throws Whatever the action throws, or Error if the scope stops before it starts.
+   */
+  async run<T>(action: () => Promise<T>, operations = 1): Promise<T> {
+    const { clock, scope } = this.#deps;
+    if (!this.#isControlling) scope.run('action-pacing', () => this.#control());
+    await new Promise<void>((start) => {
+      this.#waiters.push({ operations, start });
+      this.#dispatch();
+    });
+    const latency = this.#getLimit() > this.#minLimit ? this.#latency : this.#baseLatency;
+    const startedAt = clock.monotonicNow();
+    try {
+      if (scope.isStopped) throw new Error('The node is stopping.');
+      return await action();
+    } finally {
+      this.#activeAt = clock.monotonicNow();
+      latency.add(this.#activeAt - startedAt);
+      this.#running--;
+      this.#operations -= operations;
+      this.#dispatch();
+    }
+  }
+
+  /** Resolves once no action is waiting for a slot. */
+  async waitForRoom(): Promise<void> {
+    if (this.#waiters.length > 0) await new Promise<void>((resolve) => void this.#roomWaiters.push(resolve));
+  }
+
+  #getLimit(): number {
+    return this.#isProbing ? this.#minLimit : this.#limit;
+  }
+
+  #dispatch(): void {
+    while (this.#running < this.#getLimit() && this.#operations < MAX_OPERATIONS) {
+      const waiter = this.#waiters.shift();
+      if (waiter === undefined) break;
+      this.#running++;
+      this.#operations += waiter.operations;
+      waiter.start();
+    }
+    if (this.#waiters.length > 0) this.#isLimiting = true;
+    else for (const resolve of this.#roomWaiters.splice(0)) resolve();
+  }
+
+  /** Ends with the actions, so that an idle node has no timer. */
+  async #control(): Promise<void> {
+    const { clock, scope, getMinConcurrency } = this.#deps;
+    const getIdleMs = (): number => (this.#running > 0 ? 0 : clock.monotonicNow() - this.#activeAt);
+    const getRestMs = (): number => PERIOD_MS - (clock.wallNow() % PERIOD_MS);
+    this.#isControlling = true;
+    this.#minLimit = getMinConcurrency();
+    if (getIdleMs() >= RESET_AFTER_MS) this.#limit = this.#minLimit;
+    await scope.wait(getRestMs());
+    while (!scope.isStopped && getIdleMs() < PERIOD_MS) {
+      const probe = await this.#runPhase(true, PROBE_MS);
+      this.#adjust(estimateLoss(probe, await this.#runPhase(false, getRestMs())));
+    }
+    this.#isControlling = false;
+  }
+
+  async #runPhase(isProbing: boolean, durationMs: number): Promise<Traffic> {
+    const { clock, scope, countRequests } = this.#deps;
+    const [startedAt, before] = [clock.monotonicNow(), countRequests()];
+    this.#isProbing = isProbing;
+    this.#isLimiting = false;
+    this.#dispatch();
+    await scope.wait(durationMs);
+    return { requests: countRequests() - before, durationMs: Math.max(1, elapsedMs(startedAt, clock.monotonicNow())) };
+  }
+
+  #adjust(clientLoss: number): void {
+    // Actions that outlast a probe leave no slot for a new measurement.
+    this.#baseMs = this.#baseLatency.take() ?? this.#baseMs;
+    const latencyMs = this.#latency.take();
+    const slowdown = latencyMs === null ? 1 : latencyMs / (this.#baseMs ?? latencyMs);
+    const maxFactor = this.#isLimiting ? MAX_STEP : 1;
+    const factor = Math.min(maxFactor, MAX_CLIENT_LOSS / clientLoss, MAX_LATENCY_FACTOR / slowdown);
+    const limit = Math.round(this.#limit * Math.max(1 / MAX_STEP, factor));
+    this.#limit = Math.max(this.#minLimit, Math.min(MAX_CONCURRENCY, limit));
+  }
+}
+
+/** Returns the fraction by which the request rate fell after the probe, beyond one standard deviation of its count. */
+function estimateLoss(probe: Traffic, rest: Traffic): number {
+  const expected = ((probe.requests - Math.sqrt(probe.requests)) * rest.durationMs) / probe.durationMs;
+  return expected > rest.requests ? 1 - rest.requests / expected : 0;
+}
+
+/** Unlike in an arithmetic mean, a few timeouts do not outweigh all other samples. */
+class GeometricMean {
+  #logSum = 0;
+  #count = 0;
+
+  /** Durations below a millisecond count as one. */
+  add(durationMs: number): void {
+    this.#logSum += Math.log(Math.max(1, durationMs));
+    this.#count++;
+  }
+
+  /** Returns the mean of the samples since the last call, or null if there are none. */
+  take(): number | null {
+    const mean = this.#count === 0 ? null : Math.exp(this.#logSum / this.#count);
+    this.#logSum = this.#count = 0;
+    return mean;
+  }
+}
