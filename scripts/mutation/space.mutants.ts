@@ -2,6 +2,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const SIMULATION = 'test/simulation/cluster/replication/body-sweeper.slow.test.ts';
+const SHRINK = 'test/unit/storage/log/shrink.test.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
@@ -85,6 +86,19 @@ export const MUTANTS: readonly Mutant[] = [
     'src/storage/log/log-maintenance.ts',
     ['test/simulation/cluster/environment/full-volume.slow.test.ts'],
     [['pressure compacts only sparse segments', 'RECLAIM_LIVE_FRACTION = 0.97', 'RECLAIM_LIVE_FRACTION = 0.5']],
+  ),
+  ...createMutants(
+    'src/storage/log/compaction-debt.ts',
+    [SHRINK],
+    [
+      ['a few deletes compact all garbage', 'Math.min(this.#garbageBytes, this.#allowanceBytes)', 'this.#garbageBytes'],
+      ['a smaller overwrite returns no deleted bytes', 'ALLOWANCE_FACTOR = 3', 'ALLOWANCE_FACTOR = 1'],
+    ],
+  ),
+  ...createMutants(
+    'src/storage/checkpoint/checkpoint-reader.ts',
+    [SHRINK],
+    [['a restart forgets the deleted bytes', 'target?.state.debt.load(parsed.header.debt);', '']],
   ),
   ...createMutants(
     'src/storage/volume/space-guard.ts',

@@ -20,6 +20,7 @@ import { formatCheckpointName, isUnfinishedCheckpoint, parseCheckpointName } fro
 import { readCheckpoint, type LoadedCheckpoint } from './checkpoint/checkpoint-reader.ts';
 import type { Checkpoint } from './checkpoint/checkpoint-writer.ts';
 import type { LogEnd } from './log/write-ahead-log.ts';
+import { formatSegmentName } from './log/log-format.ts';
 import { recoverLog, type BatchBytes, type LogCorruption } from './log/log-recovery.ts';
 import { LogSegments } from './log/log-segments.ts';
 import { SegmentUsage } from './log/segment-usage.ts';
@@ -102,7 +103,10 @@ export async function recoverStore(
       clock.monotonicNow(),
     );
     if (readResult.kind === 'unsupported-version') return readResult;
-    if (readResult.kind === 'valid') return replayLog(deps, options, createPlan(state, readResult));
+    if (readResult.kind === 'valid') {
+      deductRemovedSegments(state, readResult, new Set(names));
+      return replayLog(deps, options, createPlan(state, readResult));
+    }
     corruption ??= { ...readResult, file };
     log.error('Unreadable checkpoint; falling back to an older one and a longer log replay', {
       file,
@@ -116,6 +120,12 @@ export async function recoverStore(
     ...corruption,
     detail: `${corruption.detail}; full log replay also failed: ${outcome.file}: ${outcome.detail}`,
   };
+}
+
+/** A checkpoint's compaction debt predates the removal of the segments that it made obsolete. */
+function deductRemovedSegments(state: StoreState, checkpoint: LoadedCheckpoint, fileNames: ReadonlySet<string>): void {
+  for (const { number, position, end } of checkpoint.segments)
+    if (!fileNames.has(formatSegmentName(number))) state.debt.onSegmentRemoved(end - position);
 }
 
 interface ReplayPlan {

@@ -35,6 +35,7 @@ import { createBodyFilter, readEntryIds, visitLogPositions, type IndexEntry } fr
 import { KeyIndex, type ReplacedEntry } from './index/key-index.ts';
 import { computeObjectKey, objectKey } from '../common/domain/cluster/hasher.ts';
 import type { AppendResult } from './log/write-ahead-log.ts';
+import { CompactionDebt } from './log/compaction-debt.ts';
 import { BODY_IN_FILE } from './log/log-format.ts';
 import type { LogRecord } from './log/log-record.ts';
 import { NameIndex, type NamedKey } from './index/name-index.ts';
@@ -85,6 +86,7 @@ export class StoreState {
   readonly index: KeyIndex;
   readonly watermarks = new WatermarkMap();
   readonly node = new NodeState();
+  readonly debt = new CompactionDebt();
   readonly names: NameIndex;
   readonly work: WorkIndex;
   readonly #stagedBodies: StagedBodies;
@@ -155,9 +157,11 @@ export class StoreState {
         return;
       case 'move-record':
         this.index.moveRecord(record.key, record.from, at.recordAt, at.recordBytes);
+        this.debt.onCopied(at.recordBytes);
         return;
       case 'move-body':
         this.#moveBody(record, at.bodyAt);
+        this.debt.onCopied(at.recordBytes + bodyBytes);
         return;
       case 'stage':
         this.#stagedBodies.add(record.key, record.bodyId, { at: at.bodyAt, size: bodyBytes }, now);
@@ -602,13 +606,14 @@ export class StoreState {
     const missingShard = findMissingShard(body, shard);
     const bodyAt = body === null || missingShard !== undefined ? 0 : storedAt;
     const hasWork = value.kind === 'object' && value.hasWork === true;
+    const previous = this.index.find(key);
     // A lost record leaves the corrupt one that it stands for in place, because that may become readable again.
-    const current = record.kind === 'accept' && isLostRecord(value) ? this.index.find(key) : null;
+    const current = record.kind === 'accept' && isLostRecord(value) ? previous : null;
     const isSameVersion =
       current?.bodyId === body?.bodyId && equalBallots(current?.version ?? ZERO_BALLOT, value.version);
     const { recordAt, recordBytes } = current !== null && isSameVersion ? current : at;
     const recordPin = this.#buildRecordPin(record);
-    const replaced = this.index.setAccepted(key, {
+    const entry = {
       accepted,
       version: value.version,
       kind: value.kind,
@@ -620,7 +625,9 @@ export class StoreState {
       shard: missingShard ?? shard,
       hasWork,
       isHidden: value.kind === 'object' && value.isHidden === true,
-    });
+    };
+    const replaced = this.index.setAccepted(key, entry);
+    this.debt.onEntryReplaced(previous, entry);
     if (!replaced.wasAccepted) this.names.add(record.name, key, objectKey(record.name, this.#keyBits));
     if (hasWork && !replaced.hadWork) this.work.add(record.name, key, objectKey(record.name, this.#keyBits));
     if (!hasWork && replaced.hadWork) this.work.onWorkCleared();
@@ -679,6 +686,7 @@ export class StoreState {
   #removeEntry(key: ObjectKey): ReplacedEntry {
     // A restore would resurrect them, because the record that has replaced them is gone.
     this.#stagedBodies.dropPinnedRecords(key);
+    this.debt.onEntryRemoved(this.index.find(key));
     const removed = this.index.remove(key);
     if (removed.hadWork) this.work.onWorkCleared();
     return removed;

@@ -120,7 +120,12 @@ export const NODE_TUNING: NodeTuning = {
     stagedBodiesMax: 100_000,
     // Suits a 1 GiB container. Production derives the value from the settings.
     indexBytesMax: 512 * 1024 * 1024,
-    maintenance: { checkpointBytes: 256 * 1024 * 1024, minLiveFraction: 0.5, bytesPerSecond: 64 * 1024 * 1024 },
+    maintenance: {
+      checkpointBytes: 256 * 1024 * 1024,
+      minLiveFraction: 0.5,
+      bytesPerSecond: 64 * 1024 * 1024,
+      settleMs: 15_000,
+    },
     space: {
       sampleMs: 2_000,
       // The ballast is a preallocated file that is released so that deletes can be logged on a full volume.

@@ -3,7 +3,8 @@
  * Field sizes are in bytes.
  *
  *   file        = header (64) block*                    the last block has type `end`
- *   header      = magic 8 | crc 4 | version 4 | key bits 4 | log position 8 | sequence 8 | nodeId 16 | zeros 12
+ *   header      = magic 8 | crc 4 | version 4 | key bits 4 | log position 8 | sequence 8 | nodeId 16 | debt
+ *   debt        = garbage bytes 6 | allowance bytes 6   see compaction-debt.ts; zeros up to release 0.5.0
  *   block       = crc 4 | type 1 | payload length 4 | payload
  *
  *   records     = (type 1 | length 4 | log record)*     node state and the pins of shards, as log records
@@ -31,6 +32,7 @@
 import { crc32 } from '../../common/encoding/crc32.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import type { DebtSnapshot } from '../log/compaction-debt.ts';
 
 export const CHECKPOINT_FORMAT_VERSION = 3;
 export const CHECKPOINT_HEADER_BYTES = 64;
@@ -42,6 +44,8 @@ export const CHECKPOINT_BLOCK_BYTES = 256 * 1024;
 
 const MAGIC = Buffer.from('dhtckpt\n', 'latin1');
 const CRC_DATA_OFFSET = 12;
+const DEBT_OFFSET = 52;
+const DEBT_FIELD_BYTES = 6;
 
 export type BlockKind =
   | 'records'
@@ -78,6 +82,7 @@ export interface CheckpointHeader {
   readonly position: number;
   readonly sequence: number;
   readonly nodeId: string;
+  readonly debt: DebtSnapshot;
 }
 
 export type CheckpointHeaderOutcome =
@@ -94,8 +99,10 @@ export function encodeCheckpointHeader(header: CheckpointHeader, salt: Buffer): 
   writer.u64(header.position);
   writer.u64(header.sequence);
   writer.hex(header.nodeId, 16);
-  writer.u64(0);
-  writer.u32(0);
+  const debt = Buffer.alloc(2 * DEBT_FIELD_BYTES);
+  debt.writeUIntBE(header.debt.garbageBytes, 0, DEBT_FIELD_BYTES);
+  debt.writeUIntBE(header.debt.allowanceBytes, DEBT_FIELD_BYTES, DEBT_FIELD_BYTES);
+  writer.raw(debt);
   writer.patchU32(CRC_DATA_OFFSET - 4, crc32(writer.view(CRC_DATA_OFFSET), crc32(salt)));
   return writer.finish();
 }
@@ -110,9 +117,13 @@ export function parseCheckpointHeader(bytes: Buffer, salt: Buffer): CheckpointHe
   const reader = new BinaryReader(bytes, CRC_DATA_OFFSET, CHECKPOINT_HEADER_BYTES);
   const version = reader.u32();
   if (version > CHECKPOINT_FORMAT_VERSION) return { kind: 'unsupported-version', version };
+  const debt = {
+    garbageBytes: bytes.readUIntBE(DEBT_OFFSET, DEBT_FIELD_BYTES),
+    allowanceBytes: bytes.readUIntBE(DEBT_OFFSET + DEBT_FIELD_BYTES, DEBT_FIELD_BYTES),
+  };
   return {
     kind: 'header',
-    header: { keyBits: reader.u32(), position: reader.u64(), sequence: reader.u64(), nodeId: reader.hex(16) },
+    header: { keyBits: reader.u32(), position: reader.u64(), sequence: reader.u64(), nodeId: reader.hex(16), debt },
   };
 }
 

@@ -118,6 +118,7 @@ async function readBlocks(
   const { position, sequence } = parsed.header;
   if (parsed.header.keyBits !== keyBits)
     return { kind: 'corrupt', offset: 0, detail: 'the checkpoint belongs to another store' };
+  target?.state.debt.load(parsed.header.debt);
   const segments: SegmentExtent[] = [];
   let offset = CHECKPOINT_HEADER_BYTES;
   for (let blockCount = 0; ; blockCount++) {

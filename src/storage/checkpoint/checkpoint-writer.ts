@@ -33,6 +33,7 @@ import { IndexSnapshot } from '../index/index-snapshot.ts';
 import { COMPACT_FORMAT, FULL_FORMAT, type BucketEntries } from '../index/entry-format.ts';
 import type { NameIndex } from '../index/name-index.ts';
 import type { WriteAheadLog, LogBoundary } from '../log/write-ahead-log.ts';
+import type { DebtSnapshot } from '../log/compaction-debt.ts';
 import { encodeBodyPosition } from '../log/log-format.ts';
 import { getRecordTypeNumber, writeLogRecord, type LogRecord } from '../log/log-record.ts';
 import { SegmentUsage } from '../log/segment-usage.ts';
@@ -93,6 +94,7 @@ class CheckpointWriter {
   readonly #deps: CheckpointWriterDeps;
   readonly #options: CheckpointWriterOptions;
   readonly #boundary: LogBoundary;
+  readonly #debt: DebtSnapshot;
   readonly usage: SegmentUsage;
   readonly #index: IndexSnapshot;
   readonly #records: readonly LogRecord[];
@@ -113,6 +115,7 @@ class CheckpointWriter {
     this.#deps = deps;
     this.#options = options;
     this.#boundary = { position: boundary.position, sequence: boundary.sequence };
+    this.#debt = state.debt.snapshot();
     this.usage = new SegmentUsage(log.segments);
     const pins = state.snapshotPins();
     this.#records = [...state.node.toLogRecords(), ...pins.filter(({ shard }) => shard !== undefined)];
@@ -137,7 +140,7 @@ class CheckpointWriter {
     try {
       await removeIfExists(disk, tempPath);
       file = await disk.open(tempPath, 'create');
-      await file.write(0, [encodeCheckpointHeader({ keyBits, position, sequence, nodeId }, salt)]);
+      await file.write(0, [encodeCheckpointHeader({ keyBits, position, sequence, nodeId, debt: this.#debt }, salt)]);
       this.#writtenBytes = CHECKPOINT_HEADER_BYTES;
       await this.#writeBlocks(file);
       await file.sync();

@@ -139,8 +139,9 @@ class Compaction {
       visitLogPositions(entries, (recordAt, recordBytes, bodyAt, bodyBytes, entryAt) => {
         if (this.#findSegment(recordAt) === null && this.#findSegment(bodyAt) === null) return;
         const { key, bodyId } = readEntryIds(bucket, entries, entryAt);
-        this.#addLiveItem(recordAt, recordBytes, key, null);
+        // An index entry has the compact format only if the body precedes the record.
         this.#addLiveItem(bodyAt, bodyBytes, key, bodyId);
+        this.#addLiveItem(recordAt, recordBytes, key, null);
         costBytes += LIVE_ENTRY_COST_BYTES;
       });
       costBytes += entries.bytes.length / SCAN_COST_DIVISOR;

@@ -11,15 +11,18 @@
  * protect client I/O, unless the log has become oversized. Shutdown aborts the round and writes a final checkpoint if
  * that would clearly speed up the next startup.
  *
+ * Deletes barely grow the log, so a *shrink round* starts once they have subsided (shrink-policy.ts). It compacts until
+ * the deleted bytes are returned (compaction-debt.ts). No timer runs while there are none to return.
+ *
  * A nearly full volume rejects client writes, so its log would never grow by `checkpointBytes`, and deleted inline
  * bodies would stay forever. Under such pressure, rounds also start after any growth (`onSpacePressure`), and compact
  * every segment that yields a gain, a few at a time. A round that runs out of space is aborted and retried later. Any
  * other disk error is fatal.
  *
- * Cost: the checkpoint interval is at least the size of the last checkpoint, so checkpoints account for at most half of
- * all bytes written. Compaction copies at most one byte per byte reclaimed, or 32 under pressure. Log size is bounded
- * by `live / minLiveFraction + 3 * checkpointBytes`, plus whatever is written during a round, and the segments that
- * pinned records keep (C9).
+ * Cost: the checkpoint interval is at least the size of the last checkpoint, so under overwrites, checkpoints account
+ * for at most half of all bytes written. Compaction copies at most one byte per byte reclaimed, 19 after deletes, or 32
+ * under pressure. Log size is bounded by `live / minLiveFraction + 3 * checkpointBytes`, plus whatever is written
+ * during a round, and the segments that pinned records keep (C9).
  *
  * Source: protocol#checkpoints; [LFS] "Segment cleaning policies".
  */
@@ -36,7 +39,8 @@ import { compactSegments, groupSegments, type CompactionResult } from './log-com
 import type { WriteAheadLog } from './write-ahead-log.ts';
 import { formatSegmentName } from './log-format.ts';
 import type { Segment } from './log-segments.ts';
-import { computeLiveFraction, findUnreferencedSegments, type SegmentUsage } from './segment-usage.ts';
+import { computeLiveFraction, findUnreferencedSegments, SegmentUsage } from './segment-usage.ts';
+import { computeShrinkThreshold, haveDeletesSettled, selectShrinkSegments } from './shrink-policy.ts';
 import type { StoreState } from '../store-state.ts';
 import type { SpaceGuard } from '../volume/space-guard.ts';
 
@@ -47,6 +51,8 @@ export interface LogMaintenanceTuning {
   readonly minLiveFraction: number;
   /** Rate limit for background reads and writes. */
   readonly bytesPerSecond: number;
+  /** How long deletes must have subsided before a shrink round. */
+  readonly settleMs: number;
 }
 
 export interface LogMaintenanceDeps {
@@ -63,7 +69,7 @@ export interface LogMaintenanceDeps {
   readonly waitUnlessStalled: (work: Promise<void>) => Promise<void>;
   readonly space: Pick<
     SpaceGuard,
-    'isUnderPressure' | 'freeBytes' | 'ballastBytes' | 'measureFreeBytes' | 'releaseBallast'
+    'isUnderPressure' | 'freeBytes' | 'ballastBytes' | 'measureFreeBytes' | 'releaseBallast' | 'view'
   >;
   readonly onFailure: (error: unknown) => void;
   /** `key` identifies the affected object, or is null if there is none or it is unknown. */
@@ -83,6 +89,8 @@ export interface MaintenanceStats {
   readonly compactedSegments: number;
   readonly copiedBytes: number;
   readonly removedSegments: number;
+  /** Whether a shrink round is running or pending. */
+  readonly isShrinking: boolean;
 }
 
 export interface LogMaintenanceOptions extends LogMaintenanceTuning {
@@ -118,8 +126,10 @@ const DELETION_LOG_FACTOR = 4;
 const MAX_CHECKPOINT_FILES = 3;
 /** Under pressure, segments with at most this live fraction are compacted. */
 const RECLAIM_LIVE_FRACTION = 0.97;
-/** Under pressure, a checkpoint frees the compacted segments once the copies are this many times its own size. */
+/** A checkpoint frees the compacted segments once the copies are this many times its own size. */
 const RECLAIM_COPY_FACTOR = 4;
+/** A shrink round ends after this many passes in a row that remove nothing. The active segment needs two. */
+const MAX_PASSES_WITHOUT_REMOVAL = 3;
 
 const NO_OP = { kind: 'drop-registers', keys: [] } as const;
 const NOTHING_COPIED: CompactionResult = { copiedBytes: 0, corruptSegments: new Set() };
@@ -140,6 +150,11 @@ export class LogMaintenance {
   #task: Promise<void> | null = null;
   /** The end of the last round under pressure, or the start of the pressure. */
   #lastReclaim: { readonly position: number; readonly at: MonotonicMs } | null = null;
+  #shrinkTimer: Timer | null = null;
+  /** Whether a shrink round is running or was interrupted. */
+  #isShrinkUnfinished = false;
+  /** The segments that the last shrink round had to keep for their pins (C9). */
+  #pinnedSegments: readonly Segment[] = [];
   #isStopping = false;
   #isUnthrottled = false;
   #pendingDelay: { readonly timer: Timer; readonly stop: () => void } | null = null;
@@ -164,6 +179,9 @@ export class LogMaintenance {
     this.#olderCheckpointBytes = this.#checkpointBytes;
     this.#usage = initial.usage;
     this.#nextCheckpointPosition = this.#computeDuePosition(initial.checkpoint);
+    const { debt } = deps.state;
+    debt.recentBytes = this.#planShrink(deps.log.durablePosition).length > 0 ? debt.bytes : 0;
+    this.#scheduleShrink();
   }
 
   report(): MaintenanceStats {
@@ -176,6 +194,7 @@ export class LogMaintenance {
       compactedSegments: this.#compactedSegments,
       copiedBytes: this.#copiedBytes,
       removedSegments: this.#removedSegments,
+      isShrinking: this.#shrinkTimer !== null,
     };
   }
 
@@ -192,11 +211,8 @@ export class LogMaintenance {
 
   /** Starts a round if a checkpoint is due. Called after each durable batch. */
   onBatchDurable(): void {
-    if (this.#task !== null || this.#isStopping || this.#deps.log.durablePosition < this.#nextCheckpointPosition)
-      return;
-    this.#task = this.#runAndHandleErrors(() => this.#runRound()).finally(() => {
-      this.#task = null;
-    });
+    this.#scheduleShrink();
+    if (this.#deps.log.durablePosition >= this.#nextCheckpointPosition) this.#startRound(() => this.#runRound());
   }
 
   /** Starts a round if it may free space. Called periodically while the volume is short of space. */
@@ -256,12 +272,20 @@ export class LogMaintenance {
   /** Aborts the current round, then writes a final checkpoint if it is worthwhile. */
   async close(): Promise<void> {
     this.#isStopping = true;
+    this.#shrinkTimer?.cancel();
     this.#pendingDelay?.timer.cancel();
     this.#pendingDelay?.stop();
     await this.#task;
     if (this.#deps.log.failure !== null || !this.#shouldCheckpointOnClose()) return;
     this.#isUnthrottled = true;
     await this.#runAndHandleErrors(() => this.#checkpoint());
+  }
+
+  #startRound(run: () => Promise<void>): void {
+    if (this.#task !== null || this.#isStopping) return;
+    this.#task = this.#runAndHandleErrors(run).finally(() => {
+      this.#task = null;
+    });
   }
 
   async #runAndHandleErrors(work: () => Promise<unknown>): Promise<void> {
@@ -296,6 +320,105 @@ export class LogMaintenance {
 
   get #checkpointBytes(): number {
     return this.#newestCheckpoint?.bytes ?? 0;
+  }
+
+  /** The most that one pass copies before a checkpoint frees the compacted segments. */
+  get #passBytes(): number {
+    return Math.max(this.#options.checkpointBytes, RECLAIM_COPY_FACTOR * this.#checkpointBytes);
+  }
+
+  get #shrinkThreshold(): number {
+    return computeShrinkThreshold(this.#deps.log.segmentBytes, this.#checkpointBytes);
+  }
+
+  #scheduleShrink(): void {
+    const { clock, log, space, state } = this.#deps;
+    if (this.#shrinkTimer !== null || this.#isStopping || log.failure !== null) return;
+    const startBytes = state.debt.recentBytes;
+    if (startBytes < this.#shrinkThreshold && !this.#isShrinkUnfinished && this.#pinnedSegments.length === 0) return;
+    this.#shrinkTimer = clock.after(this.#options.settleMs, () => {
+      this.#shrinkTimer = null;
+      if (!space.isUnderPressure && this.#isShrinkDue(startBytes)) this.#startRound(() => this.#shrink());
+      this.#scheduleShrink();
+    });
+  }
+
+  #isShrinkDue(startBytes: number): boolean {
+    const { log, state } = this.#deps;
+    const { recentBytes } = state.debt;
+    if (recentBytes >= this.#shrinkThreshold) return haveDeletesSettled(startBytes, recentBytes);
+    if (this.#isShrinkUnfinished || this.#pinnedSegments.length === 0) return this.#isShrinkUnfinished;
+    const pins = new SegmentUsage(log.segments);
+    for (const pin of state.listPins()) pins.addPin(pin);
+    const released = this.#pinnedSegments.filter(({ number }) => !pins.isPinned(number));
+    // Pins end one by one, and each round costs a checkpoint.
+    return (
+      released.length === this.#pinnedSegments.length || released.length * log.segmentBytes >= this.#checkpointBytes
+    );
+  }
+
+  /** Alternates checkpoints and compaction until the deleted bytes are returned. */
+  async #shrink(): Promise<void> {
+    const { log, space, state } = this.#deps;
+    this.#isShrinkUnfinished = true;
+    state.debt.recentBytes = 0;
+    // Later segments are left to the next round, so that this one ends despite concurrent writes.
+    const endPosition = log.durablePosition;
+    let passesWithoutRemoval = 0;
+    for (;;) {
+      const removedSegments = this.#removedSegments;
+      if (space.isUnderPressure || !(await this.#checkpoint())) return;
+      passesWithoutRemoval = this.#removedSegments > removedSegments ? 0 : passesWithoutRemoval + 1;
+      const segments = this.#planShrink(endPosition);
+      this.#pinnedSegments = segments.filter(({ number }) => this.#usage.isPinned(number));
+      if (passesWithoutRemoval > MAX_PASSES_WITHOUT_REMOVAL || !(await this.#runShrinkPass(segments))) break;
+    }
+    // The older checkpoint still has the purged keys.
+    if (this.#olderCheckpointBytes - this.#checkpointBytes >= this.#shrinkThreshold) await this.#checkpoint();
+    this.#isShrinkUnfinished = false;
+  }
+
+  /** Returns the segments to give up, among those that start before the position. May include the active one. */
+  #planShrink(endPosition: number): readonly Segment[] {
+    const { log, state } = this.#deps;
+    // What was appended after segment usage was measured is not known to be garbage.
+    const measuredPosition = Math.max(endPosition, this.#newestCheckpoint?.position ?? 0);
+    const costs = log.segments
+      .all()
+      .filter(({ number, position }) => position < endPosition && !this.#corruptSegments.has(number))
+      .map((segment) => ({
+        segment,
+        bytes: Math.min(segment.end ?? Infinity, measuredPosition) - segment.position,
+        copyBytes: this.#usage.copyBytes(segment.number),
+      }));
+    return selectShrinkSegments(costs, state.debt.bytes).map(({ segment }) => segment);
+  }
+
+  /** Compacts the leading segments. Returns false if another checkpoint would free nothing. */
+  async #runShrinkPass(planned: readonly Segment[]): Promise<boolean> {
+    const { log, space } = this.#deps;
+    const freeBytes = await space.measureFreeBytes();
+    // Copies that reach into the reserve make uploads fail.
+    const budgetBytes = Math.max(0, freeBytes - space.view().reserveBytes) * MAX_COPY_FRACTION;
+    const segments = this.#fitPass(
+      planned.filter((segment) => !this.#holdsOnlyPins(segment)),
+      freeBytes,
+      budgetBytes,
+    );
+    if (segments.some(({ end }) => end === null)) {
+      log.requestRotation();
+      log.append(NO_OP, null, 'none');
+      await log.commit();
+    }
+    await this.#compactWithinHeadroom(
+      segments.filter(({ end }) => end !== null),
+      freeBytes,
+    );
+    return segments.length > 0;
+  }
+
+  #holdsOnlyPins({ number, end }: Segment): boolean {
+    return end !== null && this.#usage.liveBytes(number) === 0 && this.#usage.isPinned(number);
   }
 
   /** A checkpoint must not take the space that deletes need. */
@@ -341,6 +464,13 @@ export class LogMaintenance {
     if (!canCompact(freeBytes) && canCompact(freeBytes + space.ballastBytes))
       freeBytes = await this.#releaseBallastUntil(canCompact);
     const segments = this.#planReclaim(freeBytes);
+    await this.#compactWithinHeadroom(segments, freeBytes);
+    return segments.length > 0;
+  }
+
+  /** Stops early if other writers take the free space that the plan was based on. */
+  async #compactWithinHeadroom(segments: readonly Segment[], freeBytes: number): Promise<void> {
+    const { space } = this.#deps;
     const copyBytes = segments.reduce((sum, { number }) => sum + this.#usage.copyBytes(number), 0);
     // Other nodes on this volume plan with the same free space. A log that runs out of it cannot free any.
     const minFreeBytes = (freeBytes - copyBytes + this.#checkpointBytes) / 2;
@@ -351,7 +481,6 @@ export class LogMaintenance {
     await this.#compact(segments, throttle).catch((error: unknown) => {
       if (!(error instanceof OutOfHeadroomError)) throw error;
     });
-    return segments.length > 0;
   }
 
   /** Returns the bytes that are free afterward. */
@@ -365,10 +494,13 @@ export class LogMaintenance {
 
   /** Returns the segments that one pass under pressure should compact. */
   #planReclaim(freeBytes: number): readonly Segment[] {
-    const segments = this.#listSparseSegments(RECLAIM_LIVE_FRACTION);
-    const passBytes = Math.max(this.#options.checkpointBytes, RECLAIM_COPY_FACTOR * this.#checkpointBytes);
+    return this.#fitPass(this.#listSparseSegments(RECLAIM_LIVE_FRACTION), freeBytes, freeBytes * MAX_COPY_FRACTION);
+  }
+
+  /** Returns the leading segments whose copies fit in one pass and the budget, or else one that fits on the volume. */
+  #fitPass(segments: readonly Segment[], freeBytes: number, budgetBytes: number): readonly Segment[] {
     const maxBytes = freeBytes * MAX_RECLAIM_FRACTION - this.#checkpointBytes;
-    const fitting = this.#fitSegments(segments, Math.min(passBytes, maxBytes, freeBytes * MAX_COPY_FRACTION));
+    const fitting = this.#fitSegments(segments, Math.min(this.#passBytes, maxBytes, budgetBytes));
     if (fitting.length > 0) return fitting;
     // Earlier releases wrote large segments on any volume.
     return segments.filter(({ number }) => this.#usage.copyBytes(number) <= maxBytes).slice(0, 1);
@@ -431,7 +563,7 @@ export class LogMaintenance {
     return log.segments
       .all()
       .filter(({ number, end }) => end !== null && end <= checkpointPosition && !this.#corruptSegments.has(number))
-      .filter(({ number }) => usage.liveBytes(number) > 0 || !usage.isPinned(number))
+      .filter((segment) => !this.#holdsOnlyPins(segment))
       .map((segment) => ({ segment, liveFraction: computeLiveFraction(segment, usage) }))
       .filter(({ liveFraction }) => liveFraction <= maxLiveFraction)
       .sort((a, b) => a.liveFraction - b.liveFraction)
@@ -446,7 +578,7 @@ export class LogMaintenance {
 
   /** Adopts a durable checkpoint and deletes the checkpoints and segments that are now obsolete. */
   async #adoptCheckpoint(checkpoint: Checkpoint, usage: SegmentUsage): Promise<void> {
-    const { disk, log } = this.#deps;
+    const { disk, log, state } = this.#deps;
     const { directory } = this.#options;
     const previousCheckpoint = this.#newestCheckpoint;
     this.#olderCheckpointBytes = this.#checkpointBytes;
@@ -458,11 +590,12 @@ export class LogMaintenance {
       if (position !== null && position !== checkpoint.position && position !== previousCheckpoint?.position)
         await disk.remove(`${directory}/${name}`);
     }
-    for (const number of previousCheckpoint === null
+    for (const { number, position, end } of previousCheckpoint === null
       ? []
       : findUnreferencedSegments(log.segments, usage, previousCheckpoint.position)) {
       await log.segments.remove(number);
       await disk.remove(`${directory}/${formatSegmentName(number)}`);
+      state.debt.onSegmentRemoved((end ?? position) - position);
       this.#removedSegments++;
     }
     await disk.syncDirectory(directory);

@@ -112,13 +112,12 @@ export function findUnreferencedSegments(
   segments: LogSegments,
   usage: SegmentUsage,
   position: number,
-): readonly number[] {
+): readonly Segment[] {
   return segments
     .all()
     .filter(
       ({ number, end }) => end !== null && end < position && usage.liveBytes(number) === 0 && !usage.isPinned(number),
-    )
-    .map(({ number }) => number);
+    );
 }
 
 /** Returns the size of the copies that compacting a closed segment would write, as a fraction of its size. */

@@ -146,6 +146,11 @@ export class WriteAheadLog {
     return this.#segments.bytes(this.#durablePosition);
   }
 
+  /** Size at which a new segment starts. */
+  get segmentBytes(): number {
+    return this.#options.segmentBytes;
+  }
+
   get segments(): LogSegments {
     return this.#segments;
   }

@@ -32,7 +32,7 @@ const OPTIONS: Partial<LocalStoreOptions> = {
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
   bodies: { ...BODY_LIMITS, inlineBytesMax: 300, chunkBytes: CHUNK_BYTES, lagBytesMax: 1200 },
-  maintenance: { checkpointBytes: 3000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 3000, minLiveFraction: 0.5, bytesPerSecond: Infinity, settleMs: 2 ** 30 },
 };
 
 export interface CrashRunOptions {

@@ -16,7 +16,7 @@ export function openCrashTestStore(directory: string): Promise<LocalStore> {
     {
       directory,
       segmentBytes: 64 * 1024,
-      maintenance: { checkpointBytes: 100_000, minLiveFraction: 0.5, bytesPerSecond: 2 ** 30 },
+      maintenance: { checkpointBytes: 100_000, minLiveFraction: 0.5, bytesPerSecond: 2 ** 30, settleMs: 10 },
       recordCacheBytes: 0,
       bodyCacheBytes: 0,
     },

@@ -743,7 +743,7 @@ function createCluster(
         segmentBytes: 2 ** 14,
         // Damage takes effect at once.
         recordCacheBytes: 0,
-        maintenance: { ...store.maintenance, checkpointBytes },
+        maintenance: { ...store.maintenance, checkpointBytes, settleMs: 1_000 },
         space: { ...store.space, sampleMs: 500, ballastBytes: 4096, ballastChunkBytes: 1024 },
       },
       bodySweeper: { intervalMs: 1_000, intervalMaxMs: 4_000, callTimeoutMs: 3_000 },

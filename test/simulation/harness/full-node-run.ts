@@ -24,6 +24,7 @@ import { checkDurability } from './checkers/durability.ts';
 import { findGarbage } from './checkers/orphaned-files.ts';
 import { checkLinearizability } from './checkers/linearizability.ts';
 import { checkListing } from './checkers/listings.ts';
+import { findUnsettledLogs } from './checkers/log-space.ts';
 import { OBJECT_MODEL } from './checkers/object-model.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/cluster/protocol-versions.ts';
 import { checkNeighbors } from './checkers/neighbors.ts';
@@ -413,11 +414,12 @@ export class FullNodeRun {
     if (violation !== null) this.#sim.fail(violation);
   }
 
-  /** Checks that unreferenced files are deleted, and that every replica has its shard (I20). */
+  /** Checks that unreferenced files are deleted, every replica has its shard (I20), and logs have shrunk (I40). */
   async #checkOrphanedFiles(): Promise<void> {
     const findOrphans = (): readonly string[] => [
       ...findGarbage(this.#cluster.nodes()),
       ...findMissingShards(this.#cluster.nodes()),
+      ...findUnsettledLogs(this.#cluster.nodes()),
     ];
     await this.#sim.waitUntil(() => findOrphans().length === 0, ORPHAN_GRACE_MS, 100);
     for (const violation of findOrphans()) this.#sim.fail(violation);

@@ -118,7 +118,7 @@ function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCas
         bodyCacheBytes: 2 ** 18,
         stagedBodiesMax: 1000,
         indexBytesMax: 2 ** 20,
-        maintenance: { checkpointBytes: 2 ** 14, minLiveFraction: 0.5, bytesPerSecond: 2 ** 24 },
+        maintenance: { checkpointBytes: 2 ** 14, minLiveFraction: 0.5, bytesPerSecond: 2 ** 24, settleMs: 500 },
         space: SIM_SPACE,
       },
       ...FAST_SWEEPERS,

@@ -50,7 +50,7 @@ const VERSION = 3;
 const OPTIONS: Partial<LocalStoreOptions> = {
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: 16_000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 16_000, minLiveFraction: 0.5, bytesPerSecond: Infinity, settleMs: 2 ** 30 },
 };
 
 const layout = makeSingleNodeLayout(3, 2, 'z1');

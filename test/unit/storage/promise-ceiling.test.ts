@@ -107,7 +107,7 @@ describe('after a crash', () => {
 
   test('the recovered ceiling survives a second crash, a backward clock step and a checkpoint', async () => {
     const store = await openReplica({
-      maintenance: { checkpointBytes: 100, minLiveFraction: 0.5, bytesPerSecond: Infinity },
+      maintenance: { checkpointBytes: 100, minLiveFraction: 0.5, bytesPerSecond: Infinity, settleMs: 2 ** 30 },
     });
     const promised = ballotAt(CEILING_LEAD_MS);
     await store.promise(KEY, 'n', promised, null);
@@ -115,7 +115,7 @@ describe('after a crash', () => {
     clock.advance(-3_600_000);
     for (let start = 0; start < 2; start++) {
       const reopenedStore = await open({
-        maintenance: { checkpointBytes: 100, minLiveFraction: 0.5, bytesPerSecond: Infinity },
+        maintenance: { checkpointBytes: 100, minLiveFraction: 0.5, bytesPerSecond: Infinity, settleMs: 2 ** 30 },
       });
       expect(isAbove(reopenedStore.recoveredPromiseCeiling, promised)).toBe(true);
       for (let n = 0; n < 5; n++) await reopenedStore.accept(OTHER_KEY, 'm', ballotAt(n), tombstone(ballotAt(n)));

@@ -33,7 +33,7 @@ export const storeOptions: LocalStoreOptions = {
   bodyCacheBytes: 1024 * 1024,
   stagedBodiesMax: 1000,
   indexBytesMax: Infinity,
-  maintenance: { checkpointBytes: Infinity, minLiveFraction: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: Infinity, minLiveFraction: 0.5, bytesPerSecond: Infinity, settleMs: 2 ** 30 },
   bodies: BODY_LIMITS,
   // The ballast is a reserve file that is deleted to free space when the disk fills up.
   space: {

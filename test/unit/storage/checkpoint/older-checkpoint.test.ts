@@ -25,7 +25,7 @@ const BODY_BYTES = 300;
 const OPTIONS: Partial<LocalStoreOptions> = createSmallLogOptions(10_000);
 
 const NO_MAINTENANCE: Partial<LocalStoreOptions> = {
-  maintenance: { checkpointBytes: Infinity, minLiveFraction: -1, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: Infinity, minLiveFraction: -1, bytesPerSecond: Infinity, settleMs: 2 ** 30 },
 };
 
 const makeKey = (n: number): ObjectKey => buildKeyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);

@@ -14,6 +14,7 @@ const report: MaintenanceStats = {
   checkpoints: 3,
   compactedSegments: 2,
   copiedBytes: 4e6,
+  isShrinking: false,
   removedSegments: 7,
 };
 
