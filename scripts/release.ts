@@ -384,6 +384,10 @@ const SUITES: Readonly<Record<string, Suite>> = {
     description: 'the default benchmarks; fails only if a benchmark cannot run, so compare the results manually',
     commands: [['test/bench/main.ts']],
   },
+  aging: {
+    description: 'four compressed months of writes and expiry, in which no cost may grow; needs an idle machine',
+    commands: [['test/bench/main.ts', 'aging', '--short']],
+  },
   hardware: {
     description: 'seeks on model hard disks and round trips between nodes; needs root, FUSE, cc, mkfs.xfs and minio',
     checkPrerequisites: () => {

@@ -4,6 +4,7 @@
  */
 import { execSync } from 'node:child_process';
 import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
+import { runAgingBench } from './aging/aging-bench.ts';
 import { runCodeCostsBench } from './code-costs-bench.ts';
 import { runCodecBench } from './codec-bench.ts';
 import { runCompareBench } from './compare/compare-bench.ts';
@@ -68,6 +69,16 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
     const systems = SYSTEMS.filter(({ id }) => systemIds.includes(id));
     return runCompareBench({ systems, rounds, seconds, shouldWrite: values.write });
   },
+  aging: () => {
+    if (values.baseline === undefined) build();
+    return runAgingBench({
+      driveCounts,
+      dayMs,
+      isShort: values.short,
+      checkout: values.baseline,
+      shouldWrite: values.write,
+    });
+  },
   disks: () => {
     build();
     return runHardwareBench(DISK_BENCH, values.write);
@@ -78,12 +89,12 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
   },
 };
 /** These check targets, and have a release suite of their own. */
-const ONLY_BY_NAME = ['disks', 'network'];
+const ONLY_BY_NAME = ['aging', 'disks', 'network'];
 
 const USAGE = `Usage: npm run bench -- [NAME...] [OPTION...]
 
 Benchmarks: ${Object.keys(BENCHES).join(', ')}.
-With no names, runs all but ${ONLY_BY_NAME.join(' and ')}, which fail if dht misses a target. disks needs root.
+With no names, runs all but ${ONLY_BY_NAME.join(', ')}, which fail if dht misses a target. disks needs root.
 
   --objects N       million: number of objects (1000000), at least ${MIN_OBJECTS}; measures at 10% and at 100%
   --size 1024       million: bytes per object, at most 262144
@@ -95,10 +106,15 @@ With no names, runs all but ${ONLY_BY_NAME.join(' and ')}, which fail if dht mis
   --nodes 3,12      scale: cluster sizes, from 3 to 200 (default 3,12,48,100)
   --kinds           scale: also list the traffic by message kind
   --baseline DIR    regression: a built checkout of the version to compare with
+                    aging: a built checkout to measure instead of this one
+  --drives 1,4      aging: the hosts to measure, by their drives: 1, 4 or both
+  --short           aging: four months instead of a year
+  --day 1.5         aging: seconds per day, at least 1; a busy machine needs more
   --rounds 3        compare, coding, regression: number of rounds; medians are reported
   --systems LIST    compare: a subset of ${SYSTEM_IDS.join(',')}
   --seconds 2       compare: duration of each measurement
   --write           compare: update the results and the chart in docs/reference/performance.*
+                    aging: update the chart in docs/operations/sizing.md
                     disks, network: update docs/reference/hardware.*`;
 
 const { values, positionals: selected } = parseToolArguments(USAGE, {
@@ -114,6 +130,9 @@ const { values, positionals: selected } = parseToolArguments(USAGE, {
     nodes: { type: 'string', default: '3,12,48,100' },
     kinds: { type: 'boolean', default: false },
     baseline: { type: 'string' },
+    drives: { type: 'string', default: '1,4' },
+    short: { type: 'boolean', default: false },
+    day: { type: 'string', default: '1.5' },
     rounds: { type: 'string', default: '3' },
     systems: { type: 'string', default: SYSTEM_IDS.join(',') },
     seconds: { type: 'string', default: '2' },
@@ -126,6 +145,10 @@ if (!Number.isFinite(seconds) || seconds <= 0) exitWithUsage(USAGE, '--seconds m
 const nodeCounts = values.nodes.split(',').map(Number);
 if (!nodeCounts.every((count) => Number.isInteger(count) && count >= 3 && count <= 200))
   exitWithUsage(USAGE, `Invalid --nodes: ${values.nodes}`);
+if (!['1', '4', '1,4'].includes(values.drives)) exitWithUsage(USAGE, `Invalid --drives: ${values.drives}`);
+const driveCounts = values.drives.split(',').map(Number);
+const dayMs = Math.round(1000 * Number(values.day));
+if (!Number.isFinite(dayMs) || dayMs < 1000) exitWithUsage(USAGE, '--day must be at least 1');
 const systemIds = values.systems.split(',');
 if (!systemIds.every((id) => SYSTEM_IDS.includes(id))) exitWithUsage(USAGE, `Invalid --systems: ${values.systems}`);
 const unknown = selected.filter((name) => BENCHES[name] === undefined);

@@ -9,10 +9,10 @@ import {
   type SystemDescription,
 } from './results.ts';
 
-const MARGIN = 16;
-const HEADER_HEIGHT = 62;
+export const MARGIN = 16;
+export const HEADER_HEIGHT = 62;
 const COLUMNS = 2;
-const PANEL_WIDTH = 410;
+export const PANEL_WIDTH = 410;
 const PANEL_PADDING = 40;
 const LINE_HEIGHT = 17;
 const GROUP_GAP = 8;
@@ -34,6 +34,14 @@ text { font: 12px system-ui, sans-serif; fill: var(--text) }
 .whisker { fill: none; stroke: var(--text) }
 `;
 
+interface Chart {
+  readonly title: string;
+  readonly subtitle: string;
+  readonly height: number;
+  readonly style?: string;
+  readonly elements: readonly string[];
+}
+
 /** One system's line in every panel. */
 interface Line {
   readonly name: string;
@@ -45,7 +53,6 @@ interface Line {
 export function renderChart(results: Results): string {
   const lines = layOutLines(results.systems);
   const panelHeight = PANEL_PADDING + (lines.at(-1)?.y ?? 0) + LINE_HEIGHT;
-  const width = 2 * MARGIN + COLUMNS * PANEL_WIDTH;
   const height = HEADER_HEIGHT + Math.ceil(results.rows.length / COLUMNS) * panelHeight;
   const panels = results.rows.map((row, i) => {
     const x = MARGIN + (i % COLUMNS) * PANEL_WIDTH;
@@ -53,14 +60,20 @@ export function renderChart(results: Results): string {
     return `<g transform="translate(${x} ${y})">\n${renderPanel(row, lines)}\n</g>`;
   });
   const title = 'Signed S3 requests on one machine. Bars are medians; whiskers span the rounds.';
+  return renderSvg({ title, subtitle: describeRun(results), height, elements: panels });
+}
+
+/** Returns an SVG document with a header, and the width of two panels. `style` adds CSS rules. */
+export function renderSvg({ title, subtitle, height, style = '', elements }: Chart): string {
+  const width = 2 * MARGIN + COLUMNS * PANEL_WIDTH;
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}">`,
     `<title>${title}</title>`,
-    `<style>${STYLE}</style>`,
+    `<style>${STYLE}${style}</style>`,
     `<rect class="background" width="${width}" height="${height}" rx="6"/>`,
     `<text class="title" x="${MARGIN}" y="24">${title}</text>`,
-    `<text class="muted" x="${MARGIN}" y="42">${escapeXml(describeRun(results))}</text>`,
-    ...panels,
+    `<text class="muted" x="${MARGIN}" y="42">${escapeXml(subtitle)}</text>`,
+    ...elements,
     '</svg>\n',
   ].join('\n');
 }

@@ -123,7 +123,7 @@ export async function waitUntilWritable(client: S3Client, endpointCount: number,
       return;
     } catch (error) {
       if (performance.now() > deadlineMs) throw error;
-      await sleep(200);
+      await sleep(20);
     }
   }
 }
@@ -159,6 +159,6 @@ async function measureWorkload(
   };
 }
 
-async function sumOver(pids: readonly number[], read: (pid: number) => Promise<number>): Promise<number> {
+export async function sumOver(pids: readonly number[], read: (pid: number) => Promise<number>): Promise<number> {
   return (await Promise.all(pids.map(read))).reduce((sum, value) => sum + value, 0);
 }

@@ -10,7 +10,7 @@ const TIMEOUT_MS = 60_000;
 export class WrongBodyError extends Error {}
 
 export interface S3Request {
-  readonly method: 'GET' | 'PUT' | 'POST';
+  readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE';
   /** Defaults to `BUCKET`. */
   readonly bucket?: string;
   /** The empty key addresses the bucket. */
@@ -26,6 +26,8 @@ export interface S3Request {
 
 export interface S3Response {
   readonly etag: string;
+  /** "null" if the response names no version. */
+  readonly versionId: string;
   readonly text: string;
 }
 
@@ -41,6 +43,10 @@ export class S3Client {
     this.#key = key;
   }
 
+  get requestCount(): number {
+    return this.#requestCount;
+  }
+
   /**
    * Sends one request, without retries.
    *
@@ -51,6 +57,7 @@ export class S3Client {
     return new Promise((resolve, reject) => {
       let status = 0;
       let etag = '';
+      let versionId = '';
       let text = '';
       let offset = 0;
       let isEqual = true;
@@ -60,6 +67,7 @@ export class S3Client {
         onResponseStart: (_, statusCode, headers) => {
           status = statusCode;
           etag = String(headers['etag']);
+          versionId = String(headers['x-amz-version-id'] ?? 'null');
         },
         onResponseData: (_, chunk) => {
           if (expected === undefined || status > 299) text += chunk.toString();
@@ -69,7 +77,8 @@ export class S3Client {
         onResponseEnd: () => {
           // CompleteMultipartUpload can report an error with status 200.
           if (status > 299 || text.includes('<Error>')) reject(new Error(`Status ${status}: ${text.slice(0, 300)}`));
-          else if (expected === undefined || (isEqual && offset === expected.length)) resolve({ etag, text });
+          else if (expected === undefined || (isEqual && offset === expected.length))
+            resolve({ etag, versionId, text });
           else reject(new WrongBodyError(`GET ${request.key} returned the wrong content`));
         },
         onResponseError: (_, error) => {

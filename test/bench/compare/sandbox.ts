@@ -51,6 +51,13 @@ export class Sandbox {
     this.#children.length = 0;
   }
 
+  /** Kills the servers and their descendants, and keeps their data. */
+  async killServers(): Promise<void> {
+    this.assertRunning();
+    this.#kill();
+    await Promise.all(this.#children.splice(0).map((child) => once(child, 'exit')));
+  }
+
   /** @throws If a server has exited. */
   assertRunning(): void {
     const child = this.#children.find(hasExited);
@@ -82,9 +89,13 @@ export class Sandbox {
   };
 
   #release(): void {
+    this.#kill();
+    for (const cleanup of this.#cleanups.splice(0)) cleanup();
+  }
+
+  #kill(): void {
     // Unlike process.kill, this goes on if one of them has just exited.
     spawnSync('sh', ['-c', `kill -KILL ${this.pids.join(' ')}`]);
-    for (const cleanup of this.#cleanups.splice(0)) cleanup();
   }
 }
 

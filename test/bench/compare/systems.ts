@@ -155,6 +155,7 @@ export async function createHost(
   key: SigningKey,
   program: Program,
   drives: readonly string[],
+  checkout = ROOT,
 ): Promise<Host> {
   const [endpoint = '', admin = ''] = await reserveAddresses(2, LOOPBACK);
   const ports = { DHT_PORT: String(await reservePortRange(drives.length)), DHT_ADMIN_PORT: admin.split(':')[1] };
@@ -168,7 +169,7 @@ export async function createHost(
   };
   const start: Host['start'] = async (environment = {}) => {
     if (program === 'minio') spawnMinio(sandbox, key, endpoint, drives);
-    else spawnDht(sandbox, key, ['server', '--address', endpoint, ...drives], { ...ports, ...environment });
+    else spawnDht(sandbox, key, ['server', '--address', endpoint, ...drives], { ...ports, ...environment }, checkout);
     if (drives.length === 1) return;
     await waitForHttp(sandbox, `http://${endpoint}/minio/health/cluster`);
     const areDrivesUp = async (): Promise<boolean> => (await sumMetric('dht_drive_up')) === drives.length;
@@ -182,10 +183,14 @@ export function spawnDht(
   key: SigningKey,
   args: readonly string[],
   environment: NodeJS.ProcessEnv,
+  checkout = ROOT,
 ): void {
   const root = { DHT_ROOT_ACCESS_KEY: key.id, DHT_ROOT_SECRET_KEY: key.secret };
   const credentials = args[0] === 'server' ? buildMinioEnvironment(key) : root;
-  sandbox.spawn('dht', process.execPath, [path.join(ROOT, 'bin/dht.js'), ...args], { ...credentials, ...environment });
+  sandbox.spawn('dht', process.execPath, [path.join(checkout, 'bin/dht.js'), ...args], {
+    ...credentials,
+    ...environment,
+  });
 }
 
 export function spawnMinio(sandbox: Sandbox, key: SigningKey, endpoint: string, drives: readonly string[]): void {
