@@ -80,6 +80,8 @@ const MAX_SEARCH_STEPS = 1_000_000;
  * A partitioned sender can delay the deletion of a partial file by up to 15 s (a 10 s stall timeout and a 5 s retry).
  */
 const ORPHAN_GRACE_MS = 30_000;
+/** A shrink round waits for the end of space pressure, which outlasts a full disk by a minute. */
+const SHRINK_GRACE_MS = 90_000;
 /** Reading a body can reveal corruption that is repaired only a second later, so the body check is retried. */
 const MAX_BODY_CHECK_ATTEMPTS = 5;
 const REPAIR_WAIT_MS = 5_000;
@@ -390,6 +392,12 @@ export class FullNodeRun {
     }
     await this.#checkListing(presentKeys);
     await this.#checkOrphanedFiles();
+    await this.#checkLogsSettle();
+  }
+
+  async #checkLogsSettle(): Promise<void> {
+    await this.#sim.waitUntil(() => findUnsettledLogs(this.#cluster.nodes()).length === 0, SHRINK_GRACE_MS, 100);
+    for (const violation of findUnsettledLogs(this.#cluster.nodes())) this.#sim.fail(violation);
   }
 
   #checkAcknowledged(name: string, version: string): void {
@@ -414,12 +422,11 @@ export class FullNodeRun {
     if (violation !== null) this.#sim.fail(violation);
   }
 
-  /** Checks that unreferenced files are deleted, every replica has its shard (I20), and logs have shrunk (I40). */
+  /** Checks that unreferenced files are deleted, and that every replica has its shard (I20). */
   async #checkOrphanedFiles(): Promise<void> {
     const findOrphans = (): readonly string[] => [
       ...findGarbage(this.#cluster.nodes()),
       ...findMissingShards(this.#cluster.nodes()),
-      ...findUnsettledLogs(this.#cluster.nodes()),
     ];
     await this.#sim.waitUntil(() => findOrphans().length === 0, ORPHAN_GRACE_MS, 100);
     for (const violation of findOrphans()) this.#sim.fail(violation);
