@@ -12,8 +12,10 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/bodies/local-bodies.ts', STORE, [
     ['a file with a wrong digest is served', "this.#marks.get(bodyId)?.kind === 'mismatch'", 'false'],
     ['links keep the corrupt file', 'await this.links.replaceLinks(corruptFileId, bodyId, content);', 'void content;'],
-    ['a full disk removes the files of a rebuilt log', 'this.#files.keepUnderPressure(inventory.unexplained);', ''],
     ['a restart forgets the corruption', 'this.#marks.restore(bodyId, mark);', 'void [bodyId, mark];'],
+  ]),
+  ...createMutants('src/storage/bodies/body-inventory.ts', STORE, [
+    ['a full disk removes the files of a rebuilt log', 'files.keepUnderPressure(bodyId);', 'void 0;'],
   ]),
   ...createMutants('src/storage/bodies/body-links.ts', STORE, [
     [

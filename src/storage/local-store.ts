@@ -36,7 +36,7 @@ import type { Clock, Timer } from '../common/ports/clock.ts';
 import type { Disk, DiskLock } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
-import { scanBodyFiles, type BodyInventory } from './bodies/body-inventory.ts';
+import { listAtStartup, type StartupListing } from './bodies/body-listing.ts';
 import { isOutOfSpace, toBodyWriteError } from './bodies/disk-errors.ts';
 import { getBodyPath, getStagedPath } from './bodies/body-format.ts';
 import { findReferences, isFullyStored, listPartitionBodies, type BodyReference } from './bodies/body-references.ts';
@@ -86,8 +86,13 @@ export interface LocalStoreDeps {
   readonly random: Random;
   /** Called once, when a write or fsync fails. The process must exit. */
   readonly onFailure: (error: unknown) => void;
-  /** Called when stored data is corrupt or missing. `key` is the register to repair, if any. */
-  readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
+  /**
+   * Called when stored data is corrupt or missing. `key` is the register to repair, if any. The cause is `body` for a
+   * file that was already missing at the start, which may be true of very many.
+   */
+  readonly onCorruption: (detail: string, key: ObjectKey | null, cause?: 'body') => void;
+  /** Called once all of those have been reported. */
+  readonly onInventoryComplete?: () => void;
   /** A read has found damage in a body that counted as intact until now. */
   readonly onBodyDamaged?: (bodyId: BodyId) => void;
 }
@@ -120,8 +125,8 @@ export interface LocalStoreOptions {
   readonly unlinkBeforeSync: boolean;
   /** Test only: reuses the node ID after a disk wipe, violating R16. */
   readonly reuseIdAfterWipe: boolean;
-  /** Test only: disables parts of C3, or C8. */
-  readonly rules?: PinRules & Partial<Pick<Rules, 'keepDisplaced' | 'keepLinked'>>;
+  /** Test only: disables parts of C3, C8 or R17. */
+  readonly rules?: PinRules & Partial<Pick<Rules, 'keepDisplaced' | 'keepLinked' | 'confirmBodies'>>;
 }
 
 export type OpenOutcome =
@@ -185,6 +190,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   readonly recoveredPosition: number;
   /** The wall clock of the previous process at about its last log write, in Unix milliseconds, or Infinity. */
   readonly recoveredBatchMs: number;
+  /** Resolves when the inventory of body files and its cleanup have ended, or have been stopped. */
+  readonly whenInventoryEnds: Promise<void>;
 
   /** Opens and recovers the store. An unusable directory is reported in the outcome; only disk errors reject. */
   static async open(deps: LocalStoreDeps, options: LocalStoreOptions): Promise<OpenOutcome> {
@@ -204,14 +211,12 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (outcome.kind !== 'opened') return outcome;
     const { recovered, lock } = outcome.opened;
     try {
-      const inventory = await scanBodyFiles(deps.disk, options.directory, (visit) => {
-        recovered.state.visitBodyFiles(visit);
-      });
+      const listing = await listAtStartup(deps.disk, options.directory);
       const space = await SpaceGuard.open(
         { ...deps, random: deps.random.fork('ballast') },
         { ...options.space, directory: options.directory },
       );
-      return { kind: 'opened', store: new LocalStore(deps, options, outcome.opened, inventory, space) };
+      return { kind: 'opened', store: new LocalStore(deps, options, outcome.opened, listing, space) };
     } catch (error) {
       await recovered.segments.close();
       await lock.release();
@@ -224,7 +229,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     deps: LocalStoreDeps,
     options: LocalStoreOptions,
     storeDirectory: StoreDirectory,
-    inventory: BodyInventory,
+    listing: StartupListing,
     space: SpaceGuard,
   ) {
     const { identity, lock, logDirectory, recovered } = storeDirectory;
@@ -303,6 +308,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         },
         onCorruption: deps.onCorruption,
         onBodyDamaged: (bodyId) => deps.onBodyDamaged?.(bodyId),
+        onInventoryComplete: () => deps.onInventoryComplete?.(),
         mayHaveShards: () => this.#identity.isCoded === true && (options.rules?.keepPrevious ?? true),
         readLog: (position, length) => this.#log.read(position, length),
         logBodyFile: (record, isDeferred) =>
@@ -315,7 +321,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         keepsDisplaced: options.rules?.keepDisplaced ?? true,
       },
     );
-    this.#bodies.reconcile(inventory, recovered.corruptBodies);
+    this.whenInventoryEnds = this.#bodies.start(listing, recovered.corruptBodies);
     space.setReclaimer(this.#maintenance);
     const { lostBodies } = recovered;
     if (lostBodies > 0) this.#deps.onCorruption(`missing bodies in the log: ${lostBodies}`, null);
@@ -519,6 +525,20 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#bodies.has(key, bodyId) || this.#state.hasEmptyBody(key, bodyId);
   }
 
+  confirmBody(key: ObjectKey, bodyId: BodyId): Promise<void> | null {
+    if (!this.#isUnconfirmed({ key, bodyId })) return null;
+    return this.#bodies.inventory.confirm(key, bodyId).catch(throwReadError);
+  }
+
+  #isUnconfirmed({ key, bodyId }: BodyReference): boolean {
+    return this.isTakingInventory && this.#bodies.inventory.isUnconfirmed(key, bodyId);
+  }
+
+  /** Whether files may be missing without this store knowing (R17). */
+  get isTakingInventory(): boolean {
+    return !this.#bodies.inventory.isComplete && this.#options.rules?.confirmBodies !== false;
+  }
+
   readBody(key: ObjectKey, bodyId: BodyId, offset: number, length: number, size?: number): Promise<BodyBytes | null> {
     return this.#bodies.readAnyLink(key, bodyId, offset, length, size).catch(throwReadError);
   }
@@ -533,6 +553,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   hasDamagedVersion(key: ObjectKey): boolean {
     const { index } = this.#state;
+    if (this.isTakingInventory && listPartitionBodies(index, key).some((body) => this.#isUnconfirmed(body)))
+      return true;
     return this.#mayNeedRemains() && listPartitionBodies(index, key).some((body) => this.#needsRemains(body));
   }
 
@@ -747,6 +769,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     newBodyId: BodyId,
     origin: WriteOrigin = 'replica',
   ): Promise<LinkOutcome> {
+    const confirming = this.confirmBody(key, newBodyId);
+    if (confirming !== null) await confirming;
     if (this.#bodies.locate(key, newBodyId) === null) {
       const rejection = this.#log.failure ?? this.#checkAdmission(key, true, origin);
       if (rejection !== null) throw rejection;
@@ -889,12 +913,16 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     };
   }
 
-  /** Returns the accepted records, readable or not, that reference these bodies or a link to one. */
-  findReferences(
+  /** Returns the accepted records, readable or not, that reference these bodies or a link to one. Confirms them. */
+  async findReferences(
     bodies: readonly UnreferencedBody[],
     links: 'damaged' | 'any' = 'damaged',
   ): Promise<readonly BodyReference[]> {
-    if (links === 'any') return findReferences(this.#state.index, bodies, this.#deps.clock, 'all');
+    if (links === 'any' || this.isTakingInventory) {
+      const references = await findReferences(this.#state.index, bodies, this.#deps.clock, 'all');
+      for (const { key, bodyId } of references) await this.confirmBody(key, bodyId);
+      if (links === 'any') return references;
+    }
     const isWanted = this.#mayNeedRemains() ? (link: BodyReference): boolean => this.#needsRemains(link) : undefined;
     return findReferences(this.#state.index, bodies, this.#deps.clock, isWanted);
   }

@@ -303,7 +303,7 @@ export interface RegisterStore {
   isBodyCached(key: ObjectKey, bodyId: BodyId): boolean;
   /** Returns whether the body is staged, or stored for the accepted record, but is known to be corrupt. */
   hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean;
-  /** Returns whether a record at the key's ring position, such as another version, has a missing or damaged body. */
+  /** Whether a record at the key's ring position, such as a version, has a missing, damaged or unconfirmed body. */
   hasDamagedVersion(key: ObjectKey): boolean;
   /** Returns false only if `hasBody` holds for every accepted record, and no body is coded. Takes constant time. */
   mayLackBodies(): boolean;
@@ -335,8 +335,16 @@ export interface RegisterStore {
    * Returns whether the body is staged, or stored for the accepted record, and is not known to be corrupt. Await
    * `whenDurable` for durability. For the body of a record that is not accepted yet, use `isBodyStored`.
    * A shard whose number differs from this node's slot counts as absent, but stays readable.
+   * Await `confirmBody` before another node or a deletion relies on the result.
    */
   hasBody(key: ObjectKey, bodyId: BodyId): boolean;
+  /**
+   * Checks that the body's file exists, unless it has been seen since the start. If not, `hasBody` becomes false (R17).
+   *
+   * @returns Null if there is nothing to check.
+   * @throws DhtError if the check fails, so that the file may or may not exist.
+   */
+  confirmBody(key: ObjectKey, bodyId: BodyId): Promise<void> | null;
   /**
    * Pins this node's shard of a body, so that only `releasePin` can remove it (C1, C3). Accepting a record that
    * references the shard ends the pin, and accepting another in its place pins the shard again.
@@ -486,4 +494,15 @@ export interface NodeStateStore {
   appendedPosition(): number;
   /** The durable log position found by recovery at startup. */
   readonly recoveredPosition: number;
+}
+
+/** Confirms the bodies of the keys' accepted records, one at a time. See `RegisterStore.confirmBody`. */
+export async function confirmAcceptedBodies(
+  store: Pick<RegisterStore, 'getSummary' | 'confirmBody'>,
+  entries: readonly { readonly key: ObjectKey }[],
+): Promise<void> {
+  for (const { key } of entries) {
+    const bodyId = store.getSummary(key)?.bodyId ?? null;
+    if (bodyId !== null) await store.confirmBody(key, bodyId);
+  }
 }

@@ -102,6 +102,8 @@ export class StoreState {
   readonly pinsMax: number;
   /** See `RegisterStore.setPinListener`. */
   onPin: (() => void) | null = null;
+  /** Called after a body has got a file or a record, or has moved from the index to the staged bodies. */
+  onBodyReference: ((key: ObjectKey, bodyId: BodyId) => void) | null = null;
   /** The names and index blocks left to sweep. The sweep stops when either count reaches zero. */
   #unsweptNames = 0;
   #unsweptBlocks = 0;
@@ -226,6 +228,7 @@ export class StoreState {
     if (entry?.bodyId === bodyId && (entry.shard === undefined || shard !== undefined))
       this.index.setBodyPosition(key, BODY_IN_FILE, shard);
     else this.#stagedBodies.add(key, bodyId, { at: BODY_IN_FILE, size, shard }, now);
+    this.onBodyReference?.(key, bodyId);
   }
 
   #pin(pin: Omit<PinRecord, 'kind'>, pinnedAt: MonotonicMs): void {
@@ -233,6 +236,7 @@ export class StoreState {
     this.#unreferencedBodyFiles.delete(pin.bodyId);
     if (this.hasAcceptedBody(pin.key, pin.bodyId)) return;
     this.#stagedBodies.pin({ ...pin, pinnedAt });
+    this.onBodyReference?.(pin.key, pin.bodyId);
     this.onPin?.();
   }
 
@@ -409,9 +413,14 @@ export class StoreState {
     this.#stagedBodies.dropExpired(now);
   }
 
+  /** Yields the staged and the pinned bodies that have their own file. */
+  *listStagedFiles(): Generator<BodyId, void> {
+    for (const [bodyId, { at }] of this.#stagedBodies.entries()) if (at === BODY_IN_FILE) yield bodyId;
+  }
+
   /** Visits each body that has its own file, with the referencing key, or with null if it is staged or pinned. */
   visitBodyFiles(visit: (bodyId: BodyId, key: ObjectKey | null) => void): void {
-    for (const [bodyId, { at }] of this.#stagedBodies.entries()) if (at === BODY_IN_FILE) visit(bodyId, null);
+    for (const bodyId of this.listStagedFiles()) visit(bodyId, null);
     for (let bucket = this.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = this.index.nextBucket(bucket + 1)) {
       const entries = this.index.readBucket(bucket);
       visitLogPositions(entries, (_recordAt, _recordBytes, bodyAt, _bodyBytes, at) => {
@@ -638,6 +647,7 @@ export class StoreState {
     // The loss of a pinned copy is not logged either. After a replay, its release would delete the repaired file.
     if (body !== null && (bodyAt !== 0 || isPinnedCopy(this.getPin(body.bodyId))))
       this.#stagedBodies.delete(body.bodyId);
+    if (body !== null) this.onBodyReference?.(key, body.bodyId);
   }
 
   /** Returns the pin for the record that this one replaces, if a snapshot restore may return to it (C9). */
@@ -707,8 +717,9 @@ export class StoreState {
     for (const range of ranges) {
       this.visitRange(range, null, (key, entry) => {
         discarded.push(key);
-        if (entry.bodyId !== null && entry.bodyAt !== 0)
-          this.#stagedBodies.add(key, entry.bodyId, toBodyLocation(entry), now, this.#rules.keepPrevious);
+        if (entry.bodyId === null || entry.bodyAt === 0) return 'continue';
+        this.#stagedBodies.add(key, entry.bodyId, toBodyLocation(entry), now, this.#rules.keepPrevious);
+        this.onBodyReference?.(key, entry.bodyId);
         return 'continue';
       });
     }

@@ -150,6 +150,8 @@ export interface Rules {
   readonly keepPrevious: boolean;
   /** R15, C8: a body is kept while a record references a damaged link to the same data. */
   readonly keepLinked: boolean;
+  /** R17: until its inventory is complete, a node vouches only for the body files that it has seen. */
+  readonly confirmBodies: boolean;
   /** Tolerance: anti-entropy with a quorum shows that a replica is complete, although other peers are down. */
   readonly syncWithQuorum: boolean;
   /** Tolerance: the status counts the replicas that are known to be complete, not the nodes that are running. */
@@ -230,6 +232,7 @@ export const ALL_RULES: Rules = {
   keepDisplaced: true,
   keepPrevious: true,
   keepLinked: true,
+  confirmBodies: true,
   syncWithQuorum: true,
   statusCountsData: true,
   listWithoutShards: true,

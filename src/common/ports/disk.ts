@@ -80,6 +80,8 @@ export interface Disk {
   /** Returns an ID that is equal for two paths if they are hard links to the same file. */
   getFileId(path: string): Promise<string>;
   remove(path: string): Promise<void>;
+  /** Rejects with ENOTEMPTY unless the directory is empty. */
+  removeDirectory(path: string): Promise<void>;
   syncDirectory(path: string): Promise<void>;
   getSpace(path: string): Promise<DiskSpace>;
   /**

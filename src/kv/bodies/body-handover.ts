@@ -41,6 +41,7 @@ export class BodyHandover {
 
   async #copy({ nodeId, advertise }: PeerIdentity, { key, bodyId }: RequestOf<'body-handover'>): Promise<boolean> {
     const { store, partialCopies } = this.#deps;
+    await store.confirmBody(key, bodyId);
     const summary = store.getSummary(key);
     if (summary?.bodyId !== bodyId) return false;
     const loaded = await loadUnlessCorrupt(store, key, summary, () => Promise.resolve());

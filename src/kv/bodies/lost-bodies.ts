@@ -231,6 +231,7 @@ export class LostBodies {
 
   async handle({ entries }: BodyStatesRequest): Promise<BodyStatesReply> {
     const { store } = this.#deps;
+    for (const { key, bodyId } of entries) await store.confirmBody(key, bodyId);
     const reports = entries.map((entry) => this.#report(entry));
     await Promise.all(entries.map(({ key }) => store.whenDurable(key)));
     return { kind: 'body-states-reply', reports };

@@ -169,6 +169,7 @@ export class UploadSessions {
     const keyBits = views.current()?.layout.keyBits;
     if (keyBits === undefined || sleeper.isStopped) return;
     const key = objectKey(name, keyBits);
+    await store.confirmBody(key, bodyId);
     if (store.hasBody(key, bodyId)) return;
     const rejection = store.checkCapacity(key, 'client');
     if (rejection !== null) throw rejection;
@@ -306,7 +307,10 @@ export class UploadSessions {
   async #openWriter(store: RegisterStore, bodyId: BodyId, session: Session, origin: WriteOrigin): Promise<void> {
     // A body that was admitted must not fail because it has filled the disk itself.
     const writeOrigin = origin === 'client' ? 'replica' : origin;
-    if (store.hasBody(session.key, bodyId)) session.writer = 'stored';
+    const confirming = store.confirmBody(session.key, bodyId);
+    const failure = confirming && (await confirming.then(() => null, requireDhtError));
+    if (failure !== null) session.writer = failure;
+    else if (store.hasBody(session.key, bodyId)) session.writer = 'stored';
     else
       session.writer =
         store.checkCapacity(session.key, origin) ??

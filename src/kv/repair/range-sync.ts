@@ -412,6 +412,11 @@ export class RangeSync {
     const bytes = (frameBody ?? Buffer.alloc(0)).subarray(bodyOffset, bodyOffset + bodyLength);
     const isInFrame = body?.where === 'inline' && matchesBody(body, bytes);
     const freesSpace = body !== null && getShardSize(body.size, body.dataShards) < this.#getStoredBytes(key);
+    const confirming = body === null ? null : store.confirmBody(key, body.bodyId);
+    if (confirming !== null) {
+      if ((await confirming.catch(() => null)) === null) return 'partial';
+      if (!this.#isEpochCurrent()) return 'superseded';
+    }
     for (;;) {
       const decision = this.#decideAction(merged, ballot, record.kind);
       if (decision.kind === 'write-back')

@@ -250,6 +250,11 @@ export class Repair {
     void this.#keys.scanBodies();
   }
 
+  /** The inventory may have found more missing files than the queue could take, or before repair had started. */
+  onInventoryComplete(): void {
+    void this.#keys.scanBodies();
+  }
+
   onLayout(layout: Layout): void {
     this.catchUp.onLayout(layout);
     this.antiEntropy.onLayout(layout);

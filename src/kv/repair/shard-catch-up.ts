@@ -24,6 +24,7 @@ import type { RecordBody } from '../../common/domain/registers/stored-object.ts'
 import { isRecoveryLayout } from '../../cluster/layout/lineage.ts';
 import { findReplicasOf, isRemoved, isShardRecipient, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { MAX_KEY_NAMES } from '../../rpc/protocol/transfer-messages.ts';
+import { confirmAcceptedBodies } from '../../storage/register-store.ts';
 import { isFinalBallot } from '../register/copy-decision.ts';
 import type { AcceptedValue } from '../register/read-decision.ts';
 import type { MergedEntry, RangeSyncDeps } from './range-sync.ts';
@@ -77,6 +78,7 @@ export class ShardCatchUp {
    * @param sources - The other replicas whose entries were merged.
    */
   async confirm(entries: readonly MergedEntry[], sources: readonly PeerTarget[]): Promise<boolean> {
+    await confirmAcceptedBodies(this.#deps.store, entries);
     const unsettled: MergedEntry[] = [];
     for (const entry of entries) {
       if (this.#settledKeys.has(entry.key)) continue;
@@ -164,6 +166,7 @@ export class ShardCatchUp {
     const { store, lostBodies } = this.#deps;
     const sets = findReplicasOf(this.#task.layout, key);
     if (this.#isTooWide(sets, body.dataShards ?? 1)) return false;
+    await store.confirmBody(key, body.bodyId);
     if (!store.hasBody(key, body.bodyId)) {
       const result = await lostBodies.download({ key, name, body, holders: sets.all, isBackground: true });
       if (result !== 'stored') return result === 'lost';

@@ -254,6 +254,7 @@ export class SnapshotMerge {
     const { store, isFirstPass } = this.#deps;
     const summary = store.getSummary(key);
     if (!isFirstPass || summary === null || !equalBallots(summary.accepted, accepted)) return false;
+    if (summary.dataShards > 1 && summary.bodyId !== null) await store.confirmBody(key, summary.bodyId);
     // This node may have had another slot.
     if (summary.dataShards > 1 && summary.bodyId !== null && !store.hasBody(key, summary.bodyId)) return true;
     return (await store.load(key, summary).catch(() => null)) === null;
@@ -288,6 +289,7 @@ export class SnapshotMerge {
   /** Returns whether the record may be accepted. */
   async #storeBody({ key, name, record, bytes }: FetchedRecord, holder: LayoutMember): Promise<boolean> {
     const { store } = this.#deps;
+    if (record.kind === 'object') await store.confirmBody(key, record.body.bodyId);
     if (record.kind !== 'object' || isBodyStored(store, key, record.body)) return true;
     const { body } = record;
     if (body.dataShards !== undefined) {

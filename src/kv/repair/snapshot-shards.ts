@@ -142,6 +142,7 @@ export class SnapshotSource {
     dataShards,
   }: RequestOf<'restore-shard'>): Promise<ReplyOf<'restore-shard'>> {
     const { store } = this.#deps;
+    await store.confirmBody(key, bodyId);
     if (!store.hasBody(key, bodyId) && !this.#links.has(bodyId)) {
       const link = store.linkIdenticalBody(key, { bodyId, size, digest, dataShards }, 'frees-space');
       this.#links.set(

@@ -23,7 +23,12 @@ import type {
   TransferredRecord,
 } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { type LoadedRecord, type RegisterSummary, type RegisterStore } from '../../storage/register-store.ts';
+import {
+  confirmAcceptedBodies,
+  type LoadedRecord,
+  type RegisterSummary,
+  type RegisterStore,
+} from '../../storage/register-store.ts';
 import { checkEpochMismatch } from './epoch-mismatch.ts';
 import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/corrupt-copy.ts';
 
@@ -144,6 +149,7 @@ export class SyncSource {
    */
   async serveAcknowledgments(request: AcknowledgmentsRequest): Promise<AcknowledgmentsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
+    await confirmAcceptedBodies(store, request.entries);
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const staleEpochReply = checkEpochMismatch(views, request.epoch, rules);
     if (staleEpochReply !== null) return staleEpochReply;

@@ -163,6 +163,9 @@ export class Replica {
     const { store, views, rules } = this.#deps;
     const stagedBody =
       request.staged === null ? null : { bodyId: request.staged.bodyId, bytes: request.body ?? Buffer.alloc(0) };
+    const { codedBodyId } = request;
+    const confirming = codedBodyId === undefined ? null : this.#confirmBody(request.name, codedBodyId);
+    if (confirming !== null) await confirming;
     while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
     const register = this.#resolveRegister(request.epoch, request.name);
     if (register.kind !== 'admitted') return register;
@@ -179,7 +182,6 @@ export class Replica {
         ? store.whenDurable(key)
         : store.stage(key, stagedBody.bodyId, stagedBody.bytes, origin);
     // No await separates the pin from the promise, so the sweeper sees both or neither (C1, C4).
-    const { codedBodyId } = request;
     const pin = isPromised && codedBodyId !== undefined ? store.pinShard(key, request.name, codedBodyId) : null;
     if (!rules.durablePromise) pin?.catch(() => undefined);
     const durable =
@@ -213,6 +215,8 @@ export class Replica {
     const { store, views, rules, lostBodies } = this.#deps;
     const body = request.record.kind === 'object' ? request.record.body : null;
     const origin = getAcceptOrigin(request);
+    const confirming = body === null ? null : this.#confirmBody(request.name, body.bodyId);
+    if (confirming !== null) await confirming;
     let wasFetched = false;
     for (;;) {
       while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
@@ -267,6 +271,12 @@ export class Replica {
           return assertNever(decision);
       }
     }
+  }
+
+  /** Must precede the epoch check, because no await may separate that from the decision. */
+  #confirmBody(name: string, bodyId: BodyId): Promise<void> | null {
+    const layout = this.#deps.views.current()?.layout;
+    return layout === undefined ? null : this.#deps.store.confirmBody(objectKey(name, layout.keyBits), bodyId);
   }
 
   /** A write-back is never postponed, because a read may need this vote. */

@@ -161,8 +161,8 @@ async function openNodeStorage(
   const names = { name: formatAddress(address), advertise: requested.advertise ?? formatAddress(address) };
   const meters = new PeerMeters(deps.meter);
   const late: Assembly['late'] = {};
-  const onCorrupt = (key: ObjectKey): void => {
-    late.core?.repair.add(key, 'corrupt');
+  const onCorrupt = (key: ObjectKey, cause?: 'body'): void => {
+    late.core?.repair.add(key, cause ?? 'corrupt');
     late.maintenance?.systemRecords.onCorruption(key);
   };
   // The promise ceiling must follow the same clock as the ballots.
@@ -172,6 +172,7 @@ async function openNodeStorage(
     events,
     meters,
     onCorrupt,
+    onInventoryComplete: () => late.core?.repair.onInventoryComplete(),
     onBodyDamaged: (bodyId) => late.core?.transfers.lostBodies.forget(bodyId),
   });
   const { store } = storage;

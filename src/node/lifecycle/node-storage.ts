@@ -19,7 +19,8 @@ export interface NodeStorageDeps {
   readonly events: NodeEvents;
   readonly meters: PeerMeters;
   /** Called when an object's stored data is corrupt. */
-  readonly onCorrupt: (key: ObjectKey) => void;
+  readonly onCorrupt: (key: ObjectKey, cause?: 'body') => void;
+  readonly onInventoryComplete: () => void;
   readonly onBodyDamaged: (bodyId: BodyId) => void;
 }
 

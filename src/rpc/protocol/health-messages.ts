@@ -169,9 +169,18 @@ export type MemberReport = field.ValueOf<typeof reportHead> &
     readonly details?: ReportDetails;
     /** Uploads are rejected below this many free bytes. Sent with the details, and not by release 0.5.0. */
     readonly reserveBytes?: number;
+    /**
+     * Present while the node may lack body files without knowing (R17). Follows `reserveBytes`. A receiver that does
+     * not get it, such as release 0.5.0, sees `isCatchingUp` instead.
+     */
+    readonly isTakingInventory?: true;
   };
 
 const MIN_REPORT_BYTES = 64;
+
+function writeHead(writer: BinaryWriter, value: MemberReport): void {
+  reportHead.write(writer, { ...value, isCatchingUp: value.isCatchingUp || value.isTakingInventory === true });
+}
 
 function writeTail(writer: BinaryWriter, value: MemberReport): void {
   const tail = new BinaryWriter(MIN_REPORT_BYTES);
@@ -197,10 +206,12 @@ function readTail(reader: BinaryReader, head: field.ValueOf<typeof reportHead>):
 }
 
 /** Is sent with a length prefix, so that fields can be appended. Empty if there are no details. */
-function encodeDetails({ details, reserveBytes }: MemberReport): Buffer {
+function encodeDetails({ details, reserveBytes, isTakingInventory, isCatchingUp }: MemberReport): Buffer {
   const writer = new BinaryWriter(MIN_REPORT_BYTES);
   if (details !== undefined) reportDetails.write(writer, details);
-  if (details !== undefined && reserveBytes !== undefined) field.u64.write(writer, reserveBytes);
+  if (details === undefined || reserveBytes === undefined) return writer.finish();
+  field.u64.write(writer, reserveBytes);
+  if (isTakingInventory === true) writer.bool(isCatchingUp);
   return writer.finish();
 }
 
@@ -212,12 +223,13 @@ function readDetails(reader: BinaryReader, value: MemberReport): MemberReport {
     ...value,
     details: reportDetails.read(rest),
     ...(rest.remaining > 0 && { reserveBytes: field.u64.read(rest) }),
+    ...(rest.remaining > 0 && { isTakingInventory: true, isCatchingUp: rest.bool() }),
   };
 }
 
 const report: field.Codec<MemberReport> = {
   write: (writer, value) => {
-    reportHead.write(writer, value);
+    writeHead(writer, value);
     writeTail(writer, value);
     if (value.details !== undefined) writer.bytes(encodeDetails(value));
   },
@@ -228,7 +240,7 @@ const reports: field.BodyCodec<readonly MemberReport[]> = {
   isBody: true,
   write: (_, values) => {
     const writer = new BinaryWriter(field.COUNT_BYTES + values.length * MIN_REPORT_BYTES);
-    writer.list(values, reportHead.write);
+    writer.list(values, writeHead);
     for (const value of values) writeTail(writer, value);
     for (const value of values.slice(0, values.findLastIndex(({ details }) => details) + 1)) {
       const bytes = encodeDetails(value);

@@ -1,5 +1,5 @@
 /**
- * Creates the directories of body files on demand and shares their fsyncs between concurrent writers.
+ * Creates the directories of body files on demand, shares their fsyncs between writers, and removes empty ones.
  *
  * Source: protocol#body-files.
  */
@@ -18,6 +18,9 @@ export class BodyDirectories {
   /** The fsync of each directory that has not started yet. */
   readonly #nextSyncs = new Map<string, DirectorySync>();
   readonly #creationsInFlight = new Map<string, Promise<void>>();
+  /** These never reject. */
+  readonly #removalsInFlight = new Map<string, Promise<unknown>>();
+  readonly #syncsInFlight = new Set<{ readonly directory: string }>();
   /** Directories whose whole path is known to be durable. */
   readonly #durable = new Set<string>();
 
@@ -29,6 +32,7 @@ export class BodyDirectories {
 
   /** Runs `addEntry`. If the directory is missing, creates it and runs `addEntry` again. */
   async createIn<T>(directory: string, addEntry: () => Promise<T>): Promise<T> {
+    for (const [removed, removal] of this.#removalsInFlight) if (directory.startsWith(removed)) await removal;
     try {
       return await addEntry();
     } catch (error) {
@@ -54,7 +58,35 @@ export class BodyDirectories {
 
   async #sync(directory: string): Promise<void> {
     this.#nextSyncs.delete(directory);
-    await Promise.all([this.#disk.syncDirectory(directory), this.#syncParents(directory)]);
+    const sync = { directory };
+    this.#syncsInFlight.add(sync);
+    try {
+      await Promise.all([this.#disk.syncDirectory(directory), this.#syncParents(directory)]);
+    } finally {
+      this.#syncsInFlight.delete(sync);
+    }
+  }
+
+  /**
+   * Removes a directory if the file system finds it empty. No writer may be open below it, and later ones wait in
+   * `createIn`. A crash may undo the removal. Never rejects.
+   */
+  async removeIfEmpty(directory: string): Promise<'removed' | 'kept' | 'busy'> {
+    // The fsync of a failed writer can outlive it.
+    const isSyncing = this.#syncsInFlight.values().some((sync) => sync.directory.startsWith(directory));
+    if (isSyncing || this.#removalsInFlight.has(directory)) return 'busy';
+    const removal = this.#remove(directory).finally(() => this.#removalsInFlight.delete(directory));
+    this.#removalsInFlight.set(directory, removal);
+    return removal;
+  }
+
+  async #remove(directory: string): Promise<'removed' | 'kept'> {
+    const code = await this.#disk.removeDirectory(directory).then(() => 'ENOENT', getErrnoCode);
+    if (code === 'ENOTEMPTY') return 'kept';
+    // Even a removal that has failed may have taken effect.
+    this.#durable.delete(directory);
+    this.#nextSyncs.delete(directory);
+    return code === 'ENOENT' ? 'removed' : 'kept';
   }
 
   /** A directory is visible before it is durable, and its creator may still be running, have failed or been killed. */

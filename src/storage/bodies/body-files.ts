@@ -30,6 +30,7 @@ import {
   isOutOfSpace,
   isTransientDiskError,
   removeIfExists,
+  withFile,
 } from './disk-errors.ts';
 import {
   getBodiesDirectory,
@@ -37,6 +38,8 @@ import {
   getBodyPath,
   getStagedPath,
   getChecksumsPath,
+  getDirectoryPrefix,
+  getPrefixDirectory,
   getRepairDirectory,
   listLinkIds,
   type BodyFileMetadata,
@@ -58,6 +61,8 @@ export interface BodyFilesDeps {
   readonly dropExpired: () => readonly BodyId[];
   /** If so, the files that the log does not explain never expire, because each may be one of the last k (C8). */
   readonly mayHaveShards: () => boolean;
+  /** Whether the body's file may be an orphan that the inventory has yet to report. */
+  readonly mayBeUnknownOrphan: (bodyId: BodyId) => boolean;
   /** Awaited before a shard replaces whatever is at a body's final path, by any method (C8). */
   readonly beforeReplace: (key: ObjectKey | null, bodyId: BodyId, incoming: ShardId) => Promise<void>;
 }
@@ -81,6 +86,8 @@ export interface BodyWriteRequest {
   readonly isNeeded: () => boolean;
   /** Returns whether a restart or a link in flight could count any file at the body's final path as stored. */
   readonly mayBeLogged: () => boolean;
+  /** See `BodyInventory.hasLeftover`. */
+  readonly hasLeftover: boolean;
 }
 
 interface LinkTarget {
@@ -112,6 +119,8 @@ const RESERVE_INODES = 16;
 const SPACE_MAX_AGE_MS = 1000;
 /** A body file, its checksum file and two levels of directories. */
 const MAX_INODES_PER_BODY = 4;
+/** Lets many deletes share one attempt, and keeps uploads from recreating the current directory each time. */
+export const DIRECTORY_REMOVAL_DELAY_MS = 5_000;
 
 export class BodyFiles {
   readonly #deps: BodyFilesDeps;
@@ -136,8 +145,12 @@ export class BodyFiles {
   /** Abandoned staging files and unreferenced body files. */
   readonly #orphans = new Map<BodyId, Orphan>();
   /** Orphans that a lack of space does not remove. */
-  #keptUnderPressure = new Set<BodyId>();
+  readonly #keptUnderPressure = new Set<BodyId>();
   readonly #backgroundTasks = new Set<Promise<unknown>>();
+  /** The prefixes of the directories that may have become empty. */
+  readonly #vacatedPrefixes = new Set<string>();
+  /** Set until the removals that it starts have ended. */
+  #removalTimer: Timer | null = null;
   #gcTimer: Timer;
   #isClosed = false;
 
@@ -166,7 +179,7 @@ export class BodyFiles {
 
   async #openWriter(
     bodyId: BodyId,
-    { key, check, onCommit, isReferenced, isNeeded, mayBeLogged, minFreeBytes }: BodyWriteRequest,
+    { key, check, onCommit, isReferenced, isNeeded, mayBeLogged, hasLeftover, minFreeBytes }: BodyWriteRequest,
   ): Promise<BodyWriter> {
     let writer: BodyFileWriter | null = null;
     // An orphan may exist at the final path as well as at the staging path. Both files must be garbage collected.
@@ -175,7 +188,8 @@ export class BodyFiles {
       const isUpload = check === 'size' || check === 'upload' || check === 'single-chunk';
       if (!isUpload || !this.#takeSpaceCredit()) await this.#ensureSpace(minFreeBytes);
       // An orphan may have a staged file to resume.
-      const mayWriteInPlace = (isUpload || check === 'shard') && !this.#orphans.has(bodyId) && !mayBeLogged();
+      const isOrphan = hasLeftover || this.#orphans.has(bodyId);
+      const mayWriteInPlace = (isUpload || check === 'shard') && !isOrphan && !mayBeLogged();
       const { directory, bodies } = this.#options;
       writer = await BodyFileWriter.open(
         {
@@ -192,9 +206,10 @@ export class BodyFiles {
           onReleased: (hasLeftoverFile) => {
             this.#writers.delete(bodyId);
             if (isReferenced()) {
-              if (hasLeftoverFile) this.removeStaged([bodyId]);
-            } else if (hasLeftoverFile || wasOrphan) {
-              this.addOrphan(bodyId, isNeeded);
+              if (hasLeftoverFile) this.removeStaged(bodyId);
+            } else {
+              if (hasLeftoverFile || wasOrphan) this.addOrphan(bodyId, isNeeded);
+              if (!isNeeded()) this.#scheduleDirectoryRemoval(getDirectoryPrefix(bodyId));
             }
             this.#resumeUnlink(bodyId);
           },
@@ -294,12 +309,15 @@ export class BodyFiles {
     const { directory } = this.#options;
     // Not in `staging/`, where a resumed transfer would truncate the shared file.
     const path = `${getRepairDirectory(directory)}/${bodyId}.link`;
+    const mayBeOrphan = this.#deps.mayBeUnknownOrphan(sourceId);
     await removeIfExists(disk, path);
     try {
       await this.#directories.createIn(getRepairDirectory(directory), () =>
         disk.link(getBodyPath(directory, sourceId), path),
       );
       if (!(await request.isUsable(path))) return false;
+      // A killed process may have left the file complete, but not durable.
+      if (mayBeOrphan) await withFile(disk, path, (file) => this.#awaitSync(file.sync()));
       if (request.shard !== undefined) await this.#deps.beforeReplace(request.key, bodyId, request.shard);
       // Until the log record is written, the file of a body that is not stored is an orphan.
       if (!request.isReferenced()) this.addOrphan(bodyId);
@@ -318,15 +336,18 @@ export class BodyFiles {
     return true;
   }
 
-  /** Returns whether a file at the body's final path is complete and durable. */
+  /** Returns whether a file at the body's final path is complete and durable, unless `mayBeUnknownOrphan`. */
   isSettled(bodyId: BodyId): boolean {
     return !this.isInUse(bodyId) && !this.#orphans.has(bodyId);
   }
 
   /** Makes the entries of a directory durable. A failure is fatal unless it is transient. */
-  async syncDirectory(directory: string): Promise<void> {
-    const sync = this.#directories.getNextSync(directory);
-    await sync().catch((error: unknown) => {
+  syncDirectory(directory: string): Promise<void> {
+    return this.#awaitSync(this.#directories.getNextSync(directory)());
+  }
+
+  async #awaitSync(sync: Promise<void>): Promise<void> {
+    await sync.catch((error: unknown) => {
       if (!isTransientDiskError(error)) this.#deps.onFailure(error);
       throw error;
     });
@@ -429,33 +450,68 @@ export class BodyFiles {
   }
 
   /**
-   * Leaves these orphans to the sweeper and the staging TTL, unless a record decides how long they are needed. If the
+   * Leaves this orphan to the sweeper and the staging TTL, unless a record decides how long it is needed. If the
    * log was rebuilt, the files that it does not explain may have the last intact chunks.
    */
-  keepUnderPressure(bodyIds: readonly BodyId[]): void {
-    this.#keptUnderPressure = new Set(bodyIds.filter((bodyId) => this.#orphans.get(bodyId)?.isNeeded === undefined));
+  keepUnderPressure(bodyId: BodyId): void {
+    if (this.#orphans.get(bodyId)?.isNeeded === undefined) this.#keptUnderPressure.add(bodyId);
   }
 
-  /** Removes leftover staged files of committed bodies. The body files are kept. */
-  removeStaged(bodyIds: readonly BodyId[]): void {
-    const { directory } = this.#options;
-    for (const bodyId of bodyIds) {
-      this.#unlinksInFlight.add(bodyId);
-      const remove = async (): Promise<void> => {
-        for (const path of [getStagedPath(directory, bodyId), getChecksumsPath(directory, bodyId)])
-          await removeIfExists(this.#deps.disk, path);
-      };
-      this.#runInBackground(
-        remove().finally(() => {
-          this.#unlinksInFlight.delete(bodyId);
-        }),
-      );
+  /** Runs `change` while writers of these bodies, which must not be in use, get `busy`. */
+  runExclusively(bodyIds: readonly BodyId[], change: () => Promise<void>): Promise<void> {
+    for (const bodyId of bodyIds) this.#unlinksInFlight.add(bodyId);
+    const task = change().finally(() => bodyIds.forEach((bodyId) => this.#unlinksInFlight.delete(bodyId)));
+    this.#runInBackground(task);
+    return task;
+  }
+
+  /** Also removes an empty parent. A directory that is in use is tried again later. Never rejects. */
+  async removeDirectoryIfEmpty(prefix: string): Promise<void> {
+    if (this.#isClosed) return;
+    // A writer needs its directory before its file is there, and syncs it after moving the file away.
+    if (this.#writers.keys().some((bodyId) => bodyId.startsWith(prefix))) return this.#scheduleDirectoryRemoval(prefix);
+    const path = getPrefixDirectory(this.#options.directory, prefix);
+    const removal = this.#directories.removeIfEmpty(path);
+    this.#runInBackground(removal);
+    const outcome = await removal;
+    if (outcome === 'busy') this.#scheduleDirectoryRemoval(prefix);
+    if (outcome !== 'removed') return;
+    if (this.#unsyncedDirectories.has(path)) this.#unsyncedDirectories.add(path.slice(0, path.lastIndexOf('/')));
+    if (prefix.length > 2) await this.removeDirectoryIfEmpty(prefix.slice(0, 2));
+  }
+
+  #scheduleDirectoryRemoval(prefix: string): void {
+    if (this.#isClosed) return;
+    this.#vacatedPrefixes.add(prefix);
+    this.#removalTimer ??= this.#deps.clock.after(DIRECTORY_REMOVAL_DELAY_MS, () => void this.#removeVacated());
+  }
+
+  async #removeVacated(): Promise<void> {
+    for (const prefix of [...this.#vacatedPrefixes]) {
+      this.#vacatedPrefixes.delete(prefix);
+      await this.removeDirectoryIfEmpty(prefix);
     }
+    this.#removalTimer = null;
+    const [next] = this.#vacatedPrefixes;
+    if (next !== undefined) this.#scheduleDirectoryRemoval(next);
+  }
+
+  /** Removes the leftover staged files of a committed body, which must not be in use. */
+  removeStaged(bodyId: BodyId): void {
+    const { directory } = this.#options;
+    // As a writer, so that a delete meanwhile is deferred instead of skipped.
+    this.#writers.set(bodyId, null);
+    const remove = async (): Promise<void> => {
+      for (const path of [getStagedPath(directory, bodyId), getChecksumsPath(directory, bodyId)])
+        await removeIfExists(this.#deps.disk, path);
+    };
+    this.#runInBackground(remove().finally(() => this.#release(bodyId)));
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#gcTimer.cancel();
+    this.#removalTimer?.cancel();
     for (const writer of [...this.#writers.values()]) await writer?.abort('keep');
     while (this.#backgroundTasks.size > 0) await Promise.all(this.#backgroundTasks);
     await this.#handles.close();
@@ -465,6 +521,7 @@ export class BodyFiles {
     try {
       await removeIfExists(this.#deps.disk, getBodyPath(this.#options.directory, bodyId));
       this.#unsyncedDirectories.add(getBodyDirectory(this.#options.directory, bodyId));
+      this.#scheduleDirectoryRemoval(getDirectoryPrefix(bodyId));
     } catch (error) {
       this.#deps.log.warn('Failed to remove a body file', { bodyId, error: String(error) });
       this.addOrphan(bodyId);
@@ -512,6 +569,7 @@ export class BodyFiles {
       this.#unlinksInFlight.add(bodyId);
       try {
         await this.#removeFiles(bodyId);
+        this.#scheduleDirectoryRemoval(getDirectoryPrefix(bodyId));
       } catch (error) {
         log.warn('Failed to remove a body file', { bodyId, error: String(error) });
         this.addOrphan(bodyId);

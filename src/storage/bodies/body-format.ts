@@ -95,7 +95,18 @@ export function getBodiesDirectory(directory: string): string {
 }
 
 export function getBodyDirectory(directory: string, bodyId: BodyId): string {
-  return `${getBodiesDirectory(directory)}/${bodyId.slice(0, 2)}/${bodyId.slice(2, 4)}`;
+  return getPrefixDirectory(directory, getDirectoryPrefix(bodyId));
+}
+
+/** Returns the hex digits of an ID that select its directory. */
+export function getDirectoryPrefix(bodyId: BodyId): string {
+  return bodyId.slice(0, 4);
+}
+
+/** @param prefix - The first two or four hex digits of the IDs below the directory. */
+export function getPrefixDirectory(directory: string, prefix: string): string {
+  const parent = `${getBodiesDirectory(directory)}/${prefix.slice(0, 2)}`;
+  return prefix.length > 2 ? `${parent}/${prefix.slice(2)}` : parent;
 }
 
 export function getBodyPath(directory: string, bodyId: BodyId): string {

@@ -1,14 +1,10 @@
-/**
- * The IDs of the body files found at startup, each with a mark. They are packed, at 17 bytes each, because a node can
- * store more files than the JavaScript heap can hold strings.
- */
+/** The IDs of listed body files, each with a mark. They are packed at 17 bytes each, outside the JavaScript heap. */
 import type { BodyId } from '../../common/domain/ids.ts';
+import { getDirectoryPrefix } from './body-format.ts';
 
 const ID_BYTES = 16;
 /** An ID, then its mark. */
 const ENTRY_BYTES = ID_BYTES + 1;
-/** The hex digits of an ID that select its directory (see `getBodyPath`). */
-const DIRECTORY_DIGITS = 4;
 
 export class BodyIdSet {
   /** Sorted entries, by directory. */
@@ -20,12 +16,12 @@ export class BodyIdSet {
     const [first] = bodyIds;
     if (first === undefined) return;
     const entries = Buffer.from(bodyIds.toSorted().join('00') + '00', 'hex');
-    this.#directories.set(first.slice(0, DIRECTORY_DIGITS), entries);
+    this.#directories.set(getDirectoryPrefix(first), entries);
   }
 
   /** Marks an ID. Returns false if it is not in the set. */
   mark(bodyId: BodyId): boolean {
-    const entries = this.#directories.get(bodyId.slice(0, DIRECTORY_DIGITS));
+    const entries = this.#directories.get(getDirectoryPrefix(bodyId));
     if (entries === undefined) return false;
     this.#wanted.write(bodyId, 'hex');
     let low = 0;
@@ -44,11 +40,9 @@ export class BodyIdSet {
     return false;
   }
 
-  /** Yields the marked or the unmarked IDs, in order. */
-  *list(kind: 'marked' | 'unmarked'): Generator<BodyId, void> {
-    const mark = kind === 'marked' ? 1 : 0;
-    for (const [, entries] of [...this.#directories].sort(([a], [b]) => (a < b ? -1 : 1)))
+  *listUnmarked(): Generator<BodyId, void> {
+    for (const entries of this.#directories.values())
       for (let offset = 0; offset < entries.length; offset += ENTRY_BYTES)
-        if (entries[offset + ID_BYTES] === mark) yield entries.toString('hex', offset, offset + ID_BYTES) as BodyId;
+        if (entries[offset + ID_BYTES] === 0) yield entries.toString('hex', offset, offset + ID_BYTES) as BodyId;
   }
 }

@@ -1,170 +1,355 @@
 /**
- * Reconciles the object body files with the log at startup, to find missing and unreferenced files. A file that the log
- * references is complete, and any other may be partial. File contents are not read; they are verified on first read.
- * So are the files in an unreadable fan-out directory, which must not keep the node from starting.
+ * Compares the body files with the log after each start, while the node serves. It finds missing files, orphans, hard
+ * links and empty directories, and reads no file contents.
+ *
+ * Directories are listed in *batches* of bounded size, and each batch is compared with one walk of the index. Both
+ * change meanwhile, so a difference is only a suspicion. A file is missing only if it then cannot be opened, and an
+ * orphan only if the current state does not reference it. The state reports every reference that appears or moves
+ * during the inventory, because the walk may already have passed it.
+ *
+ * Source: protocol R17.
  */
-import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
+import { LRUCache } from 'lru-cache';
+import type { BodyLimits } from '../../common/domain/bodies/body-limits.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
+import { TIME_SLICE_MS } from '../../common/pacing/time-slice.ts';
+import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import {
-  getBodiesDirectory,
-  parseBodyFileName,
-  getBodyPath,
-  getRepairDirectory,
-  getStagingDirectory,
-} from './body-format.ts';
-import { BodyIdSet } from './body-id-set.ts';
-import { loadDamageMarks, type DamageMark } from './damage-marks.ts';
+import type { Log } from '../../common/ports/log.ts';
+import { BUCKET_COUNT } from '../index/bucket-table.ts';
+import { readEntryIds, visitLogPositions } from '../index/entry-format.ts';
+import { BODY_IN_FILE } from '../log/log-format.ts';
+import { setBodiesAside, TORN_WRITE_MARKER } from '../salvage/salvage-writer.ts';
+import type { StoreState } from '../store-state.ts';
 import { readWithRetry } from '../unreadable.ts';
+import type { BodyFiles } from './body-files.ts';
+import { getBodyPath, getDirectoryPrefix, getRepairDirectory } from './body-format.ts';
+import { BodyIdSet } from './body-id-set.ts';
+import { listBodyDirectories, type StartupListing } from './body-listing.ts';
+import { formatDiskError, isOutOfSpace, isResourceExhausted, removeIfExists, withFile } from './disk-errors.ts';
+import type { SharedFiles } from './shared-files.ts';
 
-interface BodyLink {
-  /** The first link to the same file. */
-  readonly sourceId: BodyId;
-  readonly bodyId: BodyId;
-  /** Null if the body is staged. */
-  readonly key: ObjectKey | null;
+export interface BodyInventoryDeps {
+  readonly disk: Disk;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly state: StoreState;
+  readonly files: BodyFiles;
+  readonly sharedFiles: SharedFiles;
+  /** After either call, the body must no longer count as stored. `key` may be null for a staged body. */
+  readonly onMissing: (key: ObjectKey | null, bodyId: BodyId) => void;
+  readonly onUnreadable: (key: ObjectKey | null, bodyId: BodyId) => void;
+  /** Called once every missing file has been reported. */
+  readonly onInventoryComplete: () => void;
 }
 
-export interface BodyInventory {
-  /** Bodies that the log references but that have no file, mapped to their object key (null if not yet committed). */
-  readonly missing: ReadonlyMap<BodyId, ObjectKey | null>;
-  /** Unreferenced bodies that have a complete or staged file. */
-  readonly unreferenced: readonly BodyId[];
-  /** Those of them that have a file at the final path. */
-  readonly unexplained: readonly BodyId[];
-  /** Committed bodies that also have a leftover staged file. */
-  readonly redundantStaged: readonly BodyId[];
-  /** For each file that several referenced bodies share, all of its links except the first. */
-  readonly links: readonly BodyLink[];
-  /** The files that were known to be corrupt before the restart. */
-  readonly marks: ReadonlyMap<BodyId, DamageMark>;
-  /** The names of the files in `repair/`. */
-  readonly repairFiles: readonly string[];
+export interface BodyInventoryOptions {
+  /** The node's data directory. */
+  readonly directory: string;
+  readonly bodies: BodyLimits;
 }
 
-/** Calls `visit` for each body that the log expects to have a file. `key` is null if the body is staged. */
-export type VisitReferencedBodies = (visit: (bodyId: BodyId, key: ObjectKey | null) => void) => void;
+/** For each body, the register that has referenced it, or null if none is known. */
+type BodyKeys = Map<BodyId, ObjectKey | null>;
 
-const SCAN_CONCURRENCY = 16;
+/** Forgetting a confirmed file only costs opening it again. */
+const MAX_CONFIRMED_FILES = 16_384;
+/** Keeps a stalled disk or a suspended process from causing an equally long pause. */
+const MAX_PAUSE_MS = 1_000;
+const MIN_RETRY_MS = 1_000;
+const MAX_RETRY_MS = 3_600_000;
+/** Sorts after every hex digit. */
+const END_OF_IDS = 'g';
 
-/**
- * Compares the files on disk with the bodies that the log expects. Creates `staging/` and `bodies/` if missing. Only
- * discrepancies and hard links are kept on the heap, so that a node that could store its files can also restart with
- * them.
- */
-export async function scanBodyFiles(
-  disk: Disk,
-  directory: string,
-  visitReferenced: VisitReferencedBodies,
-): Promise<BodyInventory> {
-  await disk.makeDirectory(getStagingDirectory(directory));
-  await disk.makeDirectory(getBodiesDirectory(directory));
-  const stagedIds = new Set(
-    (await disk.list(getStagingDirectory(directory))).map(parseBodyFileName).filter((bodyId) => bodyId !== null),
-  );
-  const { files, unreadable } = await findBodyFiles(disk, directory);
-  const mayExist = (bodyId: BodyId): boolean =>
-    unreadable.some((path) => getBodyPath(directory, bodyId).startsWith(path));
-  const missing = new Map<BodyId, ObjectKey | null>();
-  const redundantStaged: BodyId[] = [];
-  visitReferenced((bodyId, key) => {
-    if (!files.mark(bodyId) && !mayExist(bodyId)) missing.set(bodyId, key);
-    // A crash can undo the removal of a staged file, even for a committed body. Such a file is redundant.
-    else if (stagedIds.delete(bodyId)) redundantStaged.push(bodyId);
-  });
-  const unexplained = [...files.list('unmarked')];
-  const unreferenced = [...new Set([...unexplained, ...stagedIds])].sort();
-  const links = addKeys(await findLinks(disk, directory, files.list('marked')), visitReferenced);
-  const repairFiles = await disk.list(getRepairDirectory(directory)).catch(() => []);
-  const marks = await loadDamageMarks(disk, directory, repairFiles);
-  return { missing, unreferenced, unexplained, redundantStaged: redundantStaged.sort(), links, marks, repairFiles };
-}
+export class BodyInventory {
+  readonly #deps: BodyInventoryDeps;
+  readonly #options: BodyInventoryOptions;
+  readonly #sleeper: Sleeper;
+  /** Files that this process has opened or written. */
+  readonly #confirmed = new LRUCache<BodyId, true>({ maxSize: MAX_CONFIRMED_FILES, sizeCalculation: () => 1 });
+  /** The files of the current batch. Those that need no further attention are marked. */
+  #listed = new BodyIdSet();
+  /** The IDs that the current walk of the index covers. */
+  #range: { readonly from: string; readonly to: string } | null = null;
+  /** Stored bodies that were not listed. */
+  readonly #unlisted: BodyKeys = new Map();
+  /** Bodies with a file in `staging/`, or with one in `bodies/` that the walk did not explain. */
+  readonly #leftovers: BodyKeys = new Map();
+  /** The leftovers with a file in `bodies/`. */
+  readonly #unexplained = new Set<BodyId>();
+  /** Bodies that share their link prefix with another, in order. */
+  readonly #links: BodyKeys = new Map();
+  readonly #emptyPrefixes = new Set<string>();
+  /** The first error of this attempt that has left a file unchecked. */
+  #failure: { readonly error: unknown } | null = null;
+  #wokeAt: MonotonicMs;
+  #isComplete = false;
 
-async function findBodyFiles(
-  disk: Disk,
-  directory: string,
-): Promise<{ files: BodyIdSet; unreadable: readonly string[] }> {
-  const unreadable: string[] = [];
-  const list = async (path: string): Promise<string[]> => {
-    const names = await readWithRetry(() => disk.list(path));
-    if (names === null) unreadable.push(path);
-    return names ?? [];
-  };
-  const firstLevelDirectories = (await listAll(disk, [getBodiesDirectory(directory)])).filter(isFanOutDirectory);
-  const secondLevelDirectories = (await listAll({ list }, firstLevelDirectories)).filter(isFanOutDirectory);
-  const files = new BodyIdSet();
-  await mapConcurrently(secondLevelDirectories, async (parent) => {
-    const bodyIds = (await list(parent)).flatMap((name) => {
-      const bodyId = parseBodyFileName(name);
-      return bodyId !== null && getBodyPath(directory, bodyId) === `${parent}/${name}` ? [bodyId] : [];
+  constructor(deps: BodyInventoryDeps, options: BodyInventoryOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#sleeper = new Sleeper(deps.clock);
+    this.#wokeAt = deps.clock.monotonicNow();
+  }
+
+  /** Whether every file that counts as stored has been seen since the start. */
+  get isComplete(): boolean {
+    return this.#isComplete;
+  }
+
+  /** Call it once, before the state changes. Resolves after the cleanup, or after `stop`. Never rejects. */
+  async run({ stagedIds, rootNames, repairFiles }: StartupListing): Promise<void> {
+    const { state } = this.#deps;
+    // Replay may have evicted a body that a later record references, so these need the walk too.
+    const replaced = new Set(state.takeUnreferenced());
+    for (const bodyId of stagedIds) this.#leftovers.set(bodyId, null);
+    state.onBodyReference = (key, bodyId) => this.#visit(key, bodyId, this.#hasFile(key, bodyId));
+    await this.#retry(() => this.#compareAll(rootNames));
+    if (repairFiles.includes(TORN_WRITE_MARKER)) await this.#retry(() => this.#setUnexplainedAside());
+    await this.#retry(() => this.#cleanUp(replaced));
+    state.onBodyReference = null;
+  }
+
+  /** Does not wait for a read in flight. `BodyFiles.close` waits for the changes. */
+  stop(): void {
+    this.#sleeper.stop();
+  }
+
+  /** Whether only the log says that the body has a file. */
+  isUnconfirmed(key: ObjectKey | null, bodyId: BodyId): boolean {
+    return !this.#isComplete && !this.#confirmed.has(bodyId) && this.#hasFile(key, bodyId);
+  }
+
+  /** Opens an unconfirmed file, and reports it if it is missing or unreadable. Other disk errors propagate. */
+  async confirm(key: ObjectKey | null, bodyId: BodyId): Promise<void> {
+    const path = getBodyPath(this.#options.directory, bodyId);
+    // Unlike a listing, a failed open makes the disk monitor check whether the whole volume is gone.
+    const exists = await readWithRetry(
+      async () => (await withFile(this.#deps.disk, path, () => Promise.resolve(true))) ?? false,
+    );
+    // The body may have been deleted or repaired meanwhile.
+    if (!this.isUnconfirmed(key, bodyId)) return;
+    if (exists === true) return this.markConfirmed(bodyId);
+    this.#throwIfStopped();
+    if (exists === null) this.#deps.onUnreadable(key, bodyId);
+    else this.#deps.onMissing(key, bodyId);
+  }
+
+  markConfirmed(bodyId: BodyId): void {
+    if (!this.#isComplete) this.#confirmed.set(bodyId, true);
+  }
+
+  /** Keeps a file that was listed and then deleted from being taken for an orphan. */
+  markDeleted(bodyId: BodyId): void {
+    if (!this.#isComplete) this.#listed.mark(bodyId);
+  }
+
+  /** Whether the body may have a file of an earlier process that is not registered as an orphan yet. */
+  hasLeftover(bodyId: BodyId): boolean {
+    return this.#leftovers.has(bodyId);
+  }
+
+  async #retry(step: () => Promise<void>): Promise<void> {
+    for (let delayMs = MIN_RETRY_MS; !this.#sleeper.isStopped; delayMs = Math.min(2 * delayMs, MAX_RETRY_MS)) {
+      try {
+        return await step();
+      } catch (error) {
+        if (this.#sleeper.isStopped) return;
+        this.#deps.log.warn('Failed to check the body files; retrying', { detail: formatDiskError(error), delayMs });
+        await this.#sleeper.wait(delayMs);
+      }
+    }
+  }
+
+  async #compareAll(rootNames: readonly string[]): Promise<void> {
+    const { directory, bodies } = this.#options;
+    this.#listed = new BodyIdSet();
+    let from = '';
+    let count = 0;
+    for await (const { prefix, bodyIds } of listBodyDirectories((path) => this.#list(path), directory, rootNames)) {
+      count += bodyIds.length;
+      this.#listed.addDirectory(bodyIds);
+      if (bodyIds.length === 0) this.#emptyPrefixes.add(prefix);
+      for (const bodyId of findLinkCandidates(bodyIds)) this.#links.set(bodyId, null);
+      if (count < bodies.inventoryFilesMax) continue;
+      await this.#compareBatch(from, prefix + END_OF_IDS);
+      [from, count] = [prefix + END_OF_IDS, 0];
+    }
+    await this.#compareBatch(from, END_OF_IDS);
+    const failure = this.#failure;
+    this.#failure = null;
+    if (failure !== null) throw failure.error;
+    this.#throwIfStopped();
+    this.#isComplete = true;
+    this.#confirmed.clear();
+    this.#deps.onInventoryComplete();
+  }
+
+  /** An unreadable directory counts as empty, so that each of its files is opened instead. */
+  async #list(path: string): Promise<string[]> {
+    const { disk, log } = this.#deps;
+    await this.#pace();
+    try {
+      return await disk.list(path).catch(() => disk.list(path));
+    } catch (error) {
+      if (isResourceExhausted(error)) throw error;
+      log.warn('Failed to list a directory of body files', { directory: path, detail: formatDiskError(error) });
+      return [];
+    }
+  }
+
+  async #compareBatch(from: string, to: string): Promise<void> {
+    const { state } = this.#deps;
+    const { index } = state;
+    this.#range = { from, to };
+    for (const bodyId of state.listStagedFiles()) this.#visit(null, bodyId, true);
+    for (let bucket = index.nextBucket(0); bucket < BUCKET_COUNT; bucket = index.nextBucket(bucket + 1)) {
+      const entries = index.readBucket(bucket);
+      visitLogPositions(entries, (_recordAt, _recordBytes, bodyAt, bodyBytes, entryAt) => {
+        if (bodyAt > BODY_IN_FILE || (bodyAt === 0 && bodyBytes === 0)) return;
+        const { key, bodyId } = readEntryIds(bucket, entries, entryAt);
+        this.#visit(key, bodyId, bodyAt === BODY_IN_FILE);
+      });
+      await (this.#unlisted.size > 0 ? this.#confirmUnlisted() : this.#pace());
+    }
+    while (this.#unlisted.size > 0) await this.#confirmUnlisted();
+    for (const bodyId of this.#listed.listUnmarked()) this.#addUnexplained(null, bodyId);
+    this.#range = null;
+    this.#listed = new BodyIdSet();
+  }
+
+  /** @param hasFile - Whether the state says so. A record may also have lost its body, or have it inline. */
+  #visit(key: ObjectKey | null, bodyId: BodyId, hasFile: boolean): void {
+    if (key !== null && this.#leftovers.has(bodyId)) this.#leftovers.set(bodyId, key);
+    if (key !== null && this.#links.has(bodyId)) this.#links.set(bodyId, key);
+    if (this.#range === null || bodyId < this.#range.from || bodyId >= this.#range.to) return;
+    if (this.#listed.mark(bodyId)) {
+      if (!hasFile) this.#addUnexplained(key, bodyId);
+      return;
+    }
+    // An operator may put the file back.
+    this.#emptyPrefixes.delete(getDirectoryPrefix(bodyId));
+    if (this.isUnconfirmed(key, bodyId)) this.#unlisted.set(bodyId, key);
+  }
+
+  #addUnexplained(key: ObjectKey | null, bodyId: BodyId): void {
+    this.#leftovers.set(bodyId, key ?? this.#leftovers.get(bodyId) ?? null);
+    this.#unexplained.add(bodyId);
+  }
+
+  async #confirmUnlisted(): Promise<void> {
+    for (const [bodyId, key] of this.#unlisted) {
+      this.#unlisted.delete(bodyId);
+      // One inaccessible file must not hide the loss of others.
+      await this.confirm(key, bodyId).catch((error: unknown) => (this.#failure ??= { error }));
+      await this.#pace();
+    }
+  }
+
+  /** The torn end of a single node's log may have had the only records of these files (see `keepTornWrite`). */
+  async #setUnexplainedAside(): Promise<void> {
+    const { disk, files, log } = this.#deps;
+    const { directory } = this.#options;
+    const bodyIds = [...this.#unexplained].filter(
+      (bodyId) => this.#leftovers.get(bodyId) === null && !this.#hasFile(null, bodyId) && files.isSettled(bodyId),
+    );
+    await files.runExclusively(bodyIds, async () => {
+      try {
+        await setBodiesAside(disk, directory, bodyIds);
+        if (bodyIds.length > 0)
+          log.warn('Set aside the body files that an incomplete write may refer to', { bodyFiles: bodyIds.length });
+      } catch (error) {
+        if (!isOutOfSpace(error)) throw error;
+        log.warn('No space to set aside the body files that an incomplete write may refer to', { directory });
+      }
+      await removeIfExists(disk, `${getRepairDirectory(directory)}/${TORN_WRITE_MARKER}`);
+      await disk.syncDirectory(getRepairDirectory(directory));
     });
-    files.addDirectory(bodyIds);
-  });
-  return { files, unreadable };
-}
+  }
 
-function addKeys(links: readonly Omit<BodyLink, 'key'>[], visitReferenced: VisitReferencedBodies): BodyLink[] {
-  if (links.length === 0) return [];
-  const keys = new Map<BodyId, ObjectKey | null>(links.map(({ bodyId }) => [bodyId, null]));
-  visitReferenced((bodyId, key) => {
-    if (keys.has(bodyId)) keys.set(bodyId, key);
-  });
-  return links.map((link) => ({ ...link, key: keys.get(link.bodyId) ?? null }));
+  async #cleanUp(replaced: ReadonlySet<BodyId>): Promise<void> {
+    await this.#resolveLeftovers(replaced);
+    await this.#findSharedFiles();
+    for (const prefix of this.#emptyPrefixes) {
+      await this.#pace();
+      await this.#deps.files.removeDirectoryIfEmpty(prefix);
+    }
+    this.#emptyPrefixes.clear();
+    while (this.#leftovers.size > 0) {
+      await this.#sleeper.wait(MIN_RETRY_MS);
+      this.#throwIfStopped();
+      await this.#resolveLeftovers(replaced);
+    }
+  }
+
+  /** Skips the bodies that are in use, because a writer's file is unreferenced until its commit. */
+  async #resolveLeftovers(replaced: ReadonlySet<BodyId>): Promise<void> {
+    for (const [bodyId, key] of this.#leftovers) {
+      if (this.#deps.files.isInUse(bodyId)) continue;
+      if (this.#hasFile(key, bodyId)) this.#deps.files.removeStaged(bodyId);
+      else this.#addOrphan(key, bodyId, replaced.has(bodyId));
+      this.#leftovers.delete(bodyId);
+      this.#unexplained.delete(bodyId);
+      await this.#pace();
+    }
+  }
+
+  #addOrphan(key: ObjectKey | null, bodyId: BodyId, isReplaced: boolean): void {
+    const { files, sharedFiles, state } = this.#deps;
+    sharedFiles.remove(bodyId);
+    if (key !== null && state.isBodyAt(key, bodyId, 0))
+      return files.addOrphan(bodyId, () => !state.isReplaced(key, bodyId));
+    if (isReplaced) files.unlink([bodyId], Promise.resolve());
+    // A replaced body may also have a staged file, if a delayed sender restarted the transfer.
+    files.addOrphan(bodyId);
+    if (this.#unexplained.has(bodyId)) files.keepUnderPressure(bodyId);
+  }
+
+  /** Affects only the reported disk usage, which counts every link until then. */
+  async #findSharedFiles(): Promise<void> {
+    const { files, sharedFiles, state } = this.#deps;
+    const getKey = (bodyId: BodyId): ObjectKey | null => this.#links.get(bodyId) ?? null;
+    const firstLinks = new Map<string, BodyId>();
+    for (const bodyId of this.#links.keys()) {
+      await this.#pace();
+      const fileId = await files.getFileId(bodyId);
+      const key = getKey(bodyId);
+      if (fileId === null || !this.#hasFile(key, bodyId)) continue;
+      const first = firstLinks.get(fileId);
+      if (first === undefined || !this.#hasFile(getKey(first), first)) firstLinks.set(fileId, bodyId);
+      else sharedFiles.merge(first, bodyId, state.getBodySize(null, bodyId) || state.getBodySize(key, bodyId));
+    }
+    this.#links.clear();
+  }
+
+  #hasFile(key: ObjectKey | null, bodyId: BodyId): boolean {
+    return this.#deps.state.isBodyAt(key, bodyId, BODY_IN_FILE);
+  }
+
+  /** Pauses for as long as the inventory has worked, which leaves clients half of the disk and of the event loop. */
+  async #pace(): Promise<void> {
+    const { clock } = this.#deps;
+    const workedMs = elapsedMs(this.#wokeAt, clock.monotonicNow());
+    const pauseMs = (workedMs < TIME_SLICE_MS ? 0 : workedMs) + this.#options.bodies.inventoryPauseMs;
+    if (pauseMs > 0) {
+      await this.#sleeper.wait(Math.min(pauseMs, MAX_PAUSE_MS));
+      this.#wokeAt = clock.monotonicNow();
+    }
+    this.#throwIfStopped();
+  }
+
+  #throwIfStopped(): void {
+    if (this.#sleeper.isStopped) throw new Error('the store is closed');
+  }
 }
 
 /** Only bodies with the same link prefix can share a file, and they are adjacent in the sorted `bodyIds`. */
-function findLinkCandidates(bodyIds: Iterable<BodyId>): BodyId[] {
-  const candidates: BodyId[] = [];
-  let previous: BodyId | null = null;
-  for (const bodyId of bodyIds) {
-    if (previous?.startsWith(getLinkPrefix(bodyId)) === true) {
-      if (candidates.at(-1) !== previous) candidates.push(previous);
-      candidates.push(bodyId);
-    }
-    previous = bodyId;
-  }
-  return candidates;
-}
-
-async function findLinks(disk: Disk, directory: string, bodyIds: Iterable<BodyId>): Promise<Omit<BodyLink, 'key'>[]> {
-  const candidates = findLinkCandidates(bodyIds);
-  // The result only affects the reported disk usage, so an unreadable inode must not prevent startup.
-  const fileIds = await mapConcurrently(candidates, (bodyId) =>
-    disk.getFileId(getBodyPath(directory, bodyId)).catch(() => bodyId),
-  );
-  const firstLinks = new Map<string | undefined, BodyId>();
-  const links: Omit<BodyLink, 'key'>[] = [];
-  for (const [i, bodyId] of candidates.entries()) {
-    const firstLink = firstLinks.get(fileIds[i]);
-    if (firstLink === undefined) firstLinks.set(fileIds[i], bodyId);
-    else links.push({ sourceId: firstLink, bodyId });
-  }
-  return links;
-}
-
-function basename(path: string): string {
-  return path.slice(path.lastIndexOf('/') + 1);
-}
-
-/** Returns whether the last path component is a two-digit hex fan-out directory. */
-function isFanOutDirectory(path: string): boolean {
-  return /^[0-9a-f]{2}$/.test(basename(path));
-}
-
-/** Lists the directories concurrently and returns full paths in input order. */
-async function listAll(disk: Pick<Disk, 'list'>, directories: readonly string[]): Promise<readonly string[]> {
-  const listings = await mapConcurrently(directories, async (directory) =>
-    (await disk.list(directory)).map((name) => `${directory}/${name}`),
-  );
-  return listings.flat();
-}
-
-async function mapConcurrently<T, R>(items: readonly T[], map: (item: T) => Promise<R>): Promise<R[]> {
-  const results = new Array<R>(items.length);
-  let nextIndex = 0;
-  const worker = async (): Promise<void> => {
-    for (let i = nextIndex++; i < items.length; i = nextIndex++) results[i] = await map(items[i] as T);
-  };
-  await Promise.all(Array.from({ length: SCAN_CONCURRENCY }, worker));
-  return results;
+function findLinkCandidates(bodyIds: readonly BodyId[]): BodyId[] {
+  return bodyIds.filter((bodyId, i) => {
+    const prefix = getLinkPrefix(bodyId);
+    return bodyIds[i - 1]?.startsWith(prefix) === true || bodyIds[i + 1]?.startsWith(prefix) === true;
+  });
 }

@@ -23,7 +23,8 @@ import { LogCache } from '../log/log-cache.ts';
 import { BodyFiles } from './body-files.ts';
 import { getWholeSize, listLinkIds } from './body-format.ts';
 import type { BodyRead } from './body-handles.ts';
-import type { BodyInventory } from './body-inventory.ts';
+import { BodyInventory } from './body-inventory.ts';
+import type { StartupListing } from './body-listing.ts';
 import type { BodyReference } from './body-references.ts';
 import { BodyLinks } from './body-links.ts';
 import { CORRUPT, DamageMarks, type DamageMark } from './damage-marks.ts';
@@ -57,7 +58,8 @@ export interface LocalBodiesDeps {
   readonly onFailure: (error: unknown) => void;
   /** Called when a body is rejected for lack of space. */
   readonly onOutOfSpace: (detail: string) => void;
-  readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
+  readonly onCorruption: (detail: string, key: ObjectKey | null, cause?: 'body') => void;
+  readonly onInventoryComplete: () => void;
   /** See `LocalStoreDeps`. */
   readonly onBodyDamaged: (bodyId: BodyId) => void;
   /** See `BodyFilesDeps`. */
@@ -92,6 +94,7 @@ const MAX_SHARED_REMAINS = 16_384;
 export class LocalBodies {
   readonly displaced: DisplacedShards;
   readonly links: BodyLinks;
+  readonly inventory: BodyInventory;
   readonly #deps: LocalBodiesDeps;
   readonly #files: BodyFiles;
   readonly #cache: LogCache;
@@ -119,7 +122,10 @@ export class LocalBodies {
       if (mark?.kind === 'mismatch' || !options.keepsDisplaced) return;
       await this.displaced.keep(key, bodyId, incoming, key === null ? undefined : this.locate(key, bodyId)?.shard);
     };
-    this.#files = new BodyFiles({ ...deps, beforeReplace, dropExpired: () => this.#dropExpired() }, options);
+    const mayBeUnknownOrphan = (id: BodyId): boolean => !this.inventory.isComplete || this.inventory.hasLeftover(id);
+    const dropExpired = (): readonly BodyId[] => this.#dropExpired();
+    this.#files = new BodyFiles({ ...deps, beforeReplace, mayBeUnknownOrphan, dropExpired }, options);
+    this.inventory = this.#createInventory(options);
     this.#cache = new LogCache(options.cacheBytes);
     this.#directory = options.directory;
     const { chunkBytes } = options.bodies;
@@ -137,6 +143,16 @@ export class LocalBodies {
       logFile: (key, bodyId, content) => this.#logFile(key, bodyId, content),
       verifyFile: (key, body) => this.#verifyFile(key, body, () => Promise.resolve()),
     });
+  }
+
+  #createInventory(options: LocalBodiesOptions): BodyInventory {
+    const onMissing = (key: ObjectKey | null, bodyId: BodyId): void => this.#markFileMissing(key, bodyId, 'body');
+    const onUnreadable = (key: ObjectKey | null, bodyId: BodyId): void => {
+      if (key === null) this.#addMark(bodyId, CORRUPT);
+      else this.#markCorrupt(key, bodyId, CORRUPT, 'is unreadable');
+    };
+    const deps = { ...this.#deps, files: this.#files, sharedFiles: this.#sharedFiles, onMissing, onUnreadable };
+    return new BodyInventory(deps, options);
   }
 
   /** Returns the disk space used by complete body files. A file with several links counts once. */
@@ -175,6 +191,7 @@ export class LocalBodies {
 
   #logFile(key: ObjectKey, bodyId: BodyId, { size, digest, shard }: BodyContent, isDeferred = false): Promise<void> {
     const fileSize = getShardSize(size, shard?.dataShards);
+    this.inventory.markConfirmed(bodyId);
     const commit = this.#deps.logBodyFile(
       { kind: 'body-file', key, bodyId, size: fileSize, digest, shard },
       isDeferred,
@@ -390,6 +407,7 @@ export class LocalBodies {
       isReferenced: () => this.locate(key, bodyId) !== null,
       isNeeded: () => !this.#deps.state.isReplaced(key, bodyId),
       mayBeLogged: () => this.#deps.state.mayLogNameBodyFile(key, bodyId) || this.links.mayBeSource(bodyId),
+      hasLeftover: this.inventory.hasLeftover(bodyId),
     });
   }
 
@@ -412,32 +430,14 @@ export class LocalBodies {
     return this.#files.syncUnlinks();
   }
 
-  /** Applies the result of the startup scan: drops bodies with missing files and schedules orphans for removal. */
-  reconcile(inventory: BodyInventory, corruptPositions: ReadonlySet<number>): void {
-    const { missing, unreferenced, redundantStaged, links, marks } = inventory;
-    this.displaced.restore(inventory.repairFiles);
-    for (const [bodyId, key] of missing) {
-      this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
-      // A null key denotes a staged (uploaded but uncommitted) body. No record references it, so its loss is harmless.
-      if (key !== null) this.#deps.onCorruption(`the file of body ${bodyId} is missing`, key);
-    }
-    if (marks.size > 0 || corruptPositions.size > 0) this.#restoreMarks(marks, corruptPositions);
-    const replaced = new Set(this.#deps.state.takeUnreferenced());
-    this.#files.unlink(
-      unreferenced.filter((bodyId) => replaced.has(bodyId)),
-      Promise.resolve(),
-    );
-    // A replaced body may also have a staged file, if a delayed sender restarted the transfer.
-    for (const bodyId of unreferenced) this.#files.addOrphan(bodyId);
-    for (const { bodyId, key, at } of this.#deps.state.findBodiesWithoutFile(new Set(unreferenced)))
-      if (at === 0) this.#files.addOrphan(bodyId, () => !this.#deps.state.isReplaced(key, bodyId));
-    this.#files.keepUnderPressure(inventory.unexplained);
-    this.#files.removeStaged(redundantStaged);
-    for (const { sourceId, bodyId, key } of links)
-      this.#sharedFiles.add(sourceId, bodyId, this.#deps.state.getBodySize(key, bodyId));
+  /** Restores what is known about damage, and starts the inventory. See `BodyInventory.run` for the result. */
+  start(listing: StartupListing, corruptPositions: ReadonlySet<number>): Promise<void> {
+    this.displaced.restore(listing.repairFiles);
+    if (listing.marks.size > 0 || corruptPositions.size > 0) this.#restoreMarks(listing.marks, corruptPositions);
+    return this.inventory.run(listing);
   }
 
-  #restoreMarks(marks: BodyInventory['marks'], corruptPositions: ReadonlySet<number>): void {
+  #restoreMarks(marks: StartupListing['marks'], corruptPositions: ReadonlySet<number>): void {
     for (const [bodyId, mark] of marks) this.#marks.restore(bodyId, mark);
     const stale = new Set(marks.keys());
     this.#deps.state.visitBodyFiles((bodyId, key) => {
@@ -456,6 +456,7 @@ export class LocalBodies {
   }
 
   async close(): Promise<void> {
+    this.inventory.stop();
     await this.#files.close();
     await this.#marks.flush();
   }
@@ -589,6 +590,7 @@ export class LocalBodies {
   #takeUnreferenced(): readonly BodyId[] {
     const unreferenced = this.#deps.state.takeUnreferenced();
     for (const bodyId of unreferenced) {
+      this.inventory.markDeleted(bodyId);
       this.#sharedFiles.remove(bodyId);
       this.#marks.delete(bodyId);
     }
@@ -636,10 +638,13 @@ export class LocalBodies {
     }
   }
 
-  #markFileMissing(key: ObjectKey, bodyId: BodyId): void {
+  #markFileMissing(key: ObjectKey | null, bodyId: BodyId, cause?: 'body'): void {
+    // The expiry of a staged body is not logged, so a restart brings its entry back.
+    const isStaged = key === null || !this.#deps.state.hasAcceptedBody(key, bodyId);
+    const isExpected = isStaged && this.inventory.isUnconfirmed(key, bodyId);
     this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
     this.#sharedFiles.remove(bodyId);
     this.#marks.delete(bodyId);
-    this.#deps.onCorruption(`the file of body ${bodyId} is missing`, key);
+    if (!isExpected) this.#deps.onCorruption(`the file of body ${bodyId} is missing`, key, cause);
   }
 }

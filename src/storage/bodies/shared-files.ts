@@ -28,6 +28,12 @@ export class SharedFiles {
     this.#savedBytes += file.size;
   }
 
+  /** Like `add`, for an existing link, which keeps the links that have been made to it. */
+  merge(sourceId: BodyId, bodyId: BodyId, size: number): void {
+    const links = this.#files.get(bodyId)?.links ?? new Set([bodyId]);
+    if (!links.has(sourceId)) for (const linkId of [...links]) this.add(sourceId, linkId, size);
+  }
+
   /** Does nothing if the body shares no file. */
   remove(bodyId: BodyId): void {
     const file = this.#files.get(bodyId);

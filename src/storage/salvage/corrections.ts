@@ -75,6 +75,7 @@ export function toReadOnlyDisk(disk: Disk, corrections: Corrections): Disk {
     rename: reject,
     link: reject,
     remove: reject,
+    removeDirectory: reject,
     syncDirectory: reject,
     lock: reject,
   };

@@ -16,9 +16,17 @@ import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { isSystemEntry } from '../../common/domain/drives/system-entries.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import { getBodyDirectory, getBodyPath, getStagingDirectory, getSetAsideDirectory } from '../bodies/body-format.ts';
-import { scanBodyFiles } from '../bodies/body-inventory.ts';
-import { removeIfExists } from '../bodies/disk-errors.ts';
+import {
+  getBodiesDirectory,
+  getBodyDirectory,
+  getBodyPath,
+  getRepairDirectory,
+  getStagingDirectory,
+  getSetAsideDirectory,
+} from '../bodies/body-format.ts';
+import { BodyIdSet } from '../bodies/body-id-set.ts';
+import { listBodyDirectories, listStagedIds } from '../bodies/body-listing.ts';
+import { openIfExists, removeIfExists } from '../bodies/disk-errors.ts';
 import { BUCKET_COUNT } from '../index/bucket-table.ts';
 import type { WatermarkMap } from '../index/watermark-map.ts';
 import type { Correction } from '../log/damaged-batch.ts';
@@ -28,8 +36,8 @@ import { WindowedReader, WINDOW_BYTES } from '../log/windowed-reader.ts';
 import { WriteAheadLog } from '../log/write-ahead-log.ts';
 import type { RecoveredStore } from '../store-recovery.ts';
 import type { StoreState } from '../store-state.ts';
+import { readWithRetry } from '../unreadable.ts';
 import type { Identity } from '../volume/identity-file.ts';
-import { toReadOnlyDisk } from './corrections.ts';
 
 const SEGMENT_BYTES = 64 * 1024 * 1024;
 /** Small, so that later damage to one batch loses little. */
@@ -93,19 +101,33 @@ async function createFile(
   await disk.syncDirectory(directory);
 }
 
-/** Sets aside the torn tail of the log, and the finished uploads whose records it may contain. */
+/** An empty file in `repair/`. It makes the next complete inventory set orphans aside instead of deleting them. */
+export const TORN_WRITE_MARKER = 'torn-write';
+
+/**
+ * Sets aside the torn tail of the log, and the staged uploads whose records it may contain. The files that the log does
+ * not name are left to the inventory, because finding them takes a listing of every directory.
+ */
 export async function keepTornWrite(
   disk: Disk,
   directory: string,
   { state, segments, end, truncateTo }: RecoveredStore,
 ): Promise<{ readonly file: string; readonly bodyFiles: number }> {
   const bodyIds: BodyId[] = [];
-  for (const bodyId of await findUnexplainedBodies(disk, directory, state))
+  for (const bodyId of state.listStagedFiles().filter((id) => state.getPin(id) === null))
     if ((await disk.getFileId(getBodyPath(directory, bodyId)).catch(() => null)) !== null) bodyIds.push(bodyId);
   await setBodiesAside(disk, directory, bodyIds);
+  await writeTornWriteMarker(disk, getRepairDirectory(directory));
   const [target, name] = [getSalvagedDirectory(directory), `torn-${end.position}`];
   await copyFile(disk, assertDefined(segments.last(), 'torn segment').file, truncateTo ?? 0, target, name);
   return { file: `${target}/${name}`, bodyFiles: bodyIds.length };
+}
+
+async function writeTornWriteMarker(disk: Disk, repairDirectory: string): Promise<void> {
+  await disk.makeDirectory(repairDirectory);
+  const path = `${repairDirectory}/${TORN_WRITE_MARKER}`;
+  await ((await openIfExists(disk, path, 'read')) ?? (await disk.open(path, 'create'))).close();
+  await disk.syncDirectory(repairDirectory);
 }
 
 /** Returns the bodies that have a file, but that no accepted record or pin references. */
@@ -114,17 +136,18 @@ export async function findUnexplainedBodies(
   directory: string,
   state: StoreState,
 ): Promise<readonly BodyId[]> {
-  const readOnlyDisk = { ...toReadOnlyDisk(disk, new Map()), makeDirectory: () => Promise.resolve() };
-  const { unreferenced } = await scanBodyFiles(readOnlyDisk, directory, (visit) => {
-    state.visitBodyFiles((bodyId, key) => {
-      if (key !== null) visit(bodyId, key);
-    });
-    for (const { bodyId, key } of state.listPins()) visit(bodyId, key);
+  const files = new BodyIdSet();
+  const list = async (path: string): Promise<string[]> => (await readWithRetry(() => disk.list(path))) ?? [];
+  const rootNames = await disk.list(getBodiesDirectory(directory));
+  for await (const { bodyIds } of listBodyDirectories(list, directory, rootNames)) files.addDirectory(bodyIds);
+  const unexplained = new Set(await listStagedIds(disk, directory));
+  state.visitBodyFiles((bodyId, key) => {
+    if ((key !== null || state.getPin(bodyId) !== null) && files.mark(bodyId)) unexplained.delete(bodyId);
   });
+  for (const bodyId of files.listUnmarked()) unexplained.add(bodyId);
   // A record may have outlived the log record that says that its body is stored.
-  const unexplained = new Set(unreferenced);
   for (const { bodyId, at } of state.findBodiesWithoutFile(unexplained)) if (at === 0) unexplained.delete(bodyId);
-  return [...unexplained];
+  return [...unexplained].sort();
 }
 
 /** Moves the files out of the reach of garbage collection. */

@@ -56,6 +56,7 @@ export class DirectoryGuard {
       getSpace: (path) => disk.getSpace(path),
       syncDirectory: (path) => disk.syncDirectory(path),
       makeDirectory: (path) => this.#modify(() => disk.makeDirectory(path)),
+      removeDirectory: (path) => this.#modify(() => disk.removeDirectory(path)),
       rename: (from, to) => this.#modify(() => disk.rename(from, to)),
       link: (from, to) => this.#modify(() => disk.link(from, to)),
       remove: (path) => this.#modify(() => disk.remove(path), path),

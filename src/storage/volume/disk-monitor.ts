@@ -365,6 +365,9 @@ class TimedDisk implements Disk {
   remove(path: string): Promise<void> {
     return this.#hooks.track(path, () => this.#disk.remove(path));
   }
+  removeDirectory(path: string): Promise<void> {
+    return this.#hooks.track(path, () => this.#disk.removeDirectory(path));
+  }
   syncDirectory(path: string): Promise<void> {
     return this.#hooks.time(() => this.#hooks.track(path, () => this.#disk.syncDirectory(path)));
   }

@@ -35,6 +35,7 @@ function skipFsync(skippedFsync: 'checkpoint fsync' | 'directory fsync'): (disk:
     link: (from, to) => disk.link(from, to),
     getFileId: (path) => disk.getFileId(path),
     remove: (path) => disk.remove(path),
+    removeDirectory: (path) => disk.removeDirectory(path),
     syncDirectory: (path) =>
       skippedFsync === 'directory fsync' && path.endsWith('/log') ? Promise.resolve() : disk.syncDirectory(path),
     getSpace: (path) => disk.getSpace(path),

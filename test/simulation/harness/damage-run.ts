@@ -66,7 +66,7 @@ import { SEGMENT_SUFFIX } from './sim-disk.ts';
 import { HEALTHY_NETWORK, SimNetwork } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
 import { between, chance, pick, type SimRandom } from './sim-random.ts';
-import { codesSmallBodies, FAST_SWEEPERS, SMALL_CACHES, toRingOptions } from './sim-tuning.ts';
+import { codesSmallBodies, FAST_SWEEPERS, getInventoryLimits, SMALL_CACHES, toRingOptions } from './sim-tuning.ts';
 import { Simulation } from './simulation.ts';
 
 const KEY_BITS = 48;
@@ -736,7 +736,14 @@ function createCluster(
       ...NODE_TUNING,
       ...(code ? FAST_SWEEPERS : { shardSweeper: FAST_SWEEPERS.shardSweeper }),
       // A previous replica's unlinked file would still have a chunk that the run has destroyed everywhere else.
-      bodies: { ...BODY_LIMITS, inlineBytesMax, codedBytesMin: FILE_BYTES_MIN, chunkBytes, lingerMs: 50 },
+      bodies: {
+        ...BODY_LIMITS,
+        ...getInventoryLimits(sim.seed),
+        inlineBytesMax,
+        codedBytesMin: FILE_BYTES_MIN,
+        chunkBytes,
+        lingerMs: 50,
+      },
       store: {
         ...store,
         ...SMALL_CACHES,

@@ -44,6 +44,10 @@ export class ProcessDisk implements Disk {
     return this.#guard(() => this.#disk.remove(path));
   }
 
+  removeDirectory(path: string): Promise<void> {
+    return this.#guard(() => this.#disk.removeDirectory(path));
+  }
+
   syncDirectory(path: string): Promise<void> {
     return this.#guard(() => this.#disk.syncDirectory(path));
   }

@@ -128,6 +128,7 @@ export class SimCluster {
       const { nodeId, state } = instance.status();
       const layout = instance.layout();
       if (state !== 'serving') return `${formatAddress(instance)} is ${state}: ${instance.service.view().stateDetail}`;
+      if (instance.store.isTakingInventory === true) return `${formatAddress(instance)} is taking its inventory`;
       if (layout?.epoch !== firstLayout.epoch)
         return `${formatAddress(instance)} is in epoch ${layout?.epoch ?? 0}, another in ${firstLayout.epoch}`;
       if (layout.phase !== 'stable') return `the layout of epoch ${layout.epoch} is transitional`;

@@ -27,7 +27,8 @@ export type SimDiskOperation =
   | 'list'
   | 'space'
   | 'lock'
-  | 'make-directory';
+  | 'make-directory'
+  | 'remove-directory';
 
 /** A substring or a pattern. */
 export type PathFilter = string | RegExp;
@@ -142,6 +143,8 @@ export class SimDisk {
     }
     this.#unsyncedChanges = [];
     for (const file of new Set([...this.#durableEntries.values(), ...this.#entries.values()])) file.crash(random);
+    // An undone rename can bring back the directory that it has emptied.
+    for (const path of this.#durableEntries.keys()) this.makeDirectory(dirname(path));
     this.#entries = new Map(this.#durableEntries);
   }
 
@@ -386,6 +389,13 @@ export class SimDisk {
     this.#changeEntries([[path, null]]);
   }
 
+  /** As in a journaling file system, the changes that have emptied the directory become durable first. */
+  removeDirectory(path: string): void {
+    if (this.list(path).length > 0) throw createDiskError('ENOTEMPTY', path);
+    this.syncDirectory(path);
+    this.#directories.delete(path);
+  }
+
   syncDirectory(path: string): void {
     if (!this.#directories.has(path)) throw createDiskError('ENOENT', path);
     this.#unsyncedChanges = this.#unsyncedChanges.filter((change) => {
@@ -537,6 +547,9 @@ class DiskHandle implements Disk {
     return this.#disk.run(this.#process, 'remove', path, () => {
       this.#disk.remove(path);
     });
+  }
+  removeDirectory(path: string): Promise<void> {
+    return this.#disk.run(this.#process, 'remove-directory', path, () => this.#disk.removeDirectory(path));
   }
   syncDirectory(path: string): Promise<void> {
     // These hold only directories, which this disk creates durably. Drawing a latency would shift the pinned seeds.

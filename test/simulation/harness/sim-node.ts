@@ -60,7 +60,7 @@ export interface SimNodeConfig {
 export interface NodeInstance {
   readonly service: NodeService;
   readonly objects: ObjectService;
-  readonly store: RegisterStore;
+  readonly store: RegisterStore & { readonly isTakingInventory?: boolean };
   readonly lostItems: LostItems;
   /** The frequently polled subset of the node's view, which is cheaper to compute. */
   status(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'>;

@@ -27,6 +27,8 @@ export const SIM_BODIES: BodyLimits = {
   lingerMs: 1_000,
   stagingTtlMs: STAGING_TTL_MS,
   handlesMax: 64,
+  inventoryFilesMax: 4,
+  inventoryPauseMs: 0,
 };
 
 /** Each start of a node allocates its caches. At their usual size, a few starts cause a full garbage collection. */
@@ -68,6 +70,12 @@ export function changesCode(option: string | undefined, seed: number): boolean {
 /** Whether the run of a seed also codes bodies that could be inline. Pinned seeds are lower, and keep their runs. */
 export function codesSmallBodies(seed: number): boolean {
   return seed >= 10_000_000 && seed % 5 !== 0;
+}
+
+/** In most runs, a restarted node serves for a while before its inventory of body files is complete (R17). */
+export function getInventoryLimits(seed: number): Pick<BodyLimits, 'inventoryFilesMax' | 'inventoryPauseMs'> {
+  const inventoryPauseMs = pick(new SimRandom(`seed ${seed}`).fork('inventory'), [0, 20, 100, 300]);
+  return { inventoryFilesMax: SIM_BODIES.inventoryFilesMax, inventoryPauseMs };
 }
 
 /** Returns the size of a run's nth body that is coded under the default limits. */

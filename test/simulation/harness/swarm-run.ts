@@ -21,6 +21,7 @@ import {
   codesSmallBodies,
   FAST_RECODER,
   FAST_SWEEPERS,
+  getInventoryLimits,
   selectCode,
   SIM_BODIES,
   toRingOptions,
@@ -100,6 +101,7 @@ function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCas
   const tokensPerNode = pick(random, [1, 2, 4]);
   const bodies: BodyLimits = {
     ...SIM_BODIES,
+    ...getInventoryLimits(seed),
     ...(codesSmallBodies(seed) && { codedBytesMin: 100 }),
     stagingTtlMs: pick(random, [STAGING_TTL_MS, STAGING_TTL_MS, STAGING_TTL_MS, SHORT_STAGING_TTL_MS]),
   };

@@ -77,6 +77,7 @@ export async function openStoreOrThrow(
 ): Promise<LocalStore> {
   const outcome = await openStore(disk, options, deps);
   if (outcome.kind !== 'opened') throw new Error(`failed to open the store: ${JSON.stringify(outcome)}`);
+  await outcome.store.whenInventoryEnds;
   return outcome.store;
 }
 

@@ -29,6 +29,10 @@ export interface BodyLimits {
   readonly stagingTtlMs: number;
   /** Body files kept open between reads. The default suits the lowest open file limit (see `fitBodyHandles`). */
   readonly handlesMax: number;
+  /** Files that the inventory compares with one walk of the index, at 17 bytes of memory each. */
+  readonly inventoryFilesMax: number;
+  /** An extra pause after each step of the inventory, which makes that of a small store last. */
+  readonly inventoryPauseMs: number;
 }
 
 export const BODY_LIMITS: BodyLimits = {
@@ -40,6 +44,8 @@ export const BODY_LIMITS: BodyLimits = {
   lingerMs: BODY_LINGER_MS,
   stagingTtlMs: STAGING_TTL_MS,
   handlesMax: 64,
+  inventoryFilesMax: 1_000_000,
+  inventoryPauseMs: 0,
 };
 
 /** Returns the size in bytes from which an erasure code applies. A body that cannot be inline is always coded. */

@@ -41,7 +41,8 @@ export interface OpenStoreContext {
   readonly counters: NodeCounters;
   readonly onFailure: (error: unknown) => void;
   /** Called when an object's stored data is corrupt. */
-  readonly onCorrupt: (key: ObjectKey) => void;
+  readonly onCorrupt: (key: ObjectKey, cause?: 'body') => void;
+  readonly onInventoryComplete: () => void;
   readonly onBodyDamaged: (bodyId: BodyId) => void;
   /** Called whenever another process is found to hold the directory lock. */
   readonly onWait: () => void;
@@ -169,6 +170,7 @@ function open({
   onFailure,
   onCorrupt,
   onBodyDamaged,
+  onInventoryComplete,
 }: OpenStoreContext): Promise<OpenOutcome> {
   return LocalStore.open(
     {
@@ -178,8 +180,9 @@ function open({
       random: random.fork('storage'),
       onFailure,
       onBodyDamaged,
-      onCorruption: (detail, key) => {
-        if (key !== null) onCorrupt(key);
+      onInventoryComplete,
+      onCorruption: (detail, key, cause) => {
+        if (key !== null) onCorrupt(key, cause);
         counters.corruptions.add(1, { stage: 'read' });
         log.error('Stored data is corrupt', { directory, detail, ...(key !== null && { key }) });
       },

@@ -202,7 +202,7 @@ const CHECKS: readonly ((cluster: Cluster) => HealthCause | HealthCause[] | null
   checkCorruption,
   checkMissingShards,
   checkRebalance,
-  checkMissingWrites,
+  (cluster) => checkMissingWrites(cluster) ?? checkInventories(cluster),
   checkLostRepairs,
   checkReplicaCount,
   checkHostTolerance,
@@ -507,6 +507,18 @@ function checkMissingWrites({ layout, reports, behind, names }: Cluster): Health
     summary: `${formatSubject(names, nodes, 'is', 'are')} catching up and may lack recent writes.`,
     nextStep: 'Wait; repair is automatic once all nodes are up and have space. Do not stop another node until then.',
   };
+}
+
+function checkInventories(cluster: Cluster): HealthCause | null {
+  return checkReports(
+    cluster,
+    'catching-up',
+    ({ isTakingInventory }) => isTakingInventory === true,
+    (nodes) => ({
+      summary: `${formatSubject(cluster.names, nodes, 'is', 'are')} checking for missing files after a start.`,
+      nextStep: 'Wait; requests are served meanwhile. The log names any file that cannot be checked.',
+    }),
+  );
 }
 
 function checkLostRepairs(cluster: Cluster): HealthCause | null {

@@ -76,7 +76,9 @@ export function computeTolerance(input: ToleranceInput): Tolerance {
   const { layout, reports, behind, self } = input;
   const samples = takeSamples(input);
   const unverifiedRecipients = findUnverifiedRecipients(layout, reports);
-  const lacking = [...reports.values()].filter((report) => report.awaitsBody ?? listGaps(layout, report).length > 0);
+  const lacking = [...reports.values()].filter(
+    (report) => report.awaitsBody ?? report.isTakingInventory ?? listGaps(layout, report).length > 0,
+  );
   const unavailableRanges = new Set(samples.filter((sample) => !survives(sample, () => false)).map(({ sets }) => sets));
   const count = (getDomain: (member: LayoutMember) => string): ToleranceJson['drives'] =>
     countSpareDomains(samples, new Map(layout.members.map((member) => [member.nodeId, getDomain(member)])));
@@ -194,12 +196,15 @@ function takeSamples(input: Evidence): readonly Sample[] {
     const storedShards = isSystemRange ? 1 : Math.max(...stored.filter((k) => k === 1 || k <= sets.old.length));
     const newShards = isSystemRange ? 1 : getNewDataShards(layout);
     const holders = sets.old.filter(isIntact);
+    // Unchecked files are presumed readable, but nothing may be stopped on that presumption (R17).
+    const checked = holders.filter((nodeId) => reports.get(nodeId)?.isTakingInventory !== true);
     // The margin must hold for the next body too, but only a stored one can be unreadable.
-    const data = listDataMargins(input, sets, holders, Math.max(storedShards, newShards));
-    const spare = Math.max(...listDataMargins(input, sets, holders, storedShards).map((margin) => margin.spare));
-    if (spare >= 0) data.push({ members: holders, spare: 0 });
+    const data = listDataMargins(input, sets, checked, Math.max(storedShards, newShards));
+    const countSpare = (members: readonly NodeId[]): number =>
+      Math.max(...listDataMargins(input, sets, members, storedShards).map((margin) => margin.spare));
+    if (countSpare(holders) >= 0) data.push({ members: holders, spare: 0 });
     const quorums = (sets.isMoving ? [sets.old, sets.new] : [sets.old]).map((set) => listVoteMargins(input, set));
-    return { sets, replicas: storedShards + spare, data, quorums };
+    return { sets, replicas: storedShards + countSpare(checked), data, quorums };
   });
 }
 

@@ -263,6 +263,12 @@ export class NodeDisk implements Disk {
     return retryOnResourceShortage(() => fs.unlink(file));
   }
 
+  async removeDirectory(directory: string): Promise<void> {
+    // Its descriptor would not sync a new directory at the same path.
+    if (this.#openDirectory?.path === directory) this.#closeDirectory();
+    await retryOnResourceShortage(() => fs.rmdir(directory));
+  }
+
   async syncDirectory(directory: string): Promise<void> {
     const opened = this.#openDirectory?.path === directory ? this.#openDirectory : this.#open(directory);
     try {

@@ -12,7 +12,14 @@ import { SimCluster } from '../sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
 import type { SimNode } from '../sim-node.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
-import { codesSmallBodies, FAST_RECODER, FAST_SWEEPERS, SIM_BODIES, toRingOptions } from '../sim-tuning.ts';
+import {
+  codesSmallBodies,
+  FAST_RECODER,
+  FAST_SWEEPERS,
+  getInventoryLimits,
+  SIM_BODIES,
+  toRingOptions,
+} from '../sim-tuning.ts';
 import type { Simulation } from '../simulation.ts';
 import type { HostFault, HostPlan } from './host-plan.ts';
 
@@ -82,7 +89,14 @@ export class HostCluster {
     const tuning = fault === 'drive pulled in a rebuild' || chance(this.#random, 0.3) ? SERIAL_TUNING : TUNING;
     const startInstance = createDhtInstance({
       ring: { keyBits: KEY_BITS, ...redundancy, tokensPerNode: 2, candidatesPerToken: 4 },
-      tuning: codesSmallBodies(sim.seed) ? { ...tuning, bodies: { ...BODIES, codedBytesMin: 128 } } : tuning,
+      tuning: {
+        ...tuning,
+        bodies: {
+          ...BODIES,
+          ...getInventoryLimits(sim.seed),
+          ...(codesSmallBodies(sim.seed) && { codedBytesMin: 128 }),
+        },
+      },
       outAfterMs: FAULTS_WITH_REMOVAL.includes(fault) ? 3_000 : 600_000,
       transport: 'tls-psk',
       getVersions: () => PROTOCOL_VERSIONS,

@@ -363,6 +363,10 @@ export class MemoryStore implements RepairStore {
     return { bodyId, size: stored.size, digest: hash('sha256', stored.bytes, 'hex'), where, chunkCrcs: [] };
   }
 
+  confirmBody(): Promise<void> | null {
+    return null;
+  }
+
   hasBody(key: ObjectKey, bodyId: BodyId): boolean {
     const isForeign = this.#state.isForeignShard(this.nodeId, key, this.#locate(key, bodyId)?.shard);
     return !isForeign && this.#findBody(key, bodyId) !== null;

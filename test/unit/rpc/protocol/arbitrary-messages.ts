@@ -121,7 +121,10 @@ const report = fc
       },
       { requiredKeys: [] },
     ),
-    fc.record({ reserveBytes: u64 }, { requiredKeys: [] }),
+    fc.oneof(
+      fc.record({ reserveBytes: u64 }, { requiredKeys: [] }),
+      fc.record({ reserveBytes: u64, isTakingInventory: fc.constant(true as const) }),
+    ),
   )
   .map(([base, optional, reserve]) => ({ ...base, ...optional, ...(optional.details && reserve) }));
 const gossip = list(

@@ -1,86 +1,299 @@
-/** The startup inventory of body files. Recovery from its findings is covered in body-crash.slow.test.ts. */
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
+/** The inventory of body files runs while the store is in use (R17). */
+import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
-import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
+import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts';
+import { deriveLinkId, type BodyId } from '../../../../src/common/domain/ids.ts';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
-import { scanBodyFiles } from '../../../../src/storage/bodies/body-inventory.ts';
+import { BodyDirectories } from '../../../../src/storage/bodies/body-directories.ts';
+import { DIRECTORY_REMOVAL_DELAY_MS } from '../../../../src/storage/bodies/body-files.ts';
+import { getBodyDirectory, getBodyPath } from '../../../../src/storage/bodies/body-format.ts';
+import type { LocalStore } from '../../../../src/storage/local-store.ts';
+import type { BodyWriter } from '../../../../src/storage/register-store.ts';
+import { TORN_WRITE_MARKER } from '../../../../src/storage/salvage/salvage-writer.ts';
+import { createSystemError } from '../../../simulation/harness/sim-error.ts';
+import {
+  ballot,
+  buildKeyAt,
+  buildLiveRecord,
+  DIRECTORY,
+  makeSingleNodeLayout,
+  openStore,
+  tokenRange,
+  tombstone,
+} from '../store-fixture.ts';
+import { createTestClock, createTestDisk, tick } from '../test-disk.ts';
 
-const KEY = 'c'.repeat(40) as ObjectKey;
-const FAN_OUT = ['00', '01', '02', '03'];
+const ROOT = `${DIRECTORY}/bodies`;
+const CONTENT = { size: 100, digest: '0'.repeat(64) };
+const LIMITS = { ...BODY_LIMITS, inlineBytesMax: 50, chunkBytes: 100, inventoryFilesMax: 2, inventoryPauseMs: 1 };
 
-/** IDs with the same `directory` and `file` are hard links. */
-const makeId = (directory: string, file: number, link = 0): BodyId =>
-  (directory + file.toString(16).padStart(12, '0') + String(link).padStart(16, '0')) as BodyId;
+/** Each number has its own directory and index bucket. */
+const id = (n: number): BodyId => n.toString(16).padStart(4, '0').repeat(8) as BodyId;
+const key = (n: number): ReturnType<typeof buildKeyAt> => buildKeyAt(n * 2 ** 32);
+const path = (n: number): string => getBodyPath(DIRECTORY, id(n));
 
-/** @param listFiles - Is given the four hex digits of a directory, or "staging". */
-function createDisk(listFiles: (directory: string) => string[], onGetFileId = (): void => undefined): Disk {
-  const disk: Pick<Disk, 'makeDirectory' | 'list' | 'getFileId'> = {
-    makeDirectory: () => Promise.resolve(),
-    list: (path) => {
-      const directory = path.replace(/^data\/(bodies)?/, '').replaceAll('/', '');
-      return Promise.resolve(directory.length < 4 ? FAN_OUT : listFiles(directory));
-    },
-    getFileId: (path) => {
-      onGetFileId();
-      return Promise.resolve(path.slice(-32, -16));
-    },
-  };
-  return disk as Disk;
+/** The inventory takes one step per millisecond of the clock. */
+class Fixture {
+  readonly disk = createTestDisk('inventory');
+  readonly reports: string[] = [];
+  clock = createTestClock();
+  store!: LocalStore;
+
+  static async create(...objects: number[]): Promise<Fixture> {
+    const fixture = new Fixture();
+    await fixture.restart();
+    await fixture.step();
+    for (const n of objects) await fixture.put(n);
+    return fixture;
+  }
+
+  async restart(patch?: (disk: Disk) => void, bodies = LIMITS): Promise<void> {
+    this.disk.kill();
+    this.clock = createTestClock();
+    const mounted = this.disk.boot();
+    patch?.(mounted);
+    const report = (detail: unknown): void => void this.reports.push(String(detail));
+    const deps = { clock: this.clock, onCorruption: report, onFailure: report };
+    const outcome = await openStore(mounted, { bodies }, deps);
+    if (outcome.kind !== 'opened') throw new Error(outcome.kind);
+    this.store = outcome.store;
+    await tick();
+  }
+
+  async step(count = 60, stepMs = 1): Promise<void> {
+    for (let i = 0; i < count; i++) {
+      await tick();
+      this.clock.advance(stepMs);
+    }
+    await tick();
+  }
+
+  async open(n: number): Promise<BodyWriter> {
+    const writer = await this.store.openBody(key(n), id(n), 'size');
+    if (writer === 'busy') throw new Error(writer);
+    if (writer.length === 0) await writer.append(Buffer.alloc(CONTENT.size, n));
+    return writer;
+  }
+
+  accept(n: number, bodyId = id(n)): Promise<void> {
+    const record = buildLiveRecord(ballot(1), bodyId, CONTENT.size);
+    return this.store.accept(key(n), `${n}`, ballot(1), { ...record, body: { ...record.body, where: 'file' } });
+  }
+
+  async put(n: number): Promise<void> {
+    await (await this.open(n)).finish(CONTENT);
+    await this.accept(n);
+  }
+
+  delete(n: number): Promise<void> {
+    return this.store.accept(key(n), `${n}`, ballot(2), tombstone(ballot(2)));
+  }
+
+  has(n: number): boolean {
+    return this.store.hasBody(key(n), id(n));
+  }
+
+  listOrphans(): BodyId[] {
+    return this.store.listUnreferenced(0).flatMap((body) => (body.key === null ? body.bodyId : []));
+  }
 }
 
-describe('scanBodyFiles', () => {
-  test('reports missing, unreferenced, redundant and linked files, and ignores misplaced ones', async () => {
-    const id = (file: number, link = 0): BodyId => makeId('0102', file, link);
-    const files: Record<string, string[]> = {
-      '0102': [id(1), id(2), id(2, 1), id(2, 2), id(3), id(3, 1), 'notes.txt'],
-      '0103': [id(4)],
-      staging: [id(1), id(4), id(5)],
+describe('the inventory', () => {
+  test('follows the start, and uses at most half of the time of a slow disk', async () => {
+    const f = await Fixture.create();
+    for (let n = 0; n < 100; n++) f.disk.makeDirectory(getBodyDirectory(DIRECTORY, id(n)));
+    let listings = 0;
+    const delayListings = (disk: Disk): void => {
+      disk.list = async (directory) => {
+        if (!directory.startsWith(`${ROOT}/`)) return f.disk.list(directory);
+        await new Promise<void>((resolve) => f.clock.after(8, resolve));
+        listings++;
+        return f.disk.list(directory);
+      };
     };
-    const disk = createDisk((directory) => files[directory] ?? []);
-    const inventory = await scanBodyFiles(disk, 'data', (visit) => {
-      visit(id(2, 2), null);
-      for (const bodyId of [id(4), id(3, 1), id(2, 1), id(2), id(1), makeId('ffff', 1)]) visit(bodyId, KEY);
-    });
-    expect(inventory).toEqual({
-      repairFiles: [],
-      missing: new Map([
-        [id(4), KEY],
-        [makeId('ffff', 1), KEY],
-      ]),
-      unreferenced: [id(3), id(4), id(5)],
-      unexplained: [id(3)],
-      redundantStaged: [id(1)],
-      marks: new Map(),
-      links: [
-        { sourceId: id(2), bodyId: id(2, 1), key: KEY },
-        { sourceId: id(2), bodyId: id(2, 2), key: null },
-      ],
-    });
+    await f.restart(delayListings, BODY_LIMITS);
+    await f.step(40, 8);
+    expect(listings).toBe(20);
+    await f.store.close();
+    await f.step(40, 8);
+    await f.store.whenInventoryEnds;
+    expect(listings).toBeLessThanOrEqual(21);
+    expect(f.disk.list(`${ROOT}/00`)).toHaveLength(100);
   });
 
-  test('keeps nothing on the heap for a file that is as the log expects', async () => {
-    setFlagsFromString('--expose-gc');
-    const collectGarbage = runInNewContext('gc') as () => void;
-    const measureHeap = (): number => {
-      collectGarbage();
-      return getHeapStatistics().used_heap_size;
-    };
-    const filesPerDirectory = 5000;
-    const listFiles = (directory: string): BodyId[] => [
-      ...Array.from({ length: directory === 'staging' ? 0 : filesPerDirectory }, (_, file) => makeId(directory, file)),
-      ...(directory === '0000' ? [makeId(directory, 0, 1)] : []),
-    ];
-    const directories = FAN_OUT.flatMap((first) => FAN_OUT.map((second) => first + second));
-    // Hard links are resolved last, when the scan holds the most memory.
-    let peakBytes = Infinity;
-    const disk = createDisk(listFiles, () => void (peakBytes = measureHeap()));
-    const initialBytes = measureHeap();
-    const { missing, unreferenced } = await scanBodyFiles(disk, 'data', (visit) => {
-      for (const directory of directories) for (const bodyId of listFiles(directory)) visit(bodyId, KEY);
+  test('finds missing files in every batch, and reports orphans only when it is complete', async () => {
+    const f = await Fixture.create(2, 3, 4, 5, 6, 700);
+    await f.open(1);
+    for (const n of [3, 700]) f.disk.loseFile(path(n));
+    await f.restart();
+    for (; f.store.isTakingInventory; await f.step(1)) expect(f.listOrphans()).toEqual([]);
+    expect([2, 3, 4, 5, 6, 700].filter((n) => !f.has(n))).toEqual([3, 700]);
+    expect(f.listOrphans()).toEqual([id(1)]);
+    expect(f.reports).toHaveLength(2);
+  });
+
+  const RACES: Record<string, (f: Fixture) => Promise<unknown>> = {
+    'an upload over an orphan': async (f) => (await f.open(1)).finish(CONTENT),
+    'a write over an orphan': (f) => f.put(1),
+    'a delete and a write': (f) => Promise.all([f.delete(3), f.put(0), f.put(1)]),
+    'the discard of a range': async (f) => {
+      await f.put(1);
+      await f.store.adoptLayout(makeSingleNodeLayout(1), [tokenRange(0, 2 ** 40)]);
+    },
+    'a slow upload': async (f) => {
+      const writer = await f.open(1);
+      await f.step();
+      await writer.finish(CONTENT);
+    },
+  };
+  test.each(Object.entries(RACES))('takes no stored file for missing or orphaned during %s', async (_, race) => {
+    for (let steps = 0; steps < 16; steps++) {
+      const f = await Fixture.create(2, 3, 4);
+      await f.open(1);
+      await f.restart();
+      await f.step(steps);
+      await race(f);
+      await f.step(40, 100);
+      await f.store.whenInventoryEnds;
+      expect([steps, ...f.listOrphans(), ...f.reports]).toEqual([steps]);
+      expect([1, 2, 4].every((n) => f.has(n) && f.disk.isIntact(path(n)))).toBe(true);
+    }
+  });
+
+  test('opens the files of an unreadable directory, and stays incomplete while one is inaccessible', async () => {
+    const f = await Fixture.create(1, 2, 3, 4);
+    f.disk.loseFile(path(3));
+    await f.restart();
+    for (let i = 0; i < 2; i++) {
+      f.disk.failNext('list', 'EIO', 0, `${ROOT}/00`);
+      f.disk.failNext('open', 'EACCES', 0, id(2));
+      f.disk.failNext('open', 'EIO', 0, id(4));
+    }
+    await f.step();
+    expect([1, 2, 3, 4].map((n) => f.has(n))).toEqual([true, true, false, false]);
+    expect(f.store.isTakingInventory).toBe(true);
+    await expect(f.store.confirmBody(key(2), id(2))).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
+    await f.step(60, 100);
+    expect(f.store.isTakingInventory).toBe(false);
+  });
+
+  test('counts a file once, including a link that was made meanwhile', async () => {
+    const f = await Fixture.create(1);
+    const linkId = (n: number): BodyId => deriveLinkId(id(1), id(n));
+    await f.store.linkBody(key(2), key(1), id(1), linkId(2));
+    await f.accept(2, linkId(2));
+    await f.restart();
+    await f.step(2);
+    await f.store.linkBody(key(3), key(2), linkId(2), linkId(3));
+    await f.step();
+    expect(f.store.diskBytes() - f.store.totals().logBytes).toBe(CONTENT.size);
+  });
+
+  test('sets orphans aside after a torn write, however often it is interrupted', async () => {
+    const f = await Fixture.create(1);
+    await f.store.adoptLayout(makeSingleNodeLayout(1), []);
+    await f.open(2);
+    const [segment = ''] = f.disk.files().findLast(([name]) => name.endsWith('.seg')) ?? [];
+    const before = Buffer.from(f.disk.snapshot().get(segment) ?? []);
+    await f.delete(9);
+    f.disk.truncateFile(segment, before.findLastIndex((byte) => byte !== 0) + 60);
+    for (let i = 0; i < 2; i++) await f.restart();
+    expect(f.disk.list(`${DIRECTORY}/repair`)).toEqual([TORN_WRITE_MARKER]);
+    await f.step();
+    expect(f.disk.list(`${DIRECTORY}/salvaged/files`)).toEqual([id(2)]);
+    expect(f.disk.list(`${DIRECTORY}/repair`)).toEqual([]);
+  });
+});
+
+describe('before the inventory is complete', () => {
+  const CHECKS: Record<string, (store: LocalStore) => unknown> = {
+    confirmBody: (store) => store.confirmBody(key(1), id(1)),
+    'a claim': (store) => store.findReferences([{ key: null, bodyId: deriveLinkId(id(1), id(2)) }]),
+    'a repeated link': (store) => store.linkBody(key(1), key(2), deriveLinkId(id(1), id(2)), id(1)),
+  };
+  test.each(Object.entries(CHECKS))('%s finds that a file is missing', async (_, check) => {
+    const f = await Fixture.create(1);
+    f.disk.loseFile(path(1));
+    await f.restart();
+    expect(f.store.hasDamagedVersion(key(1))).toBe(true);
+    await check(f.store);
+    expect(f.has(1)).toBe(false);
+  });
+
+  test('a late failure to open a file does not undo its repair', async () => {
+    const f = await Fixture.create(1);
+    const opening = Promise.withResolvers<never>();
+    await f.restart((disk) => {
+      const open = disk.open.bind(disk);
+      disk.open = (file, mode) => (file === path(1) ? opening.promise : open(file, mode));
     });
-    expect([...missing, ...unreferenced]).toEqual([]);
-    expect((peakBytes - initialBytes) / (directories.length * filesPerDirectory)).toBeLessThan(32);
+    const confirming = f.store.confirmBody(key(1), id(1));
+    await f.put(1);
+    opening.reject(createSystemError('ENOENT', 'open'));
+    await confirming;
+    expect(f.has(1)).toBe(true);
+  });
+
+  test('an interrupted upload resumes', async () => {
+    const f = await Fixture.create(1);
+    await (await f.open(2)).abort('keep');
+    await f.restart();
+    expect(await f.store.openBody(key(2), id(2), 'size')).toMatchObject({ length: CONTENT.size });
+  });
+
+  test('a link to the unsynced file of a killed process is durable', async () => {
+    const f = await Fixture.create(1);
+    const content = { ...CONTENT, digest: hash('sha256', Buffer.alloc(CONTENT.size, 2)) };
+    void (await f.open(2)).finish(content, () => new Promise(() => undefined));
+    await tick();
+    await f.restart();
+    const bodyId = deriveLinkId(id(2), id(3));
+    expect(await f.store.linkIdenticalBody(key(3), { ...content, bodyId })).toBe(true);
+    const durable = new Map(f.disk.takeSnapshot().files).get(getBodyPath(DIRECTORY, bodyId));
+    expect(durable?.length).toBeGreaterThan(CONTENT.size);
+  });
+});
+
+describe('empty directories', () => {
+  test('are removed after deletes and aborted uploads', async () => {
+    const f = await Fixture.create(1, 2, 256);
+    await Promise.all([f.delete(2), f.delete(256), (await f.open(3)).abort('drop')]);
+    await f.step(1, DIRECTORY_REMOVAL_DELAY_MS);
+    expect([f.disk.list(ROOT), f.disk.list(`${ROOT}/00`)]).toEqual([['00'], ['01']]);
+  });
+
+  test('are removed by the inventory, unless a missing file belongs there', async () => {
+    const f = await Fixture.create(1);
+    f.disk.loseFile(path(1));
+    for (const name of ['00/02', '01/00', '02']) f.disk.makeDirectory(`${ROOT}/${name}`);
+    await f.restart();
+    await f.step();
+    expect([f.disk.list(ROOT), f.disk.list(`${ROOT}/00`)]).toEqual([['00'], ['01']]);
+  });
+
+  test('stay while a writer has yet to sync them', async () => {
+    const f = await Fixture.create(1);
+    await f.delete(1);
+    await tick();
+    const writer = await f.open(1);
+    f.disk.watchNext({ operation: 'rename', pathFilter: ROOT, run: () => f.clock.advance(DIRECTORY_REMOVAL_DELAY_MS) });
+    await writer.abort('keep');
+    await f.step(1, DIRECTORY_REMOVAL_DELAY_MS);
+    expect([...f.reports, ...f.disk.list(ROOT)]).toEqual([]);
+  });
+
+  test('are recreated only after a removal in flight, and made durable again', async () => {
+    const disk = createTestDisk('directories').boot();
+    const directories = new BodyDirectories(disk, ROOT);
+    const events: string[] = [];
+    disk.syncDirectory = (synced) => Promise.resolve(void events.push(synced));
+    disk.removeDirectory = () => tick().then(() => void events.push('removed'));
+    const directory = `${ROOT}/00/01`;
+    await directories.getNextSync(directory)();
+    events.length = 0;
+    void directories.removeIfEmpty(directory);
+    await directories.createIn(directory, () => Promise.resolve(events.push('created')));
+    await directories.getNextSync(directory)();
+    expect(events).toEqual(['removed', 'created', directory, `${ROOT}/00`]);
   });
 });

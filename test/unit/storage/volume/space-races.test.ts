@@ -31,6 +31,7 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
   const space = { ...(await mounted.getSpace('/')), freeBytes: 0 };
   const disk = override<Disk>(mounted, {
     getSpace: () => Promise.resolve(space),
+    removeDirectory: succeed,
     syncDirectory: succeed,
     link: (_, path) => Promise.resolve(void paths.add(path)),
     remove: async (path) => {
@@ -47,6 +48,7 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
       onOutOfSpace: ignore,
       dropExpired: () => [],
       mayHaveShards: () => false,
+      mayBeUnknownOrphan: () => false,
       beforeReplace: succeed,
     },
     { ...storeOptions, bodies: BODY_LIMITS },
@@ -61,6 +63,7 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
     isReferenced: () => false,
     isNeeded: () => false,
     mayBeLogged: () => false,
+    hasLeftover: false,
   });
   await expect(opening).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
   expect([await linking, [...paths]]).toEqual(['stored', [getBodyPath(DIRECTORY, link)]]);

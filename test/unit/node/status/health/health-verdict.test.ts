@@ -193,3 +193,14 @@ test("the warnings of many members do not displace an outage from a collector's 
   const warnings = limitWarnings([...others, buildMemberReport(C, OUTAGE)]).flatMap((it) => it.settingWarnings);
   expect(warnings).toEqual([...Array<string>(7).fill('ignored'), ...OUTAGE.settingWarnings]);
 });
+
+test('members that are taking their inventory keep the cluster available, but let no other stop', () => {
+  const checking = { isTakingInventory: true } as const;
+  expect(assess([checking, checking])).toMatchObject({
+    health: 'degraded',
+    isSafe: false,
+    causes: [{ code: 'catching-up', nodes: ['a:1', 'b:1'] }],
+    tolerance: { drives: { losses: 0, outages: 0 }, canStopHost: false },
+  });
+  expect(assess([checking, checking, checking]).tolerance?.isAvailable).toBe(true);
+});

@@ -1,0 +1,41 @@
+/** Mutants of the inventory of body files (R17) and of the removal of their directories. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const STORE = ['test/unit/storage/bodies/body-inventory.test.ts'];
+const CLUSTER = ['test/simulation/must-fail/inventory-rules.slow.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/storage/bodies/body-inventory.ts', STORE, [
+    ['a repaired file is reported as missing', 'if (!this.isUnconfirmed(key, bodyId)) return;', ''],
+    ['an inaccessible file counts as seen', 'if (failure !== null) throw failure.error;', ''],
+    ['a stored body becomes an orphan', 'if (this.#hasFile(key, bodyId)) this.#deps', 'if (false) this.#deps'],
+    ['references behind the walk are missed', 'this.#visit(key, bodyId, this.#hasFile(key, bodyId))', '[key, bodyId]'],
+    ['the files of a torn write are swept', 'repairFiles.includes(TORN_WRITE_MARKER)', 'false'],
+  ]),
+  ...createMutants('src/storage/bodies/body-files.ts', STORE, [
+    ['an unsynced orphan is linked', 'if (mayBeOrphan) await', 'if (false) await'],
+    ['the directory of a writer is removed', 'bodyId.startsWith(prefix)', 'false'],
+  ]),
+  ...createMutants('src/storage/bodies/body-directories.ts', STORE, [
+    ['a recreated directory counts as durable', 'this.#durable.delete(directory);', ''],
+    ['a writer overtakes a removal', 'directory.startsWith(removed)', 'false'],
+  ]),
+  ...createMutants('src/storage/local-store.ts', STORE, [
+    ['a claim omits a missing link', "links === 'any' || this.isTakingInventory", "links === 'any'"],
+    ['a missing link counts as stored', 'this.confirmBody(key, newBodyId)', 'null'],
+  ]),
+  ...createMutants('src/kv/repair/sync-source.ts', CLUSTER, [
+    ['a missing file is acknowledged', 'await confirmAcceptedBodies(store, request.entries);', ''],
+  ]),
+  ...createMutants('src/kv/replication/replica.ts', CLUSTER, [
+    ['ACCEPT trusts the log', 'this.#confirmBody(request.name, body.bodyId)', 'null'],
+  ]),
+  ...createMutants('src/kv/repair/range-sync.ts', CLUSTER, [
+    ['repair trusts the log', 'store.confirmBody(key, body.bodyId)', 'null'],
+  ]),
+  ...createMutants(
+    'src/node/status/health/tolerance.ts',
+    ['test/unit/node/status/health/health-verdict.test.ts'],
+    [['unchecked files add tolerance', 'reports.get(nodeId)?.isTakingInventory !== true', 'true']],
+  ),
+];
