@@ -432,7 +432,8 @@ export class SimNode {
   }
 
   async #checkBodies(process: NodeProcess, { store }: NodeInstance): Promise<void> {
-    const violations = await checkBodies(this.name, store, (bodyId) => this.mayHaveLostBody(bodyId));
+    const isMissing = (bodyId: BodyId): boolean => !this.disk.files().some(([path]) => path.endsWith(bodyId));
+    const violations = await checkBodies(this.name, store, (bodyId) => this.mayHaveLostBody(bodyId), isMissing);
     if (this.#process === process) violations.forEach((violation) => this.#deps.sim.fail(violation));
   }
 

@@ -29,6 +29,7 @@ export async function checkBodies(
   nodeName: string,
   store: RegisterStore,
   mayBeLost: (bodyId: BodyId) => boolean,
+  isMissing: (bodyId: BodyId) => boolean = () => false,
 ): Promise<readonly string[]> {
   const violations: string[] = [];
   let after: ObjectKey | null = null;
@@ -47,6 +48,8 @@ export async function checkBodies(
         continue;
       }
       const { body } = stored.record;
+      // A read would tell the node what it must find out by itself (R17).
+      if (body.where === 'file' && mayBeLost(body.bodyId) && isMissing(body.bodyId)) continue;
       const storedBytes = getShardSize(body.size, body.dataShards);
       let hasFailed = false;
       const read = (): ReturnType<typeof store.readBody> =>
