@@ -4,6 +4,8 @@
  */
 import { createMutants, type Mutant } from './mutant.ts';
 
+const BATCH_TESTS = ['test/unit/model/jobs/expiry-batches.test.ts'];
+
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/model/buckets/lifecycle-rules.ts',
@@ -121,4 +123,12 @@ export const MUTANTS: readonly Mutant[] = [
       ],
     ],
   ),
+  ...createMutants('src/model/jobs/lifecycle.ts', BATCH_TESTS, [
+    ['a batch is not rechecked', 'yield* this.#checkNoncurrent(name, batch[0], versions, context);', ''],
+    ['one due version makes a whole batch due', 'Math.max(...versions.map(', 'Math.min(...versions.map('],
+    ['a batch has one event for all versions', 'if (needsEventPerVersion(context.bucket, name))', 'if (false)'],
+  ]),
+  ...createMutants('src/model/transaction/plans.ts', BATCH_TESTS, [
+    ['a batch bypasses Object Lock', "destroy(context, version, refs, 'none')", "destroy(context, version, refs, 'all')"],
+  ]),
 ];

@@ -9,6 +9,7 @@ import { runCodeCostsBench } from './code-costs-bench.ts';
 import { runCodecBench } from './codec-bench.ts';
 import { runCompareBench } from './compare/compare-bench.ts';
 import { listSystems } from './compare/systems.ts';
+import { runExpiryBench } from './expiry-bench.ts';
 import { DISK_BENCH } from './hardware/disk-bench.ts';
 import { runHardwareBench } from './hardware/hardware-bench.ts';
 import { isolateMounts } from './hardware/model-drive.ts';
@@ -50,6 +51,10 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
   'object-model': (report) => {
     build();
     return runObjectModelBench(report);
+  },
+  expiry: (report) => {
+    build();
+    return runExpiryBench(report);
   },
   coding: (report) => {
     build();

@@ -21,19 +21,24 @@ export interface ActionPacerDeps {
 }
 
 /** Not a whole second, so that a client that sends once a second does not hit every probe. */
-const PERIOD_MS = 900;
-const PROBE_MS = 180;
+const PERIOD_MS = 1_700;
+/** The time before a probe in which the queues empty. */
+const DRAIN_MS = 150;
+const PROBE_MS = 250;
 /** Group commit shares an fsync among all actions, so a slow disk needs many. */
 const MAX_CONCURRENCY = 512;
 /** Leaves most of the coordinator's operation slots to clients. */
 const MAX_OPERATIONS = 1_024;
 /** The fraction of their request rate that clients may lose. */
 const MAX_CLIENT_LOSS = 0.1;
-const MAX_LATENCY_FACTOR = 3;
+/** The delay that actions may add by queuing, within these multiples of their base latency. Below DRAIN_MS. */
+const QUEUING = { targetMs: 50, minFactor: 1 / 4, maxFactor: 2 };
 /** The largest factor by which one period changes the limit. */
-const MAX_STEP = 2;
+const MAX_STEP = 3;
 /** After this long without actions, the load may be a different one. */
 const RESET_AFTER_MS = 30_000;
+
+type Phase = 'drain' | 'probe' | 'open';
 
 interface Traffic {
   readonly requests: number;
@@ -52,7 +57,7 @@ export class ActionPacer {
   #limit = 1;
   #running = 0;
   #operations = 0;
-  #isProbing = false;
+  #phase: Phase = 'open';
   /** An action has had to wait since the last probe. */
   #isLimiting = false;
   #isControlling = false;
@@ -77,13 +82,14 @@ export class ActionPacer {
       this.#dispatch();
     });
     const latency = this.#getLimit() > this.#minLimit ? this.#latency : this.#baseLatency;
+    const isMeasured = this.#phase !== 'drain';
     const startedAt = clock.monotonicNow();
     try {
       if (scope.isStopped) throw new Error('The node is stopping.');
       return await action();
     } finally {
       this.#activeAt = clock.monotonicNow();
-      latency.add(this.#activeAt - startedAt);
+      if (isMeasured) latency.add(this.#activeAt - startedAt);
       this.#running--;
       this.#operations -= operations;
       this.#dispatch();
@@ -96,7 +102,7 @@ export class ActionPacer {
   }
 
   #getLimit(): number {
-    return this.#isProbing ? this.#minLimit : this.#limit;
+    return this.#phase === 'open' ? this.#limit : this.#minLimit;
   }
 
   #dispatch(): void {
@@ -119,18 +125,21 @@ export class ActionPacer {
     this.#isControlling = true;
     this.#minLimit = getMinConcurrency();
     if (getIdleMs() >= RESET_AFTER_MS) this.#limit = this.#minLimit;
-    await scope.wait(getRestMs());
+    await this.#runPhase('open', getRestMs());
+    // At the minimum, a period would have nothing to compare.
+    if (this.#limit === this.#minLimit) this.#adjust(0);
     while (!scope.isStopped && getIdleMs() < PERIOD_MS) {
-      const probe = await this.#runPhase(true, PROBE_MS);
-      this.#adjust(estimateLoss(probe, await this.#runPhase(false, getRestMs())));
+      await this.#runPhase('drain', DRAIN_MS);
+      const probe = await this.#runPhase('probe', PROBE_MS);
+      this.#adjust(estimateLoss(probe, await this.#runPhase('open', getRestMs())));
     }
     this.#isControlling = false;
   }
 
-  async #runPhase(isProbing: boolean, durationMs: number): Promise<Traffic> {
+  async #runPhase(phase: Phase, durationMs: number): Promise<Traffic> {
     const { clock, scope, countRequests } = this.#deps;
     const [startedAt, before] = [clock.monotonicNow(), countRequests()];
-    this.#isProbing = isProbing;
+    this.#phase = phase;
     this.#isLimiting = false;
     this.#dispatch();
     await scope.wait(durationMs);
@@ -141,9 +150,9 @@ export class ActionPacer {
     // Actions that outlast a probe leave no slot for a new measurement.
     this.#baseMs = this.#baseLatency.take() ?? this.#baseMs;
     const latencyMs = this.#latency.take();
-    const slowdown = latencyMs === null ? 1 : latencyMs / (this.#baseMs ?? latencyMs);
+    const headroom = latencyMs === null ? Infinity : computeHeadroom(latencyMs, this.#baseMs ?? latencyMs);
     const maxFactor = this.#isLimiting ? MAX_STEP : 1;
-    const factor = Math.min(maxFactor, MAX_CLIENT_LOSS / clientLoss, MAX_LATENCY_FACTOR / slowdown);
+    const factor = Math.min(maxFactor, MAX_CLIENT_LOSS / clientLoss, headroom);
     const limit = Math.round(this.#limit * Math.max(1 / MAX_STEP, factor));
     this.#limit = Math.max(this.#minLimit, Math.min(MAX_CONCURRENCY, limit));
   }
@@ -153,6 +162,12 @@ export class ActionPacer {
 function estimateLoss(probe: Traffic, rest: Traffic): number {
   const expected = ((probe.requests - Math.sqrt(probe.requests)) * rest.durationMs) / probe.durationMs;
   return expected > rest.requests ? 1 - rest.requests / expected : 0;
+}
+
+/** Returns the factor by which the queuing delay may grow. */
+function computeHeadroom(latencyMs: number, baseMs: number): number {
+  const allowedMs = Math.min(QUEUING.maxFactor * baseMs, Math.max(QUEUING.minFactor * baseMs, QUEUING.targetMs));
+  return allowedMs / Math.max(0, latencyMs - baseMs);
 }
 
 /** Unlike in an arithmetic mean, a few timeouts do not outweigh all other samples. */

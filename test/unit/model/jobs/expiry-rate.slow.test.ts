@@ -1,0 +1,85 @@
+/** What expiry costs, and how fast it is in virtual time. */
+import { describe, expect, test } from '@jest/globals';
+import { sleep } from '../../../../src/common/ports/clock.ts';
+import type { BucketSettings } from '../../../../src/model/buckets/bucket.ts';
+import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
+import { buildLifecycleRule, StoreFixture } from '../../../support/store-fixture.ts';
+import { countRows, JobNode } from './job-node.ts';
+
+const EXPIRE_ALL = { lifecycle: [buildLifecycleRule({ expiration: { atMs: 0 } })] };
+const SUBSCRIBED = { subscriptions: [{ id: 'hook', kind: 'events' }] } as const;
+const EVERY_SECOND = { scanIntervalMs: 1_000 };
+
+
+async function createKeys(count: number, settings: Partial<BucketSettings> = {}): Promise<StoreFixture> {
+  const fixture = await StoreFixture.create(EXPIRE_ALL);
+  for (let i = 0; i < count; i++) await fixture.put('x', {}, String(i));
+  await fixture.configure(settings);
+  return fixture;
+}
+
+function delayWrites({ registers, clock }: StoreFixture, syncMs: number): void {
+  registers.beforeOperation = (operation) => (operation === 'update' ? sleep(clock, syncMs) : Promise.resolve());
+}
+
+describe('current objects', () => {
+  test('expire in one Paxos round each', async () => {
+    const fixture = await createKeys(200);
+    fixture.registers.takeCosts();
+    await fixture.node.jobs.runScan();
+    expect(fixture.registers.costs.rounds).toBeLessThan(210);
+    expect(await fixture.listVersionBodies()).toEqual([]);
+  });
+
+  test.each([
+    ['faster than the scan reads other records', 1, 600],
+    ['with enough concurrency for a slow disk', 50, 6_000],
+  ])('expire %s', async (_, syncMs, durationMs) => {
+    const fixture = await createKeys(3_000);
+    delayWrites(fixture, syncMs);
+    const node = new JobNode(fixture, EVERY_SECOND).start();
+    await fixture.advance(1_000 + durationMs);
+    expect(node.actions.length).toBe(3_000);
+  });
+
+  test('are scanned again without a pause after a scan that expired many', async () => {
+    const fixture = await createKeys(8);
+    delayWrites(fixture, 5_000);
+    const node = new JobNode(fixture, EVERY_SECOND).start();
+    await fixture.run(fixture.put('x'));
+    await fixture.advance(15_000);
+    expect(node.actions.length).toBe(9);
+  });
+});
+
+describe('with notifications', () => {
+  test('a bucket delivers more than one lane of events per sweep interval', async () => {
+    const fixture = await createKeys(3_000, SUBSCRIBED);
+    await fixture.node.jobs.runScan();
+    const node = new JobNode(fixture).start();
+    let events = 0;
+    node.jobs.registerConsumer('hook', () => sleep(fixture.clock, 4).then(() => void events++));
+    await fixture.advance(2_800);
+    expect(events).toBe(3_000);
+  });
+
+  test('expiry slows down long before the backlog blocks clients, but goes on while the target is down', async () => {
+    const fixture = await createKeys(1_000, SUBSCRIBED);
+    const node = new JobNode(fixture, { ...EVERY_SECOND, maxBacklogEvents: 800 }).start();
+    await fixture.advance(1_900);
+    expect(node.actions.length).toBeLessThan(600);
+    await fixture.advance(3_000);
+    expect(node.actions.length).toBe(1_000);
+  });
+});
+
+test('incomplete uploads and their parts are removed with enough concurrency for a slow disk', async () => {
+  const fixture = await StoreFixture.create({ lifecycle: [buildLifecycleRule({ abortUploadsDays: 1 })] });
+  for (let i = 0; i < 400; i++) await fixture.startUpload('x', String(i));
+  await fixture.node.jobs.runDueWork();
+  await fixture.advance(2 * DAY_MS);
+  delayWrites(fixture, 200);
+  new JobNode(fixture, EVERY_SECOND).start();
+  await fixture.advance(18_000);
+  expect([countRows(fixture, 'upload'), countRows(fixture, 'part')]).toEqual([0, 0]);
+});
