@@ -129,6 +129,10 @@ export const MUTANTS: readonly Mutant[] = [
     ['a batch has one event for all versions', 'if (needsEventPerVersion(context.bucket, name))', 'if (false)'],
   ]),
   ...createMutants('src/model/transaction/plans.ts', BATCH_TESTS, [
-    ['a batch bypasses Object Lock', "destroy(context, version, refs, 'none')", "destroy(context, version, refs, 'all')"],
+    [
+      'a batch bypasses Object Lock',
+      "destroy(context, version, refs, 'none')",
+      "destroy(context, version, refs, 'all')",
+    ],
   ]),
 ];

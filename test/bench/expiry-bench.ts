@@ -39,7 +39,9 @@ export async function runExpiryBench(report: Report): Promise<void> {
       await host.start({ DHT_LIFECYCLE_DAY: String(DAY_SECONDS) });
       await waitUntilWritable(client, 1, sandbox);
       const prefix = driveCount === 1 ? '1 drive' : `${driveCount} drives`;
-      await runPhases(new Workload(sandbox, host, client), (row) => report({ ...row, label: `${prefix}: ${row.label}` }));
+      await runPhases(new Workload(sandbox, host, client), (row) =>
+        report({ ...row, label: `${prefix}: ${row.label}` }),
+      );
     } finally {
       await client.close();
       await sandbox.close();

@@ -29,10 +29,12 @@ const PROBE_MS = 250;
 const MAX_CONCURRENCY = 512;
 /** Leaves most of the coordinator's operation slots to clients. */
 const MAX_OPERATIONS = 1_024;
-/** The fraction of their request rate that clients may lose. */
-const MAX_CLIENT_LOSS = 0.1;
+/** The fraction of their request rate that clients may lose, beyond what the minimum concurrency costs them. */
+const MAX_CLIENT_LOSS = 0.05;
 /** The delay that actions may add by queuing, within these multiples of their base latency. Below DRAIN_MS. */
 const QUEUING = { targetMs: 50, minFactor: 1 / 4, maxFactor: 2 };
+/** Always allowed, because an action costs less CPU time in a larger group commit. */
+const MIN_QUEUING_MS = 15;
 /** The largest factor by which one period changes the limit. */
 const MAX_STEP = 3;
 /** After this long without actions, the load may be a different one. */
@@ -167,7 +169,7 @@ function estimateLoss(probe: Traffic, rest: Traffic): number {
 /** Returns the factor by which the queuing delay may grow. */
 function computeHeadroom(latencyMs: number, baseMs: number): number {
   const allowedMs = Math.min(QUEUING.maxFactor * baseMs, Math.max(QUEUING.minFactor * baseMs, QUEUING.targetMs));
-  return allowedMs / Math.max(0, latencyMs - baseMs);
+  return Math.max(MIN_QUEUING_MS, allowedMs) / Math.max(0, latencyMs - baseMs);
 }
 
 /** Unlike in an arithmetic mean, a few timeouts do not outweigh all other samples. */

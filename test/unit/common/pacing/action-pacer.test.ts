@@ -80,7 +80,6 @@ describe.each([1, 4])('on %i nodes', (nodeCount) => {
     host.startBacklog(nodeCount);
     const half = await host.measure(highest / 2);
     const full = await host.measure(Infinity);
-    console.log(nodeCount, syncMs, highest, half, full);
     expect(half.requests).toBeGreaterThan(0.49 * highest);
     expect(half.actions).toBeGreaterThan(0.6 * highest);
     expect(full.requests).toBeGreaterThan(0.8 * highest);

@@ -83,4 +83,3 @@ describe('the noncurrent versions of one key', () => {
     expect([countRows(fixture, 'part'), await fixture.read()]).toEqual([1, '39']);
   });
 });
-

@@ -10,7 +10,6 @@ const EXPIRE_ALL = { lifecycle: [buildLifecycleRule({ expiration: { atMs: 0 } })
 const SUBSCRIBED = { subscriptions: [{ id: 'hook', kind: 'events' }] } as const;
 const EVERY_SECOND = { scanIntervalMs: 1_000 };
 
-
 async function createKeys(count: number, settings: Partial<BucketSettings> = {}): Promise<StoreFixture> {
   const fixture = await StoreFixture.create(EXPIRE_ALL);
   for (let i = 0; i < count; i++) await fixture.put('x', {}, String(i));
