@@ -55,8 +55,16 @@ export function watchAuthMode(
     return node.clusterId === null || node.isSingleNode ? FAST_POLL_MS : POLL_MS;
   };
   let wasOpen = false;
+  let readAtMs = -Infinity;
+  const refresh = async (): Promise<void> => {
+    const nowMs = scope.clock.monotonicNow();
+    // A request rereads an outdated record itself.
+    if (access.hasRootKey && node.areSystemRecordsQuiet && nowMs - readAtMs < IDLE_POLL_MS) return;
+    await authMode.refresh();
+    readAtMs = nowMs;
+  };
   const poll = async (): Promise<number> => {
-    if (node.clusterId !== null) await authMode.refresh().catch(() => undefined);
+    if (node.clusterId !== null) await refresh().catch(() => undefined);
     if (authMode.clusterMode === 'open' && needsClusterKey(access))
       onRefusal(new MissingRootKeyError('serve an open cluster'));
     if (wasOpen && authMode.mode === 'required')

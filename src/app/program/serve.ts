@@ -28,7 +28,6 @@ import { DriveDisk, markDecommissioned, SingleDriveDisk } from '../../platform/r
 import { detectProcessManager } from '../../platform/runtime/process/process-manager.ts';
 import { exitProcess } from '../../platform/runtime/process/exit-process.ts';
 import type { HttpServer } from '../../platform/runtime/http/http-server.ts';
-import { LoopDelayMonitor } from '../../platform/runtime/process/loop-delay-monitor.ts';
 import { countLookups, resolveHost } from '../../platform/runtime/network/name-resolver.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeNetwork } from '../../platform/runtime/network/node-network.ts';
@@ -83,8 +82,6 @@ const READY_POLL_MS = 50;
 const RETRY_MS = 2_000;
 /** Provisioning needs a quorum. A pod that has none must still turn ready, so that its status stays reachable. */
 const MAX_PROVISIONING_WAIT_MS = 10_000;
-/** Sampling interval for event loop delay, which the node uses to assess its own health. */
-const HEALTH_SAMPLE_MS = 200;
 
 const INITIAL_STATE = {
   node: null,
@@ -469,7 +466,6 @@ function createNodeDeps(context: ServingContext, network: NodeNetwork, refuse: P
     supervisor === null
       ? new SingleDriveDisk(getNodeDirectory(settings.dataDir, settings))
       : new DriveDisk(settings.dataDir, supervisor.directoryId);
-  const loopDelay = new LoopDelayMonitor(HEALTH_SAMPLE_MS);
   const error = needsClusterKey(services.authMode.access)
     ? new MissingRootKeyError('bootstrap a cluster')
     : checkInitialNodes(settings);
@@ -487,7 +483,6 @@ function createNodeDeps(context: ServingContext, network: NodeNetwork, refuse: P
     disk,
     log,
     meter,
-    loopDelayMs: () => loopDelay.readAndReset().p99Ms,
     getActivity: () => ({
       requests: services.requestHistory.listSamples(),
       backlogs: services.store.jobs.listReplicationBacklogs(),

@@ -29,7 +29,7 @@ export class LocalHealth {
   }
 
   /**
-   * Records timer or event-loop lag. Call on every tick.
+   * Records timer lag. Call on every tick.
    *
    * @returns True if the lag invalidates the pings in flight.
    */

@@ -62,10 +62,12 @@ export class PingDetector {
   /**
    * Returns the nodes to ping now and marks them as pinged. When one ping is due, every node that is at least halfway
    * through its period is pinged too, so that an idle process wakes up less often.
+   *
+   * @param earlyMs - Pings that become due within this time count as due.
    */
-  takeDueTargets(now: MonotonicMs): readonly NodeId[] {
+  takeDueTargets(now: MonotonicMs, earlyMs = 0): readonly NodeId[] {
     const getMsSinceLastPing = ({ lastPingAt }: TargetState): number =>
-      lastPingAt === null ? Infinity : elapsedMs(lastPingAt, now);
+      lastPingAt === null ? Infinity : elapsedMs(lastPingAt, now) + earlyMs;
     const idleTargets = [...this.#targets].filter(([, target]) => !target.isPingInFlight);
     const { periodMs } = this.#options;
     if (!idleTargets.some(([, target]) => getMsSinceLastPing(target) >= periodMs - TIMER_SLACK_MS)) return [];

@@ -33,7 +33,7 @@ import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
 import { toProbeResult, type MembershipMetrics, type PeerSuspicion } from './membership-metrics.ts';
 import type { MembershipTimes } from './membership-options.ts';
-import type { HealthSample } from './membership-event.ts';
+import type { HealthSample, MembershipEvent } from './membership-event.ts';
 import { NeighborSlowdown } from './neighbor-slowdown.ts';
 import { PeerOverload } from './peer-overload.ts';
 import { selectPingTargets } from './ping-targets.ts';
@@ -152,12 +152,12 @@ export class FailureDetector {
 
   // -------------------------------------------------------------------------------------------------------- events
 
-  tick(position: number, timerLagMs: number, now: MonotonicMs): void {
+  tick({ position, lateMs, earlyMs }: Extract<MembershipEvent, { kind: 'tick' }>, now: MonotonicMs): void {
     this.#logPosition = position;
-    if (this.#health.recordLag(timerLagMs, now)) this.#pingDetector.recordStall(now);
+    if (this.#health.recordLag(lateMs, now)) this.#pingDetector.recordStall(now);
     this.#overload.expire(now);
     this.#updateMonitoredNodes(now);
-    for (const nodeId of this.#pingDetector.takeDueTargets(now)) this.#pingMonitored(nodeId, now);
+    for (const nodeId of this.#pingDetector.takeDueTargets(now, earlyMs)) this.#pingMonitored(nodeId, now);
     this.#reportFullDisk(now);
     this.#suspectUnresponsive(now);
     this.#deps.table.accumulateDowntime(now);
@@ -229,11 +229,10 @@ export class FailureDetector {
     return this.#neighborSlowdown.getMax(now) / SLOWDOWN_UNIT;
   }
 
-  recordHealthSample({ loopDelayMs, slowdown, disk }: HealthSample, now: MonotonicMs): void {
+  recordHealthSample({ slowdown, disk }: HealthSample, now: MonotonicMs): void {
     this.#slowdown = slowdown;
     this.#disk = disk;
     this.#overload.record(this.#deps.self.nodeId, disk, now);
-    if (this.#health.recordLag(loopDelayMs, now)) this.#pingDetector.recordStall(now);
   }
 
   /** Gossips this node's own state, which new members may not have yet. */

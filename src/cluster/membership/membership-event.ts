@@ -49,8 +49,6 @@ export type CallFailureKind = 'not-sent' | 'no-reply' | 'wrong-node';
 
 /** Sampled once per second. */
 export interface HealthSample {
-  /** p99 event-loop delay. */
-  readonly loopDelayMs: number;
   /**
    * How much slower than usual client requests are on this node: 0 at the baseline latency, 1 at twice the baseline.
    */
@@ -61,9 +59,10 @@ export interface HealthSample {
 export type MembershipEvent =
   /**
    * Fires after `nextTickMs`. `lateMs` is the timer lag. `position` is the fsynced offset of the write-ahead log, which
-   * pings carry so that a rolled-back data directory can be detected (R16).
+   * pings carry so that a rolled-back data directory can be detected (R16). `earlyMs` is how far the tick was moved
+   * forward to coalesce it with other timers.
    */
-  | { readonly kind: 'tick'; readonly position: number; readonly lateMs: number }
+  | { readonly kind: 'tick'; readonly position: number; readonly lateMs: number; readonly earlyMs?: number }
   /** A peer request, sent in layout epoch `epoch`. Requires exactly one `reply` effect with the same ID. */
   | {
       readonly kind: 'request';

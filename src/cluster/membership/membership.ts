@@ -355,8 +355,8 @@ export class Membership {
     }
   }
 
-  #tick({ position, lateMs }: Extract<MembershipEvent, { kind: 'tick' }>, now: MonotonicMs): void {
-    this.#failureDetector.tick(position, lateMs, now);
+  #tick(event: Extract<MembershipEvent, { kind: 'tick' }>, now: MonotonicMs): void {
+    this.#failureDetector.tick(event, now);
     this.#bootstrap.continuePlanning();
     this.#join.tick(now);
     this.#leave.tick(now);

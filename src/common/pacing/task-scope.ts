@@ -1,6 +1,6 @@
 /** The owner of background tasks and their timers. Stopping a scope ends them all. */
 import { DhtError, ERRORS } from '../domain/errors/error-catalog.ts';
-import type { Clock, Timer } from '../ports/clock.ts';
+import { alignDelay, type Clock, type Timer } from '../ports/clock.ts';
 import type { Log } from '../ports/log.ts';
 import { Sleeper } from './sleeper.ts';
 
@@ -41,7 +41,7 @@ export class TaskScope extends Sleeper {
   }
 
   /**
-   * Runs the task repeatedly, also after a failure. Runs never overlap.
+   * Runs the task repeatedly, also after a failure. Runs never overlap. `alignDelay` may shorten the pauses.
    *
    * @param intervalMs - The pause before each run. A task can return a number to set the next pause instead.
    * @param startsNow - Skips the pause before the first run.
@@ -51,7 +51,7 @@ export class TaskScope extends Sleeper {
       if (!startsNow) await this.wait(intervalMs);
       while (!this.isStopped) {
         const pauseMs = await this.#attempt(name, task);
-        await this.wait(typeof pauseMs === 'number' ? pauseMs : intervalMs);
+        await this.wait(alignDelay(this.clock, typeof pauseMs === 'number' ? pauseMs : intervalMs));
       }
     };
     void repeat();

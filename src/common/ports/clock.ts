@@ -14,6 +14,25 @@ export interface Clock {
    * cancel the timer on shutdown.
    */
   after(delayMs: number, fn: () => void): Timer;
+  /** Milliseconds on a monotonic clock that all processes of the host share. Without it, no timers are coalesced. */
+  readonly hostNow?: (() => number) | undefined;
+}
+
+const COALESCING_PERIOD_MS = 500;
+/** A timer can fire slightly early, which must not make the next one fire in the same period. */
+const COALESCING_SLACK_MS = 5;
+
+/**
+ * Shortens the pause of a periodic task by less than 500 ms, so that it ends when the host's other periodic tasks run.
+ * An idle process spends most of its CPU time on waking up with cold caches. Not for timeouts or minimum delays.
+ *
+ * @returns Milliseconds, at most 5 more than `delayMs`. A delay up to 250 ms is unchanged.
+ */
+export function alignDelay(clock: Clock, delayMs: number): number {
+  if (clock.hostNow === undefined || delayMs <= COALESCING_PERIOD_MS / 2) return delayMs;
+  const latestMs = Math.floor(delayMs) + COALESCING_SLACK_MS;
+  const alignedMs = latestMs - ((Math.floor(clock.hostNow()) + latestMs) % COALESCING_PERIOD_MS);
+  return alignedMs > COALESCING_SLACK_MS ? alignedMs : delayMs;
 }
 
 /** Cannot be canceled. A wait that must end on shutdown uses a `Sleeper` or a `TaskScope`. */

@@ -59,6 +59,8 @@ import {
 import { findNamesake, findRenameId, planRename, type HostRename } from './host-rename.ts';
 
 const TICK_MS = 250;
+/** While all nodes are ready. A tick then has nothing to do but to notice that one no longer is. */
+const HEALTHY_TICK_MS = 500;
 const POLL_MS = 20;
 /** Far above any garbage collection pause. A node detects a stalled drive by itself. */
 const HEARTBEAT_TIMEOUT_MS = 60_000;
@@ -211,7 +213,11 @@ export class Supervisor implements EnrollingDrives {
       const warnings = listDriveWarnings(this.listStatuses());
       throw new DhtError('DHT_ERR_DISK_FAILED', `no drive is usable. ${warnings.join('. ')}`);
     }
-    this.#scope.every(TICK_MS, 'supervision', () => this.#tick(ports), { startsNow: true });
+    const tick = (): number => {
+this.#tick(ports);
+return this.#drives.every(({ state }) => state === 'ready') ? HEALTHY_TICK_MS : TICK_MS;
+};
+this.#scope.every(TICK_MS, 'supervision', tick, { startsNow: true });
   }
 
   /** Waits until a node is ready, and the root key and buckets exist. Returns false if the supervisor stops first. */

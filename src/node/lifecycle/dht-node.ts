@@ -261,6 +261,11 @@ export class DhtNode implements NodeService {
     return this.#components.store;
   }
 
+  /** See `SystemRecords.isQuiet`. */
+  get areSystemRecordsQuiet(): boolean {
+return this.#components.systemRecords.isQuiet;
+}
+
   get lostItems(): LostItems {
     return this.#components.lostItems;
   }

@@ -35,8 +35,6 @@ export interface NodeDeps {
   readonly disk: Disk;
   readonly log: Log;
   readonly meter: Meter;
-  /** Returns the p99 event-loop delay since the previous call. */
-  readonly loopDelayMs: () => number;
   /** Must authorize this node before it bootstraps a cluster. Null if no authorization is required. */
   readonly authorizeBootstrap: ((nodeId: NodeId) => Promise<BootstrapAuthorization>) | null;
   /** Called before a bootstrap without seeds, which fails unless `authorizeBootstrap` is null. */

@@ -6,8 +6,11 @@ import type { MonotonicMs, WallMs } from '../../common/domain/instant.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 
 const MAX_DELAY_MS = 2 ** 31 - 1;
+const PROCESS_START_MS = Number(process.hrtime.bigint()) / 1e6 - performance.now();
 
 export class NodeClock implements Clock {
+  readonly hostNow = (): number => PROCESS_START_MS + performance.now();
+
   monotonicNow(): MonotonicMs {
     return performance.now() as MonotonicMs;
   }

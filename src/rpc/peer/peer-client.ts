@@ -6,7 +6,7 @@
  * deadline.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Timer } from '../../common/ports/clock.ts';
+import { alignDelay, type Timer } from '../../common/ports/clock.ts';
 import type { ReplyOf, RequestKind, RequestOf } from '../protocol/message.ts';
 import type { DialBacks } from './dial-backs.ts';
 import { FailedDials } from './failed-dials.ts';
@@ -168,7 +168,7 @@ export class PeerClient implements PeerCaller {
       peer.closeIdleOrStalled(now);
       if (peer.isEvictable(now)) this.#peers.delete(address);
     }
-    this.#sweepTimer = this.#deps.clock.after(this.#options.sweepIntervalMs, () => {
+    this.#sweepTimer = this.#deps.clock.after(alignDelay(this.#deps.clock, this.#options.sweepIntervalMs), () => {
       this.#closeIdleAndStalledConnections();
     });
   }

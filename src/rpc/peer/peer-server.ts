@@ -6,7 +6,7 @@
 import { parseAddress } from '../../common/domain/cluster/node-address.ts';
 import type { PeerIdentity } from '../../common/domain/cluster/peer-identity.ts';
 import type { ByteNetwork, ByteStream, Listener } from '../../common/ports/byte-network.ts';
-import type { Timer } from '../../common/ports/clock.ts';
+import { alignDelay, type Timer } from '../../common/ports/clock.ts';
 import type { Log, LogFields } from '../../common/ports/log.ts';
 import { encodeDialBack } from '../protocol/hello.ts';
 import { buildFault, type ReplyOf } from '../protocol/message.ts';
@@ -179,7 +179,7 @@ export class PeerServer {
       const now = this.#deps.clock.monotonicNow();
       for (const connection of [...this.#allConnections]) connection.closeIfTimedOut(now);
       if (this.#allConnections.size === 0) this.#timeoutCheckTimer = null;
-      else this.#scheduleTimeoutCheck(this.#options.sweepIntervalMs);
+      else this.#scheduleTimeoutCheck(alignDelay(this.#deps.clock, this.#options.sweepIntervalMs));
     });
   }
 }

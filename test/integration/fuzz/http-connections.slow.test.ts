@@ -49,7 +49,6 @@ beforeAll(async () => {
       disk: new NodeDisk(),
       log: silentLog,
       meter: SIM_METER,
-      loopDelayMs: () => 0,
       authorizeBootstrap: null,
       rules: ALL_RULES,
     },

@@ -58,7 +58,6 @@ export class MachineCluster {
           this.sim.note(address, `${level}: ${text}`);
         }, {}),
         meter: SIM_METER,
-        loopDelayMs: () => 0,
         authorizeBootstrap: null,
         controlDrive: this.controlDrive,
         rules: this.rules,

@@ -36,7 +36,6 @@ export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
     const node = await DhtNode.start(
       {
         ...ports,
-        loopDelayMs: () => 0,
         authorizeBootstrap: null,
         rules: options.rules,
         siblingDrives: options.getSiblingDrives?.(),

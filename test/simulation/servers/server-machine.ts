@@ -242,7 +242,6 @@ export class ServerMachine {
         random: random.fork(settings.dataDir),
         disk: new ProcessDisk(drive.boot(getNodeDirectory(settings.dataDir, settings)), gate),
         meter: SIM_METER,
-        loopDelayMs: () => 0,
         authorizeBootstrap: null,
         rules: ALL_RULES,
       },

@@ -18,7 +18,7 @@ import type { MembershipEffect } from '../membership-effect.ts';
 import type { MembershipEvent, MembershipRequest } from '../membership-event.ts';
 import type { MembershipMetrics } from '../membership-metrics.ts';
 import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
-import type { Clock, Timer } from '../../../common/ports/clock.ts';
+import { alignDelay, type Clock, type Timer } from '../../../common/ports/clock.ts';
 import type { BootstrapAuthorization } from '../../../common/ports/cluster-info.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { FaultReply, PeerReply, RequestKind } from '../../../rpc/protocol/message.ts';
@@ -184,10 +184,10 @@ export class MembershipDriver implements ViewSource {
     this.#publishView();
   }
 
-  #tick(): void {
+  #tick(earlyMs = 0): void {
     const lateMs = this.#nextTickAt === null ? 0 : elapsedMs(this.#nextTickAt, this.#deps.clock.monotonicNow());
     this.#wasIdle = false;
-    this.dispatch({ kind: 'tick', position: this.#deps.getLogPosition(), lateMs });
+    this.dispatch({ kind: 'tick', position: this.#deps.getLogPosition(), lateMs, earlyMs });
     this.#scheduleTick();
   }
 
@@ -205,12 +205,13 @@ export class MembershipDriver implements ViewSource {
     if (this.#isStopped) return;
     const { clock, membership } = this.#deps;
     const now = clock.monotonicNow();
-    const delayMs = membership.nextTickMs(now);
+    const dueMs = membership.nextTickMs(now);
+const delayMs = alignDelay(clock, dueMs);
     this.#wasIdle = membership.isIdle;
     this.#nextTickAt = plusMs(now, delayMs);
     this.#timer?.cancel();
     this.#timer = clock.after(delayMs, () => {
-      this.#tick();
+      this.#tick(Math.max(0, dueMs - delayMs));
     });
   }
 

@@ -11,14 +11,14 @@ import { SYSTEM_POSITION } from '../../../common/domain/registers/partition.ts';
 import type { ObjectKey } from '../../../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../../../common/domain/rules.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
-import type { Clock, Timer } from '../../../common/ports/clock.ts';
+import { alignDelay, type Clock, type Timer } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { Meter } from '../../../common/ports/meter.ts';
 import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import type { PeerReply } from '../../../rpc/protocol/message.ts';
 import { needsSystemRestore } from '../../../cluster/layout/recovery.ts';
 import type { ClusterView, ViewSource } from '../../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicaSets } from '../../../cluster/ring/placement.ts';
+import { findMember, findReplicaSets, isSingleHost } from '../../../cluster/ring/placement.ts';
 import type { NodeStateStore, RegisterStore } from '../../../storage/register-store.ts';
 import type { ScrubTarget } from '../../../storage/scrub.ts';
 import type { SystemCopyFile } from '../../../storage/system-copy-file.ts';
@@ -68,6 +68,10 @@ const WARN_AFTER_MS = 30_000;
 const SOLE_REFRESH_DELAY_MS = 100;
 /** A single node sees every change, so it seldom needs to compare its copy. */
 const SOLE_INTERVAL_FACTOR = 10;
+/** Longer than a write takes to reach its majority, and a poll then takes to see it. */
+const QUIET_AFTER_MS = 10_000;
+/** The interval between refreshes while the records are quiet. Below WARN_AFTER_MS. */
+const QUIET_INTERVAL_MS = 20_000;
 /** Limits the verification at startup to 1,000 records per second. */
 const VERIFY_DELAY_MS = 1;
 
@@ -90,6 +94,8 @@ export class SystemRecords {
   #writeDelayMs = 0;
   #restoredEpoch: Epoch | null = null;
   #refreshedAt: MonotonicMs;
+  /** When this node last accepted a system record, or may have missed one. */
+  #changedAt: MonotonicMs;
   #failureCount = 0;
   #lastWarning: string | null = null;
 
@@ -104,6 +110,7 @@ export class SystemRecords {
       isRestorePending: () => this.isRestorePending(),
     });
     this.#refreshedAt = deps.clock.monotonicNow();
+this.#changedAt = this.#refreshedAt;
     const age = deps.meter.gauge({
       name: 'dht_system_copy_age_seconds',
       help: "Time since this node's copy of the buckets, users and keyring was last confirmed to be up to date.",
@@ -126,17 +133,31 @@ export class SystemRecords {
   /** Called once a newer layout is durable and in effect. */
   onLayout(): void {
     this.#catalog.onLayout();
+this.#changedAt = this.#deps.clock.monotonicNow();
     this.#hasLayoutChanged = true;
     if (this.#runningStep === null) this.#schedule(0);
   }
 
   /** Must be called for every record that the local store accepts. */
   readonly onAccepted = (key: ObjectKey, name: string): void => {
-    if (!this.#catalog.onAccepted(key, name) || this.#isRefreshDue) return;
+    if (!this.#catalog.onAccepted(key, name)) return;
+this.#changedAt = this.#deps.clock.monotonicNow();
+if (this.#isRefreshDue) return;
     this.#isRefreshDue = this.#deps.views.current()?.layout.members.length === 1;
     if (this.#isRefreshDue && this.#runningStep === null && !this.#hasLayoutChanged)
       this.#schedule(this.#getDueDelayMs());
   };
+
+  /**
+   * Whether polling the records would very likely find no change: this node is one of their replicas, no network lies
+   * between it and any coordinator, and it has accepted none lately. Only a hint, so polls must slow down, not stop.
+   */
+  get isQuiet(): boolean {
+    const view = this.#deps.views.current();
+    if (view?.layout.phase !== 'stable' || view.unreachable.size > 0) return false;
+    if (elapsedMs(this.#changedAt, this.#deps.clock.monotonicNow()) < QUIET_AFTER_MS) return false;
+    return isSingleHost(view.layout) && findReplicaSets(view.layout, SYSTEM_POSITION).old.includes(view.self);
+  }
 
   handle(request: SystemRequest): Promise<PeerReply> {
     return this.#source.handle(request);
@@ -227,7 +248,7 @@ export class SystemRecords {
   #schedule(delayMs: number): void {
     this.#timer?.cancel();
     if (this.#sleeper.isStopped) return;
-    this.#timer = this.#deps.clock.after(delayMs, () => {
+    this.#timer = this.#deps.clock.after(alignDelay(this.#deps.clock, delayMs), () => {
       this.#hasLayoutChanged = false;
       this.#isRefreshDue = false;
       this.#runningStep = this.#runStep().then((nextDelayMs) => {
@@ -248,11 +269,14 @@ export class SystemRecords {
     const view = views.current();
     if (view === null || findMember(view.layout, view.self) === undefined) return systemCopy.intervalMs;
     const isRestoring = this.isRestorePending();
+const isFresh = this.#refreshedAt > this.#changedAt && this.#getAgeMs() < QUIET_INTERVAL_MS;
+if (!isRestoring && isFresh && this.isQuiet) return systemCopy.intervalMs;
     try {
       return isRestoring ? await this.#restore(view) : await this.#refresh(view);
     } catch (error) {
       if (!(error instanceof DhtError)) throw error;
       this.#failureCount++;
+this.#changedAt = this.#deps.clock.monotonicNow();
       this.#warn(
         isRestoring ? 'Cannot restore the system records' : 'Cannot refresh the copy of the system records',
         error,

@@ -6,10 +6,11 @@
 import { SOLE_MEMBER_TICK_MS } from '../../../cluster/membership/membership-options.ts';
 import { getSkewMs, judgeClocks, selectWitnesses, type ClockOffset } from '../../../cluster/ring/clock-quorum.ts';
 import type { ClusterView, ViewSource } from '../../../cluster/ring/cluster-view.ts';
+import { isSingleHost } from '../../../cluster/ring/placement.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';
 import type { ConfirmedMs, WallMs } from '../../../common/domain/instant.ts';
 import type { LayoutMember } from '../../../common/domain/cluster/layout.ts';
-import type { Clock, Timer } from '../../../common/ports/clock.ts';
+import { alignDelay, type Clock, type Timer } from '../../../common/ports/clock.ts';
 import { NO_CONFIRMED_TIME, type ClusterTime } from '../../../common/ports/cluster-time.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
@@ -83,7 +84,8 @@ export class ClockMonitor implements ClusterTime {
     // A sole member's tick is as long as a round, and may fire a moment early.
     this.#sampleIfDue(this.#isAgreed && !this.#isAlone ? ROUND_INTERVAL_MS : RETRY_INTERVAL_MS);
     this.#isAlone = this.#deps.views.current()?.layout.members.length === 1;
-    this.#timer = this.#deps.clock.after(this.#isAlone ? SOLE_MEMBER_TICK_MS : TICK_MS, () => this.start());
+    const { clock } = this.#deps;
+this.#timer = clock.after(alignDelay(clock, this.#isAlone ? SOLE_MEMBER_TICK_MS : TICK_MS), () => this.start());
   }
 
   /** The first peer must not have to wait for the long tick of a sole member. */
@@ -259,12 +261,12 @@ export class ClockMonitor implements ClusterTime {
   }
 
   /** Returns whether a majority agrees. */
-  #applyVerdict({ layout: { members } }: ClusterView, offsets: readonly ClockOffset[], witnessCount: number): boolean {
+  #applyVerdict({ layout }: ClusterView, offsets: readonly ClockOffset[], witnessCount: number): boolean {
     const verdict = judgeClocks(offsets, witnessCount);
     if (verdict === null) return false;
     const at = this.#deps.clock.monotonicNow();
-    const isAlone = members.length === 1;
-    const hasOneClock = isAlone || members.every(({ machine }) => machine !== '' && machine === members[0]?.machine);
+    const isAlone = layout.members.length === 1;
+    const hasOneClock = isAlone || isSingleHost(layout);
     if (!hasOneClock) this.#trustedOffset = null;
     this.#confirmed = { at, offset: hasOneClock ? this.#holdJump(verdict.earliest, at) : verdict.earliest };
     if (verdict.agreed === null) return false;

@@ -4,7 +4,7 @@ import { isFarAhead } from '../../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';
 import { acceptsRepairs } from '../../../common/domain/drives/space-level.ts';
-import type { Timer } from '../../../common/ports/clock.ts';
+import { alignDelay, type Timer } from '../../../common/ports/clock.ts';
 import { NO_CONFIRMED_TIME } from '../../../common/ports/cluster-time.ts';
 import type { DiskHealth } from '../../../rpc/protocol/message.ts';
 import { EMPTY_CLUSTER_SNAPSHOT, diffSnapshots, type ClusterSnapshot } from '../../status/events/ring-events.ts';
@@ -86,13 +86,14 @@ export class NodeMonitor {
 
   #scheduleTick(intervalMs = TICK_INTERVAL_MS): void {
     this.#intervalMs = intervalMs;
-    this.#timer = this.#node.deps.clock.after(intervalMs, () => {
+    const { clock } = this.#node.deps;
+this.#timer = clock.after(alignDelay(clock, intervalMs), () => {
       this.#tick();
     });
   }
 
   #tick(): void {
-    const { clock, loopDelayMs } = this.#node.deps;
+    const { clock } = this.#node.deps;
     const now = clock.monotonicNow();
     const wasProcessPaused = elapsedMs(this.#lastTickAt, now) > this.#intervalMs + this.#node.options.tuning.stallMs;
     this.#lastTickAt = now;
@@ -114,13 +115,7 @@ export class NodeMonitor {
     this.publishChanges();
     const isAlone = view?.layout.members.length === 1;
     const disk = this.#getDiskHealth();
-    // The delay serves only to excuse peers, and measuring it wakes the process.
-    this.#components.member.driver.dispatch({
-      kind: 'health',
-      loopDelayMs: isAlone ? 0 : loopDelayMs(),
-      slowdown,
-      disk,
-    });
+this.#components.member.driver.dispatch({ kind: 'health', slowdown, disk });
     const isIdle = isAlone && this.#components.transfers.rate.isIdle && disk.space === 'ample' && !disk.isDiskSlow;
     this.#scheduleTick(isIdle ? SOLE_MEMBER_TICK_MS : TICK_INTERVAL_MS);
   }

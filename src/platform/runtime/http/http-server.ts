@@ -76,7 +76,8 @@ interface ServerState {
 
 export class HttpServer {
   readonly #server: http.Server;
-  readonly #watchdog: NodeJS.Timeout;
+  /** Runs only while there are connections. */
+#watchdog: NodeJS.Timeout | undefined;
   /** Includes sockets still in the TLS handshake, which Node does not close with the server. */
   readonly #sockets = new Set<Socket>();
   readonly #connections: ReadonlyMap<Socket, HttpConnection>;
@@ -96,10 +97,13 @@ export class HttpServer {
     this.#state = state;
     this.port = port;
     const watchdog = new ProgressWatchdog(progress);
-    this.#watchdog = setInterval(() => watchdog.check(connections.values()), progress.intervalMs);
     server.on('connection', (socket: Socket) => {
+if (this.#sockets.size === 0) this.#watchdog = setInterval(() => watchdog.check(connections.values()), progress.intervalMs);
       this.#sockets.add(socket);
-      socket.on('close', () => this.#sockets.delete(socket));
+      socket.on('close', () => {
+this.#sockets.delete(socket);
+if (this.#sockets.size === 0) clearInterval(this.#watchdog);
+});
     });
   }
 
