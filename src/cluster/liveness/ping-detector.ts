@@ -103,11 +103,30 @@ export class PingDetector {
     target.isPingInFlight = false;
     if (this.#lastStallAt !== null && sentAt < this.#lastStallAt) return null;
     target.misses += 1;
+    return this.#startProbeIfDue(target);
+  }
+
+  #startProbeIfDue(target: TargetState): number | null {
     const extraMisses = target.misses - this.#options.probeAfterMisses;
     if (extraMisses < 0 || extraMisses % this.#options.missesMax !== 0) return null;
     target.probeRound += 1;
     if (target.probe !== 'acked') target.probe = 'pending';
     return target.probeRound;
+  }
+
+  /**
+   * Counts the pings that a node would have missed during `silentMs`, had they been sent. The last miss is always that
+   * of a new ping, which becomes due now. Returns the number of the indirect probe round to start, or null.
+   */
+  recordSilence(id: NodeId, silentMs: number): number | null {
+    const { periodMs, probeAfterMisses } = this.#options;
+    const target = this.#targets.get(id);
+    const misses = Math.min(probeAfterMisses, Math.floor(silentMs / periodMs));
+    if (target === undefined || misses <= target.misses) return null;
+    target.misses = misses;
+    target.lastPingAt = null;
+    target.isPingInFlight = false;
+    return this.#startProbeIfDue(target);
   }
 
   /** Records the result of an indirect probe round. */

@@ -5,6 +5,8 @@
  * detected. Gossip is piggybacked on every ping (gossip.ts). While updates are queued, three random nodes are also
  * pinged once per gossip interval.
  *
+ * If one supervisor runs all members, it already watches their heartbeats, so most pings without news are skipped.
+ *
  * Cost: 3 pings per node per period.
  * Source: [SWIM] "SWIM Failure Detector"; [Lifeguard] "Local Health Aware Probe"; protocol#liveness.
  */
@@ -24,7 +26,7 @@ import type {
   PingRequest,
   ProbeRequest,
 } from '../../rpc/protocol/message.ts';
-import type { Overload } from '../ring/cluster-view.ts';
+import { NO_OVERLOAD, type Overload } from '../ring/cluster-view.ts';
 import { computeNeighbors } from '../ring/neighbors.ts';
 import { ContactTracker } from './contact-tracker.ts';
 import type { RequestResult, EffectTracker } from './effect-tracker.ts';
@@ -40,6 +42,8 @@ import { selectPingTargets } from './ping-targets.ts';
 
 /** Maximum nodes notified directly of a planned shutdown. */
 const MAX_SHUTDOWN_NOTICES = 16;
+/** The ping interval, and the interval between checks for news, while heartbeats make pings redundant. */
+const SUPERVISED = { pingPeriodMs: 10_000, tickMs: 1_000 };
 
 export interface FailureDetectorDeps {
   readonly self: NodeRef;
@@ -61,6 +65,10 @@ export class FailureDetector {
   readonly #gossip: Gossip;
   readonly #contacts = new ContactTracker();
   #logPosition = 0;
+  #lastPings: { readonly at: MonotonicMs; readonly logPosition: number } | null = null;
+  #heartbeatNames: ReadonlySet<string> = new Set();
+  #arePingsRedundant = false;
+  #isBusy = false;
   /**
    * How much slower than usual client requests are on this node: 0 at the baseline latency, 1 at twice the baseline.
    */
@@ -157,12 +165,40 @@ export class FailureDetector {
     if (this.#health.recordLag(lateMs, now)) this.#pingDetector.recordStall(now);
     this.#overload.expire(now);
     this.#updateMonitoredNodes(now);
-    for (const nodeId of this.#pingDetector.takeDueTargets(now, earlyMs)) this.#pingMonitored(nodeId, now);
+    this.#sendDuePings(now, earlyMs);
     this.#reportFullDisk(now);
     this.#suspectUnresponsive(now);
     this.#deps.table.accumulateDowntime(now);
     for (const nodeId of this.#deps.table.expireSuspicions(now))
       this.#gossip.reportFailure(nodeId, 'Member marked down');
+  }
+
+  /** A member whose heartbeat has stopped is suspected as soon as if no ping had been skipped. */
+  recordHeartbeats(names: readonly string[], now: MonotonicMs): void {
+    const previous = this.#heartbeatNames;
+    this.#heartbeatNames = new Set(names);
+    for (const nodeId of this.#pingDetector.targetIds) {
+      const target = this.#deps.table.getNodeRef(nodeId);
+      if (target === null || !previous.has(target.name) || this.#heartbeatNames.has(target.name)) continue;
+      const round = this.#pingDetector.recordSilence(nodeId, this.#contacts.getMsSinceContact(nodeId, now) ?? 0);
+      if (round !== null) this.#probe(nodeId, target, round, now);
+    }
+    this.#sendDuePings(now);
+  }
+
+  #sendDuePings(now: MonotonicMs, earlyMs = 0): void {
+    const last = this.#lastPings;
+    this.#arePingsRedundant = last?.logPosition === this.#logPosition && this.#isSupervisedAndIdle();
+    if (last !== null && this.#arePingsRedundant && elapsedMs(last.at, now) < SUPERVISED.pingPeriodMs) return;
+    const targets = this.#pingDetector.takeDueTargets(now, earlyMs);
+    if (targets.length > 0) this.#lastPings = { at: now, logPosition: this.#logPosition };
+    for (const nodeId of targets) this.#pingMonitored(nodeId, now);
+  }
+
+  #isSupervisedAndIdle(): boolean {
+    const { layout } = this.#deps.layoutState;
+    if (layout?.phase !== 'stable' || this.#isBusy || this.overload !== NO_OVERLOAD) return false;
+    return layout.members.every(({ name }) => this.#heartbeatNames.has(name)) && this.isIdle;
   }
 
   /** A rebalance may wait for a full member (C1, L15), so the voters must hear of it even if they are not neighbors. */
@@ -205,7 +241,7 @@ export class FailureDetector {
   }
 
   nextPingMs(now: MonotonicMs): number {
-    return this.#pingDetector.getMsUntilNextPing(now);
+    return this.#arePingsRedundant ? SUPERVISED.tickMs : this.#pingDetector.getMsUntilNextPing(now);
   }
 
   /** Refreshes `unreachable` and sends queued gossip. Call after handling each event. */
@@ -229,7 +265,8 @@ export class FailureDetector {
     return this.#neighborSlowdown.getMax(now) / SLOWDOWN_UNIT;
   }
 
-  recordHealthSample({ slowdown, disk }: HealthSample, now: MonotonicMs): void {
+  recordHealthSample({ slowdown, disk, isBusy }: HealthSample, now: MonotonicMs): void {
+    this.#isBusy = isBusy;
     this.#slowdown = slowdown;
     this.#disk = disk;
     this.#overload.record(this.#deps.self.nodeId, disk, now);

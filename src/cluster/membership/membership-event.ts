@@ -54,6 +54,8 @@ export interface HealthSample {
    */
   readonly slowdown: number;
   readonly disk: DiskHealth;
+  /** Whether client requests arrive steadily. */
+  readonly isBusy: boolean;
 }
 
 export type MembershipEvent =
@@ -63,6 +65,8 @@ export type MembershipEvent =
    * forward to coalesce it with other timers.
    */
   | { readonly kind: 'tick'; readonly position: number; readonly lateMs: number; readonly earlyMs?: number }
+  /** The names of the members whose heartbeats reach this node's supervisor on time. Sent on every change. */
+  | { readonly kind: 'heartbeats'; readonly names: readonly string[] }
   /** A peer request, sent in layout epoch `epoch`. Requires exactly one `reply` effect with the same ID. */
   | {
       readonly kind: 'request';

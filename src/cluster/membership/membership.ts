@@ -319,6 +319,8 @@ export class Membership {
         return void this.#layoutState.adoptIfNewer(event.layout, null);
       case 'caught-up':
         return this.#leader.onLocalCaughtUp(event.epoch, event.rangeEnds, now);
+      case 'heartbeats':
+        return this.#failureDetector.recordHeartbeats(event.names, now);
       case 'health':
         return this.#failureDetector.recordHealthSample(event, now);
       case 'join':

@@ -31,6 +31,7 @@ export class PeerOverload {
   record(nodeId: NodeId, { space, isDiskSlow }: DiskHealth, now: MonotonicMs): void {
     const report = { isSlow: isDiskSlow, isFull: isAtLeast(space, 'full'), at: now };
     const previous = this.#reports.get(nodeId);
+    if (previous === undefined && !report.isSlow && !report.isFull) return;
     this.#reports.delete(nodeId);
     if ((report.isSlow || report.isFull) && this.#reports.size < MAX_REPORTS) this.#reports.set(nodeId, report);
     if (previous?.isSlow !== report.isSlow || previous.isFull !== report.isFull) this.#refresh();

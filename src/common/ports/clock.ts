@@ -23,15 +23,16 @@ const COALESCING_PERIOD_MS = 500;
 const COALESCING_SLACK_MS = 5;
 
 /**
- * Shortens the pause of a periodic task by less than 500 ms, so that it ends when the host's other periodic tasks run.
+ * Shortens the pause of a periodic task by less than 1 s, so that it ends when the host's other periodic tasks run.
  * An idle process spends most of its CPU time on waking up with cold caches. Not for timeouts or minimum delays.
  *
  * @returns Milliseconds, at most 5 more than `delayMs`. A delay up to 250 ms is unchanged.
  */
 export function alignDelay(clock: Clock, delayMs: number): number {
   if (clock.hostNow === undefined || delayMs <= COALESCING_PERIOD_MS / 2) return delayMs;
+  const periodMs = delayMs < 2 * COALESCING_PERIOD_MS ? COALESCING_PERIOD_MS : 2 * COALESCING_PERIOD_MS;
   const latestMs = Math.floor(delayMs) + COALESCING_SLACK_MS;
-  const alignedMs = latestMs - ((Math.floor(clock.hostNow()) + latestMs) % COALESCING_PERIOD_MS);
+  const alignedMs = latestMs - ((Math.floor(clock.hostNow()) + latestMs) % periodMs);
   return alignedMs > COALESCING_SLACK_MS ? alignedMs : delayMs;
 }
 

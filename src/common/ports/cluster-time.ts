@@ -47,5 +47,10 @@ export function listPlausibleTimes(time: ClusterTime, localClock: Pick<Clock, 'w
 }
 
 export function replaceWallTime(clock: Clock, wallNow: () => WallMs): Clock {
-  return { wallNow, hostNow: clock.hostNow, monotonicNow: () => clock.monotonicNow(), after: (delayMs, fn) => clock.after(delayMs, fn) };
+  return {
+    wallNow,
+    hostNow: clock.hostNow,
+    monotonicNow: () => clock.monotonicNow(),
+    after: (delayMs, fn) => clock.after(delayMs, fn),
+  };
 }

@@ -16,7 +16,9 @@ export const DRIVE_NODE_COMMAND = 'drive-node';
  */
 export const PROXY_TOKEN_HEADER = 'dht-proxy-token';
 
-export const HEARTBEAT_MS = 500;
+export const HEARTBEAT_MS = 1_000;
+/** The siblings of a node that has been silent for this long ping it. By then it would have missed two pings. */
+export const HEARTBEAT_LATE_MS = 1_500;
 /** A node that has been silent for this long gets no new connections. */
 const UNRESPONSIVE_MS = 3_000;
 const MIN_RESTART_DELAY_MS = 1_000;
@@ -45,7 +47,12 @@ export type NodeCommand =
   | { readonly kind: 'connection'; readonly server: 'gateway' | 'console' | 'website' }
   | { readonly kind: 'faults'; readonly faults: readonly DriveFault[]; readonly warnings: readonly string[] }
   /** The member name and data directory of each drive that is serving. */
-  | { readonly kind: 'siblings'; readonly directories: readonly (readonly [string, string])[] }
+  | {
+      readonly kind: 'siblings';
+      /** The names of the serving nodes whose heartbeat is not late. */
+      readonly heartbeats: readonly string[];
+      readonly directories: readonly (readonly [string, string])[];
+    }
   | { readonly kind: 'check-root-key'; readonly id: number }
   | { readonly kind: 'drive-reply'; readonly id: number; readonly outcome: DriveOutcome }
   /** The steps of a shutdown, in order. */

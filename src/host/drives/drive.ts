@@ -20,6 +20,7 @@ import {
   assessNode,
   DRIVE_NODE_COMMAND,
   getRestartDelayMs,
+  HEARTBEAT_LATE_MS,
   listDriveFaults,
   listDriveWarnings,
   type DriveOutcome,
@@ -52,6 +53,8 @@ export interface DriveDeps {
   readonly minio?: ServerOptions | undefined;
   readonly onReport: (report: NodeReport) => void;
   readonly onExit: () => void;
+  /** Called when `isHealthy` may have become false. */
+  readonly onUnhealthy?: () => void;
   /** Never rejects. */
   readonly onDriveRequest?: (request: DriveRequest) => Promise<DriveOutcome>;
 }
@@ -63,6 +66,8 @@ export class Drive {
   #process: NodeProcess | null = null;
   #report: NodeReport | null = null;
   #heardAtMs = 0;
+  /** Null once the heartbeat is late. */
+  #heartbeatTimer: Timer | null = null;
   #checkedAtMs = Infinity;
   #name: string | null = null;
   #failure: string | null = null;
@@ -120,6 +125,7 @@ export class Drive {
     this.#isOffline = true;
     this.#killAtMs = this.#deps.clock.monotonicNow() + timeoutMs;
     this.send({ kind: 'stop' });
+    this.#deps.onUnhealthy?.();
   }
 
   /** Makes the node due, as soon as any previous process has exited. */
@@ -154,6 +160,11 @@ export class Drive {
 
   get state(): DriveStatus['state'] {
     return this.#assess().state;
+  }
+
+  /** Whether the node is ready, and its heartbeat is not late. */
+  get isHealthy(): boolean {
+    return this.#heartbeatTimer !== null && this.state === 'ready';
   }
 
   getStatus(): DriveStatus {
@@ -270,8 +281,7 @@ export class Drive {
     };
     const child = this.#platform.spawn([DRIVE_NODE_COMMAND, this.directory], (report) => {
       if (this.#process !== child) return;
-      this.#report = report;
-      this.#heardAtMs = clock.monotonicNow();
+      this.#recordReport(report);
       const { exitCode: code } = report;
       if (code !== undefined) exitTimer ??= clock.after(EXIT_TIMEOUT_MS, () => abandon(code));
       if (report.rootKeyCheck) this.#rootKeyChecks.get(report.rootKeyCheck.id)?.(report);
@@ -297,6 +307,19 @@ export class Drive {
     void child.exited.then(handleExit);
   }
 
+  #recordReport(report: NodeReport): void {
+    const { clock, onUnhealthy } = this.#deps;
+    const wasReady = this.#report?.state === 'ready';
+    this.#report = report;
+    this.#heardAtMs = clock.monotonicNow();
+    this.#heartbeatTimer?.cancel();
+    this.#heartbeatTimer = clock.after(HEARTBEAT_LATE_MS, () => {
+      this.#heartbeatTimer = null;
+      onUnhealthy?.();
+    });
+    if (wasReady && report.state !== 'ready') onUnhealthy?.();
+  }
+
   send(command: NodeCommand, connection?: Connection): void {
     if (command.kind === 'stop') this.#isStopping = true;
     this.#process?.send(command, connection);
@@ -310,13 +333,15 @@ export class Drive {
     this.send({ kind: 'faults', warnings, faults: listDriveFaults(drives, this.#deps.minio !== undefined) });
   }
 
-  /** Tells the node whose files it may read. Like `sendFaults`, it sends only changes. */
+  /** Tells the node whose files it may read, and whom it need not ping. Like `sendFaults`, it sends only changes. */
   sendSiblings(drives: readonly Drive[]): void {
     const serving = drives.filter((drive) => drive.state === 'ready');
     const directories = serving.map((drive) => [drive.#name ?? '', drive.#nodeDirectory] as const);
-    if (directories.join() === this.#sentSiblings || this.state === 'unresponsive') return;
-    this.#sentSiblings = directories.join();
-    this.send({ kind: 'siblings', directories });
+    const heartbeats = serving.filter(({ isHealthy }) => isHealthy).map((drive) => drive.#name ?? '');
+    const text = JSON.stringify([directories, heartbeats]);
+    if (text === this.#sentSiblings || this.state === 'unresponsive') return;
+    this.#sentSiblings = text;
+    this.send({ kind: 'siblings', directories, heartbeats });
   }
 
   /** Kills the node if it has sent no heartbeat for `timeoutMs`, or is overdue to go offline. */
@@ -353,6 +378,8 @@ export class Drive {
     if (this.#report?.state === 'left') log.info('Drive can be removed from the drive list', fields);
     else if (!this.#isStopping)
       log.error('The node of a drive exited', { ...fields, detail: this.#failure, restartInMs: this.#restartDelayMs });
+    this.#heartbeatTimer?.cancel();
+    this.#deps.onUnhealthy?.();
     onExit();
   }
 

@@ -85,6 +85,7 @@ export class SupervisorLink {
   #nextRequestId = 0;
   #node: SupervisedNode | null = null;
   #isDraining = false;
+  #isReady = false;
   #finalState: Pick<NodeReport, 'state' | 'reason'> | null = null;
 
   private constructor(
@@ -117,7 +118,12 @@ export class SupervisorLink {
   /** Starts to report the node's state and to accept connections. */
   attach(node: SupervisedNode): void {
     this.#node = node;
-    node.scope.every(HEARTBEAT_MS, 'heartbeat', () => this.#report(), { startsNow: true });
+    const beat = (): number => {
+      this.#report();
+      // Clients are waiting for a node that is not ready.
+      return this.#isReady ? HEARTBEAT_MS : HEARTBEAT_MS / 2;
+    };
+    node.scope.every(HEARTBEAT_MS, 'heartbeat', beat, { startsNow: true });
   }
 
   /** Needs no timeout: the supervisor bounds its own work, and this process exits with it. */
@@ -170,10 +176,10 @@ export class SupervisorLink {
     if (this.#node === null) return;
     const { state, servers, services } = this.#node;
     const health = this.#finalState ?? assessHealth(state, this.minio !== null);
+    this.#isReady = health.state === 'ready';
     // Makes keep-alive clients reconnect, and so move to another node.
-    for (const server of [servers.gateway, servers.website])
-      server?.drain(this.#isDraining || health.state !== 'ready');
-    const isMember = state.node?.readiness().isOk === true;
+    for (const server of [servers.gateway, servers.website]) server?.drain(this.#isDraining || !this.#isReady);
+    const isMember = this.#isReady || state.node?.readiness().isOk === true;
     const cluster = state.node && { clusterId: state.node.clusterId };
     this.#send({
       ...health,
@@ -203,6 +209,7 @@ export class SupervisorLink {
         this.faults = command.faults;
         return void (this.warnings = command.warnings);
       case 'siblings':
+        this.#node?.state.node?.recordHeartbeats(command.heartbeats);
         return void (this.#siblingDirectories = new Map(command.directories));
       case 'check-root-key':
         return void checkRootKey(this.#node).then((check) =>

@@ -59,8 +59,8 @@ import {
 import { findNamesake, findRenameId, planRename, type HostRename } from './host-rename.ts';
 
 const TICK_MS = 250;
-/** While all nodes are ready. A tick then has nothing to do but to notice that one no longer is. */
-const HEALTHY_TICK_MS = 500;
+/** While all drives are healthy. Must stay below the gap that `Drive.checkHeartbeat` takes for a pause. */
+const HEALTHY_TICK_MS = 10_000;
 const POLL_MS = 20;
 /** Far above any garbage collection pause. A node detects a stalled drive by itself. */
 const HEARTBEAT_TIMEOUT_MS = 60_000;
@@ -122,6 +122,7 @@ export class Supervisor implements EnrollingDrives {
   /** Whether a reconciliation or a drive command is running. They exclude each other. */
   #isBusy = false;
   #waitingCommands = 0;
+  #wake: (() => void) | null = null;
   readonly #scope: TaskScope;
   readonly #startupLock: StartupLock;
 
@@ -146,6 +147,7 @@ export class Supervisor implements EnrollingDrives {
             this.#exitIfClustersDiffer();
           },
           onExit: () => this.#handleExit(),
+          onUnhealthy: () => this.#handleUnhealthyDrive(),
           onDriveRequest: (request) => this.#controlDrive(request),
         }),
     );
@@ -213,11 +215,7 @@ export class Supervisor implements EnrollingDrives {
       const warnings = listDriveWarnings(this.listStatuses());
       throw new DhtError('DHT_ERR_DISK_FAILED', `no drive is usable. ${warnings.join('. ')}`);
     }
-    const tick = (): number => {
-this.#tick(ports);
-return this.#drives.every(({ state }) => state === 'ready') ? HEALTHY_TICK_MS : TICK_MS;
-};
-this.#scope.every(TICK_MS, 'supervision', tick, { startsNow: true });
+    this.#scope.every(TICK_MS, 'supervision', () => this.#supervise(ports), { startsNow: true });
   }
 
   /** Waits until a node is ready, and the root key and buckets exist. Returns false if the supervisor stops first. */
@@ -395,6 +393,14 @@ this.#scope.every(TICK_MS, 'supervision', tick, { startsNow: true });
     return routable[this.#connectionCount++ % routable.length];
   }
 
+  /** Returns the pause before the next call. */
+  async #supervise(ports: PublicPorts): Promise<number> {
+    this.#tick(ports);
+    if (this.#isBusy || !this.#drives.every(({ isHealthy }) => isHealthy)) return TICK_MS;
+    await this.#scope.withTimeout(new Promise<void>((wake) => (this.#wake = wake)), HEALTHY_TICK_MS);
+    return 0;
+  }
+
   #tick(ports: PublicPorts): void {
     // The lock would keep a failed or offline drive from being unmounted.
     const locked = this.#drives.find(({ directory }) => directory === this.#startupLock.directory);
@@ -463,8 +469,6 @@ this.#scope.every(TICK_MS, 'supervision', tick, { startsNow: true });
     const problem = await this.#saveOffline([...this.#listOffline(), drive.directory], others);
     if (problem !== null) return problem;
     drive.takeOffline(this.#settings.httpDrain * 1000 + STOP_TIMEOUT_MS);
-    // The others must have closed its files by the time that its node has stopped.
-    for (const other of this.#drives) other.sendSiblings(this.#drives);
     return null;
   }
 
@@ -618,6 +622,13 @@ this.#scope.every(TICK_MS, 'supervision', tick, { startsNow: true });
       detail: `${first.directory} and ${other.directory} cannot be served together. Remove one cluster's drives`,
     });
     this.#deps.exit(EXIT.USAGE);
+  }
+
+  #handleUnhealthyDrive(): void {
+    if (this.#scope.isStopped) return;
+    // The nodes' failure detection must not wait for a tick, and they must close the files of an offline drive.
+    for (const drive of this.#drives) drive.sendSiblings(this.#drives);
+    this.#wake?.();
   }
 
   #handleExit(): void {

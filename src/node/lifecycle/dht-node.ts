@@ -261,10 +261,15 @@ export class DhtNode implements NodeService {
     return this.#components.store;
   }
 
+  /** @param names - The members whose heartbeats reach this node's supervisor on time. Call on every change. */
+  recordHeartbeats(names: readonly string[]): void {
+    this.#components.member.driver.dispatch({ kind: 'heartbeats', names });
+  }
+
   /** See `SystemRecords.isQuiet`. */
   get areSystemRecordsQuiet(): boolean {
-return this.#components.systemRecords.isQuiet;
-}
+    return this.#components.systemRecords.isQuiet;
+  }
 
   get lostItems(): LostItems {
     return this.#components.lostItems;

@@ -206,7 +206,7 @@ export class MembershipDriver implements ViewSource {
     const { clock, membership } = this.#deps;
     const now = clock.monotonicNow();
     const dueMs = membership.nextTickMs(now);
-const delayMs = alignDelay(clock, dueMs);
+    const delayMs = alignDelay(clock, dueMs);
     this.#wasIdle = membership.isIdle;
     this.#nextTickAt = plusMs(now, delayMs);
     this.#timer?.cancel();

@@ -110,7 +110,7 @@ export class SystemRecords {
       isRestorePending: () => this.isRestorePending(),
     });
     this.#refreshedAt = deps.clock.monotonicNow();
-this.#changedAt = this.#refreshedAt;
+    this.#changedAt = this.#refreshedAt;
     const age = deps.meter.gauge({
       name: 'dht_system_copy_age_seconds',
       help: "Time since this node's copy of the buckets, users and keyring was last confirmed to be up to date.",
@@ -133,7 +133,7 @@ this.#changedAt = this.#refreshedAt;
   /** Called once a newer layout is durable and in effect. */
   onLayout(): void {
     this.#catalog.onLayout();
-this.#changedAt = this.#deps.clock.monotonicNow();
+    this.#changedAt = this.#deps.clock.monotonicNow();
     this.#hasLayoutChanged = true;
     if (this.#runningStep === null) this.#schedule(0);
   }
@@ -141,8 +141,8 @@ this.#changedAt = this.#deps.clock.monotonicNow();
   /** Must be called for every record that the local store accepts. */
   readonly onAccepted = (key: ObjectKey, name: string): void => {
     if (!this.#catalog.onAccepted(key, name)) return;
-this.#changedAt = this.#deps.clock.monotonicNow();
-if (this.#isRefreshDue) return;
+    this.#changedAt = this.#deps.clock.monotonicNow();
+    if (this.#isRefreshDue) return;
     this.#isRefreshDue = this.#deps.views.current()?.layout.members.length === 1;
     if (this.#isRefreshDue && this.#runningStep === null && !this.#hasLayoutChanged)
       this.#schedule(this.#getDueDelayMs());
@@ -269,14 +269,14 @@ if (this.#isRefreshDue) return;
     const view = views.current();
     if (view === null || findMember(view.layout, view.self) === undefined) return systemCopy.intervalMs;
     const isRestoring = this.isRestorePending();
-const isFresh = this.#refreshedAt > this.#changedAt && this.#getAgeMs() < QUIET_INTERVAL_MS;
-if (!isRestoring && isFresh && this.isQuiet) return systemCopy.intervalMs;
+    const isFresh = this.#refreshedAt > this.#changedAt && this.#getAgeMs() < QUIET_INTERVAL_MS;
+    if (!isRestoring && isFresh && this.isQuiet) return systemCopy.intervalMs;
     try {
       return isRestoring ? await this.#restore(view) : await this.#refresh(view);
     } catch (error) {
       if (!(error instanceof DhtError)) throw error;
       this.#failureCount++;
-this.#changedAt = this.#deps.clock.monotonicNow();
+      this.#changedAt = this.#deps.clock.monotonicNow();
       this.#warn(
         isRestoring ? 'Cannot restore the system records' : 'Cannot refresh the copy of the system records',
         error,

@@ -85,7 +85,7 @@ export class ClockMonitor implements ClusterTime {
     this.#sampleIfDue(this.#isAgreed && !this.#isAlone ? ROUND_INTERVAL_MS : RETRY_INTERVAL_MS);
     this.#isAlone = this.#deps.views.current()?.layout.members.length === 1;
     const { clock } = this.#deps;
-this.#timer = clock.after(alignDelay(clock, this.#isAlone ? SOLE_MEMBER_TICK_MS : TICK_MS), () => this.start());
+    this.#timer = clock.after(alignDelay(clock, this.#isAlone ? SOLE_MEMBER_TICK_MS : TICK_MS), () => this.start());
   }
 
   /** The first peer must not have to wait for the long tick of a sole member. */

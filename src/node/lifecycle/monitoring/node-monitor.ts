@@ -87,7 +87,7 @@ export class NodeMonitor {
   #scheduleTick(intervalMs = TICK_INTERVAL_MS): void {
     this.#intervalMs = intervalMs;
     const { clock } = this.#node.deps;
-this.#timer = clock.after(alignDelay(clock, intervalMs), () => {
+    this.#timer = clock.after(alignDelay(clock, intervalMs), () => {
       this.#tick();
     });
   }
@@ -115,8 +115,9 @@ this.#timer = clock.after(alignDelay(clock, intervalMs), () => {
     this.publishChanges();
     const isAlone = view?.layout.members.length === 1;
     const disk = this.#getDiskHealth();
-this.#components.member.driver.dispatch({ kind: 'health', slowdown, disk });
-    const isIdle = isAlone && this.#components.transfers.rate.isIdle && disk.space === 'ample' && !disk.isDiskSlow;
+    const isBusy = !this.#components.transfers.rate.isIdle;
+    this.#components.member.driver.dispatch({ kind: 'health', slowdown, disk, isBusy });
+    const isIdle = isAlone && !isBusy && disk.space === 'ample' && !disk.isDiskSlow;
     this.#scheduleTick(isIdle ? SOLE_MEMBER_TICK_MS : TICK_INTERVAL_MS);
   }
 

@@ -77,7 +77,7 @@ interface ServerState {
 export class HttpServer {
   readonly #server: http.Server;
   /** Runs only while there are connections. */
-#watchdog: NodeJS.Timeout | undefined;
+  #watchdog: NodeJS.Timeout | undefined;
   /** Includes sockets still in the TLS handshake, which Node does not close with the server. */
   readonly #sockets = new Set<Socket>();
   readonly #connections: ReadonlyMap<Socket, HttpConnection>;
@@ -98,12 +98,13 @@ export class HttpServer {
     this.port = port;
     const watchdog = new ProgressWatchdog(progress);
     server.on('connection', (socket: Socket) => {
-if (this.#sockets.size === 0) this.#watchdog = setInterval(() => watchdog.check(connections.values()), progress.intervalMs);
+      if (this.#sockets.size === 0)
+        this.#watchdog = setInterval(() => watchdog.check(connections.values()), progress.intervalMs);
       this.#sockets.add(socket);
       socket.on('close', () => {
-this.#sockets.delete(socket);
-if (this.#sockets.size === 0) clearInterval(this.#watchdog);
-});
+        this.#sockets.delete(socket);
+        if (this.#sockets.size === 0) clearInterval(this.#watchdog);
+      });
     });
   }
 
