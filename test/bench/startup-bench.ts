@@ -1,4 +1,4 @@
-/** The CPU time that a single node of dht and of MinIO needs to start on an empty directory, and then while idle. */
+/** The CPU time that dht and MinIO need to start on one and on four empty drives, and then while idle. */
 import { globSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Sandbox } from './compare/sandbox.ts';
@@ -11,7 +11,7 @@ const SETTLE_SECONDS = 130;
 
 export async function runStartupBench(report: Report, idleSeconds: number): Promise<void> {
   for (const { id, name, readVersion, start } of listSystems()) {
-    if (!id.endsWith('-single')) continue;
+    if (!/-(single|drives)$/.test(id)) continue;
     if (readVersion() === null) {
       console.log(`Skipped ${name}: not on the PATH`);
       continue;

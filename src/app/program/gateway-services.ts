@@ -1,4 +1,5 @@
 /** Builds the gateway's object, bucket and identity services on top of the node's replicated key-value store. */
+import { skipWhileQuiet } from '../../common/pacing/quiet-poll.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { IndexCapacityJson } from '../../common/domain/http/api-types.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
@@ -440,7 +441,11 @@ function createMonitoringServices(
   const { log, meter } = deps;
   const checks = {
     'tls-certificate': () => deps.checkCertificates?.() ?? null,
-    'kms-key': () => externalKey.findOutage(),
+    'kms-key': skipWhileQuiet(
+      clock,
+      (at) => startedNode()?.isQuietSince(at) === true,
+      () => externalKey.findOutage(),
+    ),
     vault: () => findKeyServiceOutage(kmsKeys.sseKey),
     'notification-target': () => store.jobs.findBacklogOverflow(),
     'openid-provider': () => federation.providers.findOutage(),

@@ -1,4 +1,5 @@
 /** Derives from the settings who can reach a node, and keeps a reachable node from running without authentication. */
+import { skipWhileQuiet } from '../../common/pacing/quiet-poll.ts';
 import { isLoopback } from '../../common/domain/cluster/node-address.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -54,15 +55,9 @@ export function watchAuthMode(
     if (authMode.clusterMode === 'required') return IDLE_POLL_MS;
     return node.clusterId === null || node.isSingleNode ? FAST_POLL_MS : POLL_MS;
   };
+  // A request rereads an outdated record itself.
+  const refresh = skipWhileQuiet(scope.clock, node.isQuietSince, () => authMode.refresh());
   let wasOpen = false;
-  let readAtMs = -Infinity;
-  const refresh = async (): Promise<void> => {
-    const nowMs = scope.clock.monotonicNow();
-    // A request rereads an outdated record itself.
-    if (access.hasRootKey && node.areSystemRecordsQuiet && nowMs - readAtMs < IDLE_POLL_MS) return;
-    await authMode.refresh();
-    readAtMs = nowMs;
-  };
   const poll = async (): Promise<number> => {
     if (node.clusterId !== null) await refresh().catch(() => undefined);
     if (authMode.clusterMode === 'open' && needsClusterKey(access))

@@ -1,4 +1,5 @@
 /** The steps of a node's startup that depend on optional settings. */
+import { skipWhileQuiet } from '../../common/pacing/quiet-poll.ts';
 import { ignoreLost } from '../../common/domain/registers/lost-record.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -60,10 +61,15 @@ export async function provisionKeys(services: GatewayServices, isStored: boolean
 
 export function watchKeys(services: GatewayServices, node: DhtNode, scope: TaskScope): void {
   const { keyring, rootKeyExchange, secretProtection } = services;
-  scope.every(KEY_CHECK_INTERVAL_MS, 'key-maintenance', async () => {
+  const isSettled: DhtNode['isQuietSince'] = (at) =>
+    node.isQuietSince(at) && secretProtection.listWarnings().length === 0;
+  const reconcile = skipWhileQuiet(scope.clock, isSettled, async () => {
     await rootKeyExchange.reconcile();
     await keyring.replaceExposedKey();
     await secretProtection.reconcile();
+  });
+  scope.every(KEY_CHECK_INTERVAL_MS, 'key-maintenance', async () => {
+    await reconcile();
     if (!node.isSingleNode || secretProtection.listWarnings().length > 0) return KEY_CHECK_INTERVAL_MS;
     await waitForEvent(node, scope, SINGLE_NODE_CHECK_INTERVAL_MS);
     return 0;

@@ -42,8 +42,8 @@ import { selectPingTargets } from './ping-targets.ts';
 
 /** Maximum nodes notified directly of a planned shutdown. */
 const MAX_SHUTDOWN_NOTICES = 16;
-/** The ping interval, and the interval between checks for news, while heartbeats make pings redundant. */
-const SUPERVISED = { pingPeriodMs: 10_000, tickMs: 1_000 };
+/** Must stay below the idle timeout of a connection. */
+const QUIET_PING_PERIOD_MS = 30_000;
 
 export interface FailureDetectorDeps {
   readonly self: NodeRef;
@@ -67,7 +67,6 @@ export class FailureDetector {
   #logPosition = 0;
   #lastPings: { readonly at: MonotonicMs; readonly logPosition: number } | null = null;
   #heartbeatNames: ReadonlySet<string> = new Set();
-  #arePingsRedundant = false;
   #isBusy = false;
   /**
    * How much slower than usual client requests are on this node: 0 at the baseline latency, 1 at twice the baseline.
@@ -188,14 +187,16 @@ export class FailureDetector {
 
   #sendDuePings(now: MonotonicMs, earlyMs = 0): void {
     const last = this.#lastPings;
-    this.#arePingsRedundant = last?.logPosition === this.#logPosition && this.#isSupervisedAndIdle();
-    if (last !== null && this.#arePingsRedundant && elapsedMs(last.at, now) < SUPERVISED.pingPeriodMs) return;
+    if (last !== null && elapsedMs(last.at, now) + earlyMs < QUIET_PING_PERIOD_MS && this.isQuiet(this.#logPosition))
+      return;
     const targets = this.#pingDetector.takeDueTargets(now, earlyMs);
     if (targets.length > 0) this.#lastPings = { at: now, logPosition: this.#logPosition };
     for (const nodeId of targets) this.#pingMonitored(nodeId, now);
   }
 
-  #isSupervisedAndIdle(): boolean {
+  /** Whether the supervisor watches all members, and a ping would carry no news. */
+  isQuiet(logPosition: number): boolean {
+    if (this.#heartbeatNames.size === 0 || this.#lastPings?.logPosition !== logPosition) return false;
     const { layout } = this.#deps.layoutState;
     if (layout?.phase !== 'stable' || this.#isBusy || this.overload !== NO_OVERLOAD) return false;
     return layout.members.every(({ name }) => this.#heartbeatNames.has(name)) && this.isIdle;
@@ -241,7 +242,7 @@ export class FailureDetector {
   }
 
   nextPingMs(now: MonotonicMs): number {
-    return this.#arePingsRedundant ? SUPERVISED.tickMs : this.#pingDetector.getMsUntilNextPing(now);
+    return this.#pingDetector.getMsUntilNextPing(now);
   }
 
   /** Refreshes `unreachable` and sends queued gossip. Call after handling each event. */

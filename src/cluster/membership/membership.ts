@@ -193,6 +193,11 @@ export class Membership {
     return isAlone ? SOLE_MEMBER_TICK_MS : Math.max(tickMs, this.#failureDetector.nextPingMs(now));
   }
 
+  /** Whether even the pings are redundant, so that the node may tick as seldom as a sole member. */
+  isQuiet(logPosition: number): boolean {
+    return this.#failureDetector.isQuiet(logPosition) && this.isIdle;
+  }
+
   /** Whether the only pending work is periodic pings. An idle node ticks less often. */
   get isIdle(): boolean {
     return (

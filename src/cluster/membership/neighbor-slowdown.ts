@@ -19,6 +19,7 @@ export class NeighborSlowdown {
 
   /** Returns the highest recently reported slowdown, or 0 if there is none. */
   getMax(now: MonotonicMs): number {
+    if (this.#reports.size === 0) return 0;
     for (const [nodeId, { at }] of this.#reports) {
       if (elapsedMs(at, now) < REPORT_TTL_MS) break;
       this.#reports.delete(nodeId);

@@ -2,6 +2,7 @@
  * An immutable snapshot of the layout (the versioned cluster map) and of node reachability. Each data operation
  * receives one snapshot, so its placement decisions are deterministic.
  */
+import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
 
@@ -35,4 +36,9 @@ export interface ViewSource {
   layoutBarrier(): Promise<void> | null;
   /** Adopts a peer's layout if it is newer than the local one. Resolves once the layout is persisted or ignored. */
   adopt(layout: Layout): Promise<void>;
+  /**
+   * Whether, since shortly before `at`, one supervisor has had the heartbeats of all members, all were healthy, and
+   * this node has had neither a write nor steady reads. A hint to poll less often. Source: protocol#liveness.
+   */
+  isQuietSince?(at: MonotonicMs): boolean;
 }

@@ -161,8 +161,3 @@ function getIndex(layout: Layout): LayoutIndex {
   indexCache.set(layout, index);
   return index;
 }
-
-/** Whether all members are known to run on the same machine. */
-export function isSingleHost({ members }: Layout): boolean {
-  return members.every(({ machine }) => machine !== '' && machine === members[0]?.machine);
-}

@@ -10,6 +10,7 @@
  * - A disk failure terminates the node as `failed`.
  * - If its log has lost acknowledged writes, the node terminates as `identity-lost` and needs a new node ID.
  */
+import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { DriveServiceJson, IndexCapacityJson, UnusedSpaceJson } from '../../common/domain/http/api-types.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { DependencyOutage } from '../../common/domain/status/dependency.ts';
@@ -266,10 +267,8 @@ export class DhtNode implements NodeService {
     this.#components.member.driver.dispatch({ kind: 'heartbeats', names });
   }
 
-  /** See `SystemRecords.isQuiet`. */
-  get areSystemRecordsQuiet(): boolean {
-    return this.#components.systemRecords.isQuiet;
-  }
+  /** See `SystemRecords.isQuietSince`. */
+  readonly isQuietSince = (at: MonotonicMs): boolean => this.#components.systemRecords.isQuietSince(at);
 
   get lostItems(): LostItems {
     return this.#components.lostItems;

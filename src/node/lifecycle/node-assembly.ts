@@ -324,6 +324,7 @@ function createMemberDrives(
     ...deps,
     self: store.nodeId,
     getView: () => getMember()?.driver.current() ?? null,
+    isQuiet: () => getMember()?.driver.isQuietSince(deps.scope.clock.monotonicNow()) === true,
     describeOwnDrive: () => ({ ...drive, totalBytes: store.spaceView().totalBytes }),
   });
 }

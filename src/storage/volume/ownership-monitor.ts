@@ -4,7 +4,7 @@
  * every few seconds and before creating a log segment or checkpoint.
  */
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
-import type { Clock, Timer } from '../../common/ports/clock.ts';
+import { alignDelay, type Clock, type Timer } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { assertDirectoryPresent, readIdentity, type Identity } from './identity-file.ts';
 
@@ -58,7 +58,7 @@ export class OwnershipMonitor {
   }
 
   #scheduleCheck(): Timer {
-    return this.#deps.clock.after(CHECK_INTERVAL_MS, () => {
+    return this.#deps.clock.after(alignDelay(this.#deps.clock, CHECK_INTERVAL_MS), () => {
       this.#pendingCheck = this.verifyOwnership().then(
         () => {
           if (!this.#isStopped) this.#timer = this.#scheduleCheck();

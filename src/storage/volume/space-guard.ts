@@ -31,7 +31,7 @@ import {
   type VolumeResource,
   type VolumeSpace,
 } from '../../common/domain/drives/space-level.ts';
-import type { Clock, Timer } from '../../common/ports/clock.ts';
+import { alignDelay, type Clock, type Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskFile, DiskSpace } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -369,7 +369,8 @@ export class SpaceGuard {
 
   #scheduleSample(): void {
     const isIdle = this.#idleIntervals++ > IDLE_INTERVALS && this.level === 'ample' && !this.isUnderPressure;
-    const timer = this.#schedule(this.#options.sampleMs * (isIdle ? IDLE_INTERVALS : 1), () => {
+    const delayMs = alignDelay(this.#deps.clock, this.#options.sampleMs * (isIdle ? IDLE_INTERVALS : 1));
+    const timer = this.#schedule(delayMs, () => {
       this.#idleTimer = null;
       void this.#sample()
         .catch((error: unknown) => {

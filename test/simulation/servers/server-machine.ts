@@ -48,6 +48,8 @@ const TUNING: NodeTuning = {
   },
 };
 
+export type NodePorts = Pick<ServerProcess, 'clock' | 'network'>;
+
 export interface ServerWorld {
   readonly sim: Simulation;
   readonly network: SimNetwork;
@@ -55,6 +57,8 @@ export interface ServerWorld {
   /** Called after each change that a supervisor makes to a drive. */
   readonly onDriveWrite: (machine: ServerMachine) => void;
   readonly onHeartbeat: (node: DhtNode, settings: NodeSettings) => void;
+  /** Called for each supervised node, with its peer port. */
+  wrapNodePorts?(ports: NodePorts, port: number): NodePorts;
 }
 
 interface ServerProcess {
@@ -212,10 +216,16 @@ export class ServerMachine {
     let node: DhtNode | null = null;
     const send: NodeProcess['send'] = (command) => {
       if (command.kind === 'start')
-        this.#runNode(process, command.settings, assertDefined(command.minio, 'options'), onReport).then(
+        this.#runNode(
+          { ...process, ...this.#world.wrapNodePorts?.(process, command.settings.port) },
+          command.settings,
+          assertDefined(command.minio, 'options'),
+          onReport,
+        ).then(
           (started) => (node = started),
           (error: unknown) => this.#world.sim.abort(`a node of ${this.id} threw ${formatErrorStack(error)}`),
         );
+      if (command.kind === 'siblings') node?.recordHeartbeats(command.heartbeats);
       if (command.kind !== 'check-root-key' || node === null) return;
       const checked = node;
       void node.objects.get({ name: 'root key', wantBody: false }).then(({ kind }) => {

@@ -17,6 +17,7 @@ import type { Membership } from '../membership.ts';
 import type { MembershipEffect } from '../membership-effect.ts';
 import type { MembershipEvent, MembershipRequest } from '../membership-event.ts';
 import type { MembershipMetrics } from '../membership-metrics.ts';
+import { SOLE_MEMBER_TICK_MS } from '../membership-options.ts';
 import { getReply, type PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import { alignDelay, type Clock, type Timer } from '../../../common/ports/clock.ts';
 import type { BootstrapAuthorization } from '../../../common/ports/cluster-info.ts';
@@ -77,6 +78,8 @@ export interface MembershipDriverOptions {
 }
 
 const MAX_EVENTS_PER_DISPATCH = 10_000;
+/** A write that this node has logged may take this long to reach the other replicas. */
+const QUIET_MARGIN_MS = 2_000;
 
 export class MembershipDriver implements ViewSource {
   readonly #deps: MembershipDriverDeps;
@@ -89,6 +92,7 @@ export class MembershipDriver implements ViewSource {
   #timer: Timer | null = null;
   #nextTickAt: MonotonicMs | null = null;
   #wasIdle = false;
+  #quiet: { readonly since: MonotonicMs; readonly logPosition: number } | null = null;
   #isStopped = false;
   #layout: Layout | null;
   #view: ClusterView | null = null;
@@ -112,6 +116,11 @@ export class MembershipDriver implements ViewSource {
 
   layoutBarrier(): Promise<void> | null {
     return this.#barrier?.promise ?? this.#deps.getStoreBarrier?.() ?? null;
+  }
+
+  isQuietSince(at: MonotonicMs): boolean {
+    if (this.#quiet === null || elapsedMs(this.#quiet.since, at) < QUIET_MARGIN_MS) return false;
+    return this.#quiet.logPosition === this.#deps.getLogPosition();
   }
 
   async adopt(layout: Layout): Promise<void> {
@@ -192,12 +201,16 @@ export class MembershipDriver implements ViewSource {
   }
 
   /**
-   * Moves the next tick earlier when the state machine stops being idle. An overdue tick is not rescheduled, so that
-   * `lateMs` still measures its delay.
+   * Moves the next tick earlier when the state machine stops being idle or quiet. An overdue tick is not rescheduled,
+   * so that `lateMs` still measures its delay.
    */
   #wakeUp(): void {
     const { clock, membership } = this.#deps;
-    if (!this.#wasIdle || membership.isIdle || this.#nextTickAt === null) return;
+    const logPosition = this.#deps.getLogPosition();
+    const hasNews =
+      this.#quiet !== null && (this.#quiet.logPosition !== logPosition || !membership.isQuiet(logPosition));
+    if (hasNews) this.#quiet = null;
+    if (!this.#wasIdle || (!hasNews && membership.isIdle) || this.#nextTickAt === null) return;
     if (!isAtOrAfter(clock.monotonicNow(), this.#nextTickAt)) this.#scheduleTick();
   }
 
@@ -205,7 +218,10 @@ export class MembershipDriver implements ViewSource {
     if (this.#isStopped) return;
     const { clock, membership } = this.#deps;
     const now = clock.monotonicNow();
-    const dueMs = membership.nextTickMs(now);
+    const logPosition = this.#deps.getLogPosition();
+    this.#quiet = membership.isQuiet(logPosition) ? (this.#quiet ?? { since: now, logPosition }) : null;
+    // Between frequent writes, the ticks keep their pace. Later, the node's health sample ends the long pause.
+    const dueMs = this.isQuietSince(now) ? SOLE_MEMBER_TICK_MS : membership.nextTickMs(now);
     const delayMs = alignDelay(clock, dueMs);
     this.#wasIdle = membership.isIdle;
     this.#nextTickAt = plusMs(now, delayMs);

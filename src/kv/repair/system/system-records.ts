@@ -18,7 +18,7 @@ import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import type { PeerReply } from '../../../rpc/protocol/message.ts';
 import { needsSystemRestore } from '../../../cluster/layout/recovery.ts';
 import type { ClusterView, ViewSource } from '../../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicaSets, isSingleHost } from '../../../cluster/ring/placement.ts';
+import { findMember, findReplicaSets } from '../../../cluster/ring/placement.ts';
 import type { NodeStateStore, RegisterStore } from '../../../storage/register-store.ts';
 import type { ScrubTarget } from '../../../storage/scrub.ts';
 import type { SystemCopyFile } from '../../../storage/system-copy-file.ts';
@@ -66,12 +66,8 @@ export type SystemRecordService = Pick<SystemRecords, 'handle' | 'isRestorePendi
 const WARN_AFTER_MS = 30_000;
 /** How long a single node collects changes before it refreshes its copy, which is their only other one. */
 const SOLE_REFRESH_DELAY_MS = 100;
-/** A single node sees every change, so it seldom needs to compare its copy. */
+/** A single node, like a replica on a quiet host, sees every change, so it seldom needs to compare its copy. */
 const SOLE_INTERVAL_FACTOR = 10;
-/** Longer than a write takes to reach its majority, and a poll then takes to see it. */
-const QUIET_AFTER_MS = 10_000;
-/** The interval between refreshes while the records are quiet. Below WARN_AFTER_MS. */
-const QUIET_INTERVAL_MS = 20_000;
 /** Limits the verification at startup to 1,000 records per second. */
 const VERIFY_DELAY_MS = 1;
 
@@ -94,8 +90,8 @@ export class SystemRecords {
   #writeDelayMs = 0;
   #restoredEpoch: Epoch | null = null;
   #refreshedAt: MonotonicMs;
-  /** When this node last accepted a system record, or may have missed one. */
-  #changedAt: MonotonicMs;
+  /** The last refresh that succeeded or was not needed. */
+  #healthyAt: MonotonicMs;
   #failureCount = 0;
   #lastWarning: string | null = null;
 
@@ -110,7 +106,7 @@ export class SystemRecords {
       isRestorePending: () => this.isRestorePending(),
     });
     this.#refreshedAt = deps.clock.monotonicNow();
-    this.#changedAt = this.#refreshedAt;
+    this.#healthyAt = this.#refreshedAt;
     const age = deps.meter.gauge({
       name: 'dht_system_copy_age_seconds',
       help: "Time since this node's copy of the buckets, users and keyring was last confirmed to be up to date.",
@@ -133,30 +129,24 @@ export class SystemRecords {
   /** Called once a newer layout is durable and in effect. */
   onLayout(): void {
     this.#catalog.onLayout();
-    this.#changedAt = this.#deps.clock.monotonicNow();
     this.#hasLayoutChanged = true;
     if (this.#runningStep === null) this.#schedule(0);
   }
 
   /** Must be called for every record that the local store accepts. */
   readonly onAccepted = (key: ObjectKey, name: string): void => {
-    if (!this.#catalog.onAccepted(key, name)) return;
-    this.#changedAt = this.#deps.clock.monotonicNow();
-    if (this.#isRefreshDue) return;
+    if (!this.#catalog.onAccepted(key, name) || this.#isRefreshDue) return;
     this.#isRefreshDue = this.#deps.views.current()?.layout.members.length === 1;
     if (this.#isRefreshDue && this.#runningStep === null && !this.#hasLayoutChanged)
       this.#schedule(this.#getDueDelayMs());
   };
 
-  /**
-   * Whether polling the records would very likely find no change: this node is one of their replicas, no network lies
-   * between it and any coordinator, and it has accepted none lately. Only a hint, so polls must slow down, not stop.
-   */
-  get isQuiet(): boolean {
-    const view = this.#deps.views.current();
-    if (view?.layout.phase !== 'stable' || view.unreachable.size > 0) return false;
-    if (elapsedMs(this.#changedAt, this.#deps.clock.monotonicNow()) < QUIET_AFTER_MS) return false;
-    return isSingleHost(view.layout) && findReplicaSets(view.layout, SYSTEM_POSITION).old.includes(view.self);
+  /** Whether the records have very likely not changed since `at`, because this node would have logged that. */
+  isQuietSince(at: MonotonicMs): boolean {
+    const { views } = this.#deps;
+    const view = views.current();
+    if (view === null || views.isQuietSince?.(at) !== true) return false;
+    return findReplicaSets(view.layout, SYSTEM_POSITION).old.includes(view.self);
   }
 
   handle(request: SystemRequest): Promise<PeerReply> {
@@ -268,15 +258,16 @@ export class SystemRecords {
     const { systemCopy, repairRetryMs } = this.#options;
     const view = views.current();
     if (view === null || findMember(view.layout, view.self) === undefined) return systemCopy.intervalMs;
+    if (this.#getAgeMs() < SOLE_INTERVAL_FACTOR * systemCopy.intervalMs && this.isQuietSince(this.#refreshedAt)) {
+      this.#healthyAt = this.#deps.clock.monotonicNow();
+      return systemCopy.intervalMs;
+    }
     const isRestoring = this.isRestorePending();
-    const isFresh = this.#refreshedAt > this.#changedAt && this.#getAgeMs() < QUIET_INTERVAL_MS;
-    if (!isRestoring && isFresh && this.isQuiet) return systemCopy.intervalMs;
     try {
       return isRestoring ? await this.#restore(view) : await this.#refresh(view);
     } catch (error) {
       if (!(error instanceof DhtError)) throw error;
       this.#failureCount++;
-      this.#changedAt = this.#deps.clock.monotonicNow();
       this.#warn(
         isRestoring ? 'Cannot restore the system records' : 'Cannot refresh the copy of the system records',
         error,
@@ -301,6 +292,7 @@ export class SystemRecords {
     const context = { caller, callTimeoutMs, layout: view.layout };
     const isRewritten = await this.#serializeWrite(() => refreshCopy(context, view, file, this.#failureCount));
     this.#refreshedAt = startedAt;
+    this.#healthyAt = startedAt;
     this.#lastWarning = null;
     this.#writeDelayMs = isRewritten ? (1000 * file.byteCount) / systemCopy.writeBytesPerSecond : 0;
     const factor = view.layout.members.length === 1 ? SOLE_INTERVAL_FACTOR : 1;
@@ -308,7 +300,8 @@ export class SystemRecords {
   }
 
   #warn(message: string, { code, message: detail }: DhtError): void {
-    const isTransient = code !== 'DHT_ERR_DATA_DAMAGED' && this.#getAgeMs() < WARN_AFTER_MS;
+    const isTransient =
+      code !== 'DHT_ERR_DATA_DAMAGED' && elapsedMs(this.#healthyAt, this.#deps.clock.monotonicNow()) < WARN_AFTER_MS;
     if (isTransient || this.#lastWarning === message + code || this.#sleeper.isStopped) return;
     this.#lastWarning = message + code;
     this.#deps.log.warn(message, { code, detail });

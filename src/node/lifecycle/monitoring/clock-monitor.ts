@@ -6,7 +6,6 @@
 import { SOLE_MEMBER_TICK_MS } from '../../../cluster/membership/membership-options.ts';
 import { getSkewMs, judgeClocks, selectWitnesses, type ClockOffset } from '../../../cluster/ring/clock-quorum.ts';
 import type { ClusterView, ViewSource } from '../../../cluster/ring/cluster-view.ts';
-import { isSingleHost } from '../../../cluster/ring/placement.ts';
 import type { NodeId } from '../../../common/domain/ids.ts';
 import type { ConfirmedMs, WallMs } from '../../../common/domain/instant.ts';
 import type { LayoutMember } from '../../../common/domain/cluster/layout.ts';
@@ -21,7 +20,7 @@ export interface ClockMonitorDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly caller: PeerCaller;
-  readonly views: Pick<ViewSource, 'current'>;
+  readonly views: Pick<ViewSource, 'current' | 'isQuietSince'>;
 }
 
 interface RoundStart {
@@ -41,6 +40,8 @@ interface Reading {
 
 const TICK_MS = 1_000;
 const ROUND_INTERVAL_MS = 10_000;
+/** The members of a quiet host have only one clock. With a tick added, this must stay below CONFIRMATION_TTL_MS. */
+const QUIET_ROUND_INTERVAL_MS = 35_000;
 /** The interval after a round in which no majority agreed. */
 const RETRY_INTERVAL_MS = 2_000;
 /** The interval while writes arrive and no other clock is known. */
@@ -80,12 +81,15 @@ export class ClockMonitor implements ClusterTime {
   }
 
   start(): void {
+    const { clock, views } = this.#deps;
+    const isQuiet = this.#isAgreed && views.isQuietSince?.(clock.monotonicNow()) === true;
+    const intervalMs = isQuiet ? QUIET_ROUND_INTERVAL_MS : ROUND_INTERVAL_MS;
     this.#logNewSkew();
     // A sole member's tick is as long as a round, and may fire a moment early.
-    this.#sampleIfDue(this.#isAgreed && !this.#isAlone ? ROUND_INTERVAL_MS : RETRY_INTERVAL_MS);
-    this.#isAlone = this.#deps.views.current()?.layout.members.length === 1;
-    const { clock } = this.#deps;
-    this.#timer = clock.after(alignDelay(clock, this.#isAlone ? SOLE_MEMBER_TICK_MS : TICK_MS), () => this.start());
+    this.#sampleIfDue(this.#isAgreed && !this.#isAlone ? intervalMs : RETRY_INTERVAL_MS);
+    this.#isAlone = views.current()?.layout.members.length === 1;
+    const delayMs = this.#isAlone || isQuiet ? SOLE_MEMBER_TICK_MS : TICK_MS;
+    this.#timer = clock.after(alignDelay(clock, delayMs), () => this.start());
   }
 
   /** The first peer must not have to wait for the long tick of a sole member. */
@@ -261,12 +265,12 @@ export class ClockMonitor implements ClusterTime {
   }
 
   /** Returns whether a majority agrees. */
-  #applyVerdict({ layout }: ClusterView, offsets: readonly ClockOffset[], witnessCount: number): boolean {
+  #applyVerdict({ layout: { members } }: ClusterView, offsets: readonly ClockOffset[], witnessCount: number): boolean {
     const verdict = judgeClocks(offsets, witnessCount);
     if (verdict === null) return false;
     const at = this.#deps.clock.monotonicNow();
-    const isAlone = layout.members.length === 1;
-    const hasOneClock = isAlone || isSingleHost(layout);
+    const isAlone = members.length === 1;
+    const hasOneClock = isAlone || members.every(({ machine }) => machine !== '' && machine === members[0]?.machine);
     if (!hasOneClock) this.#trustedOffset = null;
     this.#confirmed = { at, offset: hasOneClock ? this.#holdJump(verdict.earliest, at) : verdict.earliest };
     if (verdict.agreed === null) return false;

@@ -22,6 +22,8 @@ import { readSmallFile, replaceSmallFile } from '../../status/small-file.ts';
 const FILE_NAME = 'member-drives';
 const DIGEST_LENGTH = 64;
 const CHECK_INTERVAL_MS = 10_000;
+/** A quiet host contacts a peer once in this many checks. A prime above most peer counts, so that each gets a turn. */
+const QUIET_CHECKS = 13;
 const RETRY_MS = 1_000;
 const CALL_TIMEOUT_MS = 2_000;
 /** A node gossips with this many successors, and beyond them at doubling distances. */
@@ -37,6 +39,8 @@ export interface MemberDrivesDeps {
   /** The node's directory. */
   readonly directory: string;
   readonly getView: () => Pick<ClusterView, 'layout' | 'unreachable'> | null;
+  /** Whether no partition can have occurred lately. See `ViewSource.isQuietSince`. */
+  readonly isQuiet?: () => boolean;
   readonly describeOwnDrive: () => MemberDrive;
 }
 
@@ -74,7 +78,8 @@ export class MemberDrives {
       // Anti-entropy, for the changes that a partition kept from this node.
       const peers = this.#listPeers();
       const peer = peers[this.#checkCount++ % peers.length];
-      if (peer !== undefined) this.#syncedPeers.delete(peer.nodeId);
+      const isDue = this.#deps.isQuiet?.() !== true || this.#checkCount % QUIET_CHECKS === 0;
+      if (peer !== undefined && isDue) this.#syncedPeers.delete(peer.nodeId);
       this.#merge([]);
     });
   }

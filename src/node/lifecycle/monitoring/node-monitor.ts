@@ -31,6 +31,7 @@ export class NodeMonitor {
   #snapshot: ClusterSnapshot = EMPTY_CLUSTER_SNAPSHOT;
   #timer: Timer | null = null;
   #lastTickAt: MonotonicMs;
+  #lastRunAt: MonotonicMs;
   #intervalMs = TICK_INTERVAL_MS;
   #wasPartitioned = false;
   #wasFull = { volume: false, index: false };
@@ -41,6 +42,7 @@ export class NodeMonitor {
     this.#counters = counters;
     this.#layoutMetrics = layoutMetrics;
     this.#lastTickAt = node.deps.clock.monotonicNow();
+    this.#lastRunAt = this.#lastTickAt;
   }
 
   start(): void {
@@ -100,6 +102,8 @@ export class NodeMonitor {
     const slowdown = this.#components.transfers.rate.adjust(
       this.#components.member.membership.getNeighborSlowdown(now),
     );
+    if (!wasProcessPaused && this.#canSkipTasks(now)) return this.#scheduleTick();
+    this.#lastRunAt = now;
     this.#components.history.sampleIfDue();
     this.#components.configuration.logNewProblems();
     const view = this.#components.member.driver.current();
@@ -119,6 +123,13 @@ export class NodeMonitor {
     this.#components.member.driver.dispatch({ kind: 'health', slowdown, disk, isBusy });
     const isIdle = isAlone && !isBusy && disk.space === 'ample' && !disk.isDiskSlow;
     this.#scheduleTick(isIdle ? SOLE_MEMBER_TICK_MS : TICK_INTERVAL_MS);
+  }
+
+  /** On a quiet host, the tasks run as seldom as on a sole member. The ticks in between only check for news. */
+  #canSkipTasks(now: MonotonicMs): boolean {
+    const { member, transfers, diskMonitor } = this.#components;
+    if (elapsedMs(this.#lastRunAt, now) >= SOLE_MEMBER_TICK_MS) return false;
+    return member.driver.isQuietSince(this.#lastRunAt) && transfers.rate.isIdle && !diskMonitor.isSlow;
   }
 
   /**
