@@ -30,7 +30,6 @@ test('a single node stays within its budget for an idle minute', async () => {
     wrapClock,
     wrapDisk: (disk) => watchDisk(disk, () => costs.fileCalls++),
   });
-  console.log({ timers });
   expect(timers).toBeLessThanOrEqual(122);
   expect(fileCalls).toBeLessThanOrEqual(80);
 });

@@ -29,7 +29,11 @@ class IdleHost extends ServerRun {
         gate.deliver(fn);
       });
     const monotonicNow = clock.monotonicNow.bind(clock);
-    const ports = { gate, network: gated, clock: { after, monotonicNow, hostNow: monotonicNow, wallNow: () => clock.wallNow() } };
+    const ports = {
+      gate,
+      network: gated,
+      clock: { after, monotonicNow, hostNow: monotonicNow, wallNow: () => clock.wallNow() },
+    };
     this.#ports.set(port, ports);
     return { clock: ports.clock, network: gated };
   }
@@ -73,10 +77,9 @@ test('four drives stay within their budget for an idle minute', () =>
   runIdleHost(async (host) => {
     host.costs = { timers: 0, messages: 0 };
     await host.sim.clock.sleep(MINUTE_MS);
-    console.log(host.costs);
     // One message per call. Pings every 0.5 s would add 1,440.
-    expect(host.costs.messages).toBeLessThanOrEqual(100);
-    expect(host.costs.timers).toBeLessThanOrEqual(1_300);
+    expect(host.costs.messages).toBeLessThanOrEqual(80);
+    expect(host.costs.timers).toBeLessThanOrEqual(1_150);
   }));
 
 test.each([1, 2])('%i hung nodes are suspected as soon as with every ping sent', (count) =>
@@ -91,7 +94,8 @@ test.each([1, 2])('%i hung nodes are suspected as soon as with every ping sent',
       for (const gate of gates) gate.resume();
       await host.sim.clock.sleep(MINUTE_MS / 2);
     }
-  }));
+  }),
+);
 
 test('a late heartbeat alone makes no node a suspect', () =>
   runIdleHost(async (host, nodes) => {
@@ -103,10 +107,10 @@ test('a write resumes the polls, and the peers learn the new log position (R16)'
   runIdleHost(async (host, [first, ...others]) => {
     const node = assertDefined(first, 'a node');
     const before = { at: host.getNow(), position: node.store.durablePosition() };
-    const name = 'news';
-await put(node.objects, buildPut(name, name))).kind === 'stored') this.#acknowledged.push(name);
+    await put(node.objects, buildPut('key', 'value'));
     await host.sim.clock.sleep(1_200);
-    for (const { store } of others) expect(store.getPeerPosition(node.nodeId)?.position).toBeGreaterThan(before.position);
+    for (const { store } of others)
+      expect(store.getPeerPosition(node.store.nodeId)?.position).toBeGreaterThan(before.position);
     await host.sim.clock.sleep(MINUTE_MS / 2);
     expect([before.at, host.getNow()].map(node.isQuietSince)).toEqual([false, true]);
   }));

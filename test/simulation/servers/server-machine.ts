@@ -214,10 +214,11 @@ export class ServerMachine {
 
   #spawn(process: ServerProcess, onReport: (report: NodeReport) => void): NodeProcess {
     let node: DhtNode | null = null;
+    let child = process;
     const send: NodeProcess['send'] = (command) => {
       if (command.kind === 'start')
         this.#runNode(
-          { ...process, ...this.#world.wrapNodePorts?.(process, command.settings.port) },
+          (child = { ...process, ...this.#world.wrapNodePorts?.(process, command.settings.port) }),
           command.settings,
           assertDefined(command.minio, 'options'),
           onReport,
@@ -225,7 +226,7 @@ export class ServerMachine {
           (started) => (node = started),
           (error: unknown) => this.#world.sim.abort(`a node of ${this.id} threw ${formatErrorStack(error)}`),
         );
-      if (command.kind === 'siblings') node?.recordHeartbeats(command.heartbeats);
+      if (command.kind === 'siblings') child.clock.after(0, () => node?.recordHeartbeats(command.heartbeats));
       if (command.kind !== 'check-root-key' || node === null) return;
       const checked = node;
       void node.objects.get({ name: 'root key', wantBody: false }).then(({ kind }) => {
