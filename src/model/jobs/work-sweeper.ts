@@ -158,8 +158,11 @@ export class WorkSweeper {
     scope.every(this.#options.pollIntervalMs, 'work-sweep', async () => {
       this.#starvation = Promise.withResolvers();
       await this.#sweep();
+      const pauseMs = await this.#waitWhileIdle();
+      const wasIdle = pauseMs < this.#options.pollIntervalMs;
+      if (wasIdle) return pauseMs;
       // Otherwise a bucket could not exceed one full lane of tasks per interval.
-      await scope.withTimeout(this.#starvation.promise, await this.#waitWhileIdle());
+      await scope.withTimeout(this.#starvation.promise, pauseMs);
       return 0;
     });
     scope.onStop(() => this.#queues.forEach((queue) => queue.clear()));
