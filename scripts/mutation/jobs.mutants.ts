@@ -101,6 +101,15 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
+    'src/storage/log/bulk-reader.ts',
+    ['test/unit/storage/log/bulk-reader.test.ts'],
+    [
+      ['the log is read once per batch', 'Math.max(batchBytes, spareBytes)', 'batchBytes'],
+      ['other files are deleted with the spools', 'name.startsWith(FILE_PREFIX)', "name !== 'log'"],
+      ['a retry needs files again', 'this.#hasFailed = true;', ''],
+    ],
+  ),
+  ...createMutants(
     'src/storage/log/ordered-reader.ts',
     ['test/simulation/cluster/costs/scan-seeks.slow.test.ts'],
     [

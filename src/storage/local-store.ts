@@ -41,7 +41,7 @@ import { isOutOfSpace, toBodyWriteError } from './bodies/disk-errors.ts';
 import { getBodyPath, getStagedPath } from './bodies/body-format.ts';
 import { findReferences, isFullyStored, listPartitionBodies, type BodyReference } from './bodies/body-references.ts';
 import { LogCache } from './log/log-cache.ts';
-import { BULK_READ_TUNING, BulkReader } from './log/bulk-reader.ts';
+import { BULK_READ_TUNING, BulkReader, type BulkReadTuning } from './log/bulk-reader.ts';
 import { LocalBodies } from './bodies/local-bodies.ts';
 import { raiseFormat, type DirectoryFormat, writeIdentity, type Identity } from './volume/identity-file.ts';
 import { IndexBudget, type IndexMemory } from './index/index-budget.ts';
@@ -119,6 +119,8 @@ export interface LocalStoreOptions {
   readonly space: SpaceTuning;
   /** See `StoreDirectoryOptions`. */
   readonly mayRename?: boolean;
+  /** Test only: makes a small store use temporary files. */
+  readonly bulkRead?: BulkReadTuning;
   /** Test only: acknowledges changes before the fsync, violating R1. */
   readonly resolveBeforeSync: boolean;
   /** Test only: unlinks a body file before its replacement is durable, violating R7. */
@@ -278,7 +280,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     );
     this.bulkReader = new BulkReader(
       { ...deps, index: state.index, log: this.#log, cache: this.#recordCache, space },
-      { ...BULK_READ_TUNING, directory: options.directory, bootCount: identity.bootCount },
+      { ...(options.bulkRead ?? BULK_READ_TUNING), directory: options.directory, bootCount: identity.bootCount },
     );
     this.#maintenance = new LogMaintenance(
       {

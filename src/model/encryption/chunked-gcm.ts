@@ -23,6 +23,11 @@ export function getCiphertextSize(size: number): number {
   return size + countChunks(size, PLAINTEXT_CHUNK_BYTES) * TAG_BYTES;
 }
 
+/** The inverse of `getCiphertextSize`. */
+export function getPlaintextSize(size: number): number {
+  return Math.max(0, size - countChunks(size, CIPHERTEXT_CHUNK_BYTES) * TAG_BYTES);
+}
+
 export function encryptBytes(key: Buffer, plaintext: Buffer): Buffer {
   return mapChunks(plaintext, PLAINTEXT_CHUNK_BYTES, (chunk, nonce) => encryptChunk(key, nonce, chunk));
 }

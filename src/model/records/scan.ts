@@ -50,7 +50,7 @@ export async function* scanRecords(
   request: Pick<ListRequest, 'prefix' | 'from' | 'limit' | 'includesHidden' | 'includesUnavailable'>,
   onLost: 'fail' | 'skip' | 'include' = 'fail',
 ): AsyncGenerator<ScannedRecord, void> {
-  for await (const objects of scanPages(registers, { ...request, includesCorrupt: onLost !== 'fail' }))
+  for await (const objects of scanPages(registers, { ...request, records: 'all', includesCorrupt: onLost !== 'fail' }))
     for (const { name, lostRecord, record = onLost === 'include' ? lostRecord : undefined } of objects)
       if (record !== undefined) yield { name, record };
 }
@@ -60,18 +60,28 @@ export async function* scanIncludingCorrupt(
   registers: Pick<Registers, 'list'>,
   prefix: string,
 ): AsyncGenerator<{ readonly name: string; readonly record: LiveRecord | null }, void> {
-  for await (const objects of scanPages(registers, { prefix, limit: MAX_LIST_PAGE_SIZE, includesCorrupt: true }))
+  const request = { prefix, limit: MAX_LIST_PAGE_SIZE, records: 'all', includesCorrupt: true } as const;
+  for await (const objects of scanPages(registers, request))
     for (const { name, record = null } of objects) yield { name, record };
+}
+
+/** Yields the names and body sizes under a prefix, including those of lost records. Replicas use only their index. */
+export async function* scanSizes(
+  registers: Pick<Registers, 'list'>,
+  prefix: string,
+): AsyncGenerator<Pick<ListedObject, 'name' | 'size'>, void> {
+  for await (const objects of scanPages(registers, { prefix, limit: MAX_LIST_PAGE_SIZE, includesCorrupt: true }))
+    yield* objects;
 }
 
 async function* scanPages(
   registers: Pick<Registers, 'list'>,
-  request: Omit<ListRequest, 'delimiter' | 'cursor' | 'records'>,
+  request: Omit<ListRequest, 'delimiter' | 'cursor'>,
 ): AsyncGenerator<readonly ListedObject[], void> {
   let cursor: string | null = null;
   do {
     // A page that reaches its deadline can be short or empty. Only a null cursor proves that nothing follows.
-    const page = await readPage(registers, { ...request, delimiter: null, cursor, records: 'all' });
+    const page = await readPage(registers, { ...request, delimiter: null, cursor });
     yield page.objects;
     cursor = page.cursor;
   } while (cursor !== null);

@@ -5,7 +5,6 @@
  */
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { MAX_RECORD_VALUE_BYTES } from '../../common/domain/limits.ts';
-import { isLostRecord } from '../../common/domain/registers/lost-record.ts';
 import {
   createNoSuchBucketError,
   createNoSuchUploadError,
@@ -20,6 +19,7 @@ import { BUILT_IN_BUCKET, type Bucket, type StorageAmount } from '../buckets/buc
 import type { Buckets } from '../buckets/buckets.ts';
 import type { KeyNames } from '../buckets/key-names.ts';
 import type { Quotas, QuotaUpload } from '../buckets/quotas.ts';
+import { getPlaintextSize } from '../encryption/chunked-gcm.ts';
 import {
   isProtectedEtag,
   type Ciphers,
@@ -30,7 +30,8 @@ import {
 import type { Checksum } from '../records/checksums.ts';
 import { computePartMac, signContent, verifyPart } from '../records/content-mac.ts';
 import type { ObjectContent, ObjectDraft, ObjectVersion } from '../records/object-version.ts';
-import { checkMetadataSize, decodeRow } from '../records/record-codec.ts';
+import { checkMetadataSize } from '../records/record-codec.ts';
+import { scanSizes } from '../records/scan.ts';
 import { toSeq } from '../records/seq.ts';
 import {
   getDeclaredSize,
@@ -75,6 +76,7 @@ import {
   formatManifestName,
   formatPartName,
   formatUploadName,
+  getPartPrefixes,
   getSaltPrefix,
   isSpreadPart,
   MANIFEST_RECORD,
@@ -370,13 +372,16 @@ export class Uploads {
 
   /** Returns what an open upload counts toward its bucket's usage, including superseded parts. */
   async measure(upload: Upload): Promise<StorageAmount> {
-    const rows = new UploadRegisters(this.#deps.registers, upload);
+    const { registers } = this.#deps;
+    const hasTags = upload.encryption?.algorithm === 'aes-256-gcm';
     let { bytes, metadataBytes } = measureUploadRow(upload);
-    for await (const { name, record } of rows.scanParts(upload.isSpread)) {
-      bytes += isLostRecord(record) ? record.body.size : decodeRow<PartRow>(record).size;
-      metadataBytes += measureVersion(name, 0, null).metadataBytes;
-    }
-    for await (const { record } of rows.scanManifests()) metadataBytes += record.body.size;
+    // Every scan measures every open upload, and reading the rows would cost a seek for each part.
+    for (const prefix of getPartPrefixes(upload, upload.isSpread))
+      for await (const { name, size } of scanSizes(registers, prefix)) {
+        bytes += hasTags ? getPlaintextSize(size) : size;
+        metadataBytes += measureVersion(name, 0, null).metadataBytes;
+      }
+    for await (const { size } of scanSizes(registers, formatManifestName(upload, ''))) metadataBytes += size;
     return { bytes, objects: 0, metadataBytes };
   }
 

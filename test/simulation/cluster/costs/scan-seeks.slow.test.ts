@@ -76,3 +76,46 @@ test('the scan needs at most 0.02 seeks per record, and skips the gaps only on a
     new Scenario(ALL_RULES, { store, scrub: NODE_TUNING.scrub }, { replicas: 1 }),
   );
 });
+
+test('one pass over the log covers all buckets, versions and uploads, and the keys that expire', () => {
+  const space = { ...NODE_TUNING.store.space, ballastBytes: 4096, ballastChunkBytes: 1024 };
+  const store = { ...NODE_TUNING.store, recordCacheBytes: 2 ** 17, space };
+  const buckets = ['expiring', 'versioned-a', 'versioned-b', 'versioned-c'];
+  return runOnNodes(
+    1,
+    async (scenario, [node]) => {
+      const service = scenario.getInstance(assertDefined(node, 'node')).service as DhtNode;
+      const deps = { registers: service.objects, localReplica: service.localReplica };
+      const model = createTestObjectStore(new MemoryObjects(), 'node', scenario.sim.clock, deps);
+      const lifecycle = [buildLifecycleRule({ expiration: { atMs: 0 } })];
+      for (const name of buckets) {
+        const settings = name === 'expiring' ? { lifecycle } : ({ versioning: 'enabled' } as const);
+        await model.buckets.create(name, { owner: 'anna', ...settings }, true);
+      }
+      const upload = await model.uploads.create(authorizeOwner('versioned-a', 'open'), {
+        ...buildPut(''),
+        owner: 'anna',
+        checksum: null,
+      });
+      for (let i = 0; i < 100; i++) {
+        const key = createHash('sha256')
+          .update(String(i % 50))
+          .digest('hex');
+        await pMap(buckets, (name) => model.objects.put(authorizeOwner(name, key), buildPut(BODY)));
+        await model.uploads.putPart(upload, i + 1, {
+          body: { data: BODY, checksumAlgorithm: null },
+          customerKey: null,
+        });
+      }
+      const drive = modelDrive(scenario, 8);
+      await model.jobs.runScan();
+      expect(drive.bytes).toBeLessThan(Math.max(...drive.positions) + 2 ** 21);
+      // Those of the probe, and of the buckets' own records.
+      expect(drive.seeks).toBeLessThan(20);
+      const usages = await pMap(buckets, async (name) => model.jobs.getUsage(await model.buckets.get(name)));
+      expect(usages.map((usage) => (usage?.bytes ?? NaN) / BODY.length)).toEqual([0, 200, 100, 100]);
+      model.scope.stop();
+    },
+    new Scenario(ALL_RULES, { store, scrub: NODE_TUNING.scrub }, { replicas: 1 }),
+  );
+});

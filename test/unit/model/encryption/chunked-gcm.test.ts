@@ -7,6 +7,7 @@ import {
   encryptBytes,
   encryptSource,
   getCiphertextSize,
+  getPlaintextSize,
   PLAINTEXT_CHUNK_BYTES as CHUNK,
   TAG_BYTES,
 } from '../../../../src/model/encryption/chunked-gcm.ts';
@@ -31,6 +32,7 @@ test.each([0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 2 * CHUNK, PLAINTEXT.length])('rou
   const plaintext = PLAINTEXT.subarray(0, size);
   const ciphertext = encryptBytes(KEY, plaintext);
   expect(ciphertext.length).toBe(getCiphertextSize(size));
+  expect(getPlaintextSize(ciphertext.length)).toBe(size);
   expect(decryptBytes(KEY, ciphertext).equals(plaintext)).toBe(true);
   for (const chunkBytes of [1000, CHUNK, 4 * CHUNK]) {
     const source = encryptSource(KEY, { ...createReader(plaintext, chunkBytes), size });

@@ -49,6 +49,31 @@ describe('usage', () => {
     expect((await fixture.peer.buckets.findUncached(BUCKET))?.generation).toBe(generation);
   });
 
+  test('covers versions whose rows span pages of the index', async () => {
+    const fixture = await StoreFixture.create({ versioning: 'enabled' });
+    for (let i = 0; i < 3; i++) await fill(fixture, 280);
+    for (let i = 0; i < 300; i++) await fixture.put('x', {}, '010');
+    for (const i of [0, 2]) await new JobNode(fixture, { name: `node-${i}`, spans: quarters(i, i + 2) }).jobs.runScan();
+    expect(await getUsage(fixture)).toMatchObject({ objects: 3 * 280 + 300 });
+  });
+
+  test.each([
+    [0, 10],
+    [5, undefined],
+  ])('is exact or withheld if the store fails after %i records, and the scan resumes', async (count, objects) => {
+    const lifecycle = [buildLifecycleRule({ prefix: 'z', expiration: { atMs: 0 } })];
+    const fixture = await StoreFixture.create({ lifecycle });
+    await fill(fixture, 10);
+    await fixture.put('data', {}, 'z');
+    const { replica } = new JobNode(fixture).start();
+    jest.spyOn(replica, 'readRecords').mockImplementationOnce(async function* (pages) {
+      yield* (await Array.fromAsync(replica.readRecords(pages))).slice(0, count);
+      throw new Error('EIO');
+    });
+    await fixture.advance(5 * MINUTE_MS + 15_000);
+    expect([await fixture.read(null, 'z'), (await getUsage(fixture))?.objects]).toEqual([null, objects]);
+  });
+
   test('returns to zero, and excludes what the same scan expires', async () => {
     const fixture = await StoreFixture.create({ lifecycle: [buildLifecycleRule({ expiration: { days: 1 } })] });
     await fill(fixture, 3);
