@@ -79,6 +79,12 @@ interface Batch {
   readonly position: Position;
   readonly entries: readonly ScanEntry[];
   readonly dataShards: number;
+  /** Set if the position may span pages. Its batches share one search, or each would read all earlier versions. */
+  readonly shared: SharedSources | undefined;
+}
+
+interface SharedSources {
+  sources?: Map<string, LinkSource>;
 }
 
 /** A register that has some content in the wanted code, so that others with that content can link to it. */
@@ -131,14 +137,19 @@ export class Recoder {
   async #runPass(view: ClusterView, dataShards: number): Promise<void> {
     const { layout, self } = view;
     this.#counts = { recoded: 0, failed: 0 };
+    let shared = new Map<Position, SharedSources>();
     for (const range of filterRanges(layout, (sets) => sets.new[0] === self && this.#canRecode(sets.end, dataShards)))
       for await (const page of this.#scan(range)) {
         if (this.#deps.views.current()?.layout.epoch !== layout.epoch) return;
+        const edges = [page[0], page.at(-1)].flatMap((entry) =>
+          entry ? getKeyPosition(entry.key, layout.keyBits) : [],
+        );
+        shared = new Map(edges.map((position) => [position, shared.get(position) ?? {}]));
         const pending = page.filter((entry) => this.#isCodable(entry) && entry.dataShards !== dataShards);
         const batches = Map.groupBy(pending, ({ key }) => getKeyPosition(key, layout.keyBits)).entries();
         const work = async (): Promise<void> => {
           for (const [position, entries] of batches)
-            await this.#recodeBatch({ position, entries, dataShards }, layout.keyBits);
+            await this.#recodeBatch({ position, entries, dataShards, shared: shared.get(position) }, layout.keyBits);
         };
         await Promise.all(Array.from({ length: this.#options.concurrency }, work));
       }
@@ -175,15 +186,14 @@ export class Recoder {
 
   async #recodeBatch(batch: Batch, keyBits: number): Promise<void> {
     const { store, lostItems, log } = this.#deps;
-    const { position, entries, dataShards } = batch;
-    let sources: Map<string, LinkSource> | undefined;
+    const { position, entries, dataShards, shared = {} } = batch;
     for (const entry of entries) {
       if (position === SYSTEM_POSITION || !this.#canRecode(position, dataShards)) return;
       // A lower k takes more space. What remains of a low volume is for clients.
       const isLow = isAtLeast(store.spaceView().level, 'low') || this.#listFullReplicas(entry.key).length > 0;
       if ((dataShards < entry.dataShards && isLow) || lostItems.get(entry.key) !== null) continue;
       try {
-        sources ??= await this.#findLinkSources(batch, keyBits);
+        const sources = (shared.sources ??= await this.#findLinkSources(batch, keyBits));
         const name = (await store.load(entry.key, entry))?.name;
         if (name !== undefined) await this.#recode(entry.key, name, dataShards, sources);
       } catch (error) {
@@ -219,14 +229,15 @@ export class Recoder {
   }
 
   /** Finds the bodies that an earlier batch or process has recoded, and that may have shared a file with this batch. */
-  async #findLinkSources({ position, entries, dataShards }: Batch, keyBits: number): Promise<Map<string, LinkSource>> {
-    const sizes = new Set(entries.map(({ size }) => size));
+  async #findLinkSources(batch: Batch, keyBits: number): Promise<Map<string, LinkSource>> {
+    const { position, entries, dataShards, shared } = batch;
+    const sizes = shared === undefined ? new Set(entries.map(({ size }) => size)) : null;
     const sources = new Map<string, LinkSource>();
     const from = ((position || getRingSize(keyBits)) - 1) as Position;
     for await (const page of this.#scan({ from, to: position }))
       for (const entry of page) {
         if (sources.size >= MAX_LINK_SOURCES) return sources;
-        if (entry.dataShards !== dataShards || !sizes.has(entry.size)) continue;
+        if (entry.dataShards !== dataShards || !this.#isCodable(entry) || sizes?.has(entry.size) === false) continue;
         const loaded = await this.#deps.store.load(entry.key, entry).catch(ignoreDhtError);
         if (loaded?.record.kind === 'object')
           sources.set(getContentId(loaded.name, loaded.record.body), { name: loaded.name, verified: null });
@@ -262,6 +273,7 @@ export class Recoder {
     if (!(await replaceBody(this.#deps, body, staging.body, freesSpace))) return;
     this.#counts.recoded++;
     if (!linkable) sources.set(contentId, { name, verified: staging.body.descriptor });
+    if (sources.size > MAX_LINK_SOURCES) sources.delete(sources.keys().next().value ?? contentId);
   }
 
   /** Returns the source's record if its body is the wanted one. Reads it once: a link must not replace good data. */
