@@ -107,6 +107,13 @@ export class TaskQueue {
     this.#startTasks(lane);
   }
 
+  /** Whether the lane is about to refuse its first task of this sweep, although it is making progress. */
+  isBusy(key: string): boolean {
+    const lane = this.#lanes.get(key);
+    if (lane === undefined || lane.hasRefused || this.#clock.monotonicNow() - lane.activeAt >= STALL_MS) return false;
+    return lane.waiting.length >= MAX_LANE_LENGTH || this.#queued >= this.#scale(MAX_QUEUED_TASKS);
+  }
+
   /** Call after each sweep. */
   endSweep(): void {
     for (const [key, lane] of this.#lanes) {

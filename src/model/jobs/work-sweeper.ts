@@ -112,6 +112,9 @@ export class WorkSweeper {
   readonly #queues = new Map<string, TaskQueue>();
   readonly #items = new Map<string, Item>();
   readonly #throttle: Throttle;
+  /** How long this sweep has spent reading untracked items, and how long it may still wait for busy lanes. */
+  #rereadMs = 0;
+  #waitBudgetMs = 0;
   #sweepCount = 0;
   #backlogs = new Map<WorkJob, Backlog>();
   /** By subscription and bucket. */
@@ -208,6 +211,8 @@ export class WorkSweeper {
 
   async #sweep(): Promise<void> {
     const sweep = ++this.#sweepCount;
+    this.#waitBudgetMs = this.#rereadMs;
+    this.#rereadMs = 0;
     this.#backlogs = new Map();
     this.#deliveries = new Map();
     this.#events = new Map();
@@ -250,10 +255,12 @@ export class WorkSweeper {
     const takeoverDelayMs = rank * this.#options.takeoverDelayMs;
     if (item === null || clock.monotonicNow() < item.seenAt + takeoverDelayMs) return;
     if (item.schedules === null) {
+      const startedAt = clock.monotonicNow();
       const { tasks, events } = await this.#describe(entry.name);
       item.schedules = tasks.map((task) => this.#schedule(entry, task, item.seenAt));
       item.events = events;
       await this.#throttle(1);
+      if (!this.#items.has(entry.name)) this.#rereadMs += clock.monotonicNow() - startedAt;
     }
     if (rank === 0) this.#countBacklog(item.schedules, item.events);
     for (const schedule of item.schedules) {
@@ -264,8 +271,19 @@ export class WorkSweeper {
       const run = async (): Promise<boolean> => (await this.#runTask(schedule, rank > 0)) || schedule.isStuck;
       const kind = selectLane(schedule, this.#items.has(entry.name));
       const policy = LANE_POLICIES[kind];
-      this.#getQueue(schedule.task).offer({ lane: `${bucket}/${kind}`, policy, id, name: entry.name, run });
+      const [queue, lane] = [this.#getQueue(schedule.task), `${bucket}/${kind}`];
+      if (this.#waitBudgetMs > 0) await this.#waitForRoom(queue, lane);
+      queue.offer({ lane, policy, id, name: entry.name, run });
     }
+  }
+
+  /**
+   * Every sweep reads the untracked items again, so draining them at one full lane per sweep would take quadratic time.
+   * Waiting for as long as those reads take drains a fixed share instead, and at most doubles the delay of other lanes.
+   */
+  async #waitForRoom(queue: TaskQueue, lane: string): Promise<void> {
+    for (; this.#waitBudgetMs > 0 && queue.isBusy(lane); this.#waitBudgetMs -= THROTTLE_PAUSE_MS)
+      await this.#deps.scope.wait(THROTTLE_PAUSE_MS);
   }
 
   #getQueue({ job, subscription = '' }: Task): TaskQueue {

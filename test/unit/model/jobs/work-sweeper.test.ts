@@ -1,5 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
+import { ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
+import { createJobsOptions } from '../../../../src/model/jobs/jobs-options.ts';
+import { WorkSweeper, type Work, type WorkSweeperDeps } from '../../../../src/model/jobs/work-sweeper.ts';
 import { getTablePrefix } from '../../../../src/model/records/row-names.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { BUCKET, forEachInterleaving, PLAIN_OBJECT, StoreFixture } from '../../../support/store-fixture.ts';
@@ -212,3 +215,33 @@ test('a stopped node starts nothing', async () => {
   await fixture.advance(DAY_MS);
   expect(fixture.registers.costs).toMatchObject({ reads: 0, rounds: 0, listings: 0 });
 });
+
+test('a backlog that exceeds the tracked items is not read again for every full lane', async () => {
+  const fixture = new StoreFixture();
+  const { model, replica } = new JobNode(fixture);
+  const { scope } = model;
+  const names = Array.from({ length: 30_000 }, (_, i) => String(i + 1).padStart(5, '0'));
+  const backlog = new Set(names);
+  replica.scanWork = (after, limit) => {
+    const page = names.slice(Number(after), Number(after) + limit);
+    const entries = page
+      .filter((name) => backlog.has(name))
+      .map((name) => ({ name, position: 1, version: ZERO_BALLOT }));
+    return { entries, next: page.at(-1) ?? null };
+  };
+  let reads = 0;
+  const describeWork = (id: string): Promise<Work> => {
+    reads++;
+    const run = (): Promise<null> => scope.wait(5).then(() => (backlog.delete(id), null));
+    return Promise.resolve({ tasks: [{ job: 'recovery', bucket: BUCKET, id, delayMs: 0, run }], events: 0 });
+  };
+  const metrics = { setBacklog: () => null, recordSuccess: () => null };
+  new WorkSweeper(
+    { localReplica: replica, clock: fixture.clock, scope, metrics } as unknown as WorkSweeperDeps,
+    { concurrency: { recovery: 8 }, ranges: [['', null]], untrackedDelayMs: 0, describe: describeWork },
+    { ...createJobsOptions(), maxTrackedItems: 0 },
+  ).start();
+  while (backlog.size > 0) await fixture.advance(1_000);
+  scope.stop();
+  expect(reads / names.length).toBeLessThan(4);
+}, 60_000);
