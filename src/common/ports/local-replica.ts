@@ -36,6 +36,8 @@ export interface LocalPage {
 export interface LocalRecord extends Pick<LocalEntry, 'name' | 'version'> {
   /** At least as new as `version`. If it is null, use `LocalReplica.load`. */
   readonly record: LiveRecord | null;
+  /** Spares an imminent read of the register a seek. */
+  readonly cache?: (() => void) | undefined;
 }
 
 export type StateFile =

@@ -9,6 +9,7 @@ import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { LocalEntry, LocalPage, LocalRecord, LocalReplica, Span } from '../../common/ports/local-replica.ts';
+import { getTablePrefix } from '../records/row-names.ts';
 import type { ScannedRecord } from '../records/scan.ts';
 import { decodeKey, getKeyPrefixes, getUploadPrefix, getVersionPrefix, type KeyContents } from './bucket-contents.ts';
 import type { JobMetrics } from './job-metrics.ts';
@@ -24,7 +25,10 @@ export interface LocalSourceDeps {
 /** The keys or the uploads of one bucket, from a position on. */
 export type Section = ScanPosition;
 
+const VERSION_PREFIX = getTablePrefix('version');
 const PAGE_SIZE = 256;
+/** Covers a head and one batch of its versions to expire. */
+const MAX_RECENT_RECORDS = 512;
 /** The cost of finding where a prefix starts. */
 const SEEK_COST = 1 / 8;
 /** The cost of fetching a record ahead of its turn. */
@@ -38,6 +42,8 @@ export class LocalSource {
   /** Of the latest listing of each section. */
   readonly #fingerprints = new WeakMap<Section, string | null>();
   readonly #damaged = new WeakSet<Section>();
+  /** The latest records of the current key or upload. */
+  #recent: LocalRecord[] = [];
   #records: AsyncGenerator<LocalRecord, void> | null = null;
   #next: Promise<LocalRecord | null> | null = null;
 
@@ -88,6 +94,11 @@ export class LocalSource {
     return this.#read(section, getPrefixes(section));
   }
 
+  /** Call before acting on the current key or upload, because the action reads its records again. */
+  cacheCurrent(): void {
+    for (const { cache } of this.#recent.splice(0)) cache?.();
+  }
+
   async skip(section: Section): Promise<void> {
     const records = this.read(section);
     while ((await records.next()).done !== true);
@@ -98,6 +109,8 @@ export class LocalSource {
       const next = await this.#peek();
       if (next === null || !prefixes.some((prefix) => next.name.startsWith(prefix))) return;
       this.#next = null;
+      if (!next.name.startsWith(VERSION_PREFIX)) this.#recent = [];
+      if (this.#recent.push(next) > MAX_RECENT_RECORDS) this.#recent.shift();
       const record = next.record ?? (await this.#load(section, next));
       this.#deps.metrics.recordScanned(1);
       if (record !== null) yield { name: next.name, record };

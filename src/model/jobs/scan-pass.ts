@@ -78,6 +78,7 @@ export class ScanPass {
   readonly #options: ScanPassOptions;
   readonly #cursor: ScanCursor;
   readonly #actions: ScanActions;
+  #source: LocalSource | null = null;
   #position: ScanPosition;
   /** Null once the count is known to be incomplete. */
   #counts: ScanCounts | null;
@@ -109,6 +110,7 @@ export class ScanPass {
     const { scope } = this.#deps;
     const { credit, throttle } = this.#options;
     const source = new LocalSource(this.#deps, () => this.#getSpans(), credit.discount(throttle));
+    this.#source = source;
     const buckets = await this.#plan(source);
     try {
       await source.open(buckets.flatMap(({ sections }) => sections.filter(({ reused }) => reused === null)));
@@ -254,6 +256,7 @@ export class ScanPass {
 
   async #expire(bucket: BucketSummary, name: string, candidates: readonly Candidate[]): Promise<void> {
     this.#requireRescan();
+    this.#source?.cacheCurrent();
     if (this.#deps.isOutboxCongested(bucket.name))
       await this.#options.throttle(candidates.length * CONGESTED_EXPIRY_COST);
     const onDestroyed = (version: Version): void => this.#count(bucket, measureStoredVersion(name, version), -1);
@@ -290,6 +293,7 @@ export class ScanPass {
 
   #start(job: ScanJob, action: () => Promise<void>): Promise<void> {
     this.#requireRescan();
+    this.#source?.cacheCurrent();
     return this.#actions.start(job, this.#position.bucket, action);
   }
 

@@ -95,8 +95,11 @@ export class NodeReplica implements LocalReplica {
   }
 
   async *readRecords(...[pages, throttle]: Parameters<LocalReplica['readRecords']>): AsyncGenerator<LocalRecord, void> {
-    for await (const { name, version, record } of this.#deps.store.bulkReader.read(toNamedEntries(pages), throttle))
-      yield { name, version, record: record?.kind === 'object' && !isLostRecord(record) ? record : null };
+    for await (const { name, version, record, cache } of this.#deps.store.bulkReader.read(
+      toNamedEntries(pages),
+      throttle,
+    ))
+      yield { name, version, cache, record: record?.kind === 'object' && !isLostRecord(record) ? record : null };
   }
 
   async readState(name: StateFile): Promise<string | null> {

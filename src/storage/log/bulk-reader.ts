@@ -55,6 +55,8 @@ export interface BulkRecord {
   readonly version: Ballot;
   /** Null if it could not be read. */
   readonly record: ObjectRecord | null;
+  /** Puts the record in the cache. Doing so for all of them would evict the records that clients use. */
+  readonly cache?: () => void;
 }
 
 /** Awaited after reading this many records from the log. Its errors end the read. */
@@ -216,7 +218,12 @@ class LogPass {
     while (await this.#batches.take(visit))
       for (const { entry, record } of slots.splice(0)) {
         const name = entry.raw(entry.u16());
-        yield { name: name.toString(), version: entry.ballot(), record: record && this.#decodeRecord(name, record) };
+        yield {
+          name: name.toString(),
+          version: entry.ballot(),
+          record: null,
+          ...(record && this.#decodeRecord(name, record)),
+        };
       }
   }
 
@@ -259,12 +266,10 @@ class LogPass {
   }
 
   /** The record's checksum also proves that it belongs to this name. */
-  #decodeRecord(name: Buffer, item: BinaryReader): ObjectRecord | null {
+  #decodeRecord(name: Buffer, item: BinaryReader): Pick<BulkRecord, 'record' | 'cache'> | null {
     const position = item.u64();
     const stored = Buffer.concat([item.raw(NAME_OFFSET), name, item.raw(item.remaining)]);
     const loaded = parseAcceptedRecord(stored, stored.length);
-    // A caller that acts on the record reads it again, which would cost a seek.
-    if (loaded !== null) this.#deps.cache.put(position, stored);
-    return loaded?.record ?? null;
+    return loaded && { record: loaded.record, cache: () => this.#deps.cache.put(position, stored) };
   }
 }

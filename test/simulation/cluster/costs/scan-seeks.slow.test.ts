@@ -10,7 +10,7 @@ import { LogSegments } from '../../../../src/storage/log/log-segments.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { authorizeOwner, createTestObjectStore } from '../../../support/object-model-factory.ts';
 import { Scenario } from '../../../support/scenario.ts';
-import { BUCKET, buildLifecycleRule, buildPut } from '../../../support/store-fixture.ts';
+import { BUCKET, buildLifecycleRule, buildPut, PLAIN_OBJECT } from '../../../support/store-fixture.ts';
 import { runOnNodes } from '../run-scenario.ts';
 
 const OBJECTS = 600;
@@ -93,7 +93,7 @@ test('one pass over the log covers all buckets, versions and uploads, and the ke
         await model.buckets.create(name, { owner: 'anna', ...settings }, true);
       }
       const upload = await model.uploads.create(authorizeOwner('versioned-a', 'open'), {
-        ...buildPut(''),
+        ...PLAIN_OBJECT,
         owner: 'anna',
         checksum: null,
       });

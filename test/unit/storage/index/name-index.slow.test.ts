@@ -182,6 +182,8 @@ describe('store listings', () => {
         version: ballot(6),
         kind: 'object',
         size: 5,
+        recordAt: expect.any(Number),
+        recordBytes: expect.any(Number),
         hasWork: false,
         isHidden: false,
       });
