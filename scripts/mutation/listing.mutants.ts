@@ -5,15 +5,31 @@ const VERSION_TESTS = ['test/unit/model/objects/list-versions.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
-    'src/kv/replication/list-source.ts',
+    'src/kv/replication/list-collector.ts',
     ['test/unit/kv/replication/listing.test.ts'],
     [
       [
         'a replica omits hidden records',
-        'if (isSkippingPrefix) continue;',
-        'if (isSkippingPrefix || (entry.isHidden && !includesHidden)) continue;',
+        'this.#entries.push(entry);',
+        'if (isVisible || !isHidden) this.#entries.push(entry);',
       ],
     ],
+  ),
+  ...createMutants(
+    'src/kv/replication/list-window.ts',
+    ['test/unit/kv/replication/list-window.test.ts'],
+    [
+      [
+        'any two digests of a window match',
+        'digests.get(id) === digests.get(nodeId)',
+        'digests.has(id) === digests.has(nodeId)',
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/storage/index/name-block.ts',
+    ['test/unit/storage/index/name-walk.test.ts'],
+    [['a walk deletes a block that is partly stale', 'this.#staleBytes === this.block.length', 'this.#staleBytes > 0']],
   ),
   ...createMutants('src/model/objects/listings.ts', VERSION_TESTS, [
     [

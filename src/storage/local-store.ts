@@ -630,6 +630,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#state.scan(range, after, limit);
   }
 
+  walkNames(...args: Parameters<RegisterStore['walkNames']>): ReturnType<RegisterStore['walkNames']> {
+    return this.#state.walkNames(...args);
+  }
+
   scanNames(...args: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
     return this.#state.scanNames(...args);
   }

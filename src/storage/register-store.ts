@@ -214,6 +214,32 @@ export interface NamedPage {
   readonly isLast: boolean;
 }
 
+/** The names that start with `prefix` and lie within both bounds. Null means no bound. */
+export interface NameInterval {
+  readonly prefix: string;
+  readonly from: { readonly name: string; readonly isInclusive: boolean } | null;
+  /** Inclusive. */
+  readonly until: string | null;
+}
+
+export interface NameWalk extends NameInterval {
+  /** The walk stops once it has done this much work. Decoding a name costs 1, and skipping one a fraction of that. */
+  readonly budget: number;
+  readonly includesHidden: boolean;
+  /**
+   * If set, it is called instead of `visit` for tombstones and, unless `includesHidden`, for hidden records. It gets
+   * the ring position, scaled to 48 bits, and the digest of the key and accepted ballot, valid during the call.
+   */
+  readonly onSkip: ((position: number, digest: Uint32Array) => void) | null;
+  readonly visit: (entry: NamedEntry) => 'continue' | 'stop';
+}
+
+export interface NameWalkResult {
+  /** The last name passed, which may have no register. Null if the walk reached the end of the interval. */
+  readonly stoppedAt: string | null;
+  readonly cost: number;
+}
+
 export interface RegisterStore {
   /** Returns the register's metadata without reading its record, or null if this node has no register for the key. */
   getSummary(key: ObjectKey): RegisterSummary | null;
@@ -397,6 +423,8 @@ export interface RegisterStore {
     from: { readonly name: string; readonly isInclusive: boolean } | null,
     limit: number,
   ): NamedPage;
+  /** Visits the accepted registers of an interval in UTF-8 byte order. The callbacks must not use the store. */
+  walkNames(walk: NameWalk): NameWalkResult;
   /**
    * Returns up to `limit` registers whose accepted record has `hasWork` set, in UTF-8 byte order, after `afterName`.
    * Served from memory, at a cost that does not depend on the number of other registers.

@@ -39,11 +39,14 @@ import { CompactionDebt } from './log/compaction-debt.ts';
 import { BODY_IN_FILE } from './log/log-format.ts';
 import type { LogRecord } from './log/log-record.ts';
 import { NameIndex, type NamedKey } from './index/name-index.ts';
+import { toNamedEntry, walkNames } from './index/name-walk.ts';
 import { WorkIndex } from './index/work-index.ts';
 import { NodeState } from './node-state.ts';
 import type {
   NamedEntry,
   NamedPage,
+  NameWalk,
+  NameWalkResult,
   RegisterSummary,
   RegisterStore,
   ScanEntry,
@@ -487,6 +490,10 @@ export class StoreState {
     return this.#collectPage(limit, (visit) => this.names.scan(prefix, from, visit));
   }
 
+  walkNames(walk: NameWalk): NameWalkResult {
+    return walkNames(this.names, this.index, walk);
+  }
+
   scanWork(afterName: string | null, limit: number): NamedPage {
     return this.#collectPage(limit, (visit) => this.work.scan(afterName, visit));
   }
@@ -494,11 +501,10 @@ export class StoreState {
   #collectPage(limit: number, scan: (visit: (entry: NamedKey) => 'continue' | 'stop') => 'end' | 'stopped'): NamedPage {
     const entries: NamedEntry[] = [];
     const result = scan(({ name, key }) => {
-      const entry = this.index.find(key);
-      if (entry === null || entry.kind === 'none') return 'continue';
+      const entry = toNamedEntry(name, key, this.index.find(key));
+      if (entry === null) return 'continue';
       if (entries.length === limit) return 'stop';
-      const { accepted, version, kind, size, hasWork, isHidden, recordAt, recordBytes } = entry;
-      entries.push({ name, key, accepted, version, kind, size, hasWork, isHidden, recordAt, recordBytes });
+      entries.push(entry);
       return 'continue';
     });
     return { entries, isLast: result === 'end' };
@@ -637,7 +643,8 @@ export class StoreState {
     };
     const replaced = this.index.setAccepted(key, entry);
     this.debt.onEntryReplaced(previous, entry);
-    if (!replaced.wasAccepted) this.names.add(record.name, key, objectKey(record.name, this.#keyBits));
+    if (value.kind === 'tombstone' || value.isHidden === true) this.names.add(record.name, key, null);
+    else if (!replaced.wasAccepted) this.names.add(record.name, key, objectKey(record.name, this.#keyBits));
     if (hasWork && !replaced.hadWork) this.work.add(record.name, key, objectKey(record.name, this.#keyBits));
     if (!hasWork && replaced.hadWork) this.work.onWorkCleared();
     if (recordPin !== null) this.#pin(recordPin, now);

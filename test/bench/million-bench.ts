@@ -8,7 +8,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { quotaSchema } from '../../src/common/domain/http/api-types.ts';
 import { readPeakRssMiB, readRssMiB } from '../support/process-memory.ts';
-import { readCpuSeconds } from '../support/process-time.ts';
 import type { RealNode } from '../support/real-cluster.ts';
 import {
   ACCESS_KEY,
@@ -20,7 +19,7 @@ import {
   type DatasetShape,
 } from './million-dataset.ts';
 import { measureCheckpointLatency, measureLatency, measureScanLatency } from './million-latency.ts';
-import { measureFullListing, measureListings } from './million-listing.ts';
+import { measureDeletedListing, measureFullListing, measureListings } from './million-listing.ts';
 import type { Report } from './report.ts';
 
 export interface MillionOptions extends DatasetShape {
@@ -55,6 +54,7 @@ const MEASUREMENTS: Readonly<Record<string, Measurement>> = {
     await measureScanLatency(dataset, report);
   },
   idle: measureIdle,
+  'deleted-listing': measureDeletedListing,
 };
 export const MILLION_MEASUREMENTS = Object.keys(MEASUREMENTS);
 
@@ -130,11 +130,11 @@ async function measurePuts(
   count: number,
   put: () => Promise<unknown>,
 ): Promise<void> {
-  const startCpu = await readTotalCpuSeconds(dataset);
+  const startCpu = await dataset.readCpuSeconds();
   const startMs = performance.now();
   await put();
   report({ label: `${label}: PUT/s`, value: count / secondsSince(startMs) });
-  const cpuMs = 1000 * ((await readTotalCpuSeconds(dataset)) - startCpu);
+  const cpuMs = 1000 * ((await dataset.readCpuSeconds()) - startCpu);
   report({ label: `${label}: CPU ms per PUT, all nodes`, value: cpuMs / count });
 }
 
@@ -162,9 +162,9 @@ async function measureIdle(dataset: Dataset, report: Report, { idleSeconds }: Mi
     sum(nodes.map((node) => node.readMetric('dht_jobs_scanned_records_total')));
   console.error(`Idling for ${idleSeconds} s`);
   const startScanned = await countScanned();
-  const startCpu = await readTotalCpuSeconds(dataset);
+  const startCpu = await dataset.readCpuSeconds();
   await sleep(idleSeconds * 1000);
-  const cpuSeconds = (await readTotalCpuSeconds(dataset)) - startCpu;
+  const cpuSeconds = (await dataset.readCpuSeconds()) - startCpu;
   report({ label: 'idle: CPU per node, % of a core', value: (100 * cpuSeconds) / idleSeconds / nodes.length });
   report({ label: 'idle: records scanned, all nodes', value: (await countScanned()) - startScanned });
   report({ label: 'idle: RSS of one node, MiB', value: await readRssMiB(getPid(dataset.getNode(0))) });
@@ -221,10 +221,6 @@ async function measureRestarts(dataset: Dataset, report: Report): Promise<void> 
 async function evictFromPageCache(directory: string): Promise<void> {
   const evict = ['dd', 'if={}', 'iflag=nocache', 'count=0', 'status=none'];
   await promisify(execFile)('find', [path.join(directory, 'log'), '-type', 'f', '-exec', ...evict, ';']);
-}
-
-function readTotalCpuSeconds({ cluster }: Dataset): Promise<number> {
-  return sum(cluster.nodes.map((node) => readCpuSeconds(getPid(node))));
 }
 
 async function sum(values: readonly Promise<number>[]): Promise<number> {

@@ -9,6 +9,7 @@ import { assertDefined } from '../../src/common/domain/errors/assert.ts';
 import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
 import type { ScanCursor } from '../../src/model/jobs/scan-state.ts';
 import { findClusterProblem, pollUntilHealthy } from '../support/cluster-health.ts';
+import { readCpuSeconds } from '../support/process-time.ts';
 import { RealCluster, type RealNode } from '../support/real-cluster.ts';
 import { buildSignedHeaders } from '../support/sign-request.ts';
 import { runLoad, type LoadResult, type LoadTarget } from './http-load.ts';
@@ -99,6 +100,12 @@ export class Dataset {
     node.authorization = `Bearer ${ACCESS_KEY.id}:${ACCESS_KEY.secret}`;
   }
 
+  /** Of all nodes. */
+  async readCpuSeconds(): Promise<number> {
+    const seconds = await Promise.all(this.cluster.nodes.map((node) => readCpuSeconds(node.process?.pid ?? 0)));
+    return seconds.reduce((sum, value) => sum + value, 0);
+  }
+
   waitUntilReady(node: RealNode): Promise<void> {
     return this.cluster.waitUntilReady(node, TIMEOUT_MS);
   }
@@ -123,10 +130,10 @@ export class Dataset {
       .map(([name, value]) => `${name}=${encodeURIComponent(value)}`)
       .toSorted()
       .join('&');
-    const content = body === undefined ? {} : { body };
+    const content = body === undefined ? {} : { body, headers: { 'content-md5': hash('md5', body, 'base64') } };
     const request = { method, host: new URL(node.url).host, path: `/${bucket}`, query, ...content };
     const headers = buildSignedHeaders(ACCESS_KEY, request);
-    const response = await fetch(`${node.url}/${bucket}?${query}`, { method, headers, ...content });
+    const response = await fetch(`${node.url}/${bucket}?${query}`, { method, ...content, headers });
     const text = await response.text();
     if (!response.ok) throw new Error(`${method} /${bucket}?${query}: ${text}`);
     return text;
@@ -181,9 +188,9 @@ export class Dataset {
   }
 
   /** Repeats the whole batch if a PUT fails, so that no key is missing. Returns PUTs per second. */
-  async putBatch(bucket: Bucket, first: number, size: number): Promise<number> {
+  async putBatch(bucket: Bucket | 'scratch', first: number, size: number): Promise<number> {
     // Consecutive PUTs go to different keys, so that versions do not contend.
-    const keyIndex = (i: number): number => (bucket === 'objects' ? i : i % TENANTS);
+    const keyIndex = (i: number): number => (bucket === 'versions' ? i % TENANTS : i);
     for (let attempt = 0; attempt < BATCH_ATTEMPTS; attempt++) {
       const { failures, perSecond } = await runLoad(this.#targets, {
         ...UNLIMITED_PUTS,

@@ -12,6 +12,7 @@ import type { Report } from './report.ts';
 
 const SAMPLES = 21;
 const PAGE_SIZE = 1000;
+const DELETED_KEYS = 50_000;
 const V2 = { 'list-type': '2' };
 
 interface Listing {
@@ -79,6 +80,25 @@ export async function measureFullListing(dataset: Dataset, report: Report): Prom
   } while (token !== undefined);
   checkCount('full listing', keyCount, dataset.loaded.objects);
   report({ label: 'list: all keys, seconds', value: (performance.now() - startMs) / 1000 });
+}
+
+/** Writes and deletes keys in the scratch bucket, and lists what is left of them. */
+export async function measureDeletedListing(dataset: Dataset, report: Report): Promise<void> {
+  const node = dataset.getNode(0);
+  await dataset.putBatch('scratch', 0, DELETED_KEYS);
+  for (let first = 0; first < DELETED_KEYS; first += PAGE_SIZE) {
+    const keys = Array.from({ length: PAGE_SIZE }, (_, i) => `<Object><Key>${formatKey(first + i)}</Key></Object>`);
+    await dataset.send(node, 'POST', 'scratch', { delete: '' }, `<Delete>${keys.join('')}</Delete>`);
+  }
+  const startCpu = await dataset.readCpuSeconds();
+  for (let i = 0; i < SAMPLES; i++)
+    checkCount(
+      'deleted keys',
+      countEntries(await dataset.send(node, 'GET', 'scratch', { ...V2, prefix: 'tenants/' })),
+      0,
+    );
+  const cpuSeconds = (await dataset.readCpuSeconds()) - startCpu;
+  report({ label: 'list: CPU µs per deleted key, all nodes', value: (1e6 * cpuSeconds) / SAMPLES / DELETED_KEYS });
 }
 
 function countEntries(page: string): number {

@@ -8,10 +8,20 @@ import type { GetOutcome, ListOutcome, ListRequest } from '../../src/common/doma
 import type { LiveRecord } from '../../src/common/domain/registers/stored-object.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import type { CallOutcome, PeerCaller } from '../../src/rpc/peer/peer-caller.ts';
-import type { ListedEntry, PeerListRequest, PeerReply, RequestKind } from '../../src/rpc/protocol/message.ts';
+import type {
+  ListedEntry,
+  ListWindowRequest,
+  PeerListRequest,
+  PeerReply,
+  RequestKind,
+} from '../../src/rpc/protocol/message.ts';
 import { HybridClock } from '../../src/kv/register/hybrid-clock.ts';
 import { Lister } from '../../src/kv/replication/list-run.ts';
-import { ListSource, type ListSourceOptions } from '../../src/kv/replication/list-source.ts';
+import { BODY_LIMITS } from '../../src/common/domain/bodies/body-limits.ts';
+import { NOTHING_ACCEPTED } from '../../src/storage/index/entry-format.ts';
+import { StoreState } from '../../src/storage/store-state.ts';
+import type { ListSourceOptions } from '../../src/kv/replication/list-collector.ts';
+import { ListSource } from '../../src/kv/replication/list-source.ts';
 import type { OperationContext } from '../../src/kv/replication/operation-context.ts';
 import { OperationTimers } from '../../src/kv/replication/operation-timers.ts';
 import { objectKey } from '../../src/common/domain/cluster/hasher.ts';
@@ -35,47 +45,26 @@ export const toFoundOutcome = (version: Ballot, isHidden = false): GetOutcome =>
   },
 });
 
-/** A reference implementation of `scanNames` on a sorted array. */
+/** The real indexes of a store, without a log. */
 export class NameTable {
-  readonly #rows: { readonly bytes: Buffer; readonly entry: NamedEntry }[] = [];
+  readonly state: StoreState;
 
-  set(entry: NamedEntry): void {
-    const bytes = Buffer.from(entry.name);
-    const index = this.#indexOf(bytes);
-    this.#rows.splice(index, this.#rows[index]?.entry.name === entry.name ? 1 : 0, { bytes, entry });
+  constructor(keyBits: number) {
+    this.state = new StoreState({ keyBits, stagedBodiesMax: 1, bodies: BODY_LIMITS });
+    this.state.finishLoading();
   }
 
-  scanNames(
-    prefix: string,
-    from: { readonly name: string; readonly isInclusive: boolean } | null,
-    limit: number,
-  ): { readonly entries: readonly NamedEntry[]; readonly isLast: boolean } {
-    let index = this.#indexOf(Buffer.from(from?.name ?? prefix));
-    if (from?.isInclusive === false && this.#rows[index]?.entry.name === from.name) index += 1;
-    const entries: NamedEntry[] = [];
-    for (; this.#rows[index]?.entry.name.startsWith(prefix) === true; index++) {
-      if (entries.length === limit) return { entries, isLast: false };
-      entries.push((this.#rows[index] as { readonly entry: NamedEntry }).entry);
-    }
-    return { entries, isLast: true };
-  }
-
-  /** Returns the index of the first row at or after `name`. */
-  #indexOf(name: Buffer): number {
-    let low = 0;
-    let high = this.#rows.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (Buffer.compare(this.#rows[middle]?.bytes ?? name, name) < 0) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+  set({ name, key, ...entry }: NamedEntry): void {
+    this.state.index.setAccepted(key, { ...NOTHING_ACCEPTED, ...entry });
+    this.state.names.add(name, key, entry.kind === 'tombstone' || entry.isHidden ? null : key);
   }
 
   flushed(): Promise<void> {
     return Promise.resolve();
   }
 }
+
+type ListCall = PeerListRequest | ListWindowRequest;
 
 export interface ListingNode {
   readonly id: NodeId;
@@ -88,13 +77,13 @@ export interface ListingNode {
  * Fault injection hook, called before each `list` request to a peer. It may change the nodes' state. It returns `lose`
  * to drop the request, `hang` to time it out, a reply to substitute, or undefined to deliver the request.
  */
-export type ListFaultHook = (to: NodeId, request: PeerListRequest) => 'lose' | 'hang' | PeerReply | undefined;
+export type ListFaultHook = (to: NodeId, request: ListCall) => 'lose' | 'hang' | PeerReply | undefined;
 
 /** Runs the real listing code on several nodes, connected by direct function calls. */
 export class ListingCluster {
   readonly clock = new ManualClock();
   readonly nodes: readonly ListingNode[];
-  readonly listCalls: PeerListRequest[] = [];
+  readonly listCalls: ListCall[] = [];
   readonly #keyBits: number;
   injectFault: ListFaultHook = () => undefined;
   /** The keys that were read, in order. */
@@ -105,7 +94,7 @@ export class ListingCluster {
   constructor(layout: Layout, options: ListSourceOptions) {
     this.#keyBits = layout.keyBits;
     this.nodes = layout.members.map(({ nodeId: id }) => {
-      const names = new NameTable();
+      const names = new NameTable(layout.keyBits);
       const views = new FakeViews(id, layout);
       return {
         id,
@@ -113,10 +102,11 @@ export class ListingCluster {
         views,
         source: new ListSource(
           {
+            clock: this.clock,
             store: {
               getSummary: () => null,
               load: () => Promise.resolve(null),
-              scanNames: (...args) => names.scanNames(...args),
+              walkNames: (walk) => names.state.walkNames(walk),
               waitForFlush: () => names.flushed(),
             },
             views,
@@ -195,8 +185,8 @@ export class ListingCluster {
     ): Promise<CallOutcome<RequestKind>> => {
       const to = this.nodes.find((node) => node.id === target.nodeId);
       if (to === undefined) return { kind: 'not-sent', detail: 'unknown node' };
-      const fault = request.kind === 'list' ? this.injectFault(to.id, request as PeerListRequest) : undefined;
-      if (request.kind === 'list') this.listCalls.push(request as PeerListRequest);
+      const fault = request.kind.startsWith('list') ? this.injectFault(to.id, request as ListCall) : undefined;
+      if (request.kind.startsWith('list')) this.listCalls.push(request as ListCall);
       if (fault === 'lose') return { kind: 'not-sent', detail: 'disconnected' };
       if (fault === 'hang')
         return await new Promise((resolve) => {
@@ -216,9 +206,9 @@ export class ListingCluster {
 
 async function dispatch(
   node: ListingNode,
-  request: PeerListRequest | { readonly kind: 'layout-announce'; readonly layout: Layout },
+  request: ListCall | { readonly kind: 'layout-announce'; readonly layout: Layout },
 ): Promise<PeerReply> {
-  if (request.kind === 'list') return await node.source.list(request);
+  if (request.kind !== 'layout-announce') return await node.source.list(request);
   await node.views.adopt(request.layout);
   return { kind: 'layout-reply', layout: node.views.view.layout };
 }

@@ -285,8 +285,8 @@ export class ReplicaCluster {
         },
       );
       const listSource = new ListSource(
-        { store, views, operations: new StoreOperationMetrics(SIM_METER, this.clock) },
-        { entriesMax: 4_096, scanLimit: 8_192 },
+        { clock: this.clock, store, views, operations: new StoreOperationMetrics(SIM_METER, this.clock) },
+        { entriesMax: 2_048, scanLimit: 4_096 },
       );
       const repair: RepairListener = {
         onMissedWrite: (missedBy, name, accepted, cause) => {
@@ -400,6 +400,7 @@ async function dispatch(node: ReplicaNode, request: PeerRequest): Promise<PeerRe
     case 'stage-abort':
       return node.staging.stageAbort(request);
     case 'list':
+    case 'list-window':
       return node.listSource.list(request);
     case 'describe':
       return node.listSource.describe(request);

@@ -92,6 +92,8 @@ export interface Rules {
   readonly amnesiaCheck: boolean;
   /** R16: an empty disk gets a new node ID, so the node cannot violate promises that it lost. */
   readonly emptyDiskGetsNewId: boolean;
+  /** R18: a listing uses a reply that omits deleted keys only if a quorum has omitted the same records. */
+  readonly listSkipsOnlyChosen: boolean;
   /** A new cluster on one machine rejects writes if another cluster expects a member at its address. */
   readonly fenceSecondCluster: boolean;
   /** R12: if a promise or watermark blocks a repair, the write-back uses a ballot above both. */
@@ -203,6 +205,7 @@ export const ALL_RULES: Rules = {
   cleanupRequiresAllAcks: true,
   amnesiaCheck: true,
   emptyDiskGetsNewId: true,
+  listSkipsOnlyChosen: true,
   fenceSecondCluster: true,
   antiEntropyRaisesBallot: true,
   purgeRequiresAllReplicas: true,

@@ -5,11 +5,15 @@
  *
  * For each key, the record with the highest Paxos ballot wins, so no acknowledged write is missed. If no quorum holds
  * that record, the key is marked as unresolved, because the write may still fail.
+ *
+ * Once a node reports many deleted keys, the streams are filled from windows, which omit them (list-window.ts).
  */
 import { compareBallots, type Ballot } from '../../common/domain/registers/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { SkippedRange } from '../../common/domain/registers/object-operation.ts';
+import { isVisibleEntry } from '../../rpc/protocol/list-messages.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
 import { JointQuorum, getVotingSets, listAllReplicas, type VotingSets } from '../register/joint-quorum.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
@@ -23,15 +27,16 @@ import {
 } from '../../cluster/ring/placement.ts';
 import { computeRingShares, getRangeShare } from '../../cluster/ring/shares.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
-import type { ListLowerBound } from '../../common/domain/registers/list-cursor.ts';
+import { getResumeBound, type ListLowerBound } from '../../common/domain/registers/list-cursor.ts';
 import { majoritySize } from '../../common/domain/cluster/quorum.ts';
+import { WindowReader, type ListWindow } from './list-window.ts';
 import { NameStream, type NameSelection } from './name-stream.ts';
 import type { OperationContext } from './operation-context.ts';
 import { RingQuorum } from './ring-quorum.ts';
 
 export interface MergedKey {
   readonly name: string;
-  /** The highest accepted record, or null if the key's range is skipped or only other nodes reported the key. */
+  /** The highest accepted record, or null if the key's range is skipped or none of its replicas reported the key. */
   readonly entry: ListedEntry | null;
   /** The replicas that reported `entry`. */
   readonly holders: readonly NodeId[];
@@ -52,6 +57,21 @@ export class KeyMerger {
   readonly #quorum: RingQuorum;
   /** Streams of the nodes that still take part in the merge. */
   #streams: readonly NameStream[];
+  readonly #selection: NameSelection;
+  /** The fraction of the listed keys that each node holds. */
+  readonly #shares: readonly (readonly [NodeId, number])[];
+  /** The start of the keys that have been neither returned nor skipped. */
+  #from: ListLowerBound;
+  #hasSkippedKeys = false;
+  /** Null until a reply is sparse. */
+  #windows: WindowReader | null = null;
+  /**
+   * While the streams hold a window: its remaining samples and its end, last first. The window does not cover the names
+   * right after one of these, unless they are skipped with their common prefix.
+   */
+  #stops: string[] | null = null;
+  #windowEnd: string | null = null;
+  #reachedStop: 'sample' | 'end' | null = null;
 
   constructor(
     context: OperationContext,
@@ -71,25 +91,25 @@ export class KeyMerger {
     );
     this.#ranges = skipsUnavailable ? ranges.filter(({ end }) => !this.skippedRanges.has(end)) : ranges;
     this.#quorum = new RingQuorum(this.#ranges, context.rules);
-    this.#streams =
+    this.#selection = selection;
+    this.#from = from;
+    this.#shares =
       partition === null
-        ? [...computeRingShares(layout)]
-            .filter(([, { heldShare }]) => heldShare > 0)
-            .map(([nodeId, { heldShare }]) => new NameStream(nodeId, heldShare, selection, from))
-        : partition.all.map((nodeId) => new NameStream(nodeId, 1, selection, from));
+        ? [...computeRingShares(layout)].flatMap(([id, { heldShare }]) =>
+            heldShare > 0 ? [[id, heldShare] as const] : [],
+          )
+        : partition.all.map((nodeId) => [nodeId, 1]);
+    this.#streams = this.#createStreams(false);
   }
 
   /** Whether `fill` must be called before `next`. */
   get needsRefill(): boolean {
-    return this.#streams.some((stream) => stream.needsRefill);
+    return this.#reachedStop !== null || this.#streams.some((stream) => stream.needsRefill);
   }
 
   /** Returns the next key, or null at the end. Must not be called while a refill is needed. */
   next(): MergedKey | null {
-    let name: string | null = null;
-    for (const { nextEntry } of this.#streams) {
-      if (nextEntry !== null && (name === null || compareNames(nextEntry.name, name) < 0)) name = nextEntry.name;
-    }
+    const name = this.#takeName();
     if (name === null) return null;
     const { layout } = this.#view;
     const replicaSets = findReplicasOfName(layout, name);
@@ -105,6 +125,7 @@ export class KeyMerger {
       holders = order > 0 ? [nodeId] : [...holders, nodeId];
       highest = nextEntry;
     }
+    this.#hasSkippedKeys ||= highest === null || !isVisibleEntry(highest, this.#selection.includesHidden);
     return {
       name,
       entry: highest,
@@ -113,16 +134,74 @@ export class KeyMerger {
     };
   }
 
+  /** Moves to the next name. A stop counts as one, so that the listing's cursor advances over omitted keys. */
+  #takeName(): string | null {
+    const stop = this.#stops?.at(-1);
+    let name = stop ?? null;
+    for (const { nextEntry } of this.#streams) {
+      if (nextEntry !== null && (name === null || compareNames(nextEntry.name, name) < 0)) name = nextEntry.name;
+    }
+    if (name === stop) this.#reachedStop = name === this.#windowEnd ? 'end' : 'sample';
+    if (name !== null) this.#from = { name, isInclusive: false };
+    return name;
+  }
+
   /** Skips all keys with the given prefix. */
   skipPrefix(prefix: string): void {
     for (const stream of this.#streams) stream.skipPrefix(prefix);
+    while (this.#stops?.at(-1)?.startsWith(prefix) === true) this.#stops.pop();
+    this.#from = getResumeBound({ kind: 'prefix', text: prefix });
+    this.#reachedStop = this.#from !== null && this.#windowEnd?.startsWith(prefix) === true ? 'end' : null;
   }
 
   /**
    * Refills the exhausted streams with about `keyCount` more visible keys. Resolves as soon as every token range has a
    * quorum.
    */
-  fill(keyCount: number, callTimeoutMs: number): Promise<FillOutcome> {
+  async fill(keyCount: number, getTimeoutMs: () => number): Promise<FillOutcome> {
+    const isPrefixTruncated =
+      this.#reachedStop === 'sample' || this.#streams.some((stream) => stream.isPrefixTruncated);
+    // A stale replica counts deleted keys against the limit. A short page must skip them as fast as a full one.
+    const streamKeyCount = this.#hasSkippedKeys ? Math.max(keyCount, MAX_LIST_PAGE_SIZE) : keyCount;
+    if (this.#windows === null) {
+      const outcome = await this.#fillStreams(streamKeyCount, getTimeoutMs());
+      if (outcome.kind !== 'filled') return outcome;
+    }
+    if (await this.#fillFromWindow(keyCount, isPrefixTruncated, getTimeoutMs)) return { kind: 'filled' };
+    if (this.#stops !== null) this.#setStreams(this.#createStreams(isPrefixTruncated), null);
+    return this.needsRefill ? await this.#fillStreams(streamKeyCount, getTimeoutMs()) : { kind: 'filled' };
+  }
+
+  #createStreams(isPrefixTruncated: boolean): NameStream[] {
+    return this.#shares.map(([id, share]) => new NameStream(id, share, this.#selection, this.#from, isPrefixTruncated));
+  }
+
+  #setStreams(streams: readonly NameStream[], window: ListWindow | null): void {
+    this.#streams = streams;
+    this.#stops = window && [...window.samples, ...(window.end === null ? [] : [window.end])].reverse();
+    this.#windowEnd = window?.end ?? null;
+    this.#reachedStop = null;
+  }
+
+  /** Replaces all streams. Returns false, and leaves them unchanged, if no window is confirmed. */
+  async #fillFromWindow(keyCount: number, isPrefixTruncated: boolean, getTimeoutMs: () => number): Promise<boolean> {
+    if (this.#windows === null) return false;
+    const streams = this.#createStreams(isPrefixTruncated);
+    const { epoch } = this.#view.layout;
+    const requests = new Map(streams.map((stream) => [stream.nodeId, stream.buildRequest(epoch, keyCount)]));
+    const selection = isPrefixTruncated ? { ...this.#selection, delimiter: null } : this.#selection;
+    const window = await this.#windows.read(requests, selection, getTimeoutMs);
+    if (window === null) return false;
+    const filled = streams.filter((stream) => {
+      const reply = window.replies.get(stream.nodeId);
+      return reply !== undefined && stream.fill({ entries: reply.entries, isLast: true });
+    });
+    if (filled.length < window.replies.size) return false;
+    this.#setStreams(filled, window);
+    return true;
+  }
+
+  #fillStreams(keyCount: number, callTimeoutMs: number): Promise<FillOutcome> {
     return new Promise((resolve) => {
       const exhaustedStreams = this.#streams.filter((stream) => stream.needsRefill);
       const readyNodes = new Set<NodeId>(
@@ -178,7 +257,7 @@ export class KeyMerger {
   ): Promise<'filled' | 'superseded' | 'failed'> {
     const { layout } = this.#view;
     const target = toTarget(layout, stream.nodeId);
-    const request = stream.buildRequest(layout.epoch, keyCount);
+    const request = { ...stream.buildRequest(layout.epoch, keyCount), stopsIfSparse: this.#windows === null };
     let outcome = await this.#context.caller.call<'list'>(target, request, callTimeoutMs);
     if (outcome.kind === 'reply' && outcome.reply.kind === 'stale-epoch' && !isDone()) {
       const exchangeOutcome = await exchangeLayouts(this.#context, layout.epoch, target, outcome.reply);
@@ -192,6 +271,7 @@ export class KeyMerger {
       outcome.reply.epoch !== layout.epoch
     )
       return 'failed';
+    if (outcome.reply.isSparse === true) this.#windows ??= new WindowReader(this.#context, this.#view, this.#quorum);
     return stream.fill(outcome.reply) ? 'filled' : 'failed';
   }
 

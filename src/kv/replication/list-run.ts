@@ -9,7 +9,7 @@ import { equalBallots, formatBallot, getBallotWallMs } from '../../common/domain
 import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import { findPartitionPosition } from '../../common/domain/cluster/hasher.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { MAX_LIST_PAGE_SIZE, MAX_NAME_BYTES } from '../../common/domain/limits.ts';
+import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type {
   ListedObject,
@@ -19,6 +19,7 @@ import type {
 } from '../../common/domain/registers/object-operation.ts';
 import { isPartitionPrefix } from '../../common/domain/registers/partition.ts';
 import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
+import { runInSlice } from '../../common/pacing/time-slice.ts';
 import { isVisibleEntry } from '../../rpc/protocol/list-messages.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
@@ -95,7 +96,6 @@ class PageLister {
   readonly #start: ListPosition | null;
   /** The last resolved key or common prefix, even if it was not added to the page. */
   #position: ListPosition | null;
-  #hasSkippedKeys = false;
   readonly #objects: (ListedEntry & RecordRef)[] = [];
   readonly #commonPrefixes: string[] = [];
   /** Of all attempts, by the end of the range. */
@@ -168,14 +168,13 @@ class PageLister {
     const selection = { prefix, delimiter, includesHidden };
     const merger = new KeyMerger(this.#context, view, selection, isBeforePrefix ? null : from, skipsUnavailable);
     for (const [end, range] of merger.skippedRanges) this.#skippedRanges.set(end, range);
+    const getTimeoutMs = (): number => Math.min(this.#context.options.callTimeoutMs, this.#remainingMs);
     for (;;) {
-      const result = await this.#consumeBuffered(merger);
+      const result = await runInSlice(this.#context.clock, () => this.#consumeBuffered(merger), prefix);
       if (result !== null) return result;
       if (this.#entryCount === limit) return { kind: 'more' };
       if (this.#remainingMs === 0) return { kind: 'failed', detail: 'too few nodes replied before the deadline' };
-      // A stale replica counts deleted keys against the limit. A short page must skip them as fast as a full one.
-      const keyCount = (this.#hasSkippedKeys ? Math.max(limit, MAX_LIST_PAGE_SIZE) : limit) - this.#entryCount + 1;
-      const fillOutcome = await merger.fill(keyCount, Math.min(this.#context.options.callTimeoutMs, this.#remainingMs));
+      const fillOutcome = await merger.fill(limit - this.#entryCount + 1, getTimeoutMs);
       if (fillOutcome.kind !== 'filled') return fillOutcome;
     }
   }
@@ -241,7 +240,6 @@ class PageLister {
   #addToPage(merger: KeyMerger, { name, entry, holders }: MergedKey): 'processed' | 'page-full' {
     const { prefix, delimiter, limit } = this.#request;
     if (entry === null || !this.#isVisible(entry)) {
-      this.#hasSkippedKeys = true;
       this.#position = { kind: 'name', text: name };
       return 'processed';
     }

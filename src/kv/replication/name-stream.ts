@@ -32,14 +32,25 @@ export class NameStream {
   #from: ListLowerBound;
   #isSampling: boolean;
   /** Whether the reply may omit further keys of the current common prefix. */
-  #isPrefixTruncated = false;
+  #isPrefixTruncated: boolean;
 
-  constructor(nodeId: NodeId, keyFraction: number, selection: NameSelection, from: ListLowerBound) {
+  constructor(
+    nodeId: NodeId,
+    keyFraction: number,
+    selection: NameSelection,
+    from: ListLowerBound,
+    isPrefixTruncated = false,
+  ) {
+    this.#isPrefixTruncated = isPrefixTruncated;
     this.nodeId = nodeId;
     this.#keyFraction = keyFraction;
     this.#selection = selection;
     this.#from = from;
     this.#isSampling = selection.delimiter !== null;
+  }
+
+  get isPrefixTruncated(): boolean {
+    return this.#isPrefixTruncated;
   }
 
   get needsRefill(): boolean {
@@ -62,7 +73,7 @@ export class NameStream {
   }
 
   /** Buffers a reply. Returns false if the reply is invalid, in which case the node must be dropped. */
-  fill({ entries, isLast }: ListReply): boolean {
+  fill({ entries, isLast }: Pick<ListReply, 'entries' | 'isLast'>): boolean {
     let previous = this.#from;
     for (const { name } of entries) {
       const order = previous === null ? 1 : compareNames(name, previous.name);

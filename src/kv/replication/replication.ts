@@ -24,7 +24,8 @@ import type { RegisterStore } from '../../storage/register-store.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import type { HotKeyHistoryOptions } from './hot-key-history.ts';
 import { Coordinator, type CoordinatorOptions } from './coordinator.ts';
-import { ListSource, type ListSourceOptions } from './list-source.ts';
+import type { ListSourceOptions } from './list-collector.ts';
+import { ListSource } from './list-source.ts';
 import { RETRIED_OPS, WRITE_RESULT_LABELS, type RepairListener } from './operation-context.ts';
 import type { AwaitedBody } from '../bodies/download.ts';
 import { Replica } from './replica.ts';
@@ -77,6 +78,7 @@ export type ReplicationRequest = RequestOf<
   | 'inspect'
   | 'shard-mismatch'
   | 'list'
+  | 'list-window'
   | 'describe'
 >;
 
@@ -185,7 +187,7 @@ export class Replication {
       },
       { ...options.operations, operationTimeoutMs: OPERATION_DEADLINE_MS, bodies, streams: transfers.readerOptions },
     );
-    this.#listSource = new ListSource({ store, views, operations }, options.listing);
+    this.#listSource = new ListSource({ clock, store, views, operations }, options.listing);
   }
 
   listAwaitedBodies(): readonly AwaitedBody[] {
@@ -231,6 +233,7 @@ export class Replication {
       case 'turn-release':
         return this.#replica.releaseTurn(request);
       case 'list':
+      case 'list-window':
         return this.#listSource.list(request);
       case 'describe':
         return this.#listSource.describe(request);

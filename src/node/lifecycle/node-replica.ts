@@ -26,11 +26,11 @@ import type {
 } from '../../common/ports/local-replica.ts';
 import { openIfExists } from '../../storage/bodies/disk-errors.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
-import type { NamedEntry, NamedPage } from '../../storage/register-store.ts';
+import type { NamedEntry } from '../../storage/register-store.ts';
 import { isUnreadable } from '../../storage/unreadable.ts';
 
 export interface NodeReplicaDeps {
-  readonly store: Pick<LocalStore, 'scanWork' | 'subscribeToWork' | 'scanNames' | 'getSummary' | 'load' | 'bulkReader'>;
+  readonly store: Pick<LocalStore, 'scanWork' | 'subscribeToWork' | 'walkNames' | 'getSummary' | 'load' | 'bulkReader'>;
   /** Returns null before the node has joined a cluster, and after it has terminated. */
   readonly getView: () => ClusterView | null;
   readonly disk: Disk;
@@ -71,7 +71,10 @@ export class NodeReplica implements LocalReplica {
   }
 
   scanWork(after: string | null, limit: number): LocalPage {
-    return this.#scan(() => this.#deps.store.scanWork(after, limit));
+    return this.#scan(() => {
+      const { entries, isLast } = this.#deps.store.scanWork(after, limit);
+      return { entries, next: isLast ? null : (entries.at(-1)?.name ?? null) };
+    });
   }
 
   subscribeToWork(listener: () => void): () => void {
@@ -80,7 +83,13 @@ export class NodeReplica implements LocalReplica {
 
   scanNames(prefix: string, after: string | null, limit: number): LocalPage {
     const from = after === null ? null : { name: after, isInclusive: false };
-    return this.#scan(() => this.#deps.store.scanNames(prefix, from, limit));
+    const entries: NamedEntry[] = [];
+    const visit = (entry: NamedEntry): 'continue' => {
+      entries.push(entry);
+      return 'continue';
+    };
+    const walk = { prefix, from, until: null, budget: limit, includesHidden: true, onSkip: () => undefined, visit };
+    return this.#scan(() => ({ entries, next: this.#deps.store.walkNames(walk).stoppedAt }));
   }
 
   async load(name: string): Promise<LiveRecord | null> {
@@ -136,14 +145,11 @@ export class NodeReplica implements LocalReplica {
       .finally(() => file.close());
   }
 
-  #scan(read: () => NamedPage): LocalPage {
+  #scan(read: () => { readonly entries: readonly NamedEntry[]; readonly next: string | null }): LocalPage {
     const layout = this.#deps.getView()?.layout;
     if (layout === undefined) return END_OF_SCAN;
-    const { entries, isLast } = read();
-    return {
-      entries: entries.filter(({ kind }) => kind === 'object').map((entry) => toLocalEntry(entry, layout.keyBits)),
-      next: isLast ? null : (entries.at(-1)?.name ?? null),
-    };
+    const { entries, next } = read();
+    return { entries: entries.map((entry) => toLocalEntry(entry, layout.keyBits)), next };
   }
 
   #getPath(name: StateFile): string {

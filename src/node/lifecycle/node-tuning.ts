@@ -22,7 +22,7 @@ import type { BodySweeperOptions } from '../../kv/bodies/body-sweeper.ts';
 import type { UploadSessionsOptions } from '../../kv/bodies/upload-sessions.ts';
 import type { CoordinatorOptions } from '../../kv/replication/coordinator.ts';
 import type { PendingDownloadsOptions } from '../../kv/bodies/pending-downloads.ts';
-import type { ListSourceOptions } from '../../kv/replication/list-source.ts';
+import type { ListSourceOptions } from '../../kv/replication/list-collector.ts';
 import type { DiskMonitorOptions } from '../../storage/volume/disk-monitor.ts';
 import type { LocalStoreOptions } from '../../storage/local-store.ts';
 import type { ScrubTuning } from '../../storage/scrub.ts';
@@ -188,7 +188,7 @@ export const NODE_TUNING: NodeTuning = {
   membership: MEMBERSHIP_TIMES,
   pageEntriesMax: 512,
   recordKeysMax: 256,
-  listing: { entriesMax: 4_096, scanLimit: 8_192 },
+  listing: { entriesMax: 2_048, scanLimit: 4_096 },
   maxWriteBacksPerPass: 64,
   // The minimum rate re-replicates 10 GiB per hour. The maximum is effectively unlimited.
   pacing: {

@@ -162,6 +162,7 @@ export class RequestRouter implements RequestHandler {
       case 'inspect':
       case 'shard-mismatch':
       case 'list':
+      case 'list-window':
       case 'describe':
         return accessesSystemRecords(request)
           ? this.#handleOnceRestored(request, remainingMs)

@@ -37,6 +37,7 @@ import {
   type BucketEntries,
   type IndexEntry,
 } from './entry-format.ts';
+import { DigestCache } from './digest-cache.ts';
 import { EntryTable } from './entry-table.ts';
 import { DIGEST_WORDS, computeEntryDigest, HashTree, nodeIdToWords } from './hash-tree.ts';
 import { NodeIdTable } from './node-id-table.ts';
@@ -68,6 +69,8 @@ interface EntryRef {
 export class KeyIndex {
   /** Digests of the accepted entries, updated on every mutation. */
   readonly tree = new HashTree();
+  /** Updated on every mutation. If it lacks a key, use `digestIfInvisible`. */
+  readonly digestCache = new DigestCache();
   readonly #compactTable = new EntryTable(COMPACT_FORMAT, PAGE_SHIFT);
   readonly #fullTable = new EntryTable(FULL_FORMAT, PAGE_SHIFT);
   readonly #nodeIds = new NodeIdTable();
@@ -174,6 +177,32 @@ export class KeyIndex {
   isAccepted(key: ObjectKey): boolean {
     const ref = this.#locate(key);
     return ref !== null && readEntryKind(ref.table.format, ref.bytes, ref.offset) !== 'none';
+  }
+
+  /**
+   * Classifies the register whose binary key is at `keyOffset`, without allocating. If a listing does not show its
+   * record, this also writes the record's hash tree digest to `digest`.
+   */
+  digestIfInvisible(
+    source: Buffer,
+    keyOffset: number,
+    includesHidden: boolean,
+    digest: Uint32Array,
+  ): 'absent' | 'visible' | 'invisible' {
+    const key = this.#lookupKey;
+    this.#lastKey = null;
+    for (let i = 0; i < KEY_BYTES; i++) key[i] = source[keyOffset + i] as number;
+    const compactAddress = this.#compactTable.find(key);
+    const table = compactAddress < 0 ? this.#fullTable : this.#compactTable;
+    const address = compactAddress < 0 ? table.find(key) : compactAddress;
+    if (address < 0) return 'absent';
+    const bytes = table.getSlab(address);
+    const at = table.getOffset(address);
+    const kind = readEntryKind(table.format, bytes, at);
+    if (kind === 'none') return 'absent';
+    if (kind === 'object' && (includesHidden || !isEntryHidden(table.format, bytes, at))) return 'visible';
+    this.#computeDigest(table, bytes, at, digest);
+    return 'invisible';
   }
 
   hasWork(key: ObjectKey): boolean {
@@ -333,12 +362,29 @@ export class KeyIndex {
     const { table, bytes, offset: at } = ref;
     const kind = readEntryKind(table.format, bytes, at);
     if (kind === 'none') return;
+    this.#computeDigest(table, bytes, at, this.#digest);
+    const objectDelta = kind === 'object' && !isEntryHidden(table.format, bytes, at) ? sign : 0;
+    this.tree.toggle(getU16(this.#lookupKey, 0), this.#digest, objectDelta);
+    if (objectDelta === 0) {
+      if (sign === 1) this.digestCache.add(bytes, at + KEY_SUFFIX_BYTES, kind === 'object', this.#digest);
+      else this.digestCache.delete(bytes, at + KEY_SUFFIX_BYTES);
+    }
+    if (kind === 'tombstone') {
+      this.#tombstoneCount += sign;
+      return;
+    }
+    this.#objectCount += objectDelta;
+    if (hasEntryWork(table.format, bytes, at)) this.#workCount += sign;
+    this.#updateBodyTotals(ref, sign);
+  }
+
+  #computeDigest(table: EntryTable, bytes: Buffer, at: number, digest: Uint32Array): void {
     const ballotOffset = at + table.format.accepted;
     const nodeIndex = getU16(bytes, ballotOffset + 11);
     const words = (this.#nodeWords[nodeIndex] ??= nodeIdToWords(this.#nodeIds.resolve(nodeIndex)));
     const bucket = getU16(this.#lookupKey, 0);
     computeEntryDigest(
-      this.#digest,
+      digest,
       bucket,
       bytes,
       at,
@@ -347,15 +393,6 @@ export class KeyIndex {
       getU32(bytes, ballotOffset + 7),
       words,
     );
-    const objectDelta = kind === 'object' && !isEntryHidden(table.format, bytes, at) ? sign : 0;
-    this.tree.toggle(bucket, this.#digest, objectDelta);
-    if (kind === 'tombstone') {
-      this.#tombstoneCount += sign;
-      return;
-    }
-    this.#objectCount += objectDelta;
-    if (hasEntryWork(table.format, bytes, at)) this.#workCount += sign;
-    this.#updateBodyTotals(ref, sign);
   }
 
   #updateBodyTotals({ table: { format }, bytes, offset: at }: EntryRef, sign: 1 | -1): void {

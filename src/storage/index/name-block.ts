@@ -4,8 +4,8 @@
  *
  *   block = (shared prefix length | 2 * suffix length + key flag | suffix | optional 20-byte key)*
  *
- * Both numbers are varints: one byte below 128, two bytes up to 32,767. The key (the ring position) is stored only if
- * it differs from the hash of the name.
+ * Both numbers are varints: one byte below 128, two bytes up to 32,767. The key (the ring position) is stored if it
+ * differs from the hash of the name, and for a deleted name, so that a listing can pass it without hashing.
  */
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 import { KEY_BYTES } from '../../common/domain/cluster/ring-position.ts';
@@ -41,38 +41,71 @@ function writeEntry(target: Buffer, offset: number, shared: number, name: Buffer
   return key === null ? end : end + key.copy(target, end);
 }
 
-/** Cursor over the entries of a block. */
+/** Flags the entry at `offset` as having a key. Returns where the caller must insert it, or null if it has one. */
+export function setKeyFlag(block: Buffer, offset: number): number | null {
+  const suffixHeaderOffset = offset + varintLength(readVarint(block, offset));
+  const suffixHeader = readVarint(block, suffixHeaderOffset);
+  if ((suffixHeader & 1) === 1) return null;
+  return writeVarint(block, suffixHeaderOffset, suffixHeader | 1) + (suffixHeader >>> 1);
+}
+
+/** Cursor over the entries of a block. It decompresses names only on demand. */
 export class NameReader {
   /** Start and end offsets of the current entry. */
   start = 0;
   end = 0;
-  /** Length of the prefix shared with the previous name. */
-  shared = 0;
-  #block: Buffer = Buffer.alloc(0);
+  /** Offset of the current entry's key, if `hasKey`. */
+  keyOffset = 0;
+  block: Buffer = Buffer.alloc(0);
   readonly #name = Buffer.alloc(MAX_NAME_BYTES);
   #nameBytes = 0;
-  #keyOffset = 0;
+  /** End offset of the entry whose name is in `#name`. */
+  #decodedEnd = 0;
+  #staleBytes = 0;
 
   open(block: Buffer): void {
-    this.#block = block;
+    this.block = block;
     this.end = 0;
+    this.#decodedEnd = 0;
+    this.#staleBytes = 0;
+  }
+
+  /** Notes that the current name has no register. Call it at most once per entry. */
+  markStale(): void {
+    this.#staleBytes += this.end - this.start;
+  }
+
+  get isBlockStale(): boolean {
+    return this.#staleBytes === this.block.length;
   }
 
   /** Advances to the next entry. Returns false at the end of the block. */
   next(): boolean {
-    const block = this.#block;
+    const { block } = this;
     if (this.end >= block.length) return false;
     this.start = this.end;
-    this.shared = readVarint(block, this.start);
-    const suffixHeaderOffset = this.start + varintLength(this.shared);
+    const suffixHeaderOffset = this.start + varintLength(readVarint(block, this.start));
     const suffixHeader = readVarint(block, suffixHeaderOffset);
-    const from = suffixHeaderOffset + varintLength(suffixHeader);
-    this.#keyOffset = from + (suffixHeader >>> 1);
-    // Most suffixes are a few bytes long, so a loop is faster than a native copy.
-    for (let i = from, to = this.shared; i < this.#keyOffset; i++, to++) this.#name[to] = block[i] ?? 0;
-    this.#nameBytes = this.shared + (suffixHeader >>> 1);
-    this.end = this.#keyOffset + (suffixHeader & 1) * KEY_BYTES;
+    this.keyOffset = suffixHeaderOffset + varintLength(suffixHeader) + (suffixHeader >>> 1);
+    this.end = this.keyOffset + (suffixHeader & 1) * KEY_BYTES;
     return true;
+  }
+
+  /** Decompresses the names up to the current one, and returns its length. */
+  #decode(): number {
+    const { block } = this;
+    while (this.#decodedEnd < this.end) {
+      const shared = readVarint(block, this.#decodedEnd);
+      const suffixHeaderOffset = this.#decodedEnd + varintLength(shared);
+      const suffixHeader = readVarint(block, suffixHeaderOffset);
+      const from = suffixHeaderOffset + varintLength(suffixHeader);
+      const end = from + (suffixHeader >>> 1);
+      // Most suffixes are a few bytes long, so a loop is faster than a native copy.
+      for (let i = from, to = shared; i < end; i++, to++) this.#name[to] = block[i] ?? 0;
+      this.#nameBytes = shared + end - from;
+      this.#decodedEnd = end + (suffixHeader & 1) * KEY_BYTES;
+    }
+    return this.#nameBytes;
   }
 
   /** Advances to the entry that starts at `offset`. */
@@ -83,27 +116,27 @@ export class NameReader {
 
   /** The current name, valid until the cursor advances. */
   get name(): Buffer {
-    return this.#name.subarray(0, this.#nameBytes);
+    return this.#name.subarray(0, this.#decode());
   }
 
   get text(): string {
-    return this.#name.toString('utf8', 0, this.#nameBytes);
+    return this.#name.toString('utf8', 0, this.#decode());
   }
 
-  startsWith(prefix: Buffer): boolean {
-    return prefix.length <= this.#nameBytes && this.#name.compare(prefix, 0, prefix.length, 0, prefix.length) === 0;
+  get hasKey(): boolean {
+    return this.keyOffset !== this.end;
   }
 
   /** The explicitly stored ring key (20 bytes), or null if the ring key is the hash of the name. */
   get key(): Buffer | null {
-    return this.#keyOffset === this.end ? null : this.#block.subarray(this.#keyOffset, this.end);
+    return this.hasKey ? this.block.subarray(this.keyOffset, this.end) : null;
   }
 
   /** Returns a new block with the current and all following entries. */
   tail(): Buffer {
-    const tail = Buffer.allocUnsafeSlow(MAX_NAME_ENTRY_BYTES + this.#block.length - this.end);
+    const tail = Buffer.allocUnsafeSlow(MAX_NAME_ENTRY_BYTES + this.block.length - this.end);
     const end = writeEntry(tail, 0, 0, this.name, this.key);
-    return tail.subarray(0, end + this.#block.copy(tail, end, this.end));
+    return tail.subarray(0, end + this.block.copy(tail, end, this.end));
   }
 }
 
@@ -113,6 +146,7 @@ export class NameBlockBuilder {
   #length = 0;
   readonly #last = Buffer.alloc(MAX_NAME_BYTES);
   #lastBytes = -1;
+  #lastOffset = 0;
 
   /** @param maxBytes - Maximum size of the block before its last name is added. */
   constructor(maxBytes: number) {
@@ -127,9 +161,15 @@ export class NameBlockBuilder {
     const maxShared = this.#length === 0 ? 0 : Math.min(name.length, this.#lastBytes);
     let shared = 0;
     while (shared < maxShared && name[shared] === this.#last[shared]) shared++;
+    this.#lastOffset = this.#length;
     this.#length = writeEntry(this.#bytes, this.#length, shared, name, key);
     name.copy(this.#last, shared, shared);
     this.#lastBytes = name.length;
+  }
+
+  /** Stores the key with the last name of the block, which must not be empty. */
+  setLastKey(key: Buffer): void {
+    if (setKeyFlag(this.#bytes, this.#lastOffset) !== null) this.#length += key.copy(this.#bytes, this.#length);
   }
 
   /** Returns whether `name` is the most recently added name, even if that was in the previous block. */

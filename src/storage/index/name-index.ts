@@ -24,7 +24,9 @@ import {
   NameBlockBuilder,
   NameReader,
   encodeInsertion,
+  setKeyFlag,
 } from './name-block.ts';
+import type { NameInterval } from '../register-store.ts';
 import { sortNames } from './name-sort.ts';
 
 /** Split threshold. Larger blocks have less memory overhead but slower inserts and lookups. */
@@ -84,8 +86,11 @@ export class NameIndex {
     return this.#bytes;
   }
 
-  /** Adds a name. The key is stored only if it differs from `nameHash`, which callers may pass to avoid rehashing. */
-  add(name: string, key: ObjectKey, nameHash = this.#deps.hashName(name)): void {
+  /**
+   * Adds a name. The key is stored only if it differs from `nameHash`, which callers may pass to avoid rehashing. Null
+   * always stores it, also for a name that is already present.
+   */
+  add(name: string, key: ObjectKey, nameHash: ObjectKey | null = this.#deps.hashName(name)): void {
     const explicitKey = nameHash === key ? null : Buffer.from(key, 'hex');
     if (this.#pending === null) {
       this.#insert(Buffer.from(name), explicitKey);
@@ -180,34 +185,40 @@ export class NameIndex {
     from: { readonly name: string; readonly isInclusive: boolean } | null,
     visit: (entry: NamedKey) => 'continue' | 'stop',
   ): 'end' | 'stopped' {
-    const prefixBytes = Buffer.from(prefix);
-    const fromBytes = from === null ? prefixBytes : Buffer.from(from.name);
-    const isCursorAfterPrefix = fromBytes.compare(prefixBytes) > 0;
-    const start = isCursorAfterPrefix ? fromBytes : prefixBytes;
+    const stoppedAt = this.walk({ prefix, from, until: null }, (reader) => visit(this.decode(reader)) === 'continue');
+    return stoppedAt === null ? 'end' : 'stopped';
+  }
+
+  /**
+   * Moves a reader over the names of the interval, including stale ones, for as long as `visit` returns true. Deletes
+   * each block in which `visit` has marked every name as stale.
+   *
+   * @returns The name at which it stopped, or null at the end of the interval.
+   */
+  walk(interval: NameInterval, visit: (reader: NameReader) => boolean): string | null {
+    const { start, end } = toByteBounds(interval);
     const reader = this.#reader;
-    let index = this.#findBlock(start);
-    const first = this.#blocks[index];
-    if (first === undefined) return 'end';
-    const position = findName(first, start);
-    reader.open(first);
-    let hasEntry = reader.skipTo(position.offset);
-    if (hasEntry && position.isPresent && from?.isInclusive === false && start.equals(fromBytes))
-      hasEntry = reader.next();
-    let matchesPrefix = false;
-    for (;;) {
-      if (!hasEntry) {
-        const block = this.#blocks[++index];
-        if (block === undefined) return 'end';
-        reader.open(block);
-        reader.next();
-      }
-      matchesPrefix = (matchesPrefix && reader.shared >= prefixBytes.length) || reader.startsWith(prefixBytes);
-      if (!matchesPrefix) return 'end';
-      const name = reader.text;
-      const key = (reader.key?.toString('hex') as ObjectKey | undefined) ?? this.#deps.hashName(name);
-      if (visit({ name, key }) === 'stop') return 'stopped';
-      hasEntry = reader.next();
+    const firstIndex = this.#findBlock(start);
+    const lastIndex = Math.min(this.#findBlock(end), this.#blocks.length - 1);
+    let stoppedAt: string | null = null;
+    let index = firstIndex;
+    let keptEnd = firstIndex;
+    for (; index <= lastIndex && stoppedAt === null; index++) {
+      const block = assertDefined(this.#blocks[index], 'block');
+      const endOffset = index === lastIndex ? findName(block, end).offset : block.length;
+      reader.open(block);
+      let hasEntry = reader.skipTo(index === firstIndex ? findName(block, start).offset : 0);
+      while (hasEntry && reader.start < endOffset && visit(reader)) hasEntry = reader.next();
+      if (hasEntry && reader.start < endOffset) stoppedAt = reader.text;
+      if (reader.isBlockStale) this.#bytes -= block.length;
+      else this.#blocks[keptEnd++] = block;
     }
+    if (keptEnd < index) this.#blocks.splice(keptEnd, index - keptEnd);
+    return stoppedAt;
+  }
+
+  decode({ text: name, key }: NameReader): NamedKey {
+    return { name, key: (key?.toString('hex') as ObjectKey | undefined) ?? this.#deps.hashName(name) };
   }
 
   #isLive(name: Buffer, key: Buffer | null): boolean {
@@ -223,10 +234,8 @@ export class NameIndex {
       this.#replace(0, [single.take()]);
       return;
     }
-    const position = findName(block, name);
-    if (position.isPresent) return;
-    const { from, to, bytes } = encodeInsertion(block, position, name, key);
-    const updatedBlock = splice(block, from, to, bytes);
+    const updatedBlock = insertName(block, name, key);
+    if (updatedBlock === block) return;
     this.#replace(index, updatedBlock.length <= MAX_BLOCK_BYTES ? [updatedBlock] : this.#split(updatedBlock));
   }
 
@@ -244,9 +253,10 @@ export class NameIndex {
       this.#blocks.push(builder.take());
     };
     const appendName = (name: Buffer, key: Buffer | null): void => {
-      if (builder.isLastAdded(name)) return;
-      builder.add(name, key);
-      if (builder.length >= BLOCK_FILL_BYTES) flush();
+      if (!builder.isLastAdded(name)) {
+        if (builder.length >= BLOCK_FILL_BYTES) flush();
+        builder.add(name, key);
+      } else if (key !== null) builder.setLastKey(key);
     };
     let next = 0;
     let nextName = count === 0 ? null : readPendingName(arena, starts[0] ?? 0);
@@ -307,6 +317,31 @@ export class NameIndex {
     if (single !== undefined && blocks.length === 1) this.#blocks[index] = single;
     else this.#blocks.splice(index, 1, ...blocks);
   }
+}
+
+/** Returns the interval as [start, end). Appending NUL gives the next possible name, and UTF-8 has no byte 0xff. */
+function toByteBounds({ prefix, from, until }: NameInterval): { readonly start: Buffer; readonly end: Buffer } {
+  const prefixEnd = Buffer.from(`${prefix}\0`);
+  prefixEnd[prefixEnd.length - 1] = 0xff;
+  const prefixStart = prefixEnd.subarray(0, -1);
+  const start = from === null ? prefixStart : Buffer.from(from.isInclusive ? from.name : `${from.name}\0`);
+  const end = until === null ? prefixEnd : Buffer.from(`${until}\0`);
+  return {
+    start: start.compare(prefixStart) > 0 ? start : prefixStart,
+    end: end.compare(prefixEnd) < 0 ? end : prefixEnd,
+  };
+}
+
+/** Inserts the name, or only its key if the name is present. Returns `block` itself if nothing has changed. */
+function insertName(block: Buffer, name: Buffer, key: Buffer | null): Buffer {
+  const position = findName(block, name);
+  if (!position.isPresent) {
+    const { from, to, bytes } = encodeInsertion(block, position, name, key);
+    return splice(block, from, to, bytes);
+  }
+  if (key === null) return block;
+  const keyOffset = setKeyFlag(block, position.offset);
+  return keyOffset === null ? block : splice(block, keyOffset, keyOffset, key);
 }
 
 /** Replaces bytes [from, to) with a longer sequence, in place if the buffer has capacity. */

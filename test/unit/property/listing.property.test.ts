@@ -169,6 +169,8 @@ test('lists every committed object once and in order, even if replicas are laggi
         draw(generator, fc.boolean()) ? drawLayout(generator, nodeCount, 1, null) : null,
       );
       const cluster = new ListingCluster(layout, drawOptions(generator));
+      // Replicas that mostly agree let the listing omit deleted keys.
+      const agreementOdds = draw(generator, fc.constantFrom(0, 20));
       const requiredKeys: string[] = [];
       const optionalKeys: string[] = [];
       const committedKinds = new Map<string, Kind>();
@@ -178,7 +180,8 @@ test('lists every committed object once and in order, even if replicas are laggi
         const sets = findReplicaSets(layout, hasher(name, KEY_BITS));
         const kind = draw(generator, fc.constantFrom<Kind>('object', 'object', 'object', 'tombstone', 'hidden'));
         committedKinds.set(name, kind);
-        const laggingReplicas = drawLaggingReplicas(generator, sets);
+        const mayDiffer = draw(generator, fc.nat(agreementOdds)) === 0;
+        const laggingReplicas = mayDiffer ? drawLaggingReplicas(generator, sets) : new Set();
         for (const node of cluster.nodes) {
           if (!sets.all.includes(node.id)) {
             if (draw(generator, fc.boolean())) cluster.write(node.id, name, ballot(99), toggleKind(kind));
@@ -188,7 +191,7 @@ test('lists every committed object once and in order, even if replicas are laggi
             cluster.write(node.id, name, ballot(5), toggleKind(kind));
           }
         }
-        const isUnfinished = draw(generator, fc.nat(4)) === 0;
+        const isUnfinished = mayDiffer && draw(generator, fc.nat(4)) === 0;
         if (isUnfinished)
           cluster.write(draw(generator, fc.constantFrom(...sets.all)), name, ballot(20), toggleKind(kind));
         if (isUnfinished && sets.all.length === 1) optionalKeys.push(name);
@@ -199,6 +202,8 @@ test('lists every committed object once and in order, even if replicas are laggi
       for (const id of ids) if (!hasQuorums(layout, downNodes)) downNodes.delete(id);
       const failureMode = draw(generator, fc.constantFrom('lose', 'hang'));
       cluster.injectFault = (to) => (downNodes.has(to) ? failureMode : undefined);
+      const isDetected = draw(generator, fc.boolean());
+      if (isDetected) for (const { views } of cluster.nodes) views.view = { ...views.view, unreachable: downNodes };
       const { prefix, delimiter, limit } = drawSelection(generator);
       const listing = await listAllPages(cluster, draw(generator, fc.constantFrom(...cluster.nodes)), {
         prefix,
@@ -206,8 +211,8 @@ test('lists every committed object once and in order, even if replicas are laggi
         limit,
       });
       expectListing(listing, requiredKeys, optionalKeys, prefix, delimiter);
-      // The listing never waits for a down node while the others form a quorum.
-      expect(cluster.clock.nowMs).toBe(0);
+      // The listing never waits for a node that is known to be down while the others form a quorum.
+      if (isDetected || failureMode === 'lose') expect(cluster.clock.nowMs).toBe(0);
     }),
     { numRuns: 400 },
   );

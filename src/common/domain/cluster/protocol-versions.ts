@@ -22,6 +22,9 @@ export const UNGATED_VERSION = 10;
 /** The first version whose nodes use several master keys, an encrypted cluster secret, and the root key exchange. */
 export const KEY_PROTECTION_VERSION = 12;
 
+/** The first version whose replicas can omit deleted keys from a listing. */
+export const LIST_WINDOW_VERSION = 12;
+
 /** Returns the lowest version that a member must support, given a layout or the identity of a data directory. */
 export function getMinVersion(source: { readonly minVersion?: number | undefined } | null | undefined): number {
   return source?.minVersion ?? UNGATED_VERSION;

@@ -385,6 +385,10 @@ export class MemoryStore implements RepairStore {
     return this.#state.scan(range, after, limit);
   }
 
+  walkNames(...args: Parameters<RegisterStore['walkNames']>): ReturnType<RegisterStore['walkNames']> {
+    return this.#state.walkNames(...args);
+  }
+
   scanNames(...args: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
     return this.#state.scanNames(...args);
   }

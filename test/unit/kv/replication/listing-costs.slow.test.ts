@@ -57,7 +57,7 @@ describe('a short page', () => {
       const full = await cluster.measure(() => list(cluster, request));
       expect(getNames(short.result)).toHaveLength(1);
       expect(getNames(short.result)).toEqual(getNames(full.result));
-      expect([short.rounds, full.rounds]).toEqual([3, 3]);
+      expect([short.rounds, full.rounds]).toEqual([2, 2]);
     }
   });
 
@@ -70,7 +70,7 @@ describe('a short page', () => {
     cluster.seed('live', buildRecord());
     const stale = cluster.node(0).id;
     cluster.injectFault = (_from, to, { kind }) =>
-      (kind === 'list' ? to === cluster.node(2).id : to === stale) ? 'lose-request' : undefined;
+      (kind.startsWith('list') ? to === cluster.node(2).id : to === stale) ? 'lose-request' : undefined;
     const { result } = await cluster.measure(() => list(cluster, { limit: 1 }));
     expect(getNames(result)).toEqual(['live']);
     expect(cluster.calls.filter(({ to, request }) => to === stale && request.kind === 'list')).toHaveLength(2);

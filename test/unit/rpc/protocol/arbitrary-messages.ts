@@ -245,6 +245,24 @@ const origin = fc.constantFrom('client' as const, 'replica' as const, 'frees-spa
 
 const systemOrigin = fc.constantFrom('replica' as const, 'registers' as const, 'copy' as const);
 
+const listFields = {
+  epoch,
+  prefix: text,
+  from: orNull(fc.record({ name, isInclusive: fc.boolean() })),
+  limit: count,
+  includesHidden: fc.boolean(),
+  delimiter: orNull(text),
+};
+const listedEntries = list(
+  fc.record({
+    name,
+    accepted: ballot,
+    version: ballot,
+    recordKind: fc.constantFrom('object' as const, 'tombstone' as const, 'hidden' as const),
+    size: u64,
+  }),
+);
+
 export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<PeerMessage> } = {
   ping: fc.record({ kind: literal('ping'), from: node, bootPosition, health, gossip }),
   'ping-reply': fc.record({
@@ -548,26 +566,29 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   'stage-abort-reply': fc.record({ kind: literal('stage-abort-reply') }),
   list: fc.record({
     kind: literal('list'),
-    epoch,
-    prefix: text,
-    from: orNull(fc.record({ name, isInclusive: fc.boolean() })),
-    limit: count,
-    includesHidden: fc.boolean(),
-    delimiter: orNull(text),
+    stopsIfSparse: fc.constant(true),
+    ...listFields,
   }),
   'list-reply': fc.record({
     kind: literal('list-reply'),
+    isSparse: fc.constant(true),
     epoch,
     isLast: fc.boolean(),
-    entries: list(
-      fc.record({
-        name,
-        accepted: ballot,
-        version: ballot,
-        recordKind: fc.constantFrom('object' as const, 'tombstone' as const, 'hidden' as const),
-        size: u64,
-      }),
-    ),
+    entries: listedEntries,
+  }),
+  'list-window': fc.record({
+    kind: literal('list-window'),
+    ...listFields,
+    scanLimit: count,
+    until: orNull(name),
+    samples: list(name),
+  }),
+  'list-window-reply': fc.record({
+    kind: literal('list-window-reply'),
+    epoch,
+    entries: listedEntries,
+    end: orNull(name),
+    digests: list(fc.record({ group: count, high: count, low: count })),
   }),
   digests: fc.record({ kind: literal('digests'), epoch, root: hex(8), pages: orNull(list(fc.nat({ max: 255 }))) }),
   'digests-reply': fc.record({ kind: literal('digests-reply'), epoch, isEqual: fc.boolean(), body: orNull(body) }),

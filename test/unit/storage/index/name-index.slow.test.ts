@@ -175,7 +175,7 @@ describe('store listings', () => {
       const { entries, isLast } = store.scanNames('', null, 100);
       expect(entries.map(({ name }) => name)).toEqual(sorted);
       expect(isLast).toBe(true);
-      expect(entries[0]).toEqual({
+      expect(entries[0]).toMatchObject({
         name: 'a',
         key: buildKeyAt(5),
         accepted: ballot(15),

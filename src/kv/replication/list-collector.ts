@@ -1,0 +1,139 @@
+/**
+ * Collects one reply to a listing from the local index, in one synchronous step of bounded length.
+ *
+ * Keys that this node no longer replicates are omitted. With a delimiter, the keys after the first visible one of each
+ * common prefix are skipped by a seek.
+ */
+import { alignPosition, type Position } from '../../common/domain/cluster/ring-position.ts';
+import { ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
+import { findCommonPrefix, getResumeBound } from '../../common/domain/registers/list-cursor.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
+import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { findRangeIndex, findReplicasOf, getAllReplicaSets } from '../../cluster/ring/placement.ts';
+import {
+  isVisibleEntry,
+  MAX_LIST_REPLY_BYTES,
+  MAX_LISTED_ENTRY_BYTES,
+  measureListedEntry,
+} from '../../rpc/protocol/list-messages.ts';
+import type {
+  ListedEntry,
+  ListReply,
+  ListWindowReply,
+  ListWindowRequest,
+  PeerListRequest,
+} from '../../rpc/protocol/message.ts';
+import { addDigest, DIGEST_WORDS } from '../../storage/index/hash-tree.ts';
+import type { NamedEntry, NameWalk, RegisterStore } from '../../storage/register-store.ts';
+import { getReplicaGroups } from './replica-groups.ts';
+
+export interface ListSourceOptions {
+  /** Maximum entries per reply, visible or not. */
+  readonly entriesMax: number;
+  /** Maximum work per reply (see `NameWalk.budget`). Higher values need fewer replies but block the loop longer. */
+  readonly scanLimit: number;
+}
+
+/** A reply is sparse once its invisible entries exceed these shares of `entriesMax` and of the visible ones, summed. */
+const SPARSE_SHARE_OF_MAX = 1 / 32;
+const SPARSE_SHARE_OF_VISIBLE = 1 / 8;
+
+export class ListCollector {
+  readonly #store: Pick<RegisterStore, 'walkNames'>;
+  readonly #view: ClusterView;
+  readonly #options: ListSourceOptions;
+  readonly #request: PeerListRequest | ListWindowRequest;
+  readonly #entries: ListedEntry[] = [];
+  #visibleCount = 0;
+  #bytesLeft = MAX_LIST_REPLY_BYTES;
+
+  constructor(
+    store: Pick<RegisterStore, 'walkNames'>,
+    view: ClusterView,
+    options: ListSourceOptions,
+    request: PeerListRequest | ListWindowRequest,
+  ) {
+    this.#store = store;
+    this.#view = view;
+    this.#options = options;
+    this.#request = request;
+  }
+
+  collect(): ListReply | ListWindowReply {
+    return this.#request.kind === 'list' ? this.#collectAll() : this.#collectWindow(this.#request);
+  }
+
+  #collectAll(): ListReply {
+    const entries = this.#entries;
+    const end = this.#scan({ until: null, samples: [], scanLimit: Infinity }, null);
+    // Only an entry can tell the scan position. The zero ballot states that this node has no record of the name.
+    if (end !== null && entries.length === 0)
+      entries.push({ name: end, accepted: ZERO_BALLOT, version: ZERO_BALLOT, recordKind: 'tombstone', size: 0 });
+    const isSparse = end !== null && (this.#isSparse || this.#visibleCount === 0);
+    return { kind: 'list-reply', epoch: this.#request.epoch, entries, isLast: end === null, isSparse };
+  }
+
+  #collectWindow(request: ListWindowRequest): ListWindowReply {
+    const { layout, self } = this.#view;
+    const groups = getReplicaGroups(layout);
+    const scale = alignPosition(1, layout.keyBits);
+    const words = new Uint32Array(groups.length * DIGEST_WORDS);
+    const end = this.#scan(request, (position, digest) => {
+      addDigest(digest, 0, words, groups[findRangeIndex(layout, Math.floor(position / scale) as Position)] as number);
+    });
+    const digests = getAllReplicaSets(layout).flatMap(({ all }, group) => {
+      const [high = 0, low = 0] = [words[group * DIGEST_WORDS], words[group * DIGEST_WORDS + 1]];
+      return (high | low) !== 0 && all.includes(self) ? [{ group, high, low }] : [];
+    });
+    return { kind: 'list-window-reply', epoch: request.epoch, entries: this.#entries, end, digests };
+  }
+
+  /** Returns the name up to which the scan is complete, or null if no name follows. */
+  #scan(bounds: Pick<ListWindowRequest, 'until' | 'samples' | 'scanLimit'>, onSkip: NameWalk['onSkip']): string | null {
+    const { prefix, delimiter, includesHidden } = this.#request;
+    let { from } = this.#request;
+    let budget = Math.min(bounds.scanLimit, this.#options.scanLimit);
+    let sampleIndex = 0;
+    do {
+      const sample = bounds.samples[sampleIndex];
+      const until = sample ?? bounds.until;
+      const walk = { prefix, from, until, includesHidden, budget, onSkip, visit: this.#add };
+      const { stoppedAt, cost } = this.#store.walkNames(walk);
+      const last = stoppedAt ?? sample;
+      if (last === undefined) break;
+      budget -= Math.max(cost, 1);
+      const commonPrefix = findCommonPrefix(last, prefix, delimiter);
+      if (commonPrefix === null || budget <= 0 || this.#isFull) return last;
+      if (sample?.startsWith(commonPrefix) === true) sampleIndex++;
+      from = getResumeBound({ kind: 'prefix', text: commonPrefix });
+    } while (from !== null && (bounds.until === null || compareNames(from.name, bounds.until) <= 0));
+    return bounds.until;
+  }
+
+  /** Stops the walk if the reply is full, or at the first visible key of a common prefix. */
+  readonly #add = ({ name, key, accepted, version, kind, size, isHidden }: NamedEntry): 'continue' | 'stop' => {
+    const { prefix, delimiter, includesHidden } = this.#request;
+    if (!findReplicasOf(this.#view.layout, key).all.includes(this.#view.self)) return 'continue';
+    const entry: ListedEntry = { name, accepted, version, recordKind: isHidden ? 'hidden' : kind, size };
+    const isVisible = isVisibleEntry(entry, includesHidden);
+    this.#entries.push(entry);
+    this.#bytesLeft -= measureListedEntry(entry);
+    if (isVisible) this.#visibleCount++;
+    return this.#isFull || (isVisible && findCommonPrefix(name, prefix, delimiter) !== null) ? 'stop' : 'continue';
+  };
+
+  get #isFull(): boolean {
+    const request = this.#request;
+    return (
+      this.#visibleCount >= Math.max(request.limit, 1) ||
+      this.#entries.length >= this.#options.entriesMax ||
+      this.#bytesLeft < MAX_LISTED_ENTRY_BYTES ||
+      (request.kind === 'list' && request.stopsIfSparse === true && this.#isSparse)
+    );
+  }
+
+  get #isSparse(): boolean {
+    const allowance = SPARSE_SHARE_OF_MAX * this.#options.entriesMax + SPARSE_SHARE_OF_VISIBLE * this.#visibleCount;
+    return this.#entries.length - this.#visibleCount > allowance;
+  }
+}
