@@ -332,6 +332,14 @@ const SUITES: Readonly<Record<string, Suite>> = {
     },
     commands: [[...JEST, 'platforms/full-disk.release']],
   },
+  standby: {
+    description: 'an idle server causes no I/O on real block devices; takes 42 minutes, and needs root and mergerfs',
+    checkPrerequisites: () => {
+      if (process.getuid?.() !== 0) throw new Error('Run as root.');
+      requireCommand('which', 'mergerfs');
+    },
+    commands: [[...JEST, 'platforms/standby.release']],
+  },
   'minio-cluster': {
     description: 'dht server on several drives and hosts: formation, wiped hosts, pools and replaced drives',
     commands: [[...JEST, 'minio-cluster.release']],

@@ -9,6 +9,12 @@ export const MUTANTS: readonly Mutant[] = [
     ['a file is deleted without the lock', 'this.#modify(() => disk.remove(path), path)', 'disk.remove(path)'],
   ]),
   ...createMutants('src/storage/volume/lease.ts', TESTS, [
+    ['a holder in standby is taken for dead', 'await challenge(disk, directory);', ''],
+    [
+      'a client is served on the strength of a cached poll',
+      'return this.#isStandby && this.#isValid',
+      'return this.#isValid',
+    ],
     ['a lease outlasts a suspension', 'clock.wallNow() - wall', '0'],
     ["a waiting successor deletes the holder's ballast", 'if (rivals.size === 0) throw error;', 'throw error;'],
   ]),

@@ -6,7 +6,11 @@ export const MUTANTS: readonly Mutant[] = [
     'src/storage/scrub.ts',
     ['test/unit/storage/scrub.test.ts'],
     [
-      ['reading does not count toward the schedule', 'allottedMs - this.#lagMs) - since(startedAt)', 'allottedMs)'],
+      [
+        'reading does not count toward the schedule',
+        'allottedMs - this.#getBacklogMs()) - since(startedAt)',
+        'allottedMs)',
+      ],
       [
         'the scrub takes all of the time of a slow drive',
         'Math.max(1, since(wokeAt), delayMs)',
@@ -14,8 +18,8 @@ export const MUTANTS: readonly Mutant[] = [
       ],
       [
         'the scrub catches up at any rate',
-        'Math.max(getShortestMs(), allottedMs - this.#lagMs)',
-        '(allottedMs - this.#lagMs)',
+        'Math.max(this.#getShortestMs(allottedMs), allottedMs - this.#getBacklogMs())',
+        '(allottedMs - this.#getBacklogMs())',
       ],
       ['the scrub makes up for any delay', 'passDurationMs * MAX_LAG_FRACTION', 'Infinity'],
       ['the projection ignores the speed of the drive', 'Math.max(1, neededMs / allottedMs)', '1'],

@@ -9,6 +9,9 @@
  * scrub rests for at least as long as it has read, so it takes at most half of the drive's time, and it makes up for
  * delays at no more than twice its normal rate. If they make a pass longer, the projected duration shows it.
  *
+ * It reads nothing during standby. In a maintenance window only the first limit applies, and the scrub keeps the window
+ * open until it is ahead of its schedule by the longest standby.
+ *
  * Corruption is reported here and repaired in repair/corruption-repair.ts.
  *
  * Source: protocol#corruption.
@@ -17,6 +20,7 @@ import { elapsedMs, type MonotonicMs } from '../common/domain/instant.ts';
 import type { ObjectKey } from '../common/domain/cluster/ring-position.ts';
 import type { Clock, Timer } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
+import type { MaintenanceWindow } from '../common/ports/standby.ts';
 import { openIfExists } from './bodies/disk-errors.ts';
 
 /** Awaited after reading `bytes` of a body, and without an argument before retrying a read. */
@@ -40,6 +44,7 @@ export interface ScrubDeps {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly store: ScrubTarget;
+  readonly standby?: MaintenanceWindow;
   readonly onVerified: (result: 'ok' | 'corrupt' | 'error') => void;
   readonly onCorrupt: (key: ObjectKey) => void;
 }
@@ -77,8 +82,14 @@ export interface ScrubView {
 /** Nominal cost of visiting a key: about what a hard disk transfers in the time of one seek. */
 const RECORD_BYTES = 1024 * 1024;
 const MAX_CATCH_UP_FACTOR = 2;
+/** A slower rate would not help clients, and a small store could not catch up between two standbys. */
+const MAX_CATCH_UP_PAUSE_MS = 5_000;
 /** The longest delay that is made up for, as a fraction of a pass. */
 const MAX_LAG_FRACTION = 0.01;
+/** A larger backlog keeps a window open, or opens one if occasional requests have preempted the regular ones. */
+const OVERDUE_FRACTION = 0.002;
+/** How far a maintenance window advances the schedule. It ends with a lead of at least five hours in 14 days. */
+const LEAD_FRACTION = 0.015 + OVERDUE_FRACTION;
 /** The projection needs measurements from this fraction of `passDurationMs`: 20 minutes of 14 days. */
 const MIN_SAMPLE_FRACTION = 0.001;
 /** Measurements fade over this fraction of `passDurationMs`. */
@@ -96,8 +107,10 @@ export class Scrub {
   #lastPassAtMs: number | null = null;
   #corruptCount = 0;
   #savedAt: MonotonicMs;
-  /** How far the scrub is behind its schedule. */
+  /** How far the scrub is behind its schedule. Negative if it is ahead. */
   #lagMs = 0;
+  /** The time that the current key has spent in standby. */
+  #standbyMs = 0;
   /** Decaying sums over recent keys: their allotted time, and the least time that the limits allowed. */
   #sample = { allottedMs: 0, neededMs: 0 };
   #timer: Timer | null = null;
@@ -115,6 +128,7 @@ export class Scrub {
     this.#runPromise = this.#run();
   }
 
+  /** The standby must have been stopped before. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#timer?.cancel();
@@ -150,6 +164,7 @@ export class Scrub {
         continue;
       }
       await this.#visit(key);
+      this.#stayAwakeIfBehind();
     }
   }
 
@@ -165,22 +180,29 @@ export class Scrub {
     const since = (at: MonotonicMs): number => elapsedMs(at, clock.monotonicNow());
     const startedAt = clock.monotonicNow();
     let wokeAt = startedAt;
+    this.#standbyMs = 0;
     const msPerByte = this.#getMsPerByte();
     const rest = async (delayMs: number): Promise<void> => {
       // The upper limit keeps an oversized record or a long stall from overflowing the timer.
       await this.#sleep(Math.min(passDurationMs, Math.max(1, since(wokeAt), delayMs)));
       wokeAt = clock.monotonicNow();
     };
-    const bytes = await this.#verify(key, (chunkBytes = Infinity) =>
-      rest(Math.min(chunkDelayMs, (chunkBytes * msPerByte) / MAX_CATCH_UP_FACTOR - since(wokeAt))),
-    );
+    const bytes = await this.#verify(key, (chunkBytes) => {
+      this.#stayAwakeIfBehind();
+      return rest(
+        chunkBytes === undefined
+          ? chunkDelayMs
+          : Math.min(chunkDelayMs, this.#getShortestMs(chunkBytes * msPerByte) - since(wokeAt)),
+      );
+    });
     this.#cursor = key;
     if (since(this.#savedAt) >= saveIntervalMs) await this.#saveProgress().catch(() => undefined);
 
     let allottedMs = Math.min(passDurationMs, (bytes + RECORD_BYTES) * msPerByte);
-    const getShortestMs = (): number => allottedMs / MAX_CATCH_UP_FACTOR;
-    const getLeftMs = (): number => Math.max(getShortestMs(), allottedMs - this.#lagMs) - since(startedAt);
-    this.#recordSample(allottedMs, Math.max(getShortestMs(), since(startedAt) + Math.max(1, since(wokeAt))));
+    const getLeftMs = (): number =>
+      Math.max(this.#getShortestMs(allottedMs), allottedMs - this.#getBacklogMs()) - since(startedAt);
+    const neededMs = since(startedAt) - this.#standbyMs + Math.max(1, since(wokeAt));
+    this.#recordSample(allottedMs, Math.max(allottedMs / MAX_CATCH_UP_FACTOR, neededMs));
     if (getLeftMs() > MAX_SLEEP_MS) await this.#saveProgress().catch(() => undefined);
     while (getLeftMs() > MAX_SLEEP_MS && !this.#isStopped) {
       await rest(MAX_SLEEP_MS);
@@ -191,6 +213,23 @@ export class Scrub {
     }
     await rest(getLeftMs());
     this.#lagMs = Math.min(passDurationMs * MAX_LAG_FRACTION, this.#lagMs + since(startedAt) - allottedMs);
+  }
+
+  #stayAwakeIfBehind(): void {
+    if (this.#getBacklogMs() > this.#options.passDurationMs * OVERDUE_FRACTION)
+      this.#deps.standby?.requestMaintenance();
+  }
+
+  #getShortestMs(allottedMs: number): number {
+    return this.#deps.standby?.isInMaintenance() === true
+      ? 0
+      : Math.min(MAX_CATCH_UP_PAUSE_MS, allottedMs / MAX_CATCH_UP_FACTOR);
+  }
+
+  /** Returns the allotted time of the keys that should have been verified by now. */
+  #getBacklogMs(): number {
+    const isInMaintenance = this.#deps.standby?.isInMaintenance() === true;
+    return this.#lagMs + (isInMaintenance ? this.#options.passDurationMs * LEAD_FRACTION : 0);
   }
 
   #recordSample(allottedMs: number, neededMs: number): void {
@@ -219,6 +258,8 @@ export class Scrub {
 
   async #verifyCheckpoints(): Promise<void> {
     const throttle = async (): Promise<void> => {
+      // The checkpoints have no share of the schedule, so no backlog would keep the window open.
+      if (this.#deps.standby?.isInMaintenance() === true) this.#deps.standby.requestMaintenance();
       await this.#sleep(this.#options.chunkDelayMs);
       if (this.#isStopped) throw new Error('the scrub was stopped');
     };
@@ -229,12 +270,18 @@ export class Scrub {
     }
   }
 
-  #sleep(delayMs: number): Promise<void> {
-    if (this.#isStopped) return Promise.resolve();
-    return new Promise((resolve) => {
+  /** Sleeps for `delayMs`, and then until any standby has ended. */
+  async #sleep(delayMs: number): Promise<void> {
+    const { clock, standby } = this.#deps;
+    if (this.#isStopped) return;
+    await new Promise<void>((resolve) => {
       this.#wake = resolve;
-      this.#timer = this.#deps.clock.after(delayMs, resolve);
+      this.#timer = clock.after(delayMs, resolve);
     });
+    if (standby?.isActive() !== true) return;
+    const pausedAt = clock.monotonicNow();
+    await standby.waitUntilAwake();
+    this.#standbyMs += elapsedMs(pausedAt, clock.monotonicNow());
   }
 
   get #path(): string {

@@ -49,6 +49,7 @@ import { Notifications } from '../../services/notifications/notifications.ts';
 import type { NotificationTarget } from '../../services/notifications/notification-targets.ts';
 import { isReservedName } from '../../common/domain/registers/reserved-name.ts';
 import { NO_CONFIRMED_TIME, replaceWallTime, type ClusterTime } from '../../common/ports/cluster-time.ts';
+import type { Standby } from '../../common/ports/standby.ts';
 import { ObjectModel, type ObjectModelDeps } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/secrets/cluster-secret.ts';
 import { DigestWorkerPool, getDefaultThreadCount } from '../../platform/runtime/digests/digest-worker-pool.ts';
@@ -135,6 +136,7 @@ interface ServiceContext {
   readonly registers: Registers;
   readonly documents: Documents;
   readonly localReplica: LocalReplica;
+  readonly standby: Standby;
   readonly rootKey: Credential | null;
 }
 
@@ -191,6 +193,10 @@ function createServiceContext(settings: NodeSettings, deps: GatewayServicesDeps)
     isSingleNode,
     registers,
     documents,
+    standby: {
+      isActive: () => startedNode()?.standby.isActive() ?? false,
+      waitUntilAwake: async () => await startedNode()?.standby.waitUntilAwake(),
+    },
     localReplica,
     rootKey,
   };
@@ -270,6 +276,7 @@ function createObjectServices(
       meter,
       localReplica,
       isSingleNode,
+      standby: context.standby,
       getRecoveryEpoch: () => startedNode()?.recoveryEpoch ?? 0,
       confirmNoDownloads: async (upload) => (await node()?.confirmNoDownloads(upload)) ?? false,
       bucketDefaults: deps.bucketDefaults,
@@ -355,6 +362,7 @@ function createSignOnServices(
   );
   const federatedKeys = new FederatedKeys({ providers, ssoSessions, sessions, meter }, settings.oidcKeyMaxDuration);
   scope.every(SSO_CLEANUP_INTERVAL_MS, 'single-sign-on-cleanup', async () => {
+    await context.standby.waitUntilAwake();
     if (node() === null) return;
     await identities.deleteExpiredKeys(clusterTime.getConfirmed());
     await ssoSessions.deleteExpired();
@@ -369,6 +377,7 @@ function createDeliveryServices(
   const { settings, deps, clock, node, registers, isSingleNode } = context;
   const { random, log, meter } = deps;
   const replication = new BucketReplication({
+    standby: context.standby,
     store,
     registers,
     keyring,

@@ -406,7 +406,7 @@ export function startBackgroundWork(
     } else if (services.wrappingKeys().length > 1) log.info('The keyring accepts both cluster secrets');
     // Without a cluster secret, any process could pose as a member, so the root key is not shared.
     await (hasSecret ? provisionKeys(services, !options.mayReuseRootKey, scope) : authRequirement.enable(null));
-    const bucketDeps = { buckets: store.buckets, files: createServerFiles(), scope, log };
+    const bucketDeps = { buckets: store.buckets, files: createServerFiles(options.volumes), scope, log };
     await createInitialBuckets(bucketDeps, buckets, options.conversionKey ? [] : options.volumes);
     store.keyNames.startMigration();
     if (declarationFile !== null)

@@ -4,14 +4,15 @@ import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
 import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
 import { NodeLocalFiles } from '../../platform/runtime/cli-files/node-local-files.ts';
 import { withFileTimeout } from '../../platform/runtime/settings/read-timeout.ts';
+import { cacheListings } from '../../platform/runtime/disk/polled-directory.ts';
 
 const LIST_TIMEOUT_MS = 15_000;
 
-export function createServerFiles(): ServerFiles {
+export function createServerFiles(polledDirectories: readonly string[] = []): ServerFiles {
   const disk = new NodeDisk();
   const files = new NodeLocalFiles();
   return {
-    list: (directory) => disk.list(directory),
+    list: cacheListings((directory) => disk.list(directory), polledDirectories),
     isDirectory: (path) => files.isDirectory(path),
     read: (path, maxBytes) => files.read(path, maxBytes),
   };

@@ -367,6 +367,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
       getConsolePort: () => context.consolePort,
       createCompatRoutes: (metrics) => createMinioRoutes(context, access, metrics),
       getUploadWeight: () => context.state.node?.uploadWeight ?? 1,
+      onActivity: () => context.state.node?.standby.recordRequest(),
     },
     {
       requestsMax: capConcurrentRequests(context.connections.gateway, settings.httpRequestsMax),

@@ -26,7 +26,9 @@ export interface DiskFile {
 /** Affects only speed. */
 export interface OpenHints {
   /** Every write will use `writeDurably`. */
-  readonly writesDurably: boolean;
+  readonly writesDurably?: boolean;
+  /** Reads should not update the access time, which would wake the drive. */
+  readonly keepsAccessTime?: boolean;
 }
 
 export interface DiskSpace {
@@ -41,6 +43,8 @@ export interface DiskSpace {
 export interface SharedVolume {
   /** Equal for two processes only if their locks exclude each other. Hex digits, or null if unknown. */
   readonly scope: string | null;
+  /** Whether the volume is a pool of this machine's drives, such as mergerfs. */
+  readonly isDrivePool: boolean;
   /** Discards the cached attributes of a file, or entries of a directory. Never rejects. */
   revalidate(path: string): Promise<void>;
   /** Gives the empty file `target` the owner of `source`, if this process may. Never rejects. */
@@ -83,6 +87,8 @@ export interface Disk {
   /** Rejects with ENOTEMPTY unless the directory is empty. */
   removeDirectory(path: string): Promise<void>;
   syncDirectory(path: string): Promise<void>;
+  /** Makes the kernel write back now what it would write later, such as journaled metadata. Guarantees nothing. */
+  flushVolume?(directory: string): Promise<void>;
   getSpace(path: string): Promise<DiskSpace>;
   /**
    * Locks the directory until the lock is released or the process ends. Rejects with DHT_ERR_DATA_DIR_IN_USE if another

@@ -24,6 +24,7 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
+import type { Standby } from '../../common/ports/standby.ts';
 import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { NodeStateStore } from '../../storage/register-store.ts';
@@ -60,6 +61,7 @@ export interface RepairStore extends SnapshotStore, NodeStateStore {
 export interface RepairDeps {
   readonly clock: Clock;
   readonly clusterTime: ClusterTime;
+  readonly standby?: Standby | undefined;
   readonly log: Log;
   readonly random: Random;
   readonly meter: Meter;
@@ -217,7 +219,7 @@ export class Repair {
     this.#corruptions = createCorruptionRepair(deps, scope, options.corruptions, metrics.recordCorruptionRepaired);
     this.recordHandover = new RecordHandover({ ...deps, corruptions: this.#corruptions });
     this.tombstoneGc = new TombstoneGc(
-      { ...syncDeps, isRestoring, clusterTime: deps.clusterTime },
+      { ...syncDeps, isRestoring, clusterTime: deps.clusterTime, standby: deps.standby },
       { ...options.tombstoneGc, callTimeoutMs },
     );
     this.#source = new RepairSource(

@@ -28,6 +28,7 @@ import { getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/rin
 import type { RegisterStore, TombstoneEntry } from '../../storage/register-store.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
+import type { Standby } from '../../common/ports/standby.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 
 export interface TombstoneGcDeps {
@@ -37,6 +38,7 @@ export interface TombstoneGcDeps {
   readonly rules: Rules;
   readonly sleeper: Sleeper;
   readonly clusterTime: ClusterTime;
+  readonly standby?: Standby | undefined;
   readonly writeBack: (name: string, above: Ballot) => Promise<boolean>;
   /** A snapshot restore infers deletions from the watermarks, so they must not rise until it is complete. */
   readonly isRestoring: () => boolean;
@@ -89,6 +91,7 @@ export class TombstoneGc {
     const { sleeper, store } = this.#deps;
     for (;;) {
       await sleeper.wait(this.#options.passDurationMs);
+      await this.#deps.standby?.waitUntilAwake();
       if (sleeper.isStopped) return;
       if (store.totals().tombstones > 0 && !this.#deps.isRestoring()) await this.#runPass();
     }

@@ -10,6 +10,8 @@ export interface JobsOptions {
   readonly scanIntervalMs: number;
   /** The longest pause after a scan. The longer a scan takes, the longer the pause. */
   readonly maxScanPauseMs: number;
+  /** How long a standby may postpone a scan. By default, a maintenance window opens sooner. */
+  readonly maxScanDeferralMs: number;
   /** How often a running scan saves its cursor. */
   readonly saveIntervalMs: number;
   /** The pause between two checks of the local work index. */
@@ -39,10 +41,12 @@ const MINUTE_MS = 60_000;
  */
 export function createJobsOptions(dayMs = DAY_MS, cleanup: StaleUploadCleanup | null = null): JobsOptions {
   const staleUploadMs = cleanup && (cleanup.expiryMs ?? dayMs);
+  const maxScanDeferralMs = Math.min(dayMs / 4, cleanup?.intervalMs ?? staleUploadMs ?? Infinity);
   return {
     dayMs,
     staleUploadMs,
-    scanIntervalMs: Math.min(5 * MINUTE_MS, dayMs / 4, cleanup?.intervalMs ?? staleUploadMs ?? Infinity),
+    scanIntervalMs: Math.min(5 * MINUTE_MS, maxScanDeferralMs),
+    maxScanDeferralMs,
     maxScanPauseMs: Math.min(60 * MINUTE_MS, dayMs / 4),
     saveIntervalMs: 30_000,
     pollIntervalMs: 1_000,

@@ -19,6 +19,7 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { DownloadProbe } from '../../common/ports/download-probe.ts';
+import type { Standby } from '../../common/ports/standby.ts';
 import type { Bucket, Usage } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
@@ -50,6 +51,7 @@ export interface JobsEnvironment {
   /** Once it stops, no job starts anything further. Operations in flight may still complete. */
   readonly scope: TaskScope;
   readonly localReplica: LocalReplica;
+  readonly standby?: Standby | undefined;
   readonly meter: Meter;
   /** If absent, the parts of a deleted version always stay for GARBAGE_RETENTION_MS. */
   readonly confirmNoDownloads?: DownloadProbe;

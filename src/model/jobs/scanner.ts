@@ -5,9 +5,11 @@ import { ScanPass, type ScanPassDeps, type ScanResults } from './scan-pass.ts';
 import { loadScanState, saveScanState, type ScanCounts, type ScanCursor, type ScanState } from './scan-state.ts';
 import { createThrottle, ReadCredit, UNTHROTTLED } from './throttle.ts';
 import type { UsageReports } from './usage-reports.ts';
+import type { Standby } from '../../common/ports/standby.ts';
 
 export interface ScannerDeps extends ScanPassDeps {
   readonly reports: UsageReports;
+  readonly standby?: Standby | undefined;
 }
 
 /** At most 2,560 records per second, without `ReadCredit`. */
@@ -50,6 +52,7 @@ export class Scanner {
       await (cursor.position === null && cursor.startMs > clock.wallNow()
         ? this.#pause(cursor)
         : scope.wait(pollIntervalMs));
+      await this.#deferDuringStandby();
       await scope.waitUntil(() => localReplica.getOwnership() !== null, pollIntervalMs);
       const startedAt = clock.monotonicNow();
       const isCounted = await this.#scan(state.cursor.position === null ? this.#createState() : state);
@@ -69,6 +72,15 @@ export class Scanner {
       await scope.wait(Math.max(0, Math.min(leftMs, CLOCK_CHECK_INTERVAL_MS)));
       if (leftMs <= CLOCK_CHECK_INTERVAL_MS) return;
     }
+  }
+
+  /** Skips whole intervals, because usage is published only once per interval, and from the scans of all nodes. */
+  async #deferDuringStandby(): Promise<void> {
+    const { standby, clock, scope } = this.#deps;
+    const { scanIntervalMs, maxScanDeferralMs } = this.#options;
+    if (standby?.isActive() !== true || maxScanDeferralMs < 2 * scanIntervalMs) return;
+    await scope.withTimeout(standby.waitUntilAwake(), maxScanDeferralMs - 1.5 * scanIntervalMs);
+    await scope.wait(scanIntervalMs - (clock.wallNow() % scanIntervalMs));
   }
 
   /** Runs one whole scan without throttling, and publishes the usage. @throws DhtError without a system quorum. */

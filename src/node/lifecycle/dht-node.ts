@@ -81,6 +81,7 @@ import { findUnfinishedRestore } from './startup/pending-restore.ts';
 import { JoinAndLayoutMetrics } from './metrics/join-and-layout-metrics.ts';
 import { StatusReporter } from './monitoring/status-reporter.ts';
 import { registerMaintenanceMetrics } from './metrics/maintenance-metrics.ts';
+import type { HostStandby } from './host-standby.ts';
 
 export class DhtNode implements NodeService {
   readonly objects: Registers;
@@ -254,6 +255,7 @@ export class DhtNode implements NodeService {
     this.#commands.joinAtStartup(layout);
     if (layout !== null) repair.resume(layout);
     if (layout !== null) this.#ungatedLayout.onLayout(layout);
+    this.standby.wake();
     this.#monitor.start();
   }
 
@@ -272,6 +274,10 @@ export class DhtNode implements NodeService {
 
   get lostItems(): LostItems {
     return this.#components.lostItems;
+  }
+
+  get standby(): HostStandby {
+    return this.#components.standby;
   }
 
   get clusterTime(): ClusterTime {
@@ -630,6 +636,7 @@ export class DhtNode implements NodeService {
     this.#components.drives?.onLayout();
     this.#ungatedLayout.onLayout(layout);
     this.#monitor.onLayout();
+    this.standby.wake();
   }
 
   #terminate(termination: NodeTermination): void {

@@ -45,6 +45,7 @@ import { restoreFromSnapshots } from './startup/snapshot-restore.ts';
 import { withKeyBits } from './startup/open-store.ts';
 import type { HealthService } from './request-router.ts';
 import { getNodeDirectory, openStorage, type NodeStorage } from './node-storage.ts';
+import { HostStandby } from './host-standby.ts';
 
 export interface NodeComponents
   extends
@@ -55,6 +56,7 @@ export interface NodeComponents
   readonly diskMonitor: DiskMonitor;
   readonly guard: DirectoryGuard;
   readonly scrub: Scrub;
+  readonly standby: HostStandby;
   readonly lostKeys: LostKeys;
   readonly recoder: Recoder;
   readonly systemRecords: SystemRecords;
@@ -106,10 +108,11 @@ export async function assembleNode(
   const peers = connectPeers(assembly, files);
   const { caller, addressBook, discovery, conflicts, server } = peers;
   const { history, drives, scope } = createDriveRecords(assembly, caller);
-  late.core = createCore(assembly, peers, { history, drives }, events);
+  const standby = createStandby(assembly, caller, history);
+  late.core = createCore(assembly, peers, { history, drives, standby }, events);
   late.maintenance = createMaintenance(assembly, late.core, caller, files);
   const { sweeper, systemRecords, lostKeys } = late.maintenance;
-  late.monitoring = createMonitoring(assembly, { ...late.core, systemRecords }, peers, counters);
+  late.monitoring = createMonitoring(assembly, { ...late.core, systemRecords, standby }, peers, counters);
   const { core, monitoring } = late;
   const { replication, repair } = core;
   const { scrub } = monitoring;
@@ -125,6 +128,7 @@ export async function assembleNode(
     store,
     diskMonitor,
     guard,
+    standby,
     systemRecords,
     lostKeys,
     recoder: createRecoder({ ...deps, store, caller, isRestoring }, core, options),
@@ -140,6 +144,7 @@ export async function assembleNode(
     halt: () => {
       core.halt();
       scope.stop();
+      standby.stop();
     },
     close: async () => {
       // On a full volume, the components stopped below may be blocked on a log write.
@@ -212,10 +217,26 @@ function createDriveRecords(
   return { history, drives, scope };
 }
 
+function createStandby(
+  { deps, diskMonitor, guard, late }: Assembly,
+  caller: PeerCaller,
+  history: CapacityHistory,
+): HostStandby {
+  return new HostStandby({
+    clock: deps.clock,
+    caller,
+    getView: () => late.core?.member.driver.current() ?? null,
+    isLocalVolume: guard.isLocalVolume,
+    onChange: (isActive) => {
+      for (const component of [diskMonitor, guard, history]) component.setStandby(isActive);
+    },
+  });
+}
+
 function createCore(
   { deps, options, names, store, operations, guard, late, isRestoring }: Assembly,
   { caller, listPeers, server }: NodePeers,
-  { history, drives }: Pick<NodeComponents, 'history' | 'drives'>,
+  { history, drives, standby }: Pick<NodeComponents, 'history' | 'drives' | 'standby'>,
   events: NodeEvents,
 ): NodeCore {
   const getMaintenance = (): Maintenance => assertDefined(late.maintenance, 'the maintenance components');
@@ -237,6 +258,7 @@ function createCore(
       getSystemRecords: () => getMaintenance().systemRecords,
       capacity: () => buildCapacityReply(store, core.repair, history),
       health,
+      standby,
       listPeers,
       dialBack: (...args) => server.dialBack(...args),
       getSweeper: () => getMaintenance().sweeper,
@@ -278,14 +300,14 @@ function createMaintenance(assembly: Assembly, core: NodeCore, caller: PeerCalle
 
 function createMonitoring(
   { deps, options, names, directory, store, guard, onCorrupt }: Assembly,
-  core: NodeCore & Pick<Maintenance, 'systemRecords'>,
+  core: NodeCore & Pick<NodeComponents, 'systemRecords' | 'standby'>,
   peers: NodePeers,
   counters: NodeCounters,
 ): Monitoring {
   const { caller, conflicts } = peers;
   const configuration = createConfigurationCheck(deps, options, names.name, { ...peers, member: core.member });
   const scrub = new Scrub(
-    { disk: guard.disk, clock: deps.clock, store, onVerified: counters.onScrubbed, onCorrupt },
+    { disk: guard.disk, clock: deps.clock, store, standby: core.standby, onVerified: counters.onScrubbed, onCorrupt },
     { ...options.tuning.scrub, directory },
   );
   const reporter = new LocalReporter(deps.clock, {

@@ -29,6 +29,7 @@ import { ClockMonitor } from './monitoring/clock-monitor.ts';
 import { DriveAgent } from './administration/drive-agent.ts';
 import type { NodeTuning } from './node-tuning.ts';
 import { RequestRouter, type HealthService, type RequestRouterDeps } from './request-router.ts';
+import type { HostStandby } from './host-standby.ts';
 
 export interface NodeCoreDeps extends Omit<RingMemberDeps, 'prepareJoin'> {
   readonly store: RepairStore;
@@ -44,6 +45,8 @@ export interface NodeCoreDeps extends Omit<RingMemberDeps, 'prepareJoin'> {
   readonly controlDrive?: DriveControl | undefined;
   readonly siblingDrives?: SiblingDrives | undefined;
   readonly decoderWorkers?: DecoderWorkers | undefined;
+  /** Absent if the store has no disk. */
+  readonly standby?: HostStandby;
   /** Absent if the store has no body sweeper. */
   readonly getSweeper?: () => BodySweeper;
   /** Returns this node's reply to a `capacity` request. */
@@ -114,6 +117,7 @@ export function buildCore(
     {
       ...sharedDeps,
       clusterTime: clockMonitor,
+      standby: deps.standby,
       random,
       transfers,
       coordinator,
@@ -139,6 +143,7 @@ export function buildCore(
     capacity,
     health,
     drives: new DriveAgent(clock, deps.controlDrive),
+    standby: deps.standby,
     isRestoring,
     getSweeper,
     listPeers: deps.listPeers,

@@ -33,6 +33,7 @@ import type { Replication, ReplicationRequest } from '../../kv/replication/repli
 import type { ClockMonitor } from './monitoring/clock-monitor.ts';
 import type { MemberDrives } from './monitoring/member-drives.ts';
 import type { DriveAgent } from './administration/drive-agent.ts';
+import type { HostStandby } from './host-standby.ts';
 
 export interface HealthService {
   /** Returns this node's report, optionally after starting an anti-entropy pass. */
@@ -54,6 +55,7 @@ export interface RequestRouterDeps {
   readonly capacity: () => Promise<CapacityReply>;
   readonly health: HealthService;
   readonly drives: DriveAgent;
+  readonly standby: HostStandby | undefined;
   readonly getSweeper: (() => BodySweeper) | undefined;
   readonly listPeers: (from: PeerIdentity) => PeersReply;
   readonly dialBack: PeerServer['dialBack'];
@@ -223,6 +225,9 @@ export class RequestRouter implements RequestHandler {
         return this.#deps.drives.control(request);
       case 'drive-claim':
         return this.#deps.drives.claim(request);
+      case 'wake':
+        this.#deps.standby?.wake(request);
+        return { kind: 'wake-reply' };
       case 'capacity':
         return capacity();
       case 'report':

@@ -1,4 +1,5 @@
-/** Messages of `dht drive`. Source: protocol#drive-service. */
+/** Messages of `dht drive`, and the one that ends a standby. Source: protocol#drive-service, protocol#standby. */
+import { STANDBY_VERSION } from '../../common/domain/cluster/protocol-versions.ts';
 import { DRIVE_ACTIONS, SERVICE_STATES } from '../../common/domain/drives/drive-control.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
@@ -30,4 +31,12 @@ export const DRIVE_MESSAGES = defineMessages({
     type: 0xc7,
     fields: { members: field.list(field.address, MAX_DRIVE_CLAIMS, 2) },
   },
+  wake: {
+    type: 0xca,
+    minVersion: STANDBY_VERSION,
+    channel: 'control',
+    replies: ['wake-reply'],
+    fields: { isMaintenance: field.bool },
+  },
+  'wake-reply': { type: 0xcb, minVersion: STANDBY_VERSION, fields: {} },
 });

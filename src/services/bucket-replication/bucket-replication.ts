@@ -8,6 +8,7 @@ import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
+import type { Standby } from '../../common/ports/standby.ts';
 import { S3ClientError } from '../../common/s3-client/s3-error.ts';
 import type { Bucket, BucketSettings } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
@@ -33,6 +34,7 @@ import { TargetTransfers } from './transfer.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 
 export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
+  readonly standby?: Standby | undefined;
   readonly store: {
     readonly scope: TaskScope;
     readonly clusterTime: ClusterTime;

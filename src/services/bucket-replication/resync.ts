@@ -31,11 +31,13 @@ import { BusyError, ReplicationLease, toCondition, type ReplicationLeaseDeps } f
 import type { ReplicationMetrics } from './replication-metrics.ts';
 import { authorizeRead, createHeldError, hasEnabledRule, isReplicated, type ReplicatedBucket } from './replicator.ts';
 import type { TargetClient } from './target-client.ts';
+import type { Standby } from '../../common/ports/standby.ts';
 
 export interface ResyncDeps extends ComparisonDeps, ReplicationLeaseDeps {
   readonly buckets: Pick<Buckets, 'findUncached' | 'isReplicationHeld'>;
   readonly metrics: ReplicationMetrics;
   readonly scope: TaskScope;
+  readonly standby?: Standby | undefined;
   /** Milliseconds after which every node writes with a bucket's new settings. */
   readonly getSettleMs: () => number;
 }
@@ -152,7 +154,7 @@ export class Resync {
       this.#deps.metrics.retainVerifications(names);
       for (const name of names) {
         if (this.#running.size >= MAX_CONCURRENT_BUCKETS) await Promise.race(this.#running.values());
-        void this.runIfDue(name);
+        void this.runIfDue(name, this.#deps.standby?.isActive());
       }
     });
   }
@@ -257,11 +259,15 @@ export class Resync {
     }
   }
 
-  /** Runs or resumes the bucket's comparison, unless another node does. Never rejects; the next poll retries. */
-  runIfDue(name: string): Promise<void> {
+  /**
+   * Runs or resumes the bucket's comparison, unless another node does. Never rejects; the next poll retries.
+   *
+   * @param isStandby - Postpones a routine comparison, but not one that follows a change, a gap or a failure.
+   */
+  runIfDue(name: string, isStandby = false): Promise<void> {
     const running =
       this.#running.get(name) ??
-      this.#comparePages(name)
+      this.#comparePages(name, isStandby)
         .catch((error: unknown) => {
           if (!(error instanceof BusyError)) this.#deps.metrics.recordProblem('failed', name, String(error));
           return this.recordFailure(name, error);
@@ -271,7 +277,7 @@ export class Resync {
     return running;
   }
 
-  async #comparePages(name: string): Promise<void> {
+  async #comparePages(name: string, isStandby: boolean): Promise<void> {
     const { documents, buckets, clock, scope, metrics } = this.#deps;
     const lease = new ReplicationLease(this.#deps, `${REPLICATION_LEASE_PREFIX}resync/${name}`);
     try {
@@ -300,7 +306,9 @@ export class Resync {
         const isNew = progress.configId !== configId;
         // A record of release 0.3.0 has neither results nor the findings of a comparison in progress.
         const { last, current, hasFailed = false } = progress;
-        if (!isNew && !hasFailed && progress.cursor === null && last !== undefined && ageMs < last.pauseMs) return;
+        const isPostponed = isStandby && (progress.gaps?.count ?? 0) === 0;
+        const isPaused = last !== undefined && (isPostponed || ageMs < last.pauseMs);
+        if (!isNew && !hasFailed && progress.cursor === null && isPaused) return;
         await lease.hold();
         // A write under the previous settings sets no flag, so it must be visible before the listing starts.
         if (isNew) await scope.wait(this.#deps.getSettleMs());

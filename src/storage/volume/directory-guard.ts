@@ -23,6 +23,7 @@ export class DirectoryGuard {
   readonly #deps: DirectoryGuardDeps;
   readonly #directory: string;
   #lease: Lease | null = null;
+  #isLocalVolume = true;
   #verifyLock: DiskLock['verify'];
   #barrier: Promise<void> | null = null;
 
@@ -37,13 +38,22 @@ export class DirectoryGuard {
     return this.#lease?.failure ?? null;
   }
 
+  /** Valid once the directory is locked. */
+  get isLocalVolume(): boolean {
+    return this.#isLocalVolume;
+  }
+
+  setStandby(isStandby: boolean): void {
+    this.#lease?.setStandby(isStandby);
+  }
+
   /**
    * Returns null unless a successor may have taken over, which would make this process's state stale. Otherwise, the
    * caller must await the promise, which never rejects, and ask again.
    */
   getBarrier(): Promise<void> | null {
     if (this.#barrier !== null) return this.#barrier;
-    const verifying = this.#lease?.verify()?.catch(() => new Sleeper(this.#deps.clock).wait(LEASE_RENEWAL_MS));
+    const verifying = this.#lease?.verifyForRead()?.catch(() => new Sleeper(this.#deps.clock).wait(LEASE_RENEWAL_MS));
     return (this.#barrier = verifying?.finally(() => (this.#barrier = null)) ?? null);
   }
 
@@ -109,6 +119,7 @@ export class DirectoryGuard {
     const lock = await this.#deps.disk.lock(this.#directory);
     const { shared } = lock;
     this.#verifyLock = lock.verify;
+    this.#isLocalVolume = shared?.isDrivePool ?? true;
     if (shared === undefined) return { release: () => this.#release(lock) };
     try {
       await retryWithBallast({ ...this.#deps, disk: this.disk }, this.#directory, () => this.#takeOver(shared));

@@ -19,6 +19,8 @@
  * write and fsync, to detect failures before a client does. If the periodic check itself runs late, the process was
  * paused, so the timers of pending operations restart.
  *
+ * During standby there are no probes, and the timers start only once the drive has had SPIN_UP_MS to spin up.
+ *
  * Cost: a periodic timer while operations are in flight, and one small fsync per idle `probeMs`. Once several probes in
  * a row were fast and the only fsyncs, they become rarer.
  *
@@ -86,6 +88,9 @@ const MIN_FREE_BYTES = 64 * PROBE_BYTES;
 const PROBE_BACKOFF = 6;
 /** If a check runs this many intervals late, the process was paused, so that time does not count against the disk. */
 const PAUSE_DETECTION_INTERVALS = 4;
+const SPIN_UP_MS = 30_000;
+/** Covers the unlinks and unsynced writes that follow an fsync. */
+const FLUSH_DELAY_MS = 15_000;
 
 export class DiskMonitor {
   readonly disk: Disk;
@@ -100,6 +105,10 @@ export class DiskMonitor {
   /** Like `#lastProgressAt`, for reads only. */
   #lastReadProgressAt: MonotonicMs;
   #isStalled = false;
+  /** `waking` lasts from the end of a standby until an fsync has completed. */
+  #power: 'awake' | 'standby' | 'waking' = 'awake';
+  /** Since when every check has found operations pending on a drive that may have spun down. */
+  #spinUpSince: MonotonicMs | null = null;
   #lastSlowAt: MonotonicMs | null = null;
   #lastSyncAt: MonotonicMs;
   #nextCheckAt: MonotonicMs;
@@ -107,6 +116,8 @@ export class DiskMonitor {
   #probeCount = 0;
   #probe: { readonly directory: string; file: DiskFile | null; running: Promise<void> | null } | null = null;
   #timer: Timer;
+  #flushTimer: Timer | null = null;
+  #isFlushing = false;
   #isStopped = false;
 
   constructor(deps: DiskMonitorDeps, options: DiskMonitorOptions) {
@@ -144,9 +155,17 @@ export class DiskMonitor {
     this.#probe = { directory, file: null, running: null };
   }
 
+  /** The end of a standby starts a probe, which spins the drive up and finds out whether it has failed meanwhile. */
+  setStandby(isStandby: boolean): void {
+    this.#power = isStandby ? 'standby' : 'waking';
+    if (!isStandby) this.#startProbe();
+    this.#scheduleFlush();
+  }
+
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#timer.cancel();
+    this.#flushTimer?.cancel();
     const probe = this.#probe;
     this.#probe = null;
     await probe?.running;
@@ -193,6 +212,8 @@ export class DiskMonitor {
       const now = clock.monotonicNow();
       const durationMs = elapsedMs(pendingSync.startedAt, now);
       this.#lastSyncAt = now;
+      if (this.#power === 'waking') this.#power = 'awake';
+      if (this.#power === 'standby') this.#scheduleFlush();
       this.#probeCount = isProbe && isOk && durationMs <= this.#options.slowMs ? this.#probeCount + 1 : 0;
       if (durationMs > this.#options.slowMs) this.#lastSlowAt = now;
       this.#deps.onSync(durationMs, isOk);
@@ -207,7 +228,7 @@ export class DiskMonitor {
   #scheduleNextCheck(): Timer {
     const { checkIntervalMs } = this.#options;
     const isIdle = this.#pendingOperations.size === 0 && this.#pendingSyncs.size === 0 && !this.#isStalled;
-    const idleMs = elapsedMs(this.#lastSyncAt, this.#deps.clock.monotonicNow());
+    const idleMs = this.#power === 'standby' ? 0 : elapsedMs(this.#lastSyncAt, this.#deps.clock.monotonicNow());
     return this.#scheduleCheck(isIdle ? Math.max(checkIntervalMs, this.#probeIntervalMs - idleMs) : checkIntervalMs);
   }
 
@@ -228,7 +249,8 @@ export class DiskMonitor {
   #check(): void {
     const { slowMs, checkIntervalMs, stallMs } = this.#options;
     const now = this.#deps.clock.monotonicNow();
-    const wasPaused = elapsedMs(this.#nextCheckAt, now) > PAUSE_DETECTION_INTERVALS * checkIntervalMs;
+    const wasPaused =
+      this.#trackSpinUp(now) || elapsedMs(this.#nextCheckAt, now) > PAUSE_DETECTION_INTERVALS * checkIntervalMs;
     const syncs = this.#pendingSyncs.values();
     if (wasPaused) {
       for (const sync of syncs) sync.startedAt = now;
@@ -245,8 +267,30 @@ export class DiskMonitor {
     }
     const timeout = this.#describeTimeout(now);
     if (timeout !== null && this.#deps.isDispensable()) this.#fail(new Error(timeout));
-    if (!this.#isStopped && this.#pendingSyncs.size === 0 && elapsedMs(this.#lastSyncAt, now) >= this.#probeIntervalMs)
-      this.#startProbe();
+    if (this.#pendingSyncs.size === 0 && elapsedMs(this.#lastSyncAt, now) >= this.#probeIntervalMs) this.#startProbe();
+  }
+
+  /** A host tuned to save power delays its writeback for many minutes, by which time the drive has spun down. */
+  #scheduleFlush(): void {
+    const { disk, clock } = this.#deps;
+    this.#flushTimer?.cancel();
+    if (this.#power !== 'standby' || this.#isStopped) return;
+    this.#flushTimer = clock.after(FLUSH_DELAY_MS, () => {
+      if (this.#probe === null || disk.flushVolume === undefined) return;
+      if (this.#isFlushing) return this.#scheduleFlush();
+      this.#isFlushing = true;
+      void disk
+        .flushVolume(this.#probe.directory)
+        .catch(() => undefined)
+        .finally(() => (this.#isFlushing = false));
+    });
+  }
+
+  /** Returns whether the pending operations may still be waiting for the drive to spin up. */
+  #trackSpinUp(now: MonotonicMs): boolean {
+    const isPending = this.#pendingOperations.size + this.#pendingSyncs.size > 0;
+    this.#spinUpSince = isPending && this.#power !== 'awake' ? (this.#spinUpSince ?? now) : null;
+    return this.#spinUpSince !== null && !this.#isStalled && elapsedMs(this.#spinUpSince, now) < SPIN_UP_MS;
   }
 
   #measureStallMs(now: MonotonicMs): number {
@@ -278,7 +322,7 @@ export class DiskMonitor {
 
   #startProbe(): void {
     const probe = this.#probe;
-    if (probe === null || probe.running !== null) return;
+    if (probe === null || probe.running !== null || this.#isStopped || this.#power === 'standby') return;
     // Time the whole probe, because the disk may hang before the fsync is reached.
     probe.running = this.#timeSync(() => this.#writeProbe(probe), { isProbe: true })
       .catch(async (error: unknown) => {

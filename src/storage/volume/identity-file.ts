@@ -113,6 +113,11 @@ export async function listLogs(disk: Disk, directory: string): Promise<readonly 
 
 export async function readIdentity(disk: Disk, directory: string): Promise<IdentityOutcome> {
   if (!(await hasIdentityFile(disk, directory))) return { kind: 'missing' };
+  return await readExistingIdentity(disk, directory);
+}
+
+/** Updates no access time, so it can be polled. Disk errors propagate, including ENOENT. */
+export async function readExistingIdentity(disk: Disk, directory: string): Promise<IdentityOutcome> {
   const outcome = parseIdentity((await readIdentityBytes(disk, directory)).toString('utf8'));
   return outcome.kind === 'corrupt' ? { ...outcome, file: getIdentityPath(directory) } : outcome;
 }
@@ -137,7 +142,7 @@ export function getIdentityTempPath(directory: string): string {
 
 /** Returns no bytes if the file's sector is unreadable. */
 export async function readIdentityBytes(disk: Disk, directory: string): Promise<Buffer> {
-  const file = await disk.open(getIdentityPath(directory), 'read');
+  const file = await disk.open(getIdentityPath(directory), 'read', { keepsAccessTime: true });
   return (await readWithRetry(() => file.read(0, MAX_FILE_BYTES)).finally(() => file.close())) ?? Buffer.alloc(0);
 }
 

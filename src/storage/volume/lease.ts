@@ -5,6 +5,8 @@
  *   the token under a name that it saw long ago. The file server orders the two and fails the later one, whatever the
  *   clients have cached and whatever their clocks say.
  * - The *claim* keeps its name, because a listing can miss a file that is being renamed.
+ * - A holder in standby renews only when a successor creates the *challenge* file, which it polls. That poll may be
+ *   answered from a cache, so it covers only background reads: writes and clients still need a renewal.
  *
  * Source: protocol#directory-lock.
  */
@@ -16,6 +18,7 @@ import {
   formatLeaseName,
   isHolderInScope,
   LEASE_RENEWAL_MS,
+  LOCK_FILES,
   parseLeaseName,
 } from '../../common/domain/drives/lock-files.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
@@ -45,13 +48,21 @@ export interface LeaseDeps {
   readonly onOutOfSpace?: () => void;
 }
 
+interface Timestamp {
+  readonly monotonic: MonotonicMs;
+  readonly wall: WallMs;
+}
+
 export class Lease {
   readonly #deps: LeaseDeps;
   readonly #directory: string;
   readonly #holder: string;
   readonly #sleeper: Sleeper;
   #sequence = 0;
-  #renewedAt: { readonly monotonic: MonotonicMs; readonly wall: WallMs } | null = null;
+  #renewedAt: Timestamp | null = null;
+  #isStandby = false;
+  /** When a poll last found the token and no challenge. */
+  #unchallengedAt: Timestamp | null = null;
   /** Resolves when the last renewal has ended. Never rejects. */
   #tail: Promise<unknown> = Promise.resolve();
   #nextRenewal: Promise<void> | null = null;
@@ -82,6 +93,7 @@ export class Lease {
       }
       if (rivals.size === 0) continue;
       deps.onWait();
+      await challenge(disk, directory);
       await new Sleeper(clock).wait(POLL_MS + random.intBelow(POLL_JITTER_MS));
       poll++;
     }
@@ -104,6 +116,15 @@ export class Lease {
     return this.#isValid() ? null : this.renew().then(() => this.verify() ?? undefined);
   }
 
+  /** Like `verify`, but needs no renewal during standby. */
+  verifyForRead(): Promise<void> | null {
+    return this.#isStandby && this.#isValid(this.#unchallengedAt) ? null : this.verify();
+  }
+
+  setStandby(isStandby: boolean): void {
+    this.#isStandby = isStandby;
+  }
+
   /**
    * Proves that no successor had taken over when this was called. Concurrent callers share a rename.
    *
@@ -124,7 +145,8 @@ export class Lease {
     this.#sleeper.stop();
     this.#loss ??= createInUseError(this.#directory);
     await this.#tail;
-    for (const path of [this.#getPath(this.#sequence), this.#getPath()])
+    const challenges = this.#renewedAt === null ? [] : [getChallengePath(this.#directory)];
+    for (const path of [this.#getPath(this.#sequence), this.#getPath(), ...challenges])
       await removeIfExists(this.#deps.disk, path).catch(() => undefined);
   }
 
@@ -159,6 +181,7 @@ export class Lease {
   async #keepRenewing(): Promise<void> {
     while (this.#loss === null) {
       await this.#sleeper.wait(LEASE_RENEWAL_MS);
+      if (this.#isStandby && (await this.#pollUnchallenged().catch(() => false))) continue;
       await this.renew().catch((error: unknown) => {
         this.#renewalError = formatDiskError(error);
         if (isOutOfSpace(error)) this.#deps.onOutOfSpace?.();
@@ -166,10 +189,22 @@ export class Lease {
     }
   }
 
-  #isValid(): boolean {
-    if (this.#loss !== null || this.#renewedAt === null) return false;
+  /** Returns false if the lease must be renewed. */
+  async #pollUnchallenged(): Promise<boolean> {
+    const { disk, clock } = this.#deps;
+    if (this.#loss !== null || this.#renewalError !== null) return false;
+    const startedAt = { monotonic: clock.monotonicNow(), wall: clock.wallNow() };
+    const path = getChallengePath(this.#directory);
+    if (await isFound(disk.getFileId(path))) return await disk.remove(path).then(() => false);
+    await disk.getFileId(this.#getPath(this.#sequence));
+    this.#unchallengedAt = startedAt;
+    return true;
+  }
+
+  #isValid(since = this.#renewedAt): boolean {
+    if (this.#loss !== null || since === null) return false;
     const { clock } = this.#deps;
-    const { monotonic, wall } = this.#renewedAt;
+    const { monotonic, wall } = since;
     // The monotonic clock stops while the machine is suspended.
     return Math.max(elapsedMs(monotonic, clock.monotonicNow()), clock.wallNow() - wall) < VALIDITY_MS;
   }
@@ -205,13 +240,25 @@ export class Lease {
   }
 }
 
+function getChallengePath(directory: string): string {
+  return `${directory}/${LOCK_FILES.challenge}`;
+}
+
+/** If this fails, a holder in standby is replaced like one that is paused. */
+async function challenge(disk: Disk, directory: string): Promise<void> {
+  await disk
+    .open(getChallengePath(directory), 'create')
+    .then((file) => file.close())
+    .catch(() => undefined);
+}
+
 /** Deletes the token first, so that the claim stays if the holder has renewed after all. */
 async function revoke(disk: Disk, directory: string, sortedNames: readonly string[]): Promise<void> {
   for (const name of sortedNames.toReversed())
     if (!(await isFound(disk.remove(`${directory}/${name}`)))) throw createInUseError(directory);
 }
 
-async function isFound(operation: Promise<void>): Promise<boolean> {
+async function isFound(operation: Promise<unknown>): Promise<boolean> {
   try {
     await operation;
     return true;

@@ -6,7 +6,7 @@
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { alignDelay, type Clock, type Timer } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import { assertDirectoryPresent, readIdentity, type Identity } from './identity-file.ts';
+import { assertDirectoryPresent, readExistingIdentity, readIdentity, type Identity } from './identity-file.ts';
 
 const CHECK_INTERVAL_MS = 5_000;
 
@@ -40,7 +40,9 @@ export class OwnershipMonitor {
    */
   async verifyOwnership(): Promise<void> {
     // A read error is not evidence of a takeover.
-    const stored = await readIdentity(this.#deps.disk, this.#directory).catch(() => null);
+    const stored = await readExistingIdentity(this.#deps.disk, this.#directory)
+      .catch(() => readIdentity(this.#deps.disk, this.#directory))
+      .catch(() => null);
     if (stored?.kind === 'missing') await assertDirectoryPresent(this.#deps.disk, this.#directory);
     if (stored?.kind !== 'identity') return;
     const { nodeId, bootCount } = stored.identity;

@@ -43,7 +43,7 @@ import {
   removeIfExists,
   withFile,
 } from '../bodies/disk-errors.ts';
-import { hasIdentityFile } from './identity-file.ts';
+import { getIdentityPath, hasIdentityFile } from './identity-file.ts';
 import type { WriteOrigin } from '../register-store.ts';
 
 export interface SpaceGuardDeps {
@@ -395,7 +395,12 @@ export class SpaceGuard {
   async #sample(): Promise<void> {
     const { disk, log, onFailure } = this.#deps;
     const { directory } = this.#options;
-    if (!(await hasIdentityFile(disk, directory))) {
+    // A listing would update the directory's access time, which wakes the drive.
+    const isPresent = await disk.getFileId(getIdentityPath(directory)).then(
+      () => true,
+      () => hasIdentityFile(disk, directory),
+    );
+    if (!isPresent) {
       // Further writes would go to unreachable files.
       onFailure(new Error('the data directory was deleted or its volume was unmounted'));
       return;

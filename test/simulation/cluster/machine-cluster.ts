@@ -21,16 +21,18 @@ export interface Machine {
 }
 
 export class MachineCluster {
-  readonly sim = new Simulation({ seed: 3, linesMax: 5000, durationMsMax: 4_000_000, eventsMax: 5_000_000 });
-  readonly network = new SimNetwork(
-    { clock: this.sim.clock, random: this.sim.random.fork('network') },
-    HEALTHY_NETWORK,
-  );
+  readonly sim: Simulation;
+  readonly network: SimNetwork;
   readonly logLines: string[] = [];
   rules = ALL_RULES;
   /** The drive supervisor of the nodes that start from now on. */
   controlDrive: DriveControl | undefined;
   #bootCount = 0;
+
+  constructor(durationMsMax = 4_000_000) {
+    this.sim = new Simulation({ seed: 3, linesMax: 5000, durationMsMax, eventsMax: 5_000_000 });
+    this.network = new SimNetwork({ clock: this.sim.clock, random: this.sim.random.fork('network') }, HEALTHY_NETWORK);
+  }
 
   createMachine(host: string, port: number): Machine {
     const disk = new SimDisk(

@@ -17,6 +17,7 @@ export class SharedMount {
   readonly disk: Disk;
   readonly skew = { skewMs: 0 };
   scope: string | null = null;
+  isDrivePool = false;
   /** Whether the process locks as release 0.5.0 does, with only a socket. */
   isLegacy = false;
   /** Called before each call is sent. */
@@ -54,6 +55,7 @@ export class SharedMount {
     const ignore = (): Promise<void> => Promise.resolve();
     const shared = {
       scope: this.scope,
+      isDrivePool: this.isDrivePool,
       revalidate: ignore,
       copyOwner: ignore,
       revokeFileLock: ignore,

@@ -26,6 +26,8 @@ export interface AdmissionDeps {
   readonly access: Authenticator;
   /** Returns how many times each upload counts toward `uploadsMax`. The default is 1. */
   readonly getUploadWeight?: () => number;
+  /** Called when an authorized request begins or ends. Denied ones must not keep the drives awake. */
+  readonly onActivity?: () => void;
 }
 
 export interface AdmissionOptions {
@@ -62,7 +64,7 @@ export class Admission {
   constructor(deps: AdmissionDeps, operations: OperationMetrics, options: AdmissionOptions) {
     this.#deps = deps;
     const { clock } = deps;
-    this.#pool = new SlotPool(clock, options.requestsMax);
+    this.#pool = new SlotPool(clock, options.requestsMax, deps.onActivity);
     this.#uploadSlots = new RequestSlots(clock, options.uploadsMax);
     this.#uploadsMax = options.uploadsMax;
     this.#metrics = new GatewayMetrics(deps.meter, () => this.#pool.usedCount);

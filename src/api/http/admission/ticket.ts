@@ -22,10 +22,15 @@ export class SlotPool {
   readonly pending = new PendingSlots();
   readonly requests: RequestSlots;
   readonly limiter: ConcurrencyLimiter;
+  readonly onActivity: (() => void) | undefined;
   readonly #totalCapacity: number;
 
-  /** @param capacity - The number of request slots. */
-  constructor(clock: Clock, capacity: number) {
+  /**
+   * @param capacity - The number of request slots.
+   * @param onActivity - Called when a request slot is taken or released.
+   */
+  constructor(clock: Clock, capacity: number, onActivity?: () => void) {
+    this.onActivity = onActivity;
     this.requests = new RequestSlots(clock, capacity);
     this.limiter = new ConcurrencyLimiter(clock);
     this.#totalCapacity = capacity + Math.ceil(capacity * PENDING_RESERVE);
@@ -107,6 +112,7 @@ export class Ticket implements PendingRequest {
     if (this.#isRejected) throw this.reject();
     if (this.#releaseRequestSlot !== null) return;
     this.#releaseRequestSlot = this.#acquire(this.#pool.requests);
+    this.#pool.onActivity?.();
     this.#releasePendingSlot();
     if (this.#phase === 'reading-body') this.#pool.limiter.resume();
     this.#phase = 'running';
@@ -126,6 +132,7 @@ export class Ticket implements PendingRequest {
     this.#releasePendingSlot();
     this.#releaseRequestSlot?.();
     this.#releaseUploadSlot?.();
+    if (this.#releaseRequestSlot !== null) this.#pool.onActivity?.();
     if (this.#phase === 'running') this.#pool.limiter.end();
   }
 

@@ -9,6 +9,8 @@ export const LOCK_FILES = {
   pin: 'lock.stale',
   /** Exists from a lease holder's first write until it releases the lock. */
   dirty: 'lock.dirty',
+  /** Asks a lease holder that is in standby to renew its lease. */
+  challenge: 'lock.challenge',
   /** A directory beside those of the nodes, which a server locks while it starts them. */
   startup: 'lock.startup',
 } as const;

@@ -162,6 +162,7 @@ export class StatusReporter {
       maintenanceReason: this.#maintenanceReason,
       upgradeObstacle: this.#node.getUpgradeObstacle(),
       isWaitingForDisk: this.#isWaitingForDisk(),
+      standbyMs: this.#components.standby.durationMs,
       deployment: this.#node.options.deployment,
       conflict: this.#components.conflicts.conflict,
       hasSecretMismatch: configuration.describeSecretMismatch() !== null,

@@ -1,8 +1,8 @@
 /**
  * Disk usage history of this node. Takes a sample every five minutes, downsamples older ones, and keeps one year.
  *
- * Samples are held in memory and saved hourly, so a restart loses at most one hour. The file is loaded lazily, before
- * the first query or save. I/O errors are ignored because they only lose history.
+ * Samples are held in memory and saved hourly, except during standby. The file is loaded lazily, before the first
+ * query, save or standby. I/O errors are ignored because they only lose history.
  */
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Disk } from '../../../common/ports/disk.ts';
@@ -54,6 +54,7 @@ export class CapacityHistory {
   #samples: readonly CapacitySample[] = [];
   #loadPromise: Promise<void> | null = null;
   #savedAtMs: number;
+  #isStandby = false;
   #savePromise: Promise<void> = Promise.resolve();
 
   constructor(deps: CapacityHistoryDeps) {
@@ -67,12 +68,18 @@ export class CapacityHistory {
     const last = this.#samples.findLast(({ atMs }) => atMs <= nowMs)?.atMs ?? -Infinity;
     if (Math.floor(nowMs / SAMPLE_INTERVAL_MS) <= Math.floor(last / SAMPLE_INTERVAL_MS)) return;
     this.#samples = downsample([...this.#samples, { atMs: nowMs, ...this.#deps.measure() }], nowMs);
-    if (Math.abs(nowMs - this.#savedAtMs) < HOUR_MS) return;
+    if (this.#isStandby || Math.abs(nowMs - this.#savedAtMs) < HOUR_MS) return;
     this.#savedAtMs = nowMs;
     this.#savePromise = this.#savePromise
       .then(() => this.getSamples())
       .then((samples) => this.#save(samples))
       .catch(() => undefined);
+  }
+
+  setStandby(isStandby: boolean): void {
+    this.#isStandby = isStandby;
+    // A later query must not wake the drive.
+    this.#loadPromise ??= this.#load();
   }
 
   /** Resolves when any pending save has finished. */

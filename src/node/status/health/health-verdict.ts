@@ -38,6 +38,8 @@ export interface HealthInput {
   readonly upgradeObstacle?: string | null;
   /** Whether this node's disk is stalled or its lease is overdue, and no other replicas can serve in its place. */
   readonly isWaitingForDisk?: boolean;
+  /** How long the drives have not been probed, so that they can spin down. Null outside of standby. */
+  readonly standbyMs?: number | null;
   /** Whether a member rejects this node's cluster secret, and so only seems to be down. */
   readonly hasSecretMismatch: boolean;
   /** A conflict with another cluster that this node has seen itself. Other members report only that they have one. */
@@ -97,7 +99,12 @@ export function assessHealth(input: HealthInput): HealthVerdict {
     const safety = isStandalone(input)
       ? STANDALONE_SUMMARY
       : `${summary}${cluster === null ? '' : describeHostRisk(cluster)}.`;
-    return { health: 'healthy', ...details, isSafe: true, safety: `Healthy: ${safety}` };
+    return {
+      health: 'healthy',
+      ...details,
+      isSafe: true,
+      safety: `Healthy: ${safety}${describeStandby(input.standbyMs ?? null)}`,
+    };
   }
   const safety = `${STATUS_LABELS[first.health]}: ${first.summary}`;
   // A rolling restart waits for this, and may be what restores the dependency.
@@ -222,6 +229,11 @@ function checkMaintenance({ maintenanceReason }: Cluster): HealthCause | null {
   if (maintenanceReason === null) return null;
   const nextStep = 'Keep all nodes running and wait. See docs/operations/snapshot-restore.md.';
   return { code: 'maintenance', health: 'unavailable', nodes: [], summary: `${maintenanceReason}.`, nextStep };
+}
+
+function describeStandby(durationMs: number | null): string {
+  if (durationMs === null) return '';
+  return ` Standby: drives were last checked ${Math.ceil(durationMs / 60_000)} min ago.`;
 }
 
 function checkOwnDisk({ isWaitingForDisk }: Cluster): HealthCause | null {

@@ -19,7 +19,7 @@ import {
   parseLeaseName,
 } from '../../../common/domain/drives/lock-files.ts';
 import type { DiskLock, SharedVolume } from '../../../common/ports/disk.ts';
-import { classifyFileSystem } from './file-system-kind.ts';
+import { classifyFileSystem, isDrivePool } from './file-system-kind.ts';
 import { LockSocket } from './lock-socket.ts';
 import { mayHaveRemoteWriter } from './remote-writer.ts';
 
@@ -63,6 +63,7 @@ async function createSharedVolume(
 ): Promise<SharedVolume> {
   return {
     scope: file && (await identifyScope(file)),
+    isDrivePool: await isDrivePool(directory),
     revalidate,
     copyOwner: (source, target) =>
       fs
@@ -93,7 +94,8 @@ async function growLockFile(name: string, locked: fs.FileHandle | null): Promise
 
 /**
  * Whether a running process holds the directory's lock. Writes nothing, so it works on a read-only mount, but may miss
- * a process on another machine that is paused or of release 0.5.0. Takes 3 s if another mount has a lease.
+ * a process on another machine that is paused or of release 0.5.0, and one in standby on another mount of a drive
+ * pool. Takes 3 s if another mount has a lease.
  */
 export async function isDirectoryLocked(directory: string): Promise<boolean> {
   if (await isLockedOnThisMachine(directory)) return true;

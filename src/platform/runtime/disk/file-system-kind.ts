@@ -25,6 +25,8 @@ const LOCAL_TYPES = Object.values({
 const FUSE_TYPE = 0x65735546;
 /** The major number in a device ID. It is 0 for a mount without a block device. */
 const MAJOR_MASK = 0xfff00n;
+/** Captures the device number of each mount of mergerfs, or of Unraid's user shares. */
+const DRIVE_POOL_MOUNT = /^\d+ \d+ 0:(\d+) .* - fuse\.(?:mergerfs|shfs) /gm;
 
 /** `local-userspace` is a block device whose driver may be a process, such as ntfs-3g. */
 export async function classifyFileSystem(directory: string): Promise<'local' | 'local-userspace' | 'shared'> {
@@ -38,4 +40,13 @@ export async function classifyFileSystem(directory: string): Promise<'local' | '
   if (LOCAL_TYPES.includes(type)) return 'local';
   const { dev } = await fs.stat(directory, { bigint: true });
   return type === FUSE_TYPE && (dev & MAJOR_MASK) !== 0n ? 'local-userspace' : 'shared';
+}
+
+/** Whether the directory is in a pool of drives. It counts as shared, because its locks do not reach those drives. */
+export async function isDrivePool(directory: string): Promise<boolean> {
+  const mounts = await fs.readFile('/proc/self/mountinfo', 'utf8').catch(() => '');
+  const { dev } = await fs.stat(directory, { bigint: true });
+  // Source: makedev(3).
+  const toDeviceId = (minor: bigint): bigint => (minor & 0xffn) | ((minor >> 8n) << 20n);
+  return mounts.matchAll(DRIVE_POOL_MOUNT).some(([, minor = '']) => toDeviceId(BigInt(minor)) === dev);
 }

@@ -14,6 +14,7 @@ import { DhtError } from '../../../common/domain/errors/error-catalog.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace, OpenHints } from '../../../common/ports/disk.ts';
 import { lockDirectory } from './directory-lock.ts';
 import { FileDescriptor } from './file-descriptor.ts';
+import { flushVolume } from './flush-volume.ts';
 import { makeDirectory } from './make-directory.ts';
 import { limitRead } from './read-limit.ts';
 import { retryOnResourceShortage, toShortageError } from './resource-shortage.ts';
@@ -121,6 +122,15 @@ class NodeDiskFile implements DiskFile {
     const directHandle = this.#directHandle && (await this.#directHandle);
     await Promise.all([this.#syncHandle?.close(), directHandle?.close(), this.#handle.close()]);
   }
+}
+
+function openDescriptor(file: string, flags: number): Promise<FileDescriptor> {
+  return FileDescriptor.open(file, flags, 0o640);
+}
+
+/** O_NOATIME exists only on Linux, and only the file's owner may use it. */
+function openWithoutAccessTime(file: string, flags: number): Promise<FileDescriptor> {
+  return openDescriptor(file, flags | constants.O_NOATIME).catch(() => openDescriptor(file, flags));
 }
 
 async function openDirect(file: string): Promise<FileDescriptor | null> {
@@ -231,7 +241,8 @@ export class NodeDisk implements Disk {
   async open(file: string, mode: 'create' | 'read' | 'update', hints?: OpenHints): Promise<DiskFile> {
     const isDsync = hints?.writesDurably === true;
     const flags = OPEN_FLAGS[mode] | (isDsync ? constants.O_DSYNC : 0);
-    const open = (): Promise<FileDescriptor> => retryOnResourceShortage(() => FileDescriptor.open(file, flags, 0o640));
+    const openFile = hints?.keepsAccessTime === true ? openWithoutAccessTime : openDescriptor;
+    const open = (): Promise<FileDescriptor> => retryOnResourceShortage(() => openFile(file, flags));
     return new NodeDiskFile(file, await (mode === 'read' ? limitRead(open) : open()), isDsync);
   }
 
@@ -252,6 +263,10 @@ export class NodeDisk implements Disk {
 
   link(from: string, to: string): Promise<void> {
     return retryOnResourceShortage(() => fs.link(from, to));
+  }
+
+  flushVolume(directory: string): Promise<void> {
+    return flushVolume(directory);
   }
 
   async getFileId(file: string): Promise<string> {

@@ -91,6 +91,43 @@ test.each(['stops', 'crashes'])('successors wait, and exactly one starts when th
   }),
 );
 
+/** Returns a node that has been idle for ten minutes, and the calls of its next minute. */
+async function startIdle(volume: Volume, isDrivePool: boolean) {
+  const mount = Object.assign(volume.mount(), { isDrivePool });
+  const node = await volume.start(mount);
+  await volume.write(node, 2);
+  await volume.sleep(600_000);
+  const calls = new Set<string>();
+  mount.onCall = (method) => calls.add(method);
+  await volume.sleep(60_000);
+  return { mount, node, calls };
+}
+
+test.each([true, false])('an idle node keeps a successor out, and stops renewing only on a drive pool (%s)', (isPool) =>
+  simulate(async (volume) => {
+    const { node, calls } = await startIdle(volume, isPool);
+    expect([calls.has('rename'), calls.has('sync')]).toEqual([!isPool, !isPool]);
+    const mount = volume.mount();
+    expect(await Promise.race([volume.start(mount).then(() => 'started'), volume.sleep(90_000)])).toBeUndefined();
+    mount.process.kill();
+    await volume.expectNoLoss(node);
+  }),
+);
+
+test('a node in standby whose mount caches every lookup serves no client after a takeover', () =>
+  simulate(async (volume) => {
+    const { mount, node } = await startIdle(volume, true);
+    const missing = Object.assign(new Error('no such file'), { code: 'ENOENT' });
+    mount.disk.getFileId = (path) => (path.endsWith('challenge') ? Promise.reject(missing) : Promise.resolve('1'));
+    // Otherwise the changed boot count would end the node first.
+    mount.disk.open = () => new Promise(() => undefined);
+    const successor = await volume.start();
+    await volume.write(successor, 2);
+    node.standby.recordRequest();
+    expect(await read(node, volume.acknowledged.at(-1) ?? '')).toBe('unavailable');
+    await volume.expectNoLoss(successor);
+  }));
+
 const PAUSES = (['process', 'link'] as const).flatMap((part) =>
   [0, 1, 2, 3, 4, 5].map((call) => [part, call] as const),
 );

@@ -550,6 +550,8 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
       { nil: null },
     ),
   }),
+  wake: fc.record({ kind: literal('wake'), isMaintenance: fc.boolean() }),
+  'wake-reply': fc.record({ kind: literal('wake-reply') }),
   'drive-claim': fc.record({
     kind: literal('drive-claim'),
     action: fc.constantFrom('claim', 'release', 'clear'),
