@@ -43,7 +43,8 @@ function acceptThrough(source: 'accept' | 'records'): Script {
     scenario.hold(({ kind }) => kind === 'records' && source === 'accept');
     const hold = scenario.hold(({ kind }, _from, to) => kind === 'accept' && to === b.name);
     await scenario.put(a, NAME, TEXT);
-    await scenario.getInstance(b).store.waitForFlush();
+    // After a crash, the promise ceiling would make repair use an ACCEPT too.
+    await b.stop();
     restartWithoutFiles(b);
     await scenario.sleep(2_000);
     if (source === 'accept') {
