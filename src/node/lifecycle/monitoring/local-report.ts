@@ -133,8 +133,8 @@ export class LocalReporter {
       member.driver.current() === null ||
       (this.#isServing && this.#getFsckResults() === null);
     // On a busy node, each sleep takes much longer than requested.
-    while (isPending() && elapsedMs(requestedAt, this.#clock.monotonicNow()) < REPLY_WAIT_MS)
-      await transfers.sleeper.wait(REPLY_POLL_MS);
+    const hasTimeLeft = (): boolean => elapsedMs(requestedAt, this.#clock.monotonicNow()) < REPLY_WAIT_MS;
+    while (!transfers.sleeper.isStopped && isPending() && hasTimeLeft()) await transfers.sleeper.wait(REPLY_POLL_MS);
     return this.buildReport();
   }
 
