@@ -955,7 +955,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   async purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
-    const purgeableEntries = entries.filter(({ key, ballot }) => this.#state.isTombstoneAt(key, ballot));
+    const purgeableEntries = entries.filter(({ key, ballot }) => this.#state.isPurgeableAt(key, ballot));
     if (purgeableEntries.length > 0)
       await this.#commitChange({ kind: 'purge', entries: purgeableEntries }, null, 'all');
     return purgeableEntries.length;

@@ -167,9 +167,16 @@ export interface TombstoneEntry {
   readonly version: Ballot;
 }
 
+export interface KeyBallot {
+  readonly key: ObjectKey;
+  readonly ballot: Ballot;
+}
+
 export interface StoreTotals {
   /** Objects, tombstones and promise-only registers in the index. */
   readonly registers: number;
+  /** Promise-only registers. */
+  readonly emptyRegisters: number;
   /** Excludes hidden records. */
   readonly objects: number;
   readonly tombstones: number;
@@ -435,19 +442,24 @@ export interface RegisterStore {
   subscribeToWork(listener: () => void): () => void;
 
   /**
-   * Returns the tombstones among the next `maxScanned` registers of the token range. `next` is the cursor for the
-   * following call, or null at the end.
+   * Returns the tombstones and the promises of empty registers among the next `maxScanned` registers of the token
+   * range. `next` is the cursor for the following call, or null at the end.
    */
   scanTombstones(
     range: TokenRange,
     after: ObjectKey | null,
     maxScanned: number,
-  ): { readonly entries: readonly TombstoneEntry[]; readonly next: ObjectKey | null };
+  ): {
+    readonly entries: readonly TombstoneEntry[];
+    readonly promises: readonly KeyBallot[];
+    readonly next: ObjectKey | null;
+  };
   /**
    * Purges each tombstone whose promised and accepted ballots both still equal the given ballot, and atomically raises
-   * its bucket's watermark to that ballot (R13). Resolves to the number purged.
+   * its bucket's watermark to that ballot (R13). Does the same for an empty register without pins whose promise still
+   * equals the ballot. Resolves to the number purged.
    */
-  purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number>;
+  purgeTombstones(entries: readonly KeyBallot[]): Promise<number>;
 
   /** Returns the highest watermark among the buckets that overlap the token range. */
   getRangeWatermark(range: TokenRange): Ballot;

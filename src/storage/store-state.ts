@@ -48,6 +48,7 @@ import type {
   NameWalk,
   NameWalkResult,
   RegisterSummary,
+  KeyBallot,
   RegisterStore,
   ScanEntry,
   ShardPin,
@@ -363,7 +364,18 @@ export class StoreState {
   getTotals(): Omit<StoreTotals, 'logBytes'> {
     const { registers, objects, tombstones, registersWithWork, bodyBytes, fileBodies, missingShards } = this.index;
     const pins = this.#stagedBodies.getPinTotals();
-    return { registers, objects, tombstones, registersWithWork, bodyBytes, fileBodies, missingShards, ...pins };
+    const { emptyRegisters } = this.index;
+    return {
+      registers,
+      emptyRegisters,
+      objects,
+      tombstones,
+      registersWithWork,
+      bodyBytes,
+      fileBodies,
+      missingShards,
+      ...pins,
+    };
   }
 
   /** Returns whether the staged bodies or the key's accepted record reference the body at this log position. */
@@ -516,25 +528,30 @@ export class StoreState {
     maxScanned: number,
   ): ReturnType<RegisterStore['scanTombstones']> {
     const entries: TombstoneEntry[] = [];
+    const promises: KeyBallot[] = [];
     let remaining = maxScanned;
     let last: ObjectKey | null = null;
-    const result = this.visitRange(range, after, (key, { kind, accepted, version }) => {
+    const result = this.visitRange(range, after, (key, { kind, promised, accepted, version }) => {
       if (remaining-- === 0) return 'stop';
       last = key;
       if (kind === 'tombstone') entries.push({ key, accepted, version });
+      if (kind === 'none') promises.push({ key, ballot: promised });
       return 'continue';
     });
-    return { entries, next: result === 'end' ? null : last };
+    return { entries, promises, next: result === 'end' ? null : last };
   }
 
   isAcceptedAt(key: ObjectKey, ballot: Ballot): boolean {
     return equalBallots(this.index.find(key)?.accepted ?? ZERO_BALLOT, ballot);
   }
 
-  /** Returns whether the key has a tombstone that is both promised and accepted at exactly this ballot. */
-  isTombstoneAt(key: ObjectKey, ballot: Ballot): boolean {
+  /** See `RegisterStore.purgeTombstones`. */
+  isPurgeableAt(key: ObjectKey, ballot: Ballot): boolean {
     const entry = this.index.find(key);
-    return entry?.kind === 'tombstone' && equalBallots(entry.promised, ballot) && equalBallots(entry.accepted, ballot);
+    if (entry === null || !equalBallots(entry.promised, ballot)) return false;
+    // The shard sweeper needs the promise to decide on a pin (C4).
+    if (entry.kind === 'none') return this.#stagedBodies.getPinnedName(key) === null;
+    return entry.kind === 'tombstone' && equalBallots(entry.accepted, ballot);
   }
 
   /** Visits the keys of the token range after the cursor, clockwise, until `visit` returns 'stop'. */

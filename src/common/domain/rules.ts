@@ -46,7 +46,7 @@ export interface Rules {
   readonly readEqualBallots: boolean;
   /** R5: PREPARE requires a ballot strictly above the promise. */
   readonly promiseStrictlyAbove: boolean;
-  /** R6: for a key without a value, ACCEPT requires a ballot above the watermark. */
+  /** R5, R6: for a key without a value, PREPARE and ACCEPT require a ballot above the watermark. */
   readonly watermarkStopsAccept: boolean;
   /** R9: once an ACCEPT has been sent, a retry checks the operation history first. */
   readonly idempotentRetry: boolean;

@@ -3,7 +3,8 @@
  * must decide and apply in one synchronous step, and decide again after any await.
  *
  * PREPARE requires a ballot strictly above the promise. A ballot therefore gains at most one quorum of promises, even
- * if a node restarts with its clock set back and reuses the ballot.
+ * if a node restarts with its clock set back and reuses the ballot. For a key without a value, the watermark stands
+ * for a promise that may have been purged.
  *
  * ACCEPT requires a ballot at or above the promise and, for a key without a value, above the tombstone watermark. The
  * object body must also be stored locally, so every replica that accepts a record also has its data.
@@ -36,7 +37,7 @@ export type PrepareDecision = 'promise' | 'reject';
 export type AcceptDecision = 'accept' | 'duplicate' | 'reject' | 'fetch-body';
 
 export function decidePrepare(state: AcceptorState, ballot: Ballot, rules: Rules): PrepareDecision {
-  const order = compareBallots(ballot, state.promised);
+  const order = compareBallots(ballot, rules.watermarkStopsAccept ? getBallotToExceed(state) : state.promised);
   return order > 0 || (order === 0 && !rules.promiseStrictlyAbove) ? 'promise' : 'reject';
 }
 

@@ -13,6 +13,9 @@
  * Purging a tombstone whose ballot is far ahead would raise the watermark to that time, and make every retry in its
  * range ambiguous. It is first written back in a later epoch, where a ballot with the right time outranks it.
  *
+ * A round that writes nothing, such as the delete of a missing key, leaves a register that holds only a promise. Each
+ * replica purges its own after the same time, and the watermark then keeps the promise.
+ *
  * Source: protocol R13, protocol#time.
  */
 import { getBallotWallMs, isFarAhead, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
@@ -25,7 +28,7 @@ import { getReply, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import { getDeletedMs, PurgeTally } from '../register/tombstone-purge.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { getAllReplicaSets, toTarget, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import type { RegisterStore, TombstoneEntry } from '../../storage/register-store.ts';
+import type { KeyBallot, RegisterStore, TombstoneEntry } from '../../storage/register-store.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Standby } from '../../common/ports/standby.ts';
@@ -93,7 +96,8 @@ export class TombstoneGc {
       await sleeper.wait(this.#options.passDurationMs);
       await this.#deps.standby?.waitUntilAwake();
       if (sleeper.isStopped) return;
-      if (store.totals().tombstones > 0 && !this.#deps.isRestoring()) await this.#runPass();
+      const { tombstones, emptyRegisters } = store.totals();
+      if (tombstones + emptyRegisters > 0 && !this.#deps.isRestoring()) await this.#runPass();
     }
   }
 
@@ -124,6 +128,7 @@ export class TombstoneGc {
     for (;;) {
       const dueEntries = page.entries.filter((entry) => this.#isDue(entry, replicaIndex));
       if (dueEntries.length > 0) await this.#purgeBatch(layout, sets, dueEntries);
+      await this.#purgePromises(layout, sets, page.promises);
       await this.#redate(layout, page.entries, replicaIndex);
       if (!this.#isLayoutCurrent(layout)) return false;
       if (page.next === null) return true;
@@ -162,11 +167,49 @@ export class TombstoneGc {
   }
 
   async #purgeBatch(layout: Layout, sets: ReplicaSets, dueEntries: readonly TombstoneEntry[]): Promise<void> {
-    const { caller, rules } = this.#deps;
+    const { caller } = this.#deps;
     const { callTimeoutMs } = this.#options;
     const { epoch } = layout;
     const entries = dueEntries.map(({ key, accepted }) => ({ key, ballot: accepted }));
-    const tallies = dueEntries.map(() => new PurgeTally(sets, rules));
+    const tallies = await this.#compare(layout, sets, entries);
+    const purgeable = entries.filter((_, i) => tallies[i]?.decision === 'purge');
+    if (purgeable.length > 0) {
+      await Promise.all(
+        sets.old.map((nodeId) =>
+          caller.call<'erase'>(toTarget(layout, nodeId), { kind: 'erase', epoch, entries: purgeable }, callTimeoutMs),
+        ),
+      );
+    }
+    for (const [i, entry] of dueEntries.entries()) {
+      if (tallies[i]?.decision !== 'reconcile') continue;
+      if (this.#writeBacksLeft === 0 || this.#deps.sleeper.isStopped) return;
+      this.#writeBacksLeft--;
+      await this.#reconcile(entry);
+    }
+  }
+
+  /** If another replica has a value, a watermark above it would make this one report it as deleted (R15). */
+  async #purgePromises(layout: Layout, sets: ReplicaSets, promises: readonly KeyBallot[]): Promise<void> {
+    const { store, clusterTime } = this.#deps;
+    const { ageMs, minSinceAcceptMs } = this.#options;
+    const latestMs = clusterTime.getConfirmed() - Math.max(ageMs, minSinceAcceptMs);
+    const due = promises.filter(({ ballot }) => getBallotWallMs(ballot) <= latestMs);
+    if (due.length === 0) return;
+    // Only an empty register is equal to the zero ballot.
+    const queries = due.map(({ key }) => ({ key, ballot: ZERO_BALLOT }));
+    const tallies = await this.#compare(layout, sets, queries);
+    const emptyEverywhere = due.filter((_, i) => tallies[i]?.decision === 'purge');
+    if (!this.#isLayoutCurrent(layout) || this.#deps.sleeper.isStopped) return;
+    // The store reports a disk failure itself, and the next pass repeats anything else that failed.
+    await store.purgeTombstones(emptyEverywhere).catch(() => undefined);
+  }
+
+  /** Asks every replica about the entries, and returns one tally for each. */
+  async #compare(layout: Layout, sets: ReplicaSets, entries: readonly KeyBallot[]): Promise<PurgeTally[]> {
+    const { caller, rules } = this.#deps;
+    const { callTimeoutMs } = this.#options;
+    const { epoch } = layout;
+    const tallies = entries.map(() => new PurgeTally(sets, rules));
     await Promise.all(
       sets.old.map(async (nodeId) => {
         const outcome = await caller.call<'tombstones'>(
@@ -183,20 +226,7 @@ export class TombstoneGc {
         }
       }),
     );
-    const purgeable = entries.filter((_, i) => tallies[i]?.decision === 'purge');
-    if (purgeable.length > 0) {
-      await Promise.all(
-        sets.old.map((nodeId) =>
-          caller.call<'erase'>(toTarget(layout, nodeId), { kind: 'erase', epoch, entries: purgeable }, callTimeoutMs),
-        ),
-      );
-    }
-    for (const [i, entry] of dueEntries.entries()) {
-      if (tallies[i]?.decision !== 'reconcile') continue;
-      if (this.#writeBacksLeft === 0 || this.#deps.sleeper.isStopped) return;
-      this.#writeBacksLeft--;
-      await this.#reconcile(entry);
-    }
+    return tallies;
   }
 
   async #reconcile({ key, accepted }: Pick<TombstoneEntry, 'key' | 'accepted'>): Promise<void> {

@@ -192,7 +192,7 @@ export class Replica {
       kind: 'prepare-reply',
       epoch: request.epoch,
       state: isPromised ? 'promised' : 'rejected',
-      promised: isPromised ? request.ballot : state.promised,
+      promised: isPromised ? request.ballot : getBallotToExceed(state),
       accepted,
       watermark: state.watermark,
       isStaged: stagedBody !== null || pin !== null,

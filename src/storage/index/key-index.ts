@@ -87,6 +87,7 @@ export class KeyIndex {
   #registerCount = 0;
   #objectCount = 0;
   #tombstoneCount = 0;
+  #acceptedCount = 0;
   #workCount = 0;
   #bodyBytes = 0;
   /** The first 48 bits of a key at the system position are below this value. */
@@ -110,6 +111,10 @@ export class KeyIndex {
   /** Excludes hidden records. */
   get objects(): number {
     return this.#objectCount;
+  }
+  /** Registers that hold only a promise. */
+  get emptyRegisters(): number {
+    return this.registers - this.#acceptedCount;
   }
   get tombstones(): number {
     return this.#tombstoneCount;
@@ -362,6 +367,7 @@ export class KeyIndex {
     const { table, bytes, offset: at } = ref;
     const kind = readEntryKind(table.format, bytes, at);
     if (kind === 'none') return;
+    this.#acceptedCount += sign;
     this.#computeDigest(table, bytes, at, this.#digest);
     const objectDelta = kind === 'object' && !isEntryHidden(table.format, bytes, at) ? sign : 0;
     this.tree.toggle(getU16(this.#lookupKey, 0), this.#digest, objectDelta);

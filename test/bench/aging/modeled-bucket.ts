@@ -68,9 +68,8 @@ export class ModeledBucket {
     return { method: 'POST', key, query, body: Buffer.from(wrap('CompleteMultipartUpload', parts.join(''))) };
   }
 
-  /** Skips a key that was never written. */
-  async delete(key: string): Promise<void> {
-    if (this.#versions.has(key)) await this.#write(key, null, () => this.#send({ method: 'DELETE', key }));
+  delete(key: string): Promise<void> {
+    return this.#write(key, null, () => this.#send({ method: 'DELETE', key }));
   }
 
   /** Compares the current version with the model. Skips a key that was never written. */
@@ -118,7 +117,8 @@ export class ModeledBucket {
     const older = this.#versions.get(key) ?? [];
     const previous = older.at(-1);
     if (previous !== undefined) previous.due = addDays(noncurrentDays);
-    this.#versions.set(key, [...older, { ...version, due: body === null ? addDays(noncurrentDays) : NEVER }]);
+    const due = body === null ? (previous?.due ?? addDays(0)) : NEVER;
+    this.#versions.set(key, [...older, { ...version, due }]);
   }
 
   async #listVersions(): Promise<ListedVersion[]> {

@@ -65,7 +65,7 @@ export class Workload {
     for (const bucket of Object.values(this.#buckets)) await bucket.verify(frozenMs);
   }
 
-  /** In turn, an upload is left to expiry, to a client's delete, and incomplete. */
+  /** In turn, an upload is left to expiry, to a client's delete, and incomplete. Two deletes in three miss. */
   #planMultipartUploads(day: number): Operation[] {
     const { cache, registry } = this.#buckets;
     const [key, body] = [formatHashedKey(day, 'multipart'), this.#createBody(2 * LARGE_BYTES)];

@@ -342,14 +342,16 @@ export class FullNodeRun {
     if (this.#purgedTombstones > 0) this.#sim.fail('a tombstone was purged before its true time');
   }
 
-  /** Checks that all tombstones are purged. Skipped after clock faults, which can create future-dated tombstones. */
+  /** Checks that all tombstones and empty registers are purged. Skipped after clock faults, which can postdate them. */
   async #checkTombstoneGc(): Promise<void> {
     const { tombstoneGcTimeoutMs } = this.#options;
     if (tombstoneGcTimeoutMs === null || this.#hadClockFault()) return;
     const findTombstones = (): readonly string[] =>
       this.#cluster.nodes().flatMap((node) => {
-        const tombstones = node.instance()?.store.totals().tombstones ?? 0;
-        return tombstones === 0 ? [] : [`${node.name} has ${tombstones}`];
+        const { tombstones = 0, emptyRegisters = 0 } = node.instance()?.store.totals() ?? {};
+        return tombstones + emptyRegisters === 0
+          ? []
+          : [`${node.name} has ${tombstones} and ${emptyRegisters} promises`];
       });
     if (!(await this.#sim.waitUntil(() => findTombstones().length === 0, tombstoneGcTimeoutMs, 50)))
       this.#sim.fail(`tombstones are never purged: ${findTombstones().join(', ')}`);

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
-import { getBallotWallMs } from '../../../../src/common/domain/registers/ballot.ts';
+import { getBallotWallMs, ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
@@ -178,5 +178,39 @@ describe('after a clock that was two years ahead is corrected', () => {
         expect(getBallotWallMs(getStore().recoveredPromiseCeiling)).toBeLessThan(scenario.sim.clock.wallNow());
     };
     return runOnNodes(count, steps, new Scenario(ALL_RULES, { tombstoneGc }));
+  });
+});
+
+describe('the promise of an empty register', () => {
+  test('is purged after the grace period, and the watermark keeps it across a restart', async () => {
+    await runScenario(async (scenario, nodes) => {
+      const listStores = () => nodes.map((node) => scenario.getInstance(node).store);
+      await scenario.remove(nodes[0], 'file');
+      await scenario.sleep(GRACE_PERIOD_MS - 100);
+      expect(listStores().map((store) => store.getSummary(KEY)?.kind)).toEqual(['none', 'none', 'none']);
+      const promises = listStores().map((store) => store.getSummary(KEY)?.promised);
+      await scenario.sleep(GRACE_PERIOD_MS);
+      await scenario.restartAll(nodes);
+      expect(listStores().map((store) => store.getSummary(KEY))).toEqual([null, null, null]);
+      expect(listStores().map((store) => store.watermark(KEY))).toEqual(promises);
+      expect(await scenario.put(nodes[1], 'file', 'new')).toBe('stored');
+    });
+  });
+
+  test('is kept while another replica has a value', async () => {
+    await runScenario(async (scenario, nodes) => {
+      await scenario.put(nodes[0], 'template', '');
+      await scenario.sleep(2 * GRACE_PERIOD_MS);
+      const { store } = scenario.getInstance(nodes[2]);
+      const templateKey = objectKey('template', KEY_BITS);
+      const summary = assertDefined(store.getSummary(templateKey), 'summary');
+      const { record } = assertDefined(await store.load(templateKey, summary), 'record');
+      const { accepted } = summary;
+      // Simulate a write whose ACCEPT reached only one replica.
+      await scenario.getInstance(nodes[0]).store.accept(KEY, 'file', accepted, record);
+      await store.promise(KEY, 'file', accepted, null);
+      await scenario.sleep(GRACE_PERIOD_MS);
+      expect(store.watermark(KEY)).toEqual(ZERO_BALLOT);
+    });
   });
 });

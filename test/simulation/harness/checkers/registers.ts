@@ -12,7 +12,12 @@
  *
  * A sample becomes the baseline for I8 only once it is durable, because a crash may roll it back.
  */
-import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/registers/ballot.ts';
+import {
+  formatBallot,
+  isZeroBallot,
+  compareBallots,
+  type Ballot,
+} from '../../../../src/common/domain/registers/ballot.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
 import {
@@ -88,7 +93,8 @@ export class RegisterChecker {
       compareBallots(current.accepted, baseline.accepted) < 0;
     if (!hasRegressed || layout.epoch > baseline.epoch) return;
     const isReplica = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.includes(nodeId);
-    const isPurged = compareBallots(store.watermark(key), baseline.accepted) >= 0;
+    const purgedBallot = isZeroBallot(baseline.accepted) ? baseline.promised : baseline.accepted;
+    const isPurged = compareBallots(store.watermark(key), purgedBallot) >= 0;
     if (!isReplica || isPurged) return;
     const formatBallots = ({ promised, accepted }: Sample): string =>
       `${formatBallot(promised)}, ${formatBallot(accepted)}`;

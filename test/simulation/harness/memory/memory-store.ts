@@ -419,7 +419,7 @@ export class MemoryStore implements RepairStore {
   }
 
   async purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
-    const purged = entries.filter(({ key, ballot }) => this.#state.isTombstoneAt(key, ballot));
+    const purged = entries.filter(({ key, ballot }) => this.#state.isPurgeableAt(key, ballot));
     if (purged.length > 0) await this.#appendAndSync({ kind: 'purge', entries: purged });
     return purged.length;
   }

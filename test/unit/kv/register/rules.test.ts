@@ -53,6 +53,10 @@ describe('acceptor', () => {
   test('a ballot from a newer layout epoch outranks any timestamp', () => {
     expect(decidePrepare({ ...buildAcceptorState(1_000_000, 0) }, ballot(1, 2), ALL_RULES)).toBe('promise');
   });
+  test('an empty register does not repeat a promise that it has purged', () => {
+    const state = { ...buildAcceptorState(0, 0), watermark: ballot(5) };
+    expect([5, 6].map((hlc) => decidePrepare(state, ballot(hlc), ALL_RULES))).toEqual(['reject', 'promise']);
+  });
 });
 
 describe('copy', () => {

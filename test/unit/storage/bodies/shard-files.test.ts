@@ -402,6 +402,17 @@ describe('a pinned shard', () => {
     expect([store.getPin(ID), await read(store), store.totals().pinnedBytes]).toEqual([null, INTACT, 0]);
   });
 
+  test('keeps the promise of an empty register from being purged', async () => {
+    const { store } = await createStore();
+    const purge = (hlc: number): Promise<number> => store.purgeTombstones([{ key: KEY, ballot: ballot(hlc) }]);
+    await stageShard(store, KEY, ID);
+    await store.promise(KEY, KEY, ballot(2), null);
+    await store.pinShard(KEY, KEY, ID);
+    expect([await purge(2), store.totals().emptyRegisters]).toEqual([0, 1]);
+    await store.releasePin(KEY, ID, 'delete');
+    expect([await purge(1), await purge(2), store.totals().emptyRegisters]).toEqual([0, 1, 0]);
+  });
+
   test.each(['log', 'checkpoint'] as const)('outlives its register, and is recovered from the %s', async (from) => {
     const { disk, store: first } = await createStore();
     await putShard(first, KEY, ID, 1);
