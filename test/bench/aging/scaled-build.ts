@@ -26,13 +26,15 @@ const scalePeriod = (ms: number, dayMs: number, minDays = 1): number => dayMs * 
 const scaleSize = (bytes: number): number => bytes / SIZE_DIVISOR;
 
 /** The constants that the general rule does not cover. */
-const RULES: Readonly<Record<string, (value: number, dayMs: number) => number>> = {
+export const RULES: Readonly<Record<string, (value: number, dayMs: number) => number>> = {
   DIRECTORY_PERIOD_MS: (ms, dayMs) => scalePeriod(ms, dayMs, 0),
   // These are shorter than a minute, but would delay garbage collection by weeks.
   BODY_LINGER_MS: scalePeriod,
   IDLE_LEASE_MS: scalePeriod,
   WRITER_DELAY_MS: scalePeriod,
   ageMinMs: scalePeriod,
+  settleMs: scalePeriod,
+  DIRECTORY_REMOVAL_DELAY_MS: scalePeriod,
   // Must not exceed the retention of the parts that it renews.
   RENEWAL_INTERVAL_MS: (ms, dayMs) => scalePeriod(ms, dayMs, 0.5),
   segmentBytes: scaleSize,
@@ -59,20 +61,16 @@ export interface ScaledConstant {
  * Writes the scaled copy of a built checkout to the directory `target`.
  *
  * @param dayMs - Real milliseconds per day.
- * @throws If the program lacks a constant that has its own rule.
  */
 export function createScaledBuild(checkout: string, target: string, dayMs: number): ScaledConstant[] {
   for (const name of ['bin', 'dist', 'package.json'])
     cpSync(path.join(checkout, name), path.join(target, name), { recursive: true });
   symlinkSync(path.resolve(checkout, 'node_modules'), path.join(target, 'node_modules'));
-  const scaled = globSync(path.join(target, 'dist/app/*.js')).flatMap((file) => {
+  return globSync(path.join(target, 'dist/app/*.js')).flatMap((file) => {
     const { text, constants } = scaleBundle(readFileSync(file, 'utf8'), dayMs);
     writeFileSync(file, text);
     return constants;
   });
-  const missing = Object.keys(RULES).filter((name) => !scaled.some((constant) => constant.name === name));
-  if (missing.length > 0) throw new Error(`Cannot scale ${missing.join(', ')}: no such constant in ${checkout}/dist`);
-  return scaled;
 }
 
 /** Rewrites one file of the bundle. */

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import { findDifferences } from '../../bench/aging/model.ts';
 import { isFlat, type Point } from '../../bench/aging/results.ts';
-import { createScaledBuild, scaleBundle } from '../../bench/aging/scaled-build.ts';
+import { createScaledBuild, RULES, scaleBundle } from '../../bench/aging/scaled-build.ts';
 
 describe('flatness', () => {
   const sampleYear = (measure: (day: number) => number): Point[] =>
@@ -73,7 +73,9 @@ describe('scaling', () => {
       const names = createScaledBuild(path.resolve(import.meta.dirname, '../../..'), target, 1000).map(
         ({ name }) => name,
       );
-      expect(names).toEqual(expect.arrayContaining(['minSinceAcceptMs', 'passDurationMs', 'GARBAGE_RETENTION_MS']));
+      expect(names).toEqual(
+        expect.arrayContaining([...Object.keys(RULES), 'minSinceAcceptMs', 'passDurationMs', 'GARBAGE_RETENTION_MS']),
+      );
     } finally {
       rmSync(target, { recursive: true });
     }
