@@ -15,6 +15,8 @@ export const JOB_INTERVAL_DAYS = 5;
 
 const UNITS = { MINUTE_MS: 60_000, HOUR_MS: 3_600_000, DAY_MS: 86_400_000 };
 const STORAGE_STACK = /^src\/(storage|kv|model|node|documents|common\/(domain|pacing))\//;
+/** The workload stands for requests all day, so the drives must not spin down between its bursts. */
+const STANDBY = /standby/;
 /** Limits on a request, a connection or a clock error. Those still run in real time. */
 const REAL_TIME =
   /timeout|deadline|skew|jump|ahead|^(max_)?idle_?ms|^(confirmation|staging)_ttl|^(minute|hour|day)_ms/i;
@@ -78,7 +80,7 @@ export function scaleBundle(bundle: string, dayMs: number): { text: string; cons
   const constants: ScaledConstant[] = [];
   const sources = bundle.split(SOURCE_COMMENT).map((source) => {
     const file = source.slice('// '.length, source.indexOf('\n'));
-    if (!STORAGE_STACK.test(file)) return source;
+    if (!STORAGE_STACK.test(file) || STANDBY.test(file)) return source;
     return source.replace(CONSTANT, (whole, declaration: string, name: string, product: string) => {
       const from = evaluateProduct(product);
       const to = Math.min(from, scaleConstant(name, from, dayMs));
