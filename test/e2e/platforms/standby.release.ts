@@ -33,12 +33,14 @@ test(
     const four = ['a', 'b', 'c', 'd'].map((name) => createDrive(name));
     const branch = createDrive('branch', 'relatime');
     const pool = mount('pool', `mergerfs -o minfreespace=1M ${branch}`);
-    await Promise.all([expectStandby(one, one), expectStandby(four, four), expectStandby([pool], [branch])]);
+    const runs = [watchStandby(one, one), watchStandby(four, four), watchStandby([pool], [branch])];
+    expect((await Promise.all(runs)).flat()).toEqual([]);
   },
   50 * MINUTE_MS,
 );
 
-async function expectStandby(drives: readonly string[], mounts: readonly string[]): Promise<void> {
+/** Returns the minutes with device I/O. */
+async function watchStandby(drives: readonly string[], mounts: readonly string[]): Promise<object[]> {
   const port = await reservePortRange(3);
   const endpoint = `http://127.0.0.1:${port}`;
   const credentials = { accessKeyId: ROOT.id, secretAccessKey: ROOT.secret };
@@ -49,11 +51,14 @@ async function expectStandby(drives: readonly string[], mounts: readonly string[
   await sleep(10 * MINUTE_MS);
   // The server cannot flush a pool's drives, and this kernel may delay its writeback for longer than by default.
   for (const mount of mounts) if (!drives.includes(mount)) run(`sync -f ${mount}`);
-  const before = mounts.map(readDeviceStatistics);
+  const changes: object[] = [];
+  let before = mounts.map(readDeviceStatistics);
   for (let minute = 10; minute < 40; minute++) {
     await probe(server, endpoint);
     await sleep(MINUTE_MS);
-    expect([minute, mounts.map(readDeviceStatistics)]).toEqual([minute, before]);
+    const after = mounts.map(readDeviceStatistics);
+    if (after.join() !== before.join()) changes.push({ mounts, minute, before, after });
+    before = after;
   }
   for (const mount of mounts) run(`fsfreeze --freeze ${mount}`);
   const thawing = sleep(SPIN_UP_MS).then(() => mounts.map((mount) => run(`fsfreeze --unfreeze ${mount}`)));
@@ -61,6 +66,7 @@ async function expectStandby(drives: readonly string[], mounts: readonly string[
   expect(JSON.stringify(await server.readStatus())).not.toContain('Standby');
   expect(server.program.stderr).not.toMatch(/stalled|Node failed/);
   await server.stop('SIGTERM');
+  return changes;
 }
 
 function readDeviceStatistics(mount: string): string {
