@@ -625,7 +625,14 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     preferredIndex: orNull(fc.nat(8)),
     reopensFile: fc.boolean(),
   }),
-  'shard-read': fc.record({ kind: literal('shard-read'), epoch, key, bodyId, shardBytes: count }),
+  'shard-read': fc.record({
+    kind: literal('shard-read'),
+    epoch,
+    key,
+    bodyId,
+    shardBytes: count,
+    isProbe: fc.constant(true),
+  }),
   'chunk-fetch-reply': fc.record({
     kind: literal('chunk-fetch-reply'),
     size: u64,
