@@ -21,7 +21,8 @@ test('a single node stays within its budget for an idle minute', async () => {
   });
   const measure = async (cluster: ScaleCluster): Promise<typeof costs> => {
     cluster.startBackgroundWork();
-    await cluster.sim.clock.sleep(MINUTE_MS);
+    // The ballast is allocated in the second minute.
+    await cluster.sim.clock.sleep(3 * MINUTE_MS);
     costs = { timers: 0, fileCalls: 0 };
     await cluster.sim.clock.sleep(MINUTE_MS);
     return { ...costs };
@@ -30,8 +31,8 @@ test('a single node stays within its budget for an idle minute', async () => {
     wrapClock,
     wrapDisk: (disk) => watchDisk(disk, () => costs.fileCalls++),
   });
-  expect(timers).toBeLessThanOrEqual(122);
-  expect(fileCalls).toBeLessThanOrEqual(80);
+  expect(timers).toBeLessThanOrEqual(118);
+  expect(fileCalls).toBeLessThanOrEqual(60);
 });
 
 test.each([0, 3_300, 6_600])('a single node that has slept for 20 s and %i ms monitors its first peer', async (ms) => {
