@@ -258,10 +258,15 @@ describe('registers', () => {
     const first = store.scanTombstones(tokenRange(0xffffffffffff, 0xffffffffffff), null, 4);
     expect(first).toEqual({
       entries: [{ key: buildKeyAt(1), accepted: ballot(1), version: ballot(1) }],
+      promises: [],
       next: buildKeyAt(3),
     });
     const second = store.scanTombstones(tokenRange(0xffffffffffff, 0xffffffffffff), first.next, 4);
-    expect(second).toEqual({ entries: [{ key: buildKeyAt(4), accepted: ballot(4), version: ballot(4) }], next: null });
+    expect(second).toEqual({
+      entries: [{ key: buildKeyAt(4), accepted: ballot(4), version: ballot(4) }],
+      promises: [],
+      next: null,
+    });
   });
 
   test('drops a key only if its accepted ballot is unchanged', async () => {

@@ -13,6 +13,7 @@ test('reports the full duration of a process pause even if another event is hand
   const delaysMs: number[] = [];
   const membership = {
     isIdle: true,
+    isQuiet: () => false,
     nextTickMs: () => (membership.isIdle ? 500 : 100),
     clusterView: () => null,
     step: (event: MembershipEvent) => {
@@ -50,6 +51,7 @@ test('a node that has data sends its join request only after it has offered the 
     caller: { call },
     membership: { clusterView: () => null, step: () => effects },
     state: { layout: () => null },
+    getLogPosition: () => 0,
     isEmpty: () => false,
     prepareJoin: () => offer.promise,
   };
