@@ -100,7 +100,10 @@ export class ActionPacer {
 
   /** Resolves once no action is waiting for a slot. */
   async waitForRoom(): Promise<void> {
-    if (this.#waiters.length > 0) await new Promise<void>((resolve) => void this.#roomWaiters.push(resolve));
+    if (this.#waiters.length > 0)
+      await new Promise<void>((resolve) => {
+        this.#roomWaiters.push(resolve);
+      });
   }
 
   #getLimit(): number {

@@ -397,7 +397,10 @@ export class Supervisor implements EnrollingDrives {
   async #supervise(ports: PublicPorts): Promise<number> {
     this.#tick(ports);
     if (this.#isBusy || !this.#drives.every(({ isHealthy }) => isHealthy)) return TICK_MS;
-    await this.#scope.withTimeout(new Promise<void>((wake) => (this.#wake = wake)), HEALTHY_TICK_MS);
+    const woken = new Promise<void>((resolve) => {
+      this.#wake = resolve;
+    });
+    await this.#scope.withTimeout(woken, HEALTHY_TICK_MS);
     return 0;
   }
 

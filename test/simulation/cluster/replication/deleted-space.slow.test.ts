@@ -86,9 +86,9 @@ test('tombstone GC purges 5,000 keys per second', () => {
       await scenario.put(nodes[0], 'file', 'x');
       await scenario.sleep(100);
       const { accepted } = assertDefined(stores[0]?.getSummary(objectKey('file', KEY_BITS)), 'record');
-    // The register checker samples only the first keys, and would miss this one among the tombstones.
-    await scenario.remove(nodes[0], 'file');
-    await scenario.sleep(3_000);
+      // The register checker samples only the first keys, and would miss this one among the tombstones.
+      await scenario.remove(nodes[0], 'file');
+      await scenario.sleep(3_000);
       for (const store of stores)
         for (let n = 0; n < count; n++)
           void store.accept(objectKey(`${n}`, KEY_BITS), `${n}`, accepted, tombstone(accepted));
