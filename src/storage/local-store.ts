@@ -630,6 +630,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#state.scan(range, after, limit);
   }
 
+  get revision(): number {
+    return this.#state.revision;
+  }
+
   walkNames(...args: Parameters<RegisterStore['walkNames']>): ReturnType<RegisterStore['walkNames']> {
     return this.#state.walkNames(...args);
   }

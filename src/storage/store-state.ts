@@ -16,6 +16,7 @@ import type { MonotonicMs } from '../common/domain/instant.ts';
 import { ID_HEX_LENGTH, type BodyId, type NodeId } from '../common/domain/ids.ts';
 import { findLayoutRange } from '../common/domain/cluster/layout.ts';
 import { isLostRecord } from '../common/domain/registers/lost-record.ts';
+import { SYSTEM_PREFIX } from '../common/domain/registers/partition.ts';
 import { mayBeUndone } from '../common/domain/cluster/restore.ts';
 import { getKeyPosition, type ObjectKey, type TokenRange } from '../common/domain/cluster/ring-position.ts';
 import { ALL_RULES, type Rules } from '../common/domain/rules.ts';
@@ -104,6 +105,8 @@ export class StoreState {
   readonly #keyBits: number;
   readonly #rules: PinRules;
   readonly pinsMax: number;
+  /** See `LocalReplica.getRevision`. System records do not count, because every scan writes some. */
+  revision = 0;
   /** See `RegisterStore.setPinListener`. */
   onPin: (() => void) | null = null;
   /** Called after a body has got a file or a record, or has moved from the index to the staged bodies. */
@@ -660,6 +663,7 @@ export class StoreState {
     };
     const replaced = this.index.setAccepted(key, entry);
     this.debt.onEntryReplaced(previous, entry);
+    if (!record.name.startsWith(SYSTEM_PREFIX)) this.revision++;
     if (value.kind === 'tombstone' || value.isHidden === true) this.names.add(record.name, key, null);
     else if (!replaced.wasAccepted) this.names.add(record.name, key, objectKey(record.name, this.#keyBits));
     if (hasWork && !replaced.hadWork) this.work.add(record.name, key, objectKey(record.name, this.#keyBits));
@@ -720,7 +724,9 @@ export class StoreState {
   #removeEntry(key: ObjectKey): ReplacedEntry {
     // A restore would resurrect them, because the record that has replaced them is gone.
     this.#stagedBodies.dropPinnedRecords(key);
-    this.debt.onEntryRemoved(this.index.find(key));
+    const entry = this.index.find(key);
+    this.debt.onEntryRemoved(entry);
+    if (entry?.kind === 'object') this.revision++;
     const removed = this.index.remove(key);
     if (removed.hadWork) this.work.onWorkCleared();
     return removed;

@@ -32,6 +32,7 @@ export class MemoryReplica implements LocalReplica {
   entries: MemoryObjects['entries'];
   readonly #registers: MemoryObjects;
   readonly #nodeId: string;
+  #revision = 0;
 
   constructor(registers: MemoryObjects, nodeId = 'node') {
     this.entries = registers.entries;
@@ -59,6 +60,11 @@ export class MemoryReplica implements LocalReplica {
 
   scanNames(prefix: string, after: string | null, limit: number): LocalPage {
     return this.#list((name) => name.startsWith(prefix), after, limit);
+  }
+
+  /** Changes are not observed, so there may always be one. */
+  getRevision(): number {
+    return ++this.#revision;
   }
 
   load(name: string): Promise<LiveRecord | null> {

@@ -517,6 +517,7 @@ function createLazyReplica(node: () => DhtNode | null, startedNode: () => DhtNod
     scanWork: (after, limit) => node()?.localReplica.scanWork(after, limit) ?? emptyPage,
     subscribeToWork: (listener) => startedNode()?.localReplica.subscribeToWork(listener) ?? (() => undefined),
     scanNames: (prefix, after, limit) => node()?.localReplica.scanNames(prefix, after, limit) ?? emptyPage,
+    getRevision: () => startedNode()?.localReplica.getRevision() ?? 0,
     load: async (name) => (await node()?.localReplica.load(name)) ?? null,
     readRecords: (...args) =>
       assertDefined(startedNode(), 'node that listed records').localReplica.readRecords(...args),

@@ -65,6 +65,11 @@ export interface LocalReplica {
   /** Lists the records under a prefix, including hidden ones. Served from memory. */
   scanNames(prefix: string, after: string | null, limit: number): LocalPage;
   /**
+   * Returns a number that grows whenever `scanNames` may list something else, apart from system records. It is not
+   * comparable across restarts.
+   */
+  getRevision(): number;
+  /**
    * Returns the local record, or null if there is none or it is a tombstone.
    *
    * @throws DhtError DHT_ERR_DATA_DAMAGED if the record is corrupt.

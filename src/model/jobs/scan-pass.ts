@@ -19,6 +19,7 @@ import type { Upload } from '../uploads/upload-records.ts';
 import type { Uploads } from '../uploads/uploads.ts';
 import { readUploads, type KeyContents } from './bucket-contents.ts';
 import { classifyBucketId, type BucketDirectory, type BucketSummary, type ListedBucket } from './bucket-directory.ts';
+import type { FingerprintCache } from './fingerprint-cache.ts';
 import type { ScanJob } from './job-metrics.ts';
 import { CandidateFinder, type Candidate } from './lifecycle.ts';
 import { LocalSource, type Section } from './local-source.ts';
@@ -49,7 +50,7 @@ interface PhaseResult {
 }
 
 /** Any change to a bucket's settings replaces its summary, and the cache of the summaries bounds this one. */
-export type ScanResults = WeakMap<BucketSummary, Partial<Record<ScanPosition['phase'], PhaseResult>>>;
+type ScanResults = WeakMap<BucketSummary, Partial<Record<ScanPosition['phase'], PhaseResult>>>;
 
 interface PlannedSection extends Section {
   /** Set if the last result still holds, so that the section is not read. */
@@ -63,6 +64,7 @@ interface PlannedBucket extends ListedBucket {
 
 export interface ScanPassOptions {
   readonly results: ScanResults;
+  readonly fingerprints: FingerprintCache;
   readonly throttle: Throttle;
   readonly credit: ReadCredit;
   readonly saveIntervalMs: number;
@@ -131,6 +133,11 @@ export class ScanPass {
     return (this.#counts?.ownership ?? ownership)?.spans ?? [];
   }
 
+  /** Returns null once the count is incomplete, because the spans can then change during a listing. */
+  #getRevision(): string | null {
+    return this.#counts && JSON.stringify([this.#deps.localReplica.getRevision(), this.#counts.ownership]);
+  }
+
   /** Decides for all remaining buckets what to read, because their records are interleaved in the log. */
   async #plan(source: LocalSource): Promise<PlannedBucket[]> {
     const buckets: PlannedBucket[] = [];
@@ -151,7 +158,11 @@ export class ScanPass {
     const starts: Section[] = start.phase === 'keys' ? [start, { ...start, phase: 'uploads', after: null }] : [start];
     const sections: PlannedSection[] = [];
     for (const section of starts) {
-      const fingerprint = await source.computeFingerprint(section);
+      const fingerprint = await this.#options.fingerprints.get(
+        section,
+        () => this.#getRevision(),
+        () => source.computeFingerprint(section),
+      );
       // Most buckets are small, so a node of a large cluster has no records of them and need not read their settings.
       if (fingerprint === null || scope.isStopped) continue;
       const bucket = await directory.describe(listed);

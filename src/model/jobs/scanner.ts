@@ -1,7 +1,8 @@
 /** Schedules the scans of this node's token ranges, resumes one after a restart, and reports the usage it counts. */
 import { elapsedMs } from '../../common/domain/instant.ts';
+import { FingerprintCache } from './fingerprint-cache.ts';
 import type { JobsOptions } from './jobs-options.ts';
-import { ScanPass, type ScanPassDeps, type ScanResults } from './scan-pass.ts';
+import { ScanPass, type ScanPassDeps, type ScanPassOptions } from './scan-pass.ts';
 import { loadScanState, saveScanState, type ScanCounts, type ScanCursor, type ScanState } from './scan-state.ts';
 import { createThrottle, ReadCredit, UNTHROTTLED } from './throttle.ts';
 import type { UsageReports } from './usage-reports.ts';
@@ -23,7 +24,10 @@ const CLOCK_CHECK_INTERVAL_MS = 10_000;
 export class Scanner {
   readonly #deps: ScannerDeps;
   readonly #options: JobsOptions;
-  readonly #results: ScanResults = new WeakMap();
+  readonly #caches: Pick<ScanPassOptions, 'results' | 'fingerprints'> = {
+    results: new WeakMap(),
+    fingerprints: new FingerprintCache(),
+  };
   readonly #credit = new ReadCredit();
   #finishedMs: number | null = null;
 
@@ -87,7 +91,7 @@ export class Scanner {
   async runOnce(): Promise<void> {
     const state = this.#createState();
     const options = {
-      results: this.#results,
+      ...this.#caches,
       throttle: UNTHROTTLED,
       credit: new ReadCredit(),
       saveIntervalMs: Infinity,
@@ -110,7 +114,7 @@ export class Scanner {
   async #scan(state: ScanState): Promise<boolean> {
     const { scope, metrics, reports } = this.#deps;
     const throttle = createThrottle(scope, THROTTLE_RECORDS, THROTTLE_PAUSE_MS);
-    const options = { ...this.#options, results: this.#results, throttle, credit: this.#credit };
+    const options = { ...this.#options, ...this.#caches, throttle, credit: this.#credit };
     const pass = new ScanPass(this.#deps, options, state);
     let counts: ScanCounts | null | undefined;
     while (counts === undefined && !scope.isStopped)

@@ -30,7 +30,10 @@ import type { NamedEntry } from '../../storage/register-store.ts';
 import { isUnreadable } from '../../storage/unreadable.ts';
 
 export interface NodeReplicaDeps {
-  readonly store: Pick<LocalStore, 'scanWork' | 'subscribeToWork' | 'walkNames' | 'getSummary' | 'load' | 'bulkReader'>;
+  readonly store: Pick<
+    LocalStore,
+    'scanWork' | 'subscribeToWork' | 'walkNames' | 'getSummary' | 'load' | 'bulkReader' | 'revision'
+  >;
   /** Returns null before the node has joined a cluster, and after it has terminated. */
   readonly getView: () => ClusterView | null;
   readonly disk: Disk;
@@ -90,6 +93,10 @@ export class NodeReplica implements LocalReplica {
     };
     const walk = { prefix, from, until: null, budget: limit, includesHidden: true, onSkip: () => undefined, visit };
     return this.#scan(() => ({ entries, next: this.#deps.store.walkNames(walk).stoppedAt }));
+  }
+
+  getRevision(): number {
+    return this.#deps.store.revision;
   }
 
   async load(name: string): Promise<LiveRecord | null> {

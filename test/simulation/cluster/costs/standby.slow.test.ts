@@ -1,5 +1,5 @@
 /** An idle host leaves its drives alone between maintenance windows. Source: protocol#standby. */
-import { expect, test } from '@jest/globals';
+import { expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
 import type { WallMs } from '../../../../src/common/domain/instant.ts';
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
@@ -193,6 +193,25 @@ test(
       const usage = await jobs.getUsage(await buckets.get(BUCKET));
       expect(usage?.objects).toBe(90);
       expect(usage?.countedMs).toBeGreaterThan(host.wallClock.wallNow() - 4 * HOUR_MS);
+    }),
+  TIMEOUT_MS,
+);
+
+test.each([1, 4])(
+  'the scans of %i drives walk the index only after a write',
+  (count) =>
+    simulate(count, async (host) => {
+      const scan = async (): Promise<number | undefined> => {
+        const { jobs, buckets } = host.admit();
+        await host.clock.sleep(5 * MINUTE_MS);
+        return (await jobs.getUsage(await buckets.get(BUCKET)))?.objects;
+      };
+      expect(await scan()).toBe(100);
+      const walks = host.nodes.map(({ localReplica }) => jest.spyOn(localReplica, 'scanNames'));
+      expect(await scan()).toBe(100);
+      expect(walks.flatMap(({ mock }) => mock.calls)).toEqual([]);
+      await host.put('new', 'small');
+      expect(await scan()).toBe(101);
     }),
   TIMEOUT_MS,
 );
