@@ -1,33 +1,25 @@
 import type { Labels } from '../../common/ports/meter.ts';
+import { formatLabels } from './text-format.ts';
 
 /**
  * Merges the metrics of several processes, adding each source's labels to its series. The text format requires all
  * lines of a metric family to be adjacent. Source: [Prometheus] "Exposition formats".
  */
 export function mergeExpositions(sources: readonly { readonly text: string; readonly labels: Labels }[]): string {
-  const families = new Map<string, { readonly comments: Set<string>; readonly samples: string[] }>();
+  const families = new Map<string, string>();
   for (const { text, labels } of sources) {
-    const added = Object.entries(labels).map(([name, value]) => `${name}="${escapeLabel(value)}"`);
-    for (const block of text.split(/^(?=# HELP )/m).filter((part) => part !== '')) {
-      const name = block.split(' ', 3)[2] ?? '';
-      const family = families.get(name) ?? { comments: new Set(), samples: [] };
-      families.set(name, family);
-      for (const line of block.split('\n')) {
-        if (line.startsWith('#')) family.comments.add(line);
-        else if (line !== '') family.samples.push(addLabels(line, added.join(',')));
-      }
+    for (const block of addLabels(`\n${text}`, formatLabels(labels)).split('\n# HELP ').slice(1)) {
+      const name = block.slice(0, block.indexOf(' '));
+      const comments = /^[^\n]*(?:\n#[^\n]*)*/.exec(block)?.[0] ?? '';
+      families.set(name, (families.get(name) ?? `# HELP ${comments}`) + block.slice(comments.length).trimEnd());
     }
   }
-  return [...families.values()].flatMap(({ comments, samples }) => [...comments, ...samples, '']).join('\n');
+  return Array.from(families.values(), (family) => `${family}\n`).join('\n');
 }
 
-function addLabels(sample: string, labels: string): string {
-  if (labels === '') return sample;
-  return sample.replace(/\{\}?| /, (start) =>
-    start === '{' ? `{${labels},` : `{${labels}}${start === ' ' ? ' ' : ''}`,
-  );
-}
-
-function escapeLabel(value: string): string {
-  return value.replaceAll(/[\\"]/g, '\\$&').replaceAll('\n', '\\n');
+/** Works on the whole text, because a drive has thousands of samples. */
+function addLabels(text: string, labels: string): string {
+  if (labels === '') return text;
+  const literal = labels.split('$').join('$$');
+  return text.replaceAll(/\n[\w:]+\{(?!\})/g, `$&${literal},`).replaceAll(/(\n[\w:]+)(?:\{\})? /g, `$1{${literal}} `);
 }

@@ -2,16 +2,17 @@
  * Implements the Meter interface with prom-client. Each node has its own registry, so tests can run several nodes in
  * one process. Declared label sets are initialized to zero, because `rate()` misses the first event of a new series.
  *
- * Counters and histograms accumulate in plain numbers and are copied to prom-client at scrape time, which avoids
- * validating and hashing labels on every event.
+ * Counters and histograms accumulate in plain numbers, which avoids validating and hashing labels on every event. A
+ * scrape formats only the series that have changed, because formatting all would dominate an idle node's CPU time.
  *
  * Two groups of default metrics are excluded: the nodejs_active_*_total gauges, which are misnamed as counters, and the
  * event loop delay distribution, which wakes an idle process 100 times per second. Source: [Prometheus] "Writing client
  * libraries".
  */
 import * as prom from 'prom-client';
-import type { Counter, Gauge, Histogram, Meter, MetricOptions } from '../../common/ports/meter.ts';
+import type { Counter, Gauge, Histogram, Labels, Meter, MetricOptions } from '../../common/ports/meter.ts';
 import { Series } from './series.ts';
+import { formatLabels, formatSample } from './text-format.ts';
 
 const EXCLUDED_METRICS = [
   ...['resources', 'handles', 'requests'].map((suffix) => `nodejs_active_${suffix}_total`),
@@ -27,9 +28,23 @@ export interface PromMeterOptions {
   readonly nodeVersion: string;
 }
 
+interface CounterSeries {
+  readonly labels: Labels;
+  sum: number;
+  /** The formatted samples, or null if they have changed since the last scrape. */
+  text: string | null;
+}
+
+interface HistogramSeries extends CounterSeries {
+  /** Per bucket, not cumulative. The last has no upper bound. */
+  readonly counts: Float64Array;
+}
+
 export class PromMeter implements Meter {
   readonly #registry = new prom.Registry();
   readonly #scrapeCallbacks: (() => void)[] = [];
+  /** By metric name. prom-client formats only the comments of these metrics. */
+  readonly #formatters = new Map<string, () => string[]>();
 
   constructor(options: PromMeterOptions) {
     prom.collectDefaultMetrics({ register: this.#registry, eventLoopMonitoringPrecision: HOUR_MS });
@@ -47,29 +62,32 @@ export class PromMeter implements Meter {
     return this.#registry.contentType;
   }
 
-  text(): Promise<string> {
+  async text(): Promise<string> {
     for (const refresh of this.#scrapeCallbacks) refresh();
-    return this.#registry.metrics();
+    const families = this.#registry.getMetricsAsArray().map(async ({ name }) => {
+      const samples = this.#formatters.get(name)?.() ?? [];
+      return [await this.#registry.getSingleMetricAsString(name), ...samples, ''].join('\n');
+    });
+    return (await Promise.all(families)).join('\n');
   }
 
   counter(options: MetricOptions): Counter {
-    const series = new Series(options, (labels) => ({ labels, total: 0 }));
-    new prom.Counter({
-      ...this.#toPromConfig(options),
-      collect() {
-        this.reset();
-        for (const { labels, total } of series.all()) this.inc(labels, total);
-      },
-    });
+    const series = new Series<CounterSeries>(options, (labels) => ({ labels, sum: 0, text: null }));
+    this.#register(options, 'counter', series, ({ labels, sum }) =>
+      formatSample(options.name, formatLabels(labels), sum),
+    );
     return {
       add: (amount, labels) => {
-        series.getOrCreate(labels).total += amount;
+        const entry = series.getOrCreate(labels);
+        entry.sum += amount;
+        entry.text = null;
       },
     };
   }
 
   gauge(options: MetricOptions): Gauge {
-    const gauge = new prom.Gauge(this.#toPromConfig(options));
+    const { name, help, labelNames = [] } = options;
+    const gauge = new prom.Gauge({ name, help, labelNames, registers: [this.#registry] });
     for (const labels of options.initial ?? []) gauge.set(labels, 0);
     return {
       set: (value, labels) => (labels === undefined ? gauge.set(value) : gauge.set(labels, value)),
@@ -80,25 +98,14 @@ export class PromMeter implements Meter {
   }
 
   histogram(options: MetricOptions & { readonly buckets: readonly number[] }): Histogram {
-    const { name, help, buckets } = options;
-    const series = new Series(options, (labels) => ({ labels, sum: 0, counts: new Float64Array(buckets.length + 1) }));
-    const values = (): readonly object[] =>
-      series.all().flatMap(({ labels, sum, counts }) => {
-        let count = 0;
-        const cumulative = Array.from(counts, (bucketCount, i) => ({
-          metricName: `${name}_bucket`,
-          labels: { le: buckets[i] ?? '+Inf', ...labels },
-          value: (count += bucketCount),
-        }));
-        return [
-          ...cumulative,
-          { metricName: `${name}_sum`, labels, value: sum },
-          { metricName: `${name}_count`, labels, value: count },
-        ];
-      });
-    // prom-client's Histogram accepts only individual observations. The registry needs only `name` and `get`.
-    const metric = { name, get: () => ({ name, help, type: 'histogram', values: values() }) };
-    this.#registry.registerMetric(metric as unknown as prom.Histogram);
+    const { name, buckets } = options;
+    const series = new Series<HistogramSeries>(options, (labels) => ({
+      labels,
+      sum: 0,
+      text: null,
+      counts: new Float64Array(buckets.length + 1),
+    }));
+    this.#register(options, 'histogram', series, (entry) => formatHistogram(name, buckets, entry));
     return {
       observe: (value, labels) => {
         const entry = series.getOrCreate(labels);
@@ -106,6 +113,7 @@ export class PromMeter implements Meter {
         while (bucket < buckets.length && value > (buckets[bucket] as number)) bucket++;
         entry.counts[bucket] = (entry.counts[bucket] as number) + 1;
         entry.sum += value;
+        entry.text = null;
       },
     };
   }
@@ -114,12 +122,26 @@ export class PromMeter implements Meter {
     this.#scrapeCallbacks.push(refresh);
   }
 
-  #toPromConfig({ name, help, labelNames }: MetricOptions): {
-    name: string;
-    help: string;
-    labelNames: string[];
-    registers: prom.Registry[];
-  } {
-    return { name, help, labelNames: [...(labelNames ?? [])], registers: [this.#registry] };
+  #register<T extends CounterSeries>(
+    { name, help }: MetricOptions,
+    type: 'counter' | 'histogram',
+    series: Series<T>,
+    format: (entry: T) => string,
+  ): void {
+    // The registry needs only `name` and `get`.
+    const metric = { name, get: () => ({ name, help, type, values: [] }) };
+    this.#registry.registerMetric(metric as unknown as prom.Metric);
+    this.#formatters.set(name, () => series.all().map((entry) => (entry.text ??= format(entry))));
   }
+}
+
+function formatHistogram(name: string, buckets: readonly number[], entry: HistogramSeries): string {
+  const { sum, counts } = entry;
+  const labels = formatLabels(entry.labels);
+  const suffix = labels === '' ? '' : `,${labels}`;
+  let count = 0;
+  const lines = Array.from(counts, (bucketCount, i) =>
+    formatSample(`${name}_bucket`, `le="${buckets[i] ?? '+Inf'}"${suffix}`, (count += bucketCount)),
+  );
+  return [...lines, formatSample(`${name}_sum`, labels, sum), formatSample(`${name}_count`, labels, count)].join('\n');
 }
