@@ -101,15 +101,31 @@ export class KeyChecker {
     if ((isBuiltIn(bucket) ? write.parent?.value.bucket : bucket)?.id !== this.#bucketId) return null;
     const { versions } = this.#state;
     const isMarkerAdded = current?.seq === write.seq;
-    const deleted = versions.findIndex(({ seq }) => pending.some(({ row }) => row.id === toVersionRow(seq).id));
+    const deleted = versions.findIndex((version) => isRowChanged(write, version));
     const index = isMarkerAdded ? 0 : Math.max(deleted, 0);
     const victim = versions[index];
     if (victim === undefined) this.#fail('I27', `a job committed ${write.seq} to a key without versions`);
-    this.#requireRule(write, (rule) => isVersionDue(rule, versions, index, write));
-    if (!isMarkerAdded && isLocked(victim, write.proposedMs, false))
-      this.#fail('I28', `a lifecycle rule destroyed ${formatVersion(victim)}`);
+    this.#requireExpired(write, victim);
+    if (index > 0) this.#replayBatch(write, versions.slice(index + 1));
     if (index === 0 && victim.label !== null) return { kind: 'delete', condition: null };
     return { kind: 'delete-version', versionId: victim.id, bypassesGovernance: false };
+  }
+
+  /** Removes the older versions that expired in the same commit. They have no events of their own. */
+  #replayBatch(write: Write<Head>, older: readonly ReferenceVersion[]): void {
+    const victims = older.filter((version) => isRowChanged(write, version));
+    for (const victim of victims) this.#requireExpired(write, victim);
+    const settings = this.#settings.find(({ seq }) => seq === write.value.bucket.generation);
+    if (victims.length > 0 && settings?.value.subscriptions.some(({ kind }) => kind === 'events'))
+      this.#fail('I29', `${write.seq} deleted several versions with one event`);
+    this.#state = { ...this.#state, versions: this.#state.versions.filter((version) => !victims.includes(version)) };
+  }
+
+  #requireExpired(write: Write<Head>, victim: ReferenceVersion): void {
+    const { versions } = this.#state;
+    this.#requireRule(write, (rule) => isVersionDue(rule, versions, versions.indexOf(victim), write));
+    if (write.value.current?.seq !== write.seq && isLocked(victim, write.proposedMs, false))
+      this.#fail('I28', `a lifecycle rule destroyed ${formatVersion(victim)}`);
   }
 
   /** The rule must have been in force at some time since the head that the job replaced. */
@@ -232,6 +248,10 @@ function selectWindow<T>(
     const next = items[i + 1];
     return getWrite(item).proposedTick <= toTick && (next === undefined || getWrite(next).chosenTick >= fromTick);
   });
+}
+
+function isRowChanged({ value }: Write<Head>, { seq }: ReferenceVersion): boolean {
+  return value.pending.some(({ row }) => row.id === toVersionRow(seq).id);
 }
 
 function isVersionDue(rule: LifecycleRule, versions: KeyState['versions'], index: number, write: Write<Head>): boolean {
