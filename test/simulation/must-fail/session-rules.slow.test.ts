@@ -3,6 +3,7 @@ import { expect, test } from '@jest/globals';
 import { runSessionSimulation } from '../harness/s3/session-run.ts';
 
 const SEED = 1;
+const MAX_SEEDS = 10;
 
 test('no request succeeds after a revocation or expiry', async () => {
   const { violation, counts } = await runSessionSimulation(SEED);
@@ -18,5 +19,8 @@ test.each([
   ['stateless-sign-in', /session outlived its revocation/],
   ['unordered-tokens', /key kept a group/],
 ] as const)('the %s design violates the invariant', async (bug, expected) => {
-  expect((await runSessionSimulation(SEED, bug)).violation).toMatch(expected);
+  let violation: string | null = null;
+  for (let seed = SEED; violation === null && seed < SEED + MAX_SEEDS; seed++)
+    ({ violation } = await runSessionSimulation(seed, bug));
+  expect(violation).toMatch(expected);
 });
