@@ -7,10 +7,10 @@ const MAX_SEEDS = 200;
 const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = {
   acceptNeedsBody: 4,
   unlinkAfterAccept: 177,
-  repairRespectsPromise: 10,
-  purgeRequiresAllReplicas: 34,
+  repairRespectsPromise: 12,
+  purgeRequiresAllReplicas: 53,
   purgeRechecksTombstone: 35,
-  purgeReconcilesReplicas: 33,
+  purgeReconcilesReplicas: 35,
   emptyDiskGetsNewId: 10,
 };
 
