@@ -2,6 +2,8 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const STORE = ['test/unit/storage/bodies/body-inventory.test.ts'];
+const HANDLERS = ['test/unit/kv/bodies/unconfirmed-bodies.test.ts'];
+const CATCH_UP = ['test/unit/kv/repair/shard-catch-up.test.ts'];
 const CLUSTER = ['test/simulation/must-fail/inventory-rules.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -29,6 +31,26 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/kv/replication/replica.ts', CLUSTER, [
     ['ACCEPT trusts the log', 'this.#confirmBody(request.name, body.bodyId)', 'null'],
+  ]),
+  ...createMutants('src/kv/replication/replica.ts', HANDLERS, [
+    ['PREPARE trusts the log', 'this.#confirmBody(request.name, codedBodyId)', 'null'],
+  ]),
+  ...createMutants('src/kv/bodies/upload-sessions.ts', HANDLERS, [
+    ['a small shard trusts the log', 'await store.confirmBody(key, bodyId);', ''],
+    ['an upload trusts the log', 'store.confirmBody(session.key, bodyId)', 'null'],
+  ]),
+  ...createMutants('src/kv/bodies/body-handover.ts', HANDLERS, [
+    ['a handover trusts the log', 'await store.confirmBody(key, bodyId);', ''],
+  ]),
+  ...createMutants('src/kv/bodies/lost-bodies.ts', HANDLERS, [
+    ['a body report trusts the log', 'await store.confirmBody(key, bodyId)', 'void [key, bodyId]'],
+  ]),
+  ...createMutants('src/kv/repair/snapshot-shards.ts', HANDLERS, [
+    ['a snapshot source trusts the log', 'await store.confirmBody(key, bodyId);', ''],
+  ]),
+  ...createMutants('src/kv/repair/shard-catch-up.ts', CATCH_UP, [
+    ['catch-up trusts the log', 'await confirmAcceptedBodies(this.#deps.store, entries);', ''],
+    ['the pin of a write-back trusts the log', 'await store.confirmBody(key, body.bodyId);', ''],
   ]),
   ...createMutants('src/kv/repair/range-sync.ts', CLUSTER, [
     ['repair trusts the log', 'store.confirmBody(key, body.bodyId)', 'null'],

@@ -4,10 +4,13 @@ import { BODY_LIMITS } from '../../../src/common/domain/bodies/body-limits.ts';
 import type { BodyId } from '../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { LiveRecord } from '../../../src/common/domain/registers/stored-object.ts';
+import { getBodyPath } from '../../../src/storage/bodies/body-format.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import type { BodyCheck, RegisterStore } from '../../../src/storage/register-store.ts';
 import { computeReferenceShard } from '../../support/reference-shards.ts';
-import { ballot, buildLiveRecord, makeSingleNodeLayout } from './store-fixture.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
+import { ballot, buildLiveRecord, DIRECTORY, makeSingleNodeLayout, openStore } from './store-fixture.ts';
+import { createTestClock } from './test-disk.ts';
 
 export const CHUNK_BYTES = 16;
 export const SHARD_OPTIONS = { bodies: { ...BODY_LIMITS, inlineBytesMax: 8, chunkBytes: CHUNK_BYTES } };
@@ -57,4 +60,14 @@ export async function stageShard(
 export async function putShard(store: RegisterStore, key: ObjectKey, bodyId: BodyId, hlc: number): Promise<void> {
   await stageShard(store, key, bodyId);
   await store.accept(key, key, ballot(hlc), buildCodedRecord(hlc, bodyId));
+}
+
+/** Restarts the store without the body's file. The inventory never finds that out, because its clock stands still. */
+export async function restartWithoutFile(store: LocalStore, disk: SimDisk, bodyId: BodyId): Promise<LocalStore> {
+  await store.close();
+  disk.loseFile(getBodyPath(DIRECTORY, bodyId));
+  const bodies = { ...SHARD_OPTIONS.bodies, inventoryPauseMs: 1 };
+  const outcome = await openStore(disk.boot(), { bodies }, { clock: createTestClock(), onCorruption: () => undefined });
+  if (outcome.kind !== 'opened') throw new Error(outcome.kind);
+  return outcome.store;
 }

@@ -11,7 +11,13 @@ import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { MergedEntry } from '../../../../src/kv/repair/range-sync.ts';
 import { needsShards, ShardCatchUp, type ShardCatchUpDeps } from '../../../../src/kv/repair/shard-catch-up.ts';
 import { buildLayout, buildMember } from '../../../support/builders.ts';
-import { assignSlot, buildCodedRecord, SHARD_OPTIONS, stageShard } from '../../storage/shard-fixture.ts';
+import {
+  assignSlot,
+  buildCodedRecord,
+  restartWithoutFile,
+  SHARD_OPTIONS,
+  stageShard,
+} from '../../storage/shard-fixture.ts';
 import { ballot, bodyId, node, openStoreOrThrow } from '../../storage/store-fixture.ts';
 import { createTestDisk } from '../../storage/test-disk.ts';
 
@@ -45,11 +51,13 @@ function buildMovingLayout(lost?: NodeId): Layout {
 }
 
 /** The store has accepted the record. Unless a test says otherwise, write-backs fail and no peer replies. */
-async function createCatchUp({ hasShard = true, next = [1, 2, 4] } = {}) {
-  const store = await openStoreOrThrow(createTestDisk('catch-up').boot(), SHARD_OPTIONS);
+async function createCatchUp({ hasShard = true, losesFile = false, next = [1, 2, 4] } = {}) {
+  const disk = createTestDisk('catch-up');
+  let store = await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);
   await assignSlot(store);
   if (hasShard) await stageShard(store, KEY, ID);
   await store.accept(KEY, NAME, ballot(1), RECORD);
+  if (losesFile) store = await restartWithoutFile(store, disk, ID);
   const layout = {
     ...buildMovingLayout(),
     ranges: [{ ...buildSets(next), replicaStartEpochs: new Map() } as LayoutRange],
@@ -93,6 +101,11 @@ describe('a key', () => {
     expect([await catchUp.confirm([entry], SOURCES), settle.mock.calls]).toEqual([false, [[NAME, entry.promised]]]);
   });
 
+  test('has not caught up if its shard has vanished before the start (R17)', async () => {
+    const { catchUp } = await createCatchUp({ losesFile: true });
+    expect(await catchUp.confirm([ENTRY], SOURCES)).toBe(false);
+  });
+
   test('with only a promise waits for the sources, which may have a pin', async () => {
     const { catchUp } = await createCatchUp();
     const entry = { ...ENTRY, key: objectKey('other', 48), accepted: ZERO_BALLOT };
@@ -111,6 +124,12 @@ describe('a write-back', () => {
   test('counts only in the epoch of the rebalance', async () => {
     const { catchUp, settle } = await createCatchUp();
     settle.mockResolvedValue({ ...CHOSEN, ballot: ballot(5, EPOCH + 1) });
+    expect(await catchUp.writeBack(NAME, ZERO_BALLOT)).toBe(false);
+  });
+
+  test('does not count a shard that has vanished before the start (R17)', async () => {
+    const { catchUp, settle } = await createCatchUp({ losesFile: true });
+    settle.mockResolvedValue(CHOSEN);
     expect(await catchUp.writeBack(NAME, ZERO_BALLOT)).toBe(false);
   });
 

@@ -1,0 +1,124 @@
+/** R17: no handler vouches for a shard whose file has vanished before the start, although the log still names it. */
+import { expect, test } from '@jest/globals';
+import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
+import type { PeerIdentity } from '../../../../src/common/domain/cluster/peer-identity.ts';
+import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
+import { deriveLinkId } from '../../../../src/common/domain/ids.ts';
+import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
+import { BodyHandover } from '../../../../src/kv/bodies/body-handover.ts';
+import { BodyDownloads } from '../../../../src/kv/bodies/download.ts';
+import { LostBodies } from '../../../../src/kv/bodies/lost-bodies.ts';
+import { LostItems } from '../../../../src/common/domain/status/lost-items.ts';
+import { PartialCopies } from '../../../../src/kv/bodies/partial-copies.ts';
+import { UploadSessions } from '../../../../src/kv/bodies/upload-sessions.ts';
+import { SnapshotSource } from '../../../../src/kv/repair/snapshot-shards.ts';
+import { Replica } from '../../../../src/kv/replication/replica.ts';
+import { StoreOperationMetrics } from '../../../../src/storage/store-operations.ts';
+import { SIM_METER } from '../../../simulation/harness/sim-meter.ts';
+import { createStreamOptions, FakeViews } from '../../../support/replica-cluster.ts';
+import {
+  assignSlot,
+  buildCodedRecord,
+  CONTENT,
+  getShard,
+  restartWithoutFile,
+  SHARD_BYTES,
+  SHARD_OPTIONS,
+  SLOT,
+  stageShard,
+} from '../../storage/shard-fixture.ts';
+import { ballot, bodyId, node, openStoreOrThrow } from '../../storage/store-fixture.ts';
+import { createTestClock, createTestDisk } from '../../storage/test-disk.ts';
+
+const [NAME, ID] = ['x', bodyId(1)];
+const KEY = objectKey(NAME, 48);
+const BODY_REF = { key: KEY, bodyId: ID };
+const SHARD = { ...CONTENT, name: NAME, bodyId: ID, shard: { dataShards: 2, index: SLOT } };
+const ROUND = { epoch: 1, name: NAME, ballot: ballot(2 ** 50), origin: 'client' } as const;
+const OPTIONS = {
+  ...SHARD_OPTIONS.bodies,
+  ...createStreamOptions(SHARD_OPTIONS.bodies),
+  downloadsMax: 1,
+  maxQueuedDownloads: 1,
+  sessionsMax: 1,
+  contendedIdleTimeoutMs: 1,
+  bodyFetchTimeoutMs: 1,
+  bodyHedgeDelayMs: 1,
+  pendingDownloads: { tasksMax: 1, waitMs: 1 },
+  hotKeys: { entriesPerKeyMax: 1, totalEntriesMax: 1 },
+};
+
+const ignore = (): void => undefined;
+
+/** No peer replies. */
+async function restartNode({ hasLink = false } = {}) {
+  const disk = createTestDisk('unconfirmed');
+  const previous = await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);
+  await assignSlot(previous);
+  await stageShard(previous, KEY, ID);
+  await previous.accept(KEY, NAME, ballot(1), buildCodedRecord(1, ID));
+  if (hasLink) await previous.linkBody(objectKey('copy', 48), KEY, ID, deriveLinkId(ID, bodyId(2)));
+  const store = await restartWithoutFile(previous, disk, ID);
+  const clock = createTestClock();
+  const deps = {
+    store,
+    clock,
+    rules: ALL_RULES,
+    sleeper: new Sleeper(clock),
+    views: new FakeViews(store.nodeId, assertDefined(store.layout(), 'layout')),
+    caller: { call: () => Promise.resolve({ kind: 'not-sent', detail: 'no network' } as const) },
+    throttle: () => Promise.resolve(),
+  };
+  const downloads = new BodyDownloads({ ...deps, onBytes: ignore }, OPTIONS);
+  const partialCopies = new PartialCopies(deps, OPTIONS);
+  const lostBodies = new LostBodies({ ...deps, downloads, partialCopies, lostItems: new LostItems() });
+  const uploadSessions = new UploadSessions({ ...deps, lostBodies }, OPTIONS);
+  return { ...deps, downloads, partialCopies, lostBodies, uploadSessions };
+}
+
+test('PREPARE promises without the shard', async () => {
+  const deps = await restartNode();
+  const operations = new StoreOperationMetrics(SIM_METER, deps.clock);
+  const replica = new Replica({ ...deps, operations, onMissingBody: ignore, onSuspectCopy: ignore }, OPTIONS);
+  const reply = await replica.prepare({ kind: 'prepare', ...ROUND, staged: null, body: null, codedBodyId: ID }, 1);
+  expect(reply).toMatchObject({ state: 'promised', isStaged: false });
+});
+
+test('a small shard is written again', async () => {
+  const { store, uploadSessions } = await restartNode();
+  const body = getShard().subarray(0, 10);
+  await uploadSessions.storeShard({ kind: 'prepare-shard', ...ROUND, ...SHARD, size: 2 * body.length, body });
+  expect(store.confirmBody(KEY, ID)).toBeNull();
+  expect(store.hasBody(KEY, ID)).toBe(true);
+});
+
+test('a retried upload is written again', async () => {
+  const { store, uploadSessions } = await restartNode();
+  for (let offset = 0; offset < SHARD_BYTES; offset += OPTIONS.chunkBytes) {
+    const body = getShard().subarray(offset, offset + OPTIONS.chunkBytes);
+    await uploadSessions.stage({ kind: 'stage', name: NAME, bodyId: ID, offset, body });
+  }
+  expect(await uploadSessions.stageEnd({ kind: 'shard-end', ...SHARD })).toMatchObject({ state: 'stored' });
+  expect((await store.readBody(KEY, ID, 0, SHARD_BYTES))?.bytes).toEqual(getShard());
+});
+
+test('a handover does not release the copy of its sender', async () => {
+  const handover = new BodyHandover(await restartNode());
+  const sender = { nodeId: node(2), advertise: '' } as PeerIdentity;
+  const reply = await handover.handle(sender, { kind: 'body-handover', epoch: 1, ...BODY_REF });
+  expect(reply).toMatchObject({ isDone: false });
+});
+
+test('the body is reported as damaged', async () => {
+  const { lostBodies } = await restartNode();
+  const { reports } = await lostBodies.handle({ kind: 'body-states', entries: [BODY_REF] });
+  expect(reports).toMatchObject([{ state: 'damaged' }]);
+});
+
+test('a restore recovers the shard from another link', async () => {
+  const deps = await restartNode({ hasLink: true });
+  const source = new SnapshotSource({ ...deps, source: { serveRecords: () => Promise.reject(new Error('unused')) } });
+  const reply = await source.serveShard({ kind: 'restore-shard', ...BODY_REF, ...CONTENT, dataShards: 2 });
+  expect(reply).toMatchObject({ state: 'intact', isMisplaced: false });
+});
