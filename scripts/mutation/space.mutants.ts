@@ -88,6 +88,16 @@ export const MUTANTS: readonly Mutant[] = [
     [['pressure compacts only sparse segments', 'RECLAIM_LIVE_FRACTION = 0.97', 'RECLAIM_LIVE_FRACTION = 0.5']],
   ),
   ...createMutants(
+    'src/storage/store-recovery.ts',
+    ['test/unit/storage/log/shrink.test.ts'],
+    [['an upgrade forgets the deleted bytes', 'start?.hasDebtCounters === false', 'false']],
+  ),
+  ...createMutants(
+    'src/storage/log/log-maintenance.ts',
+    ['test/unit/storage/log/shrink.test.ts'],
+    [['churn shrinks the log after every burst', '!isChurning && ', '']],
+  ),
+  ...createMutants(
     'src/storage/log/compaction-debt.ts',
     [SHRINK],
     [
@@ -98,7 +108,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/storage/checkpoint/checkpoint-reader.ts',
     [SHRINK],
-    [['a restart forgets the deleted bytes', 'target?.state.debt.load(parsed.header.debt);', '']],
+    [['a restart forgets the deleted bytes', 'if (debt !== null) target?.state.debt.load(debt);', '']],
   ),
   ...createMutants(
     'src/storage/volume/space-guard.ts',

@@ -179,6 +179,8 @@ async function replayLog(
     const detail = `the segment containing referenced log position ${usage.danglingPosition} is missing`;
     return { kind: 'corrupt', file: options.directory, offset: usage.danglingPosition, detail };
   }
+  if (start?.hasDebtCounters === false)
+    state.debt.estimate(segments.bytes(end.position) - usage.total, state.index.registers);
   const checkpoint = start === null ? null : { position: start.position, bytes: start.bytes };
   const leftovers = [...recovered.orphanedFiles, ...unfinishedCheckpoints];
   return {

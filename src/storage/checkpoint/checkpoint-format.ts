@@ -4,7 +4,7 @@
  *
  *   file        = header (64) block*                    the last block has type `end`
  *   header      = magic 8 | crc 4 | version 4 | key bits 4 | log position 8 | sequence 8 | nodeId 16 | debt
- *   debt        = garbage bytes 6 | allowance bytes 6   see compaction-debt.ts; zeros up to release 0.5.0
+ *   debt        = (garbage bytes + 1) 6 | allowance bytes 6     see compaction-debt.ts; zeros if unknown
  *   block       = crc 4 | type 1 | payload length 4 | payload
  *
  *   records     = (type 1 | length 4 | log record)*     node state and the pins of shards, as log records
@@ -82,7 +82,8 @@ export interface CheckpointHeader {
   readonly position: number;
   readonly sequence: number;
   readonly nodeId: string;
-  readonly debt: DebtSnapshot;
+  /** Null up to release 0.5.0. */
+  readonly debt: DebtSnapshot | null;
 }
 
 export type CheckpointHeaderOutcome =
@@ -99,10 +100,7 @@ export function encodeCheckpointHeader(header: CheckpointHeader, salt: Buffer): 
   writer.u64(header.position);
   writer.u64(header.sequence);
   writer.hex(header.nodeId, 16);
-  const debt = Buffer.alloc(2 * DEBT_FIELD_BYTES);
-  debt.writeUIntBE(header.debt.garbageBytes, 0, DEBT_FIELD_BYTES);
-  debt.writeUIntBE(header.debt.allowanceBytes, DEBT_FIELD_BYTES, DEBT_FIELD_BYTES);
-  writer.raw(debt);
+  writer.raw(encodeDebt(header.debt));
   writer.patchU32(CRC_DATA_OFFSET - 4, crc32(writer.view(CRC_DATA_OFFSET), crc32(salt)));
   return writer.finish();
 }
@@ -117,14 +115,25 @@ export function parseCheckpointHeader(bytes: Buffer, salt: Buffer): CheckpointHe
   const reader = new BinaryReader(bytes, CRC_DATA_OFFSET, CHECKPOINT_HEADER_BYTES);
   const version = reader.u32();
   if (version > CHECKPOINT_FORMAT_VERSION) return { kind: 'unsupported-version', version };
-  const debt = {
-    garbageBytes: bytes.readUIntBE(DEBT_OFFSET, DEBT_FIELD_BYTES),
-    allowanceBytes: bytes.readUIntBE(DEBT_OFFSET + DEBT_FIELD_BYTES, DEBT_FIELD_BYTES),
-  };
+  const debt = parseDebt(bytes.subarray(DEBT_OFFSET));
   return {
     kind: 'header',
     header: { keyBits: reader.u32(), position: reader.u64(), sequence: reader.u64(), nodeId: reader.hex(16), debt },
   };
+}
+
+function encodeDebt(debt: DebtSnapshot | null): Buffer {
+  const bytes = Buffer.alloc(2 * DEBT_FIELD_BYTES);
+  if (debt === null) return bytes;
+  bytes.writeUIntBE(debt.garbageBytes + 1, 0, DEBT_FIELD_BYTES);
+  bytes.writeUIntBE(debt.allowanceBytes, DEBT_FIELD_BYTES, DEBT_FIELD_BYTES);
+  return bytes;
+}
+
+function parseDebt(bytes: Buffer): DebtSnapshot | null {
+  const garbageBytes = bytes.readUIntBE(0, DEBT_FIELD_BYTES) - 1;
+  if (garbageBytes < 0) return null;
+  return { garbageBytes, allowanceBytes: bytes.readUIntBE(DEBT_FIELD_BYTES, DEBT_FIELD_BYTES) };
 }
 
 /** Starts a block and returns its offset, to be passed to `endBlock`. */

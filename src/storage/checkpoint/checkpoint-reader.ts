@@ -42,6 +42,8 @@ export interface LoadedCheckpoint extends LogBoundary {
   readonly bytes: number;
   /** Sorted by position; never empty. */
   readonly segments: readonly SegmentExtent[];
+  /** False up to release 0.5.0. */
+  readonly hasDebtCounters: boolean;
 }
 
 export type CheckpointOutcome =
@@ -115,10 +117,10 @@ async function readBlocks(
   const parsed = parseCheckpointHeader(await source.read(0, CHECKPOINT_HEADER_BYTES), salt);
   if (parsed.kind === 'unsupported-version') return parsed;
   if (parsed.kind === 'invalid') return { kind: 'corrupt', offset: 0, detail: 'invalid header' };
-  const { position, sequence } = parsed.header;
+  const { position, sequence, debt } = parsed.header;
   if (parsed.header.keyBits !== keyBits)
     return { kind: 'corrupt', offset: 0, detail: 'the checkpoint belongs to another store' };
-  target?.state.debt.load(parsed.header.debt);
+  if (debt !== null) target?.state.debt.load(debt);
   const segments: SegmentExtent[] = [];
   let offset = CHECKPOINT_HEADER_BYTES;
   for (let blockCount = 0; ; blockCount++) {
@@ -136,7 +138,7 @@ async function readBlocks(
         if (!isComplete || (target !== null && keyCount !== target.state.index.registers))
           return toCorruption('blocks are missing');
         while (target !== null && reader.remaining > 0) readItem('records', reader, target);
-        return { kind: 'valid', position, sequence, bytes: source.size, segments };
+        return { kind: 'valid', position, sequence, bytes: source.size, segments, hasDebtCounters: debt !== null };
       }
       while (reader.remaining > 0) {
         if (header.kind === 'segments')

@@ -12,7 +12,8 @@
  * that would clearly speed up the next startup.
  *
  * Deletes barely grow the log, so a *shrink round* starts once they have subsided (shrink-policy.ts). It compacts until
- * the deleted bytes are returned (compaction-debt.ts). No timer runs while there are none to return.
+ * the deleted bytes are returned (compaction-debt.ts). No timer runs while there are none to return. If writes take
+ * back the space of a costly round, the next one also waits for them to pause.
  *
  * A nearly full volume rejects client writes, so its log would never grow by `checkpointBytes`, and deleted inline
  * bodies would stay forever. Under such pressure, rounds also start after any growth (`onSpacePressure`), and compact
@@ -40,7 +41,14 @@ import type { WriteAheadLog } from './write-ahead-log.ts';
 import { formatSegmentName } from './log-format.ts';
 import type { Segment } from './log-segments.ts';
 import { computeLiveFraction, findUnreferencedSegments, SegmentUsage } from './segment-usage.ts';
-import { computeShrinkThreshold, haveDeletesSettled, selectShrinkSegments } from './shrink-policy.ts';
+import {
+  CHURN_QUIET_INTERVALS,
+  computeRefillBytes,
+  computeShrinkThreshold,
+  haveDeletesSettled,
+  isLogQuiet,
+  selectShrinkSegments,
+} from './shrink-policy.ts';
 import type { StoreState } from '../store-state.ts';
 import type { SpaceGuard } from '../volume/space-guard.ts';
 
@@ -153,6 +161,8 @@ export class LogMaintenance {
   #shrinkTimer: Timer | null = null;
   /** Whether a shrink round is running or was interrupted. */
   #isShrinkUnfinished = false;
+  /** Log position at which writes have undone the last shrink round. */
+  #refillPosition = Infinity;
   /** The segments that the last shrink round had to keep for their pins (C9). */
   #pinnedSegments: readonly Segment[] = [];
   #isStopping = false;
@@ -331,22 +341,25 @@ export class LogMaintenance {
     return computeShrinkThreshold(this.#deps.log.segmentBytes, this.#checkpointBytes);
   }
 
-  #scheduleShrink(): void {
+  #scheduleShrink(quietIntervals = 0): void {
     const { clock, log, space, state } = this.#deps;
     if (this.#shrinkTimer !== null || this.#isStopping || log.failure !== null) return;
     const startBytes = state.debt.recentBytes;
     if (startBytes < this.#shrinkThreshold && !this.#isShrinkUnfinished && this.#pinnedSegments.length === 0) return;
+    const startPosition = log.durablePosition;
     this.#shrinkTimer = clock.after(this.#options.settleMs, () => {
       this.#shrinkTimer = null;
-      if (!space.isUnderPressure && this.#isShrinkDue(startBytes)) this.#startRound(() => this.#shrink());
-      this.#scheduleShrink();
+      const intervals = isLogQuiet(log.durablePosition - startPosition, startBytes) ? quietIntervals + 1 : 0;
+      if (!space.isUnderPressure && this.#isShrinkDue(startBytes, intervals)) this.#startRound(() => this.#shrink());
+      this.#scheduleShrink(intervals);
     });
   }
 
-  #isShrinkDue(startBytes: number): boolean {
+  #isShrinkDue(startBytes: number, quietIntervals: number): boolean {
     const { log, state } = this.#deps;
     const { recentBytes } = state.debt;
-    if (recentBytes >= this.#shrinkThreshold) return haveDeletesSettled(startBytes, recentBytes);
+    const isChurning = log.durablePosition >= this.#refillPosition && quietIntervals < CHURN_QUIET_INTERVALS;
+    if (recentBytes >= this.#shrinkThreshold) return !isChurning && haveDeletesSettled(startBytes, recentBytes);
     if (this.#isShrinkUnfinished || this.#pinnedSegments.length === 0) return this.#isShrinkUnfinished;
     const pins = new SegmentUsage(log.segments);
     for (const pin of state.listPins()) pins.addPin(pin);
@@ -361,6 +374,7 @@ export class LogMaintenance {
   async #shrink(): Promise<void> {
     const { log, space, state } = this.#deps;
     this.#isShrinkUnfinished = true;
+    const [deletedBytes, copiedBytes] = [state.debt.recentBytes, this.#copiedBytes];
     state.debt.recentBytes = 0;
     // Later segments are left to the next round, so that this one ends despite concurrent writes.
     const endPosition = log.durablePosition;
@@ -375,6 +389,7 @@ export class LogMaintenance {
     }
     // The older checkpoint still has the purged keys.
     if (this.#olderCheckpointBytes - this.#checkpointBytes >= this.#shrinkThreshold) await this.#checkpoint();
+    this.#refillPosition = log.durablePosition + computeRefillBytes(deletedBytes, this.#copiedBytes - copiedBytes);
     this.#isShrinkUnfinished = false;
   }
 

@@ -21,6 +21,9 @@ const CHEAP_LIVE_FRACTION = 1 / 4;
 const MIN_DELETED_FRACTION = 1 / 4;
 /** Deletes at a constant rate count as settled after 32 intervals. */
 const SETTLED_FRACTION = 1 / 32;
+/** Quiet intervals before a round if writes have undone the last one. Two minutes leave three for the compaction. */
+export const CHURN_QUIET_INTERVALS = 8;
+const REFILLED_FRACTION = 1 / 2;
 
 /** Returns the deleted bytes that justify a round, which writes at least one checkpoint of the given size. */
 export function computeShrinkThreshold(segmentBytes: number, checkpointBytes: number): number {
@@ -33,6 +36,19 @@ export function computeShrinkThreshold(segmentBytes: number, checkpointBytes: nu
  */
 export function haveDeletesSettled(startBytes: number, endBytes: number): boolean {
   return Math.abs(endBytes - startBytes) <= SETTLED_FRACTION * endBytes;
+}
+
+/** Returns whether the log's growth in an interval is negligible next to the deleted bytes. */
+export function isLogQuiet(growthBytes: number, deletedBytes: number): boolean {
+  return growthBytes <= SETTLED_FRACTION * deletedBytes;
+}
+
+/**
+ * Returns the log growth after which a round has been wasted, because writes have taken its space again. Infinity if
+ * it has copied no more than ordinary compaction may.
+ */
+export function computeRefillBytes(deletedBytes: number, copiedBytes: number): number {
+  return copiedBytes > deletedBytes ? REFILLED_FRACTION * deletedBytes : Infinity;
 }
 
 /** Returns the segments whose compaction frees `debtBytes` with the fewest copies, sparsest first. */

@@ -18,6 +18,7 @@ import {
   type LogRecord,
 } from '../../../src/storage/log/log-record.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
+import { eraseDebtCounters } from '../storage/checkpoint/legacy-header.ts';
 import { dumpStore } from '../storage/store-dump.ts';
 import {
   tokenRange,
@@ -143,6 +144,7 @@ describe('checkpoint format', () => {
 
   test('writes bytes identical to the golden files', async () => {
     const { disk } = await createPopulatedDisk();
+    expect(await eraseDebtCounters(disk)).toEqual(['000000000001000000000000']);
     const files = Object.fromEntries(
       [...disk.snapshot()]
         .filter(([file]) => !file.endsWith('.tmp'))

@@ -3,6 +3,7 @@ import { describe, expect, test } from '@jest/globals';
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { LocalStore } from '../../../../src/storage/local-store.ts';
 import type { DiskSnapshot } from '../../../simulation/harness/sim-disk.ts';
+import { eraseDebtCounters } from '../checkpoint/legacy-header.ts';
 import { dumpStore } from '../store-dump.ts';
 import {
   ballot,
@@ -42,6 +43,14 @@ class Fixture {
     const maintenance = { ...storeOptions.maintenance, checkpointBytes: 4 * SEGMENT_BYTES, settleMs };
     const options = { maintenance, recordCacheBytes: 0, bodyCacheBytes: 0 };
     this.store = await openStoreOrThrow(this.disk.boot(), options, { clock: this.#clock });
+  }
+
+  async upgrade(): Promise<void> {
+    this.store.requestCheckpoint();
+    await this.wait();
+    await this.store.close();
+    await eraseDebtCounters(this.disk);
+    await this.open();
   }
 
   async put(keys: readonly ObjectKey[], bytes = BODY_BYTES): Promise<void> {
@@ -142,6 +151,18 @@ describe('the log shrinks', () => {
     }
   });
 
+  test('after an upgrade, by what release 0.5.0 has deleted', async () => {
+    const fixture = await Fixture.fill(BODY_BYTES, Infinity);
+    const { logBytes } = fixture.store.totals();
+    await fixture.delete(selectEvery(3));
+    await fixture.upgrade();
+    await fixture.wait();
+    expect(logBytes - fixture.store.totals().logBytes).toBeGreaterThan(
+      (0.9 * BODY_BYTES * KEYS.length) / 3 - SEGMENT_BYTES,
+    );
+    await fixture.expectNoWrites();
+  });
+
   test('only once the deletes have subsided', async () => {
     const fixture = await Fixture.fill();
     fixture.store.requestCheckpoint();
@@ -170,6 +191,28 @@ describe('write amplification', () => {
       return fixture.store.durablePosition();
     };
     expect(await measure(SETTLE_MS)).toBeLessThanOrEqual(await measure(Infinity));
+  });
+
+  test('of alternating deletes and writes is that of one round, and the space returns once they end', async () => {
+    const fixture = await Fixture.fill();
+    const { logBytes } = fixture.store.totals();
+    for (let burst = 0; burst < 6; burst++) {
+      const keys = KEYS.filter((_, n) => n % 13 === burst);
+      await fixture.delete(keys);
+      await fixture.wait();
+      await fixture.put(keys);
+    }
+    expect(fixture.store.maintenanceStats().copiedBytes).toBeLessThan(1.2 * logBytes);
+    const usedBytes = fixture.disk.usedBytes();
+    await fixture.delete(selectEvery(3));
+    await fixture.wait(12);
+    expect(usedBytes - fixture.disk.usedBytes()).toBeGreaterThan((0.9 * BODY_BYTES * KEYS.length) / 3);
+  });
+
+  test('of an upgrade is zero if nothing was deleted', async () => {
+    const fixture = await Fixture.fill(1024, Infinity);
+    await fixture.upgrade();
+    await fixture.expectNoWrites();
   });
 
   test('of a few deletes depends on their size, not on the garbage of earlier overwrites', async () => {
