@@ -7,7 +7,7 @@
  *
  * Damage is not reported. For a record that is missing, the caller makes an ordinary read, which handles it.
  */
-import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { KEY_BYTES, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
 import { isAtLeast } from '../../common/domain/drives/space-level.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { Ballot } from '../../common/domain/registers/ballot.ts';
@@ -79,7 +79,6 @@ export const BULK_READ_TUNING: BulkReadTuning = {
 };
 
 const FILE_PREFIX = 'spool-';
-const KEY_BYTES = 20;
 /** In a stored record, the name follows the key and its own 16-bit length. */
 const NAME_OFFSET = RECORD_HEADER_BYTES + KEY_BYTES + 2;
 const LOCATION = struct({ position: u64, bytes: u32, key: hex<ObjectKey>(KEY_BYTES), batch: u32, index: u32 });

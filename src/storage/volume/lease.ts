@@ -6,7 +6,7 @@
  *   clients have cached and whatever their clocks say.
  * - The *claim* keeps its name, because a listing can miss a file that is being renamed.
  * - A holder in standby renews only when a successor creates the *challenge* file, which it polls. That poll may be
- *   answered from a cache, so it covers only background reads: writes and clients still need a renewal.
+ *   served from a cache, so it covers only background reads: writes and clients still need a renewal.
  *
  * Source: protocol#directory-lock.
  */

@@ -37,7 +37,7 @@ class Drive {
   wrap<T extends object>(target: T, filePath?: string): T {
     const call = async (method: string, args: unknown[]): Promise<object> => {
       const path = filePath ?? (args[0] as string);
-      // The kernel answers these from its cache.
+      // The kernel serves these from its cache.
       if (!['getSpace', 'close'].includes(method) && !path.endsWith('/node.json')) await this.#access(method, path);
       const result = await (Reflect.get(target, method) as (...args: unknown[]) => Promise<object>).apply(target, args);
       return method === 'open' ? this.wrap(result, path) : result;
