@@ -39,7 +39,7 @@ import {
 import { planDroppingBucket, type KeyScanDeps } from './legacy/key-scan.ts';
 import { REPLICATION_SUBSCRIPTION } from './replication-rules.ts';
 import { throwIfDisconnected } from '../../common/domain/registers/object-operation.ts';
-import { SharedReads } from '../../common/pacing/shared-reads.ts';
+import { Coalescer } from '../../common/pacing/coalescer.ts';
 import { runInSlice } from '../../common/pacing/time-slice.ts';
 
 interface BucketListOptions {
@@ -77,8 +77,8 @@ export class Buckets {
   readonly migratesLeadingSlash: boolean;
   readonly #deps: BucketsDeps;
   readonly #cache: DocumentCache<Bucket>;
-  readonly #openIds = new SharedReads((name) => this.#readOpenId(name));
-  readonly #latest = new SharedReads((name) => this.#readLatest(name));
+  readonly #openIds = new Coalescer((name: string) => this.#readOpenId(name));
+  readonly #latest = new Coalescer((name: string) => this.#readLatest(name));
 
   constructor(deps: BucketsDeps) {
     this.#deps = deps;
@@ -101,7 +101,7 @@ export class Buckets {
 
   /** Like `findUncached`, for frequent calls: they share reads, and requests go on using an unchanged cache entry. */
   findLatest(name: string): Promise<Bucket | null> {
-    return this.#latest.read(name);
+    return this.#latest.run(name);
   }
 
   /** Returns the settings that this node last read, however outdated. They must authorize nothing. */
@@ -335,7 +335,7 @@ export class Buckets {
    * flight fail. Call it after a commit and before delivering events. Concurrent callers share one read.
    */
   async confirmExists({ name, id }: Pick<Bucket, 'name' | 'id'>): Promise<boolean> {
-    const exists = (await this.#openIds.read(name)) === id;
+    const exists = (await this.#openIds.run(name)) === id;
     if (!exists) this.#cache.invalidate(BUCKET_PREFIX + name);
     return exists;
   }

@@ -21,6 +21,7 @@ import {
   LOCK_FILES,
   parseLeaseName,
 } from '../../common/domain/drives/lock-files.ts';
+import { Coalescer } from '../../common/pacing/coalescer.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
@@ -58,14 +59,12 @@ export class Lease {
   readonly #directory: string;
   readonly #holder: string;
   readonly #sleeper: Sleeper;
+  readonly #renewals = new Coalescer(() => this.#renewNow());
   #sequence = 0;
   #renewedAt: Timestamp | null = null;
   #isStandby = false;
   /** When a poll last found the token and no challenge. */
   #unchallengedAt: Timestamp | null = null;
-  /** Resolves when the last renewal has ended. Never rejects. */
-  #tail: Promise<unknown> = Promise.resolve();
-  #nextRenewal: Promise<void> | null = null;
   #loss: DhtError | null = null;
   #renewalError: string | null = null;
 
@@ -131,20 +130,15 @@ export class Lease {
    * @throws DhtError DHT_ERR_DATA_DIR_IN_USE if the lease is lost. Disk errors propagate, and leave that open.
    */
   renew(): Promise<void> {
-    if (this.#nextRenewal !== null) return this.#nextRenewal;
-    const renewal = this.#tail.then(() => {
-      this.#nextRenewal = null;
-      return this.#renewNow();
-    });
-    this.#tail = renewal.catch(() => undefined);
-    return (this.#nextRenewal = renewal);
+    return this.#renewals.run();
   }
 
   /** Never rejects, because files that stay behind only delay the successor. */
   async release(): Promise<void> {
     this.#sleeper.stop();
     this.#loss ??= createInUseError(this.#directory);
-    await this.#tail;
+    // Waits for a renewal in flight, and then fails without a rename.
+    await this.renew().catch(() => undefined);
     const challenges = this.#renewedAt === null ? [] : [getChallengePath(this.#directory)];
     for (const path of [this.#getPath(this.#sequence), this.#getPath(), ...challenges])
       await removeIfExists(this.#deps.disk, path).catch(() => undefined);
