@@ -2,6 +2,7 @@
  * The RPC interface used by higher layers. A call yields either one reply or one failure. Calls to the local node use
  * the same interface without serialization, so callers need no special case for the local replica.
  */
+import type { ErrorCode } from '../../common/domain/errors/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { PeerIdentity, PeerTarget } from '../../common/domain/cluster/peer-identity.ts';
 import type { PeerReply, ReplyOf, RequestKind, RequestOf } from '../protocol/message.ts';
@@ -9,8 +10,8 @@ import type { PeerReply, ReplyOf, RequestKind, RequestOf } from '../protocol/mes
 export type { PeerIdentity, PeerTarget };
 
 export type CallFailure =
-  /** The request never left this node, so it was not applied. */
-  | { readonly kind: 'not-sent'; readonly detail: string }
+  /** The request never left this node, so it was not applied. `code` says why a handshake was rejected. */
+  | { readonly kind: 'not-sent'; readonly detail: string; readonly code?: ErrorCode }
   /** The call timed out or the connection broke after sending. The request may have been applied. */
   | { readonly kind: 'no-reply'; readonly detail: string }
   /** The address now belongs to a different node ID or cluster. The request was not applied. */

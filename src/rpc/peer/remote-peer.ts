@@ -24,6 +24,7 @@ import type { DialBackRequester } from './dial-backs.ts';
 import type { FailedDials } from './failed-dials.ts';
 import type { CloseReason } from './frame-stream.ts';
 import type { PendingCall } from './pending-call.ts';
+import type { CallFailure } from './peer-caller.ts';
 import type { PeerOptions } from './peer-options.ts';
 import type { SecretMismatches } from './secret-mismatches.ts';
 
@@ -47,7 +48,7 @@ export class RemotePeer {
   readonly #closingConnections = new Set<ClientConnection>();
   #dialFailureCount = 0;
   #dialNotBefore: MonotonicMs | null = null;
-  #lastFailure = '';
+  #lastFailure: CallFailure = { kind: 'not-sent', detail: '' };
   readonly #onEmpty: () => void;
 
   constructor(deps: RemotePeerDeps, options: PeerOptions, advertise: string, onEmpty: () => void) {
@@ -76,7 +77,7 @@ export class RemotePeer {
       return;
     }
     if (pool.connections.size === 0 && !this.#dial(pool)) {
-      this.#deps.deadlines.fail(call, this.#lastFailure);
+      this.#deps.deadlines.complete(call, this.#lastFailure);
       return;
     }
     if (pool.waiting.size >= this.#options.callsPerConnectionMax) {
@@ -174,7 +175,7 @@ export class RemotePeer {
   /** Returns false during backoff or if the address is invalid. */
   #dial(pool: ConnectionPool, ignoresBackoff = false): boolean {
     if (this.#address === null) {
-      this.#lastFailure = 'invalid peer address; expected host:port';
+      this.#lastFailure = { kind: 'not-sent', detail: 'invalid peer address; expected host:port' };
       return false;
     }
     if (!ignoresBackoff && !this.#mayDial(pool.channel)) return false;
@@ -219,7 +220,7 @@ export class RemotePeer {
       Math.min(dialBackoffMaxMs, dialBackoffMinMs * 2 ** Math.min(this.#dialFailureCount++, 20)) *
       (0.5 + random.float() / 2);
     this.#dialNotBefore = plusMs(clock.monotonicNow(), backoffMs);
-    this.#lastFailure = formatCloseReason(reason);
+    this.#lastFailure = toDialFailure(reason);
     this.#deps.secretMismatches.record(this.#advertise, reason.code === 'DHT_ERR_PEER_UNAUTHENTICATED');
   }
 
@@ -230,7 +231,7 @@ export class RemotePeer {
     for (const call of calls) {
       if (reason.code === 'DHT_ERR_CLUSTER_FOREIGN')
         deadlines.complete(call, { kind: 'wrong-node', detail: reason.detail });
-      else deadlines.fail(call, formatCloseReason(reason));
+      else deadlines.complete(call, toDialFailure(reason));
     }
   }
 }
@@ -243,6 +244,6 @@ function canAcceptCall({ channel }: ConnectionPool, connection: ClientConnection
   return channel !== 'body' || !connection.isBlocked;
 }
 
-function formatCloseReason({ code, detail }: CloseReason): string {
-  return code === null ? detail : `${code}: ${detail}`;
+function toDialFailure({ code, detail }: CloseReason): CallFailure {
+  return code === null ? { kind: 'not-sent', detail } : { kind: 'not-sent', detail: `${code}: ${detail}`, code };
 }

@@ -60,7 +60,7 @@ export class UngatedLayout {
     const hasMajority = self.confirmation.isConfirmed;
     const checks = (store.layout()?.members ?? []).map(async (member) => {
       const outcome = await caller.call<'version-check'>(member, { kind: 'version-check' }, CHECK_TIMEOUT_MS);
-      return outcome.kind === 'not-sent' && outcome.detail.includes('DHT_ERR_PEER_VERSION') ? [member.name] : [];
+      return outcome.kind === 'not-sent' && outcome.code === 'DHT_ERR_PEER_VERSION' ? [member.name] : [];
     });
     const outdated = (await Promise.all(checks)).flat();
     const detail = outdated.length === 0 ? null : describeOutdated(outdated.sort());
