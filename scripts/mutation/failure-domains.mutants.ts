@@ -9,15 +9,13 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/kv/register/write-operation.ts', TESTS, [
     ['a rejected ACCEPT counts as an unusable replica', 'rejected: this.#rejecters', 'rejected: []'],
+    ['every write skips the other hosts', 'this.hasProposed ? this.#requiredDomains : []', '[]'],
+    ['a backlog never ends the wait', 'this.#requiredDomains.flatMap(({ outside }) => outside)', '[]'],
   ]),
   ...createMutants(
     'src/kv/register/domain-wait.ts',
     ['test/unit/kv/register/domain-wait.test.ts'],
-    [
-      ['every write skips the other hosts', 'if (input.skipsDomains)', 'if (true)'],
-      ['one stalled replica ends the wait', 'pending.some(', 'pending.length > 0 && pending.every('],
-      ['a backlog ends the wait at once', '!hasWaitExpired &&', '!isBacklogged &&'],
-    ],
+    [['one stalled replica ends the wait', '!stalled.includes(id)', 'stalled.length === 0']],
   ),
   ...createMutants('src/kv/replication/quorum-write.ts', TESTS, [
     ['the status misses a write that one host could lose', 'this.#reportIfUnprotected(round)', 'void round'],

@@ -101,7 +101,9 @@ export interface FirstAttemptTime {
 }
 
 /** The hosts and zones whose loss an update must survive (C1). */
-interface Protection extends Pick<DomainWaitInput, 'domains' | 'skipsDomains'> {
+interface Protection extends Pick<DomainWaitInput, 'domains'> {
+  /** Whether the write frees space, and the disks are too full to spread its body. */
+  readonly skipsDomains: boolean;
   /** May change during the round. */
   readonly stalled: ReadonlySet<NodeId>;
   readonly isBacklogged: () => boolean;
@@ -131,8 +133,6 @@ export class WriteOperation {
   #protection = NO_PROTECTION;
   /** The replicas that rejected this round's ACCEPT. */
   #rejecters: NodeId[] = [];
-  /** As of the latest reply to ACCEPT. Null until this round has chosen a value. */
-  #waitInput: DomainWaitInput | null = null;
   #firstSent: FirstAttemptTime | null = null;
   #histories: readonly (readonly OpResult[])[] | null = null;
   #promises!: JointQuorum;
@@ -214,7 +214,6 @@ export class WriteOperation {
     this.#conflictingBallot = ZERO_BALLOT;
     this.#replicaReports = [];
     this.#rejecters = [];
-    this.#waitInput = null;
     this.#resultWhenChosen = null;
     const { intent } = this;
     const isCounted = intent.kind === 'update' && intent.skipsShardCount !== true && this.#rules.countInPromise;
@@ -280,36 +279,31 @@ export class WriteOperation {
   }
 
   /** Finishes once the value is chosen, unless it has yet to reach another host or zone (C1). */
-  #checkAccepts(hasWaitExpired = false): WriteStep {
+  #checkAccepts(stalled: Iterable<NodeId> = this.#protection.stalled): WriteStep {
     if (!this.#accepts.isReached || this.#resultWhenChosen === null) return WAIT;
-    const { domains, skipsDomains, stalled, isBacklogged } = this.#protection;
-    this.#waitInput = {
-      domains: this.hasProposed ? domains : [],
-      skipsDomains,
+    const decision = decideDomainWait({
+      domains: this.hasProposed ? this.#requiredDomains : [],
       accepted: this.#accepts.voters,
       failed: this.#accepts.failedNodes,
       rejected: this.#rejecters,
       suspected: this.#suspected,
       stalled: [...stalled],
-      isBacklogged: isBacklogged(),
-      hasWaitExpired,
-    };
-    const { kind } = decideDomainWait(this.#waitInput);
-    if (kind === 'finish') return this.#finish(this.#resultWhenChosen);
-    if (kind !== 'retry') return WAIT;
+    });
+    if (decision === 'finish') return this.#finish(this.#resultWhenChosen);
+    if (decision === 'wait') return WAIT;
     this.#phase = 'idle';
     return { kind: 'retry', conflictingBallot: this.#conflictingBallot };
   }
 
   /** Whether the caller must call `onWaitExpired` soon. A backlog can also form between the replies to ACCEPT. */
   get waitsBriefly(): boolean {
-    if (this.#phase !== 'accepting' || this.#waitInput === null) return false;
-    const isBacklogged = this.#protection.isBacklogged();
-    return decideDomainWait({ ...this.#waitInput, isBacklogged }).kind === 'wait-briefly';
+    return this.#phase === 'accepting' && this.#accepts.isReached && this.#protection.isBacklogged();
   }
 
+  /** Treats every replica that has yet to reply as stalled. */
   onWaitExpired(): WriteStep {
-    return this.#phase === 'accepting' ? this.#checkAccepts(true) : WAIT;
+    if (this.#phase !== 'accepting') return WAIT;
+    return this.#checkAccepts(this.#requiredDomains.flatMap(({ outside }) => outside));
   }
 
   /** Whether the value could be chosen within one domain, and has yet to reach a replica outside it like this one. */

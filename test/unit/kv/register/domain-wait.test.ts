@@ -13,38 +13,28 @@ const HOSTS: readonly FailureDomain[] = [
 ];
 const CHOSEN_ON_HOST_A: DomainWaitInput = {
   domains: HOSTS,
-  skipsDomains: false,
   accepted: HOST_A,
   failed: [],
   rejected: [],
   suspected: new Set(),
   stalled: [],
-  isBacklogged: false,
-  hasWaitExpired: false,
 };
 const REJECTION = { failed: [B1], rejected: [B1] };
-const EXPIRED = { isBacklogged: true, hasWaitExpired: true };
 
-test.each<[string, Partial<DomainWaitInput>, string, string]>([
-  ['no reply from the other host', {}, 'wait', 'replica-pending'],
-  ['a copy on the other host', { accepted: [...HOST_A, B1] }, 'finish', 'protected'],
-  ['no domains to protect', { domains: [] }, 'finish', 'protected'],
-  ['a delete on full disks', { skipsDomains: true }, 'finish', 'out-of-space'],
-  ['a delete on full disks and a rejection', { ...REJECTION, skipsDomains: true }, 'finish', 'out-of-space'],
-  ['one failed replica', { failed: [B1] }, 'wait', 'replica-pending'],
-  ['one suspected replica', { suspected: new Set([B1]) }, 'wait', 'replica-pending'],
-  ['one stalled replica', { stalled: [B1] }, 'wait', 'replica-pending'],
-  ['only failed replicas', { failed: HOST_B }, 'finish', 'replicas-unavailable'],
-  ['only suspected replicas', { suspected: new Set(HOST_B) }, 'finish', 'replicas-unavailable'],
-  ['only stalled replicas', { stalled: HOST_B }, 'finish', 'replicas-stalled'],
-  ['a failed and a stalled replica', { failed: [B1], stalled: [B2] }, 'finish', 'replicas-stalled'],
-  ['a backlog', { isBacklogged: true }, 'wait-briefly', 'backlogged'],
-  ['a backlog and only stalled replicas', { isBacklogged: true, stalled: HOST_B }, 'finish', 'replicas-stalled'],
-  ['an expired wait', EXPIRED, 'finish', 'wait-expired'],
-  ['a rejection and a pending replica', REJECTION, 'wait', 'replica-pending'],
-  ['a rejection and a stalled replica', { ...REJECTION, stalled: [B2] }, 'retry', 'ballot-rejected'],
-  ['a rejection and an expired wait', { ...REJECTION, ...EXPIRED }, 'retry', 'ballot-rejected'],
-  ['a rejection and a copy on the other host', { ...REJECTION, accepted: [...HOST_A, B2] }, 'finish', 'protected'],
-])('a write that is chosen on one host, with %s', (_title, overrides, kind, reason) => {
-  expect(decideDomainWait({ ...CHOSEN_ON_HOST_A, ...overrides })).toEqual({ kind, reason });
+test.each<[string, Partial<DomainWaitInput>, string]>([
+  ['no reply from the other host', {}, 'wait'],
+  ['a copy on the other host', { accepted: [...HOST_A, B1] }, 'finish'],
+  ['no domains to protect', { domains: [] }, 'finish'],
+  ['one failed replica', { failed: [B1] }, 'wait'],
+  ['one suspected replica', { suspected: new Set([B1]) }, 'wait'],
+  ['one stalled replica', { stalled: [B1] }, 'wait'],
+  ['only failed replicas', { failed: HOST_B }, 'finish'],
+  ['only suspected replicas', { suspected: new Set(HOST_B) }, 'finish'],
+  ['only stalled replicas', { stalled: HOST_B }, 'finish'],
+  ['a failed and a stalled replica', { failed: [B1], stalled: [B2] }, 'finish'],
+  ['a rejection and a pending replica', REJECTION, 'wait'],
+  ['a rejection and a stalled replica', { ...REJECTION, stalled: [B2] }, 'retry'],
+  ['a rejection and a copy on the other host', { ...REJECTION, accepted: [...HOST_A, B2] }, 'finish'],
+])('a write that is chosen on one host, with %s', (_title, overrides, decision) => {
+  expect(decideDomainWait({ ...CHOSEN_ON_HOST_A, ...overrides })).toBe(decision);
 });
