@@ -12,6 +12,7 @@ import { LostBodies } from '../../../../src/kv/bodies/lost-bodies.ts';
 import { LostItems } from '../../../../src/common/domain/status/lost-items.ts';
 import { PartialCopies } from '../../../../src/kv/bodies/partial-copies.ts';
 import { UploadSessions } from '../../../../src/kv/bodies/upload-sessions.ts';
+import { SnapshotMerge, type SnapshotMergeDeps } from '../../../../src/kv/repair/snapshot-merge.ts';
 import { SnapshotSource } from '../../../../src/kv/repair/snapshot-shards.ts';
 import { Replica } from '../../../../src/kv/replication/replica.ts';
 import { StoreOperationMetrics } from '../../../../src/storage/store-operations.ts';
@@ -121,4 +122,35 @@ test('a restore recovers the shard from another link', async () => {
   const source = new SnapshotSource({ ...deps, source: { serveRecords: () => Promise.reject(new Error('unused')) } });
   const reply = await source.serveShard({ kind: 'restore-shard', ...BODY_REF, ...CONTENT, dataShards: 2 });
   expect(reply).toMatchObject({ state: 'intact', isMisplaced: false });
+});
+
+test.each([
+  ['its own record', ballot(1)],
+  ['a newer record of the same body', ballot(2)],
+])('a restore rebuilds the shard of %s', async (_title, accepted) => {
+  const { store } = await restartNode();
+  const entries = [{ key: KEY, accepted }];
+  const records = [{ key: KEY, name: NAME, ballot: accepted, record: buildCodedRecord(1, ID) }];
+  const replies = {
+    // Lists the key in only one range.
+    get page() {
+      return { kind: 'page-reply', entries: entries.splice(0), isLast: true };
+    },
+    records: { kind: 'records-reply', records },
+    'restore-shard': { shard: null, displaced: [0, 1] },
+  };
+  const call = (_target: unknown, { kind }: { kind: keyof typeof replies }): Promise<unknown> =>
+    Promise.resolve({ kind: 'reply', reply: replies[kind] });
+  const deps = {
+    store,
+    self: store.nodeId,
+    layout: store.layout(),
+    restore: { epoch: 9, atMs: Infinity },
+    isFirstPass: true,
+    caller: { call },
+    downloads: { download: () => stageShard(store, KEY, ID).then(() => 'stored') },
+    onProgress: ignore,
+  } as unknown as SnapshotMergeDeps;
+  await new SnapshotMerge(deps, { pageEntriesMax: 10, recordKeysMax: 1, callTimeoutMs: 1 }).run();
+  expect((await store.readBody(KEY, ID, 0, SHARD_BYTES))?.bytes).toEqual(getShard());
 });
