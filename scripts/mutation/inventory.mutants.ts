@@ -12,10 +12,25 @@ export const MUTANTS: readonly Mutant[] = [
     ['an inaccessible file counts as seen', 'if (failure !== null) throw failure.error;', ''],
     ['a stored body becomes an orphan', 'if (this.#hasFile(key, bodyId)) this.#deps', 'if (false) this.#deps'],
     ['references behind the walk are missed', 'this.#visit(key, bodyId, this.#hasFile(key, bodyId))', '[key, bodyId]'],
-    ['the files of a torn write are swept', 'repairFiles.includes(TORN_WRITE_MARKER)', 'false'],
+    ['the files of a torn write are swept', 'this.#options.hasTornWrite', 'false'],
+    ['a drive counts before its sample', '!this.#isSampled || ', ''],
+    ['a drive counts despite missing files', ' || this.#hasFoundDamage', ''],
+    ['the sample has only the first keys', 'random.intBelow(count)', 'count'],
   ]),
+  ...createMutants('src/storage/volume/identity-file.ts', STORE, [
+    ['release 0.5.0 starts after a torn write', 'Math.max(format, INVENTORY_VERSION)', 'format'],
+  ]),
+  ...createMutants('src/storage/volume/store-directory.ts', STORE, [
+    ['a rollback sweeps the files of a torn write', "allowsRollback ? 'all' : 'staged'", "'staged'"],
+  ]),
+  ...createMutants(
+    'src/migration/minio-files.ts',
+    ['test/unit/migration/conversion/deletion/reclaim.test.ts'],
+    [["MinIO's files are deleted during the inventory", 'drive.inventoryProgress !== undefined', 'false']],
+  ),
   ...createMutants('src/storage/bodies/body-files.ts', STORE, [
     ['an unsynced orphan is linked', 'if (mayBeOrphan) await', 'if (false) await'],
+    ['a stop syncs every directory', 'this.#unsyncedDirectories.size > MAX_UNSYNCED_DIRECTORIES', 'false'],
     ['the directory of a writer is removed', 'bodyId.startsWith(prefix)', 'false'],
   ]),
   ...createMutants('src/storage/bodies/body-directories.ts', STORE, [
@@ -48,6 +63,10 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/repair/snapshot-shards.ts', HANDLERS, [
     ['a snapshot source trusts the log', 'await store.confirmBody(key, bodyId);', ''],
   ]),
+  ...createMutants('src/kv/repair/snapshot-merge.ts', HANDLERS, [
+    ['a restore trusts the log for its own record', 'await store.confirmBody(key, summary.bodyId)', 'void key'],
+    ['a restore trusts the log for a newer record', 'await store.confirmBody(key, record.body.bodyId)', 'void key'],
+  ]),
   ...createMutants('src/kv/repair/shard-catch-up.ts', CATCH_UP, [
     ['catch-up trusts the log', 'await confirmAcceptedBodies(this.#deps.store, entries);', ''],
     ['the pin of a write-back trusts the log', 'await store.confirmBody(key, body.bodyId);', ''],
@@ -58,6 +77,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/node/status/health/tolerance.ts',
     ['test/unit/node/status/health/health-verdict.test.ts'],
-    [['unchecked files add tolerance', 'reports.get(nodeId)?.isTakingInventory !== true', 'true']],
+    [['unchecked files add tolerance', '!mayLackFiles(reports.get(nodeId))', 'true']],
   ),
 ];

@@ -18,7 +18,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['a log that was shortened after a crash is accepted', 'isValid ? getU64(bytes, 0) : 0', '0'],
   ]),
   ...createMutants('src/storage/volume/store-directory.ts', TESTS, [
-    ['the body of a torn write is collected', 'await keepTornTail(deps, directory, recovered);', ';'],
+    [
+      'the body of a torn write is collected',
+      'identity = { ...identity, ...(await keepTornTail(deps, options, previousIdentity, recovered)) };',
+      ';',
+    ],
   ]),
   ...createMutants('src/storage/log/damaged-batch.ts', TESTS, [
     ['the length of a damaged body is trusted', 'return fallback ?? ', 'return '],

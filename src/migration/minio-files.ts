@@ -53,12 +53,14 @@ export function describeCluster({ clusterId, recoveries }: RingJson): ServingClu
 
 /** Returns why dht's copy may not be enough, or null. */
 export function findRisk(
-  ring: Pick<RingJson, 'isSafe' | 'causes' | 'safety' | 'lostItems' | 'recoveries'>,
+  ring: Pick<RingJson, 'isSafe' | 'causes' | 'safety' | 'lostItems' | 'recoveries' | 'hosts'>,
 ): string | null {
   if (ring.lostItems > 0) return 'The cluster has lost data; see "dht lost".';
   if (ring.recoveries.some(({ lostShare = 0 }) => lostShare > 0)) return 'The cluster has lost data in a recovery.';
   const keyOutage = ring.causes.find(({ dependency }) => dependency === 'vault' || dependency === 'kms-key');
   if (keyOutage !== undefined) return keyOutage.summary;
+  const unchecked = ring.hosts.flatMap(({ drives }) => drives).find((drive) => drive.inventoryProgress !== undefined);
+  if (unchecked !== undefined) return `${unchecked.name} is still checking for missing files after its start.`;
   // This command is the remedy for a full drive.
   const isHarmless = ({ code }: RingJson['causes'][number]): boolean =>
     code === 'node-full' || code === 'writes-rejected' || code === 'dependency-unavailable';

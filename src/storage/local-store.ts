@@ -36,6 +36,7 @@ import type { Clock, Timer } from '../common/ports/clock.ts';
 import type { Disk, DiskLock } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
+import type { InventoryStatus } from './bodies/body-inventory.ts';
 import { listAtStartup, type StartupListing } from './bodies/body-listing.ts';
 import { isOutOfSpace, toBodyWriteError } from './bodies/disk-errors.ts';
 import { getBodyPath, getStagedPath } from './bodies/body-format.ts';
@@ -119,6 +120,7 @@ export interface LocalStoreOptions {
   readonly space: SpaceTuning;
   /** See `StoreDirectoryOptions`. */
   readonly mayRename?: boolean;
+  readonly allowsRollback?: boolean;
   /** Test only: makes a small store use temporary files. */
   readonly bulkRead?: BulkReadTuning;
   /** Test only: acknowledges changes before the fsync, violating R1. */
@@ -302,6 +304,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         disk: deps.disk,
         clock: deps.clock,
         log: deps.log,
+        random: deps.random.fork('inventory'),
         state,
         self: identity.nodeId,
         onFailure: deps.onFailure,
@@ -311,6 +314,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         onCorruption: deps.onCorruption,
         onBodyDamaged: (bodyId) => deps.onBodyDamaged?.(bodyId),
         onInventoryComplete: () => deps.onInventoryComplete?.(),
+        clearTornWrite: () => this.#updateIdentity({ hasTornWrite: undefined }),
         mayHaveShards: () => this.#identity.isCoded === true && (options.rules?.keepPrevious ?? true),
         readLog: (position, length) => this.#log.read(position, length),
         logBodyFile: (record, isDeferred) =>
@@ -320,6 +324,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         directory: options.directory,
         bodies: options.bodies,
         cacheBytes: options.bodyCacheBytes,
+        hasTornWrite: identity.hasTornWrite === true,
         keepsDisplaced: options.rules?.keepDisplaced ?? true,
       },
     );
@@ -539,6 +544,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   /** Whether files may be missing without this store knowing (R17). */
   get isTakingInventory(): boolean {
     return !this.#bodies.inventory.isComplete && this.#options.rules?.confirmBodies !== false;
+  }
+
+  get inventoryStatus(): InventoryStatus | null {
+    return this.isTakingInventory ? this.#bodies.inventory.status : null;
   }
 
   readBody(key: ObjectKey, bodyId: BodyId, offset: number, length: number, size?: number): Promise<BodyBytes | null> {

@@ -61,6 +61,7 @@ function describeDrive(
     usedBytes: report === undefined ? null : report.totalBytes - report.freeBytes,
     rebuild: isOnline ? (report?.details?.rebuild ?? null) : null,
     scrubSeconds: report?.details?.scrubSeconds ?? null,
+    ...(report?.inventory && { inventoryProgress: report.inventory.progress }),
   };
 }
 

@@ -154,6 +154,9 @@ const reportDetails = field.struct({
 });
 export type ReportDetails = field.ValueOf<typeof reportDetails>;
 
+/** See `InventoryStatus`. */
+const inventoryStatus = field.struct({ progress: field.f64, mayLackFiles: field.bool });
+
 export type MemberReport = field.ValueOf<typeof reportHead> &
   field.ValueOf<typeof reportTail> & {
     /**
@@ -170,16 +173,16 @@ export type MemberReport = field.ValueOf<typeof reportHead> &
     /** Uploads are rejected below this many free bytes. Sent with the details, and not by release 0.5.0. */
     readonly reserveBytes?: number;
     /**
-     * Present while the node may lack body files without knowing (R17). Follows `reserveBytes`. A receiver that does
-     * not get it, such as release 0.5.0, sees `isCatchingUp` instead.
+     * Present until the node has checked all its body files (R17). Follows `reserveBytes`. A receiver that does not get
+     * it, such as release 0.5.0, sees `isCatchingUp` in place of `mayLackFiles`.
      */
-    readonly isTakingInventory?: true;
+    readonly inventory?: field.ValueOf<typeof inventoryStatus>;
   };
 
 const MIN_REPORT_BYTES = 64;
 
 function writeHead(writer: BinaryWriter, value: MemberReport): void {
-  reportHead.write(writer, { ...value, isCatchingUp: value.isCatchingUp || value.isTakingInventory === true });
+  reportHead.write(writer, { ...value, isCatchingUp: value.isCatchingUp || value.inventory?.mayLackFiles === true });
 }
 
 function writeTail(writer: BinaryWriter, value: MemberReport): void {
@@ -206,12 +209,15 @@ function readTail(reader: BinaryReader, head: field.ValueOf<typeof reportHead>):
 }
 
 /** Is sent with a length prefix, so that fields can be appended. Empty if there are no details. */
-function encodeDetails({ details, reserveBytes, isTakingInventory, isCatchingUp }: MemberReport): Buffer {
+function encodeDetails({ details, reserveBytes, inventory, isCatchingUp }: MemberReport): Buffer {
   const writer = new BinaryWriter(MIN_REPORT_BYTES);
   if (details !== undefined) reportDetails.write(writer, details);
   if (details === undefined || reserveBytes === undefined) return writer.finish();
   field.u64.write(writer, reserveBytes);
-  if (isTakingInventory === true) writer.bool(isCatchingUp);
+  if (inventory !== undefined) {
+    inventoryStatus.write(writer, inventory);
+    writer.bool(isCatchingUp);
+  }
   return writer.finish();
 }
 
@@ -223,7 +229,7 @@ function readDetails(reader: BinaryReader, value: MemberReport): MemberReport {
     ...value,
     details: reportDetails.read(rest),
     ...(rest.remaining > 0 && { reserveBytes: field.u64.read(rest) }),
-    ...(rest.remaining > 0 && { isTakingInventory: true, isCatchingUp: rest.bool() }),
+    ...(rest.remaining > 0 && { inventory: inventoryStatus.read(rest), isCatchingUp: rest.bool() }),
   };
 }
 

@@ -21,6 +21,7 @@ import type { ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import { Coalescer } from '../../common/pacing/coalescer.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskSpace } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -121,6 +122,8 @@ const SPACE_MAX_AGE_MS = 1000;
 const MAX_INODES_PER_BODY = 4;
 /** Lets many deletes share one attempt, and keeps uploads from recreating the current directory each time. */
 export const DIRECTORY_REMOVAL_DELAY_MS = 5_000;
+/** Large objects add so little to the log that the checkpoint of a stop could have months of directories to sync. */
+export const MAX_UNSYNCED_DIRECTORIES = 256;
 
 export class BodyFiles {
   readonly #deps: BodyFilesDeps;
@@ -131,6 +134,7 @@ export class BodyFiles {
   readonly #unlinkTasks = new Set<Promise<void>>();
   /** Directories with unlinks that a crash could undo. */
   readonly #unsyncedDirectories = new Set<string>();
+  readonly #unlinkSyncs = new Coalescer(() => this.#syncUnlinkedEntries());
   /**
    * Bodies that lost their last reference while a writer was open. Each is kept until the log record that removed the
    * reference is durable, because a crash before then would restore the reference.
@@ -405,6 +409,10 @@ export class BodyFiles {
   /** Waits for the unlinks started so far and makes them durable. Disk errors propagate. */
   async syncUnlinks(): Promise<void> {
     await Promise.all(this.#unlinkTasks);
+    await this.#unlinkSyncs.run();
+  }
+
+  async #syncUnlinkedEntries(): Promise<void> {
     for (const directory of [...this.#unsyncedDirectories]) {
       this.#unsyncedDirectories.delete(directory);
       try {
@@ -491,6 +499,9 @@ export class BodyFiles {
       this.#vacatedPrefixes.delete(prefix);
       await this.removeDirectoryIfEmpty(prefix);
     }
+    // The next checkpoint repeats a failed fsync, and reports its error.
+    if (!this.#isClosed && this.#unsyncedDirectories.size > MAX_UNSYNCED_DIRECTORIES)
+      await this.#unlinkSyncs.run().catch(() => undefined);
     this.#removalTimer = null;
     const [next] = this.#vacatedPrefixes;
     if (next !== undefined) this.#scheduleDirectoryRemoval(next);

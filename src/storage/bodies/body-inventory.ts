@@ -2,6 +2,9 @@
  * Compares the body files with the log after each start, while the node serves. It finds missing files, orphans, hard
  * links and empty directories, and reads no file contents.
  *
+ * That can take hours, so it first opens a random sample of the files. Unless it finds damage, the status then presumes
+ * that the others exist, as it does between two scrubs. No acknowledgment or deletion relies on that presumption.
+ *
  * Directories are listed in *batches* of bounded size, and each batch is compared with one walk of the index. Both
  * change meanwhile, so a difference is only a suspicion. A file is missing only if it then cannot be opened, and an
  * orphan only if the current state does not reference it. The state reports every reference that appears or moves
@@ -19,23 +22,26 @@ import { TIME_SLICE_MS } from '../../common/pacing/time-slice.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
+import type { Random } from '../../common/ports/random.ts';
 import { BUCKET_COUNT } from '../index/bucket-table.ts';
 import { readEntryIds, visitLogPositions } from '../index/entry-format.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
-import { setBodiesAside, TORN_WRITE_MARKER } from '../salvage/salvage-writer.ts';
+import { setBodiesAside } from '../salvage/salvage-writer.ts';
 import type { StoreState } from '../store-state.ts';
 import { readWithRetry } from '../unreadable.ts';
 import type { BodyFiles } from './body-files.ts';
-import { getBodyPath, getDirectoryPrefix, getRepairDirectory } from './body-format.ts';
+import { getBodyPath, getDirectoryPrefix } from './body-format.ts';
 import { BodyIdSet } from './body-id-set.ts';
 import { listBodyDirectories, type StartupListing } from './body-listing.ts';
-import { formatDiskError, isOutOfSpace, isResourceExhausted, removeIfExists, withFile } from './disk-errors.ts';
+import type { BodyReference } from './body-references.ts';
+import { formatDiskError, isOutOfSpace, isResourceExhausted, withFile } from './disk-errors.ts';
 import type { SharedFiles } from './shared-files.ts';
 
 export interface BodyInventoryDeps {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly log: Log;
+  readonly random: Random;
   readonly state: StoreState;
   readonly files: BodyFiles;
   readonly sharedFiles: SharedFiles;
@@ -44,17 +50,30 @@ export interface BodyInventoryDeps {
   readonly onUnreadable: (key: ObjectKey | null, bodyId: BodyId) => void;
   /** Called once every missing file has been reported. */
   readonly onInventoryComplete: () => void;
+  /** Durably clears `Identity.hasTornWrite`. */
+  readonly clearTornWrite: () => Promise<void>;
 }
 
 export interface BodyInventoryOptions {
   /** The node's data directory. */
   readonly directory: string;
   readonly bodies: BodyLimits;
+  /** See `Identity.hasTornWrite`. */
+  readonly hasTornWrite: boolean;
+}
+
+export interface InventoryStatus {
+  /** The fraction of the directories that have been listed, from 0 to 1. An estimate. */
+  readonly progress: number;
+  /** True until the sample has been checked, and from the first missing or inaccessible file on. */
+  readonly mayLackFiles: boolean;
 }
 
 /** For each body, the register that has referenced it, or null if none is known. */
 type BodyKeys = Map<BodyId, ObjectKey | null>;
 
+/** Finds the loss of 2% of the files with a probability of 99%, and takes a hard disk seconds. */
+export const SAMPLE_FILES = 256;
 /** Forgetting a confirmed file only costs opening it again. */
 const MAX_CONFIRMED_FILES = 16_384;
 /** Keeps a stalled disk or a suspended process from causing an equally long pause. */
@@ -86,6 +105,9 @@ export class BodyInventory {
   /** The first error of this attempt that has left a file unchecked. */
   #failure: { readonly error: unknown } | null = null;
   #wokeAt: MonotonicMs;
+  #progress = 0;
+  #isSampled = false;
+  #hasFoundDamage = false;
   #isComplete = false;
 
   constructor(deps: BodyInventoryDeps, options: BodyInventoryOptions) {
@@ -100,15 +122,22 @@ export class BodyInventory {
     return this.#isComplete;
   }
 
+  /** Null once the inventory is complete. */
+  get status(): InventoryStatus | null {
+    if (this.#isComplete) return null;
+    return { progress: this.#progress, mayLackFiles: !this.#isSampled || this.#hasFoundDamage };
+  }
+
   /** Call it once, before the state changes. Resolves after the cleanup, or after `stop`. Never rejects. */
-  async run({ stagedIds, rootNames, repairFiles }: StartupListing): Promise<void> {
+  async run({ stagedIds, rootNames }: StartupListing): Promise<void> {
     const { state } = this.#deps;
     // Replay may have evicted a body that a later record references, so these need the walk too.
     const replaced = new Set(state.takeUnreferenced());
     for (const bodyId of stagedIds) this.#leftovers.set(bodyId, null);
     state.onBodyReference = (key, bodyId) => this.#visit(key, bodyId, this.#hasFile(key, bodyId));
+    await this.#retry(() => this.#checkSample());
     await this.#retry(() => this.#compareAll(rootNames));
-    if (repairFiles.includes(TORN_WRITE_MARKER)) await this.#retry(() => this.#setUnexplainedAside());
+    if (this.#options.hasTornWrite) await this.#retry(() => this.#setUnexplainedAside());
     await this.#retry(() => this.#cleanUp(replaced));
     state.onBodyReference = null;
   }
@@ -142,6 +171,11 @@ export class BodyInventory {
     if (!this.#isComplete) this.#confirmed.set(bodyId, true);
   }
 
+  /** Files are rarely lost alone, so the unchecked ones are no longer presumed to exist. */
+  recordDamage(): void {
+    this.#hasFoundDamage = true;
+  }
+
   /** Keeps a file that was listed and then deleted from being taken for an orphan. */
   markDeleted(bodyId: BodyId): void {
     if (!this.#isComplete) this.#listed.mark(bodyId);
@@ -164,12 +198,42 @@ export class BodyInventory {
     }
   }
 
+  async #checkSample(): Promise<void> {
+    for (const { key, bodyId } of await this.#drawSample()) {
+      await this.confirm(key, bodyId).catch(() => this.recordDamage());
+      if (this.#hasFoundDamage) break;
+      await this.#pace();
+    }
+    this.#isSampled = true;
+  }
+
+  /** Uses reservoir sampling. A fixed sample would pass once an interrupted repair has restored just those files. */
+  async #drawSample(): Promise<readonly BodyReference[]> {
+    const { state, random } = this.#deps;
+    const { index } = state;
+    const sample: BodyReference[] = [];
+    let count = 0;
+    for (let bucket = index.nextBucket(0); bucket < BUCKET_COUNT; bucket = index.nextBucket(bucket + 1)) {
+      const entries = index.readBucket(bucket);
+      visitLogPositions(entries, (_recordAt, _recordBytes, bodyAt, _bodyBytes, entryAt) => {
+        if (bodyAt !== BODY_IN_FILE) return;
+        count++;
+        const slot = count <= SAMPLE_FILES ? sample.length : random.intBelow(count);
+        if (slot < SAMPLE_FILES) sample[slot] = readEntryIds(bucket, entries, entryAt);
+      });
+      await this.#pace();
+    }
+    return sample;
+  }
+
   async #compareAll(rootNames: readonly string[]): Promise<void> {
     const { directory, bodies } = this.#options;
     this.#listed = new BodyIdSet();
     let from = '';
     let count = 0;
-    for await (const { prefix, bodyIds } of listBodyDirectories((path) => this.#list(path), directory, rootNames)) {
+    const directories = listBodyDirectories((path) => this.#list(path), directory, rootNames);
+    for await (const { prefix, bodyIds, progress } of directories) {
+      this.#progress = progress;
       count += bodyIds.length;
       this.#listed.addDirectory(bodyIds);
       if (bodyIds.length === 0) this.#emptyPrefixes.add(prefix);
@@ -196,6 +260,7 @@ export class BodyInventory {
       return await disk.list(path).catch(() => disk.list(path));
     } catch (error) {
       if (isResourceExhausted(error)) throw error;
+      this.recordDamage();
       log.warn('Failed to list a directory of body files', { directory: path, detail: formatDiskError(error) });
       return [];
     }
@@ -244,7 +309,10 @@ export class BodyInventory {
     for (const [bodyId, key] of this.#unlisted) {
       this.#unlisted.delete(bodyId);
       // One inaccessible file must not hide the loss of others.
-      await this.confirm(key, bodyId).catch((error: unknown) => (this.#failure ??= { error }));
+      await this.confirm(key, bodyId).catch((error: unknown) => {
+        this.#failure ??= { error };
+        this.recordDamage();
+      });
       await this.#pace();
     }
   }
@@ -265,8 +333,7 @@ export class BodyInventory {
         if (!isOutOfSpace(error)) throw error;
         log.warn('No space to set aside the body files that an incomplete write may refer to', { directory });
       }
-      await removeIfExists(disk, `${getRepairDirectory(directory)}/${TORN_WRITE_MARKER}`);
-      await disk.syncDirectory(getRepairDirectory(directory));
+      await this.#deps.clearTornWrite();
     });
   }
 

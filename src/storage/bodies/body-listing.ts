@@ -26,6 +26,8 @@ export interface ListedDirectory {
   readonly prefix: string;
   /** Sorted. Omits the files that belong in another directory. */
   readonly bodyIds: readonly BodyId[];
+  /** Estimates the fraction of the directories that precede this one. */
+  readonly progress: number;
 }
 
 /** Creates `staging/` and `bodies/` if they are missing. Disk errors propagate. */
@@ -48,13 +50,15 @@ export async function* listBodyDirectories(
   directory: string,
   rootNames: readonly string[],
 ): AsyncGenerator<ListedDirectory, void, void> {
-  for (const parent of rootNames.filter(isFanOutName)) {
+  const parents = rootNames.filter(isFanOutName);
+  for (const [i, parent] of parents.entries()) {
     const children = (await list(getPrefixDirectory(directory, parent))).filter(isFanOutName);
-    if (children.length === 0) yield { prefix: parent, bodyIds: [] };
-    for (const child of children) {
+    if (children.length === 0) yield { prefix: parent, bodyIds: [], progress: i / parents.length };
+    for (const [j, child] of children.entries()) {
       const prefix = parent + child;
       const names = await list(getPrefixDirectory(directory, prefix));
-      yield { prefix, bodyIds: names.filter((name): name is BodyId => name.startsWith(prefix) && isValidId(name)) };
+      const bodyIds = names.filter((name): name is BodyId => name.startsWith(prefix) && isValidId(name));
+      yield { prefix, bodyIds, progress: (i + j / children.length) / parents.length };
     }
   }
 }

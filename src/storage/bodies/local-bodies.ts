@@ -9,7 +9,6 @@
  * Source: protocol#reads, protocol#body-files, R6, R7.
  */
 import { LRUCache } from 'lru-cache';
-import type { BodyLimits } from '../../common/domain/bodies/body-limits.ts';
 import { getShardSize, isSameShard, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
@@ -23,7 +22,7 @@ import { LogCache } from '../log/log-cache.ts';
 import { BodyFiles } from './body-files.ts';
 import { getWholeSize, listLinkIds } from './body-format.ts';
 import type { BodyRead } from './body-handles.ts';
-import { BodyInventory } from './body-inventory.ts';
+import { BodyInventory, type BodyInventoryDeps, type BodyInventoryOptions } from './body-inventory.ts';
 import type { StartupListing } from './body-listing.ts';
 import type { BodyReference } from './body-references.ts';
 import { BodyLinks } from './body-links.ts';
@@ -48,7 +47,7 @@ import { listBodyFiles, StoredFileReader, type BodyFilesQuery, type StoredFile }
 import type { StoreState } from '../store-state.ts';
 import { catchUnreadable, isUnreadable, readOrReport, readWithRetry } from '../unreadable.ts';
 
-export interface LocalBodiesDeps {
+export interface LocalBodiesDeps extends Pick<BodyInventoryDeps, 'random' | 'onInventoryComplete' | 'clearTornWrite'> {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly log: Log;
@@ -59,7 +58,6 @@ export interface LocalBodiesDeps {
   /** Called when a body is rejected for lack of space. */
   readonly onOutOfSpace: (detail: string) => void;
   readonly onCorruption: (detail: string, key: ObjectKey | null, cause?: 'body') => void;
-  readonly onInventoryComplete: () => void;
   /** See `LocalStoreDeps`. */
   readonly onBodyDamaged: (bodyId: BodyId) => void;
   /** See `BodyFilesDeps`. */
@@ -72,10 +70,7 @@ export interface LocalBodiesDeps {
   readonly logBodyFile: (record: Extract<LogRecord, { kind: 'body-file' }>, isDeferred: boolean) => Promise<void>;
 }
 
-export interface LocalBodiesOptions {
-  /** The node's data directory. */
-  readonly directory: string;
-  readonly bodies: BodyLimits;
+export interface LocalBodiesOptions extends BodyInventoryOptions {
   /** Cache size for inline bodies. Body files are not cached. */
   readonly cacheBytes: number;
   /** False only in tests: violates C8. */
@@ -148,6 +143,7 @@ export class LocalBodies {
   #createInventory(options: LocalBodiesOptions): BodyInventory {
     const onMissing = (key: ObjectKey | null, bodyId: BodyId): void => this.#markFileMissing(key, bodyId, 'body');
     const onUnreadable = (key: ObjectKey | null, bodyId: BodyId): void => {
+      this.inventory.recordDamage();
       if (key === null) this.#addMark(bodyId, CORRUPT);
       else this.#markCorrupt(key, bodyId, CORRUPT, 'is unreadable');
     };
@@ -645,6 +641,8 @@ export class LocalBodies {
     this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
     this.#sharedFiles.remove(bodyId);
     this.#marks.delete(bodyId);
-    if (!isExpected) this.#deps.onCorruption(`the file of body ${bodyId} is missing`, key, cause);
+    if (isExpected) return;
+    this.inventory.recordDamage();
+    this.#deps.onCorruption(`the file of body ${bodyId} is missing`, key, cause);
   }
 }

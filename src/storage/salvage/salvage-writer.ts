@@ -20,13 +20,12 @@ import {
   getBodiesDirectory,
   getBodyDirectory,
   getBodyPath,
-  getRepairDirectory,
   getStagingDirectory,
   getSetAsideDirectory,
 } from '../bodies/body-format.ts';
 import { BodyIdSet } from '../bodies/body-id-set.ts';
 import { listBodyDirectories, listStagedIds } from '../bodies/body-listing.ts';
-import { openIfExists, removeIfExists } from '../bodies/disk-errors.ts';
+import { removeIfExists } from '../bodies/disk-errors.ts';
 import { BUCKET_COUNT } from '../index/bucket-table.ts';
 import type { WatermarkMap } from '../index/watermark-map.ts';
 import type { Correction } from '../log/damaged-batch.ts';
@@ -101,33 +100,28 @@ async function createFile(
   await disk.syncDirectory(directory);
 }
 
-/** An empty file in `repair/`. It makes the next complete inventory set orphans aside instead of deleting them. */
-export const TORN_WRITE_MARKER = 'torn-write';
-
 /**
- * Sets aside the torn tail of the log, and the staged uploads whose records it may contain. The files that the log does
- * not name are left to the inventory, because finding them takes a listing of every directory.
+ * Sets aside the torn tail of the log, and the uploads whose records it may contain.
+ *
+ * @param scope - `staged` omits the files that the log does not name. Finding those takes a listing of every directory.
  */
 export async function keepTornWrite(
   disk: Disk,
   directory: string,
   { state, segments, end, truncateTo }: RecoveredStore,
+  scope: 'staged' | 'all',
 ): Promise<{ readonly file: string; readonly bodyFiles: number }> {
+  const candidates =
+    scope === 'all'
+      ? await findUnexplainedBodies(disk, directory, state)
+      : state.listStagedFiles().filter((id) => state.getPin(id) === null);
   const bodyIds: BodyId[] = [];
-  for (const bodyId of state.listStagedFiles().filter((id) => state.getPin(id) === null))
+  for (const bodyId of candidates)
     if ((await disk.getFileId(getBodyPath(directory, bodyId)).catch(() => null)) !== null) bodyIds.push(bodyId);
   await setBodiesAside(disk, directory, bodyIds);
-  await writeTornWriteMarker(disk, getRepairDirectory(directory));
   const [target, name] = [getSalvagedDirectory(directory), `torn-${end.position}`];
   await copyFile(disk, assertDefined(segments.last(), 'torn segment').file, truncateTo ?? 0, target, name);
   return { file: `${target}/${name}`, bodyFiles: bodyIds.length };
-}
-
-async function writeTornWriteMarker(disk: Disk, repairDirectory: string): Promise<void> {
-  await disk.makeDirectory(repairDirectory);
-  const path = `${repairDirectory}/${TORN_WRITE_MARKER}`;
-  await ((await openIfExists(disk, path, 'read')) ?? (await disk.open(path, 'create'))).close();
-  await disk.syncDirectory(repairDirectory);
 }
 
 /** Returns the bodies that have a file, but that no accepted record or pin references. */

@@ -14,7 +14,7 @@ import { crc32 } from 'node:zlib';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { isValidId, type NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
-import { getMinVersion, PROTOCOL_VERSIONS } from '../../common/domain/cluster/protocol-versions.ts';
+import { getMinVersion, INVENTORY_VERSION, PROTOCOL_VERSIONS } from '../../common/domain/cluster/protocol-versions.ts';
 import { RESTORE_STAGES, type RestoreProgress } from '../../common/domain/cluster/restore.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { openIfExists } from '../bodies/disk-errors.ts';
@@ -64,6 +64,11 @@ export interface Identity {
   readonly isCoded?: true;
   /** Likewise, set before the log first holds a layout with this minimum version. */
   readonly minVersion?: number;
+  /**
+   * Set from a torn write until the inventory has set aside the files that the write may refer to. Release 0.5.0 would
+   * delete them as orphans, so the directory meanwhile has a format version that it refuses.
+   */
+  readonly hasTornWrite?: true | undefined;
   /** The log position at the last clean shutdown. A shorter log is corrupt. */
   readonly logEnd?: number | undefined;
   /** Set while a restore from snapshots is unfinished. */
@@ -173,8 +178,10 @@ async function overwrite(disk: Disk, path: string, bytes: Buffer): Promise<void>
 
 export function formatIdentity(identity: Identity): string {
   const { name, keyBits, nodeId, bootCount, logSalt, logName, hasLog, rejoinSeeds } = identity;
+  const format = identity.minVersion ?? (identity.isCoded ? CODED_FORMAT_VERSION : IDENTITY_FORMAT_VERSION);
   const line = JSON.stringify({
-    format: identity.minVersion ?? (identity.isCoded ? CODED_FORMAT_VERSION : IDENTITY_FORMAT_VERSION),
+    format,
+    ...(identity.hasTornWrite && { format: Math.max(format, INVENTORY_VERSION), formatBeforeTornWrite: format }),
     ...(identity.minVersion !== undefined && { isCoded: identity.isCoded }),
     name,
     keyBits,
@@ -217,7 +224,6 @@ export function parseIdentity(text: string): IdentityOutcome {
     hasLog = false,
     rejoin: rejoinSeeds = [],
     legacyFormat,
-    isCoded,
     members,
     hasShrunk,
     logEnd,
@@ -261,7 +267,7 @@ export function parseIdentity(text: string): IdentityOutcome {
       logName,
       hasLog,
       rejoinSeeds,
-      ...parseFormat(format, isCoded),
+      ...parseFormat(format, value as Record<string, unknown>),
       ...(members !== undefined && { members }),
       ...(hasShrunk === true && { hasShrunk }),
       ...(logEnd !== undefined && { logEnd }),
@@ -275,7 +281,12 @@ function isGatedFormat(format: number): boolean {
   return format >= FIRST_GATED_FORMAT_VERSION && format <= PROTOCOL_VERSIONS.max;
 }
 
-function parseFormat(format: number, isCoded: unknown): DirectoryFormat {
+function parseFormat(
+  format: number,
+  { isCoded, formatBeforeTornWrite }: Record<string, unknown>,
+): DirectoryFormat & Pick<Identity, 'hasTornWrite'> {
+  if (typeof formatBeforeTornWrite === 'number')
+    return { ...parseFormat(formatBeforeTornWrite, { isCoded }), hasTornWrite: true };
   return {
     ...((format === CODED_FORMAT_VERSION || isCoded === true) && { isCoded: true }),
     ...(isGatedFormat(format) && { minVersion: format }),

@@ -60,6 +60,8 @@ export interface StoreDirectoryOptions {
   readonly name: string;
   /** Whether `name` replaces another one in the identity file. Otherwise, that directory is `foreign`. */
   readonly mayRename?: boolean;
+  /** Whether release 0.5.0 must be able to open the directory at any time. Slows down a start after a torn write. */
+  readonly allowsRollback?: boolean;
   readonly keyBits: number;
   /**
    * Test only: reuses the node ID after a disk wipe, which is unsafe because the node has lost its Paxos state (R16).
@@ -184,10 +186,10 @@ async function openLocked(
   const hasLog = previousIdentity.hasLog || recovered.checkpoint !== null || recovered.lastBatch !== null;
   // A salvage may have reconstructed the identity file without its format.
   const format = raiseFormat(previousIdentity, recovered.state.node.layout);
-  const identity: Identity = { ...previousIdentity, ...format, bootCount: previousIdentity.bootCount + 1, hasLog };
+  let identity: Identity = { ...previousIdentity, ...format, bootCount: previousIdentity.bootCount + 1, hasLog };
   try {
     if (recovered.truncateTo !== null && recovered.state.node.layout?.members.length === 1)
-      await keepTornTail(deps, directory, recovered);
+      identity = { ...identity, ...(await keepTornTail(deps, options, previousIdentity, recovered)) };
     await writeReclaimingBallast(deps, directory, async () => {
       await repairTail(deps, logDirectory, recovered);
       await writeIdentity(disk, directory, identity);
@@ -246,19 +248,27 @@ async function removeUnusedBallast(disk: Disk, directory: string): Promise<boole
 /**
  * What looks torn may be an acknowledged batch that was damaged afterwards, and a single node has no other copy. A full
  * volume must not prevent the start, because only a running node can free space.
+ *
+ * @returns What it has changed in the identity file. That must be durable before the truncation removes the evidence.
  */
 async function keepTornTail(
-  { disk, log }: StoreDirectoryDeps,
-  directory: string,
+  deps: StoreDirectoryDeps,
+  { directory, allowsRollback = false }: StoreDirectoryOptions,
+  identity: Identity,
   recovered: RecoveredStore,
-): Promise<void> {
+): Promise<Pick<Identity, 'hasTornWrite'>> {
+  const { disk, log } = deps;
   try {
-    const kept = await keepTornWrite(disk, directory, recovered);
+    const kept = await keepTornWrite(disk, directory, recovered, allowsRollback ? 'all' : 'staged');
     log.warn('Set aside an incomplete write at the end of the log, and the body files that it may refer to', kept);
   } catch (error) {
     if (!isOutOfSpace(error)) throw error;
     log.warn('No space to set aside an incomplete write at the end of the log', { directory });
   }
+  if (allowsRollback) return {};
+  const change = { hasTornWrite: true } as const;
+  await writeReclaimingBallast(deps, directory, () => writeIdentity(disk, directory, { ...identity, ...change }));
+  return change;
 }
 
 /** Removes leftover files and a torn tail, and makes the recovered tail durable. */

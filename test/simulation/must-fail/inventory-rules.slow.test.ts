@@ -21,6 +21,10 @@ function restartWithoutFiles(node: SimNode): void {
   node.crash();
   node.expectLostBodies();
   for (const path of listFiles(node)) node.disk.loseFile(path);
+  startAged(node);
+}
+
+function startAged(node: SimNode): void {
   for (let i = 10; i < 99; i++) node.disk.makeDirectory(`${node.disk.findNodeDirectory()}/bodies/00/${i}`);
   node.start();
 }
@@ -88,4 +92,20 @@ describe.each<[string, Script]>([
 ])('%s', (_title, script) => {
   test('with the rule', async () => expect(await holds(script, true)).toBe(true));
   test('but not without it', async () => expect(await holds(script, false)).toBe(false));
+});
+
+test('a rolling restart does not wait for the inventory of an intact node', async () => {
+  const restart: Script = async (scenario, [a, b]) => {
+    await scenario.put(a, NAME, TEXT);
+    await b.stop();
+    startAged(b);
+    await scenario.sleep(1_000);
+    while (!(await scenario.getStatus(a)).isSafe) await scenario.sleep(5_000);
+    const { hosts, tolerance } = await scenario.getStatus(a);
+    const checking = hosts
+      .flatMap(({ drives }) => drives)
+      .filter(({ inventoryProgress = 1 }) => inventoryProgress < 0.5);
+    return checking.length === 1 && tolerance.drives.outages === 1;
+  };
+  expect(await holds(restart, true)).toBe(true);
 });

@@ -627,6 +627,7 @@ const driveSchema = z.object({
     .nullable()
     .describe('Null unless the drive is receiving token ranges. Estimates.'),
   scrubSeconds,
+  inventoryProgress: number.optional().describe('From 0 to 1, while the drive checks for missing files after a start.'),
 });
 export type DriveJson = InferJson<typeof driveSchema>;
 

@@ -158,7 +158,7 @@ export class LocalReporter {
       corruptCount,
       ...this.#describeRepair(),
       isCatchingUp: repair.antiEntropy.followsOutage || systemRecords.isRestorePending() || fsck === null,
-      ...(store.isTakingInventory && { isTakingInventory: true }),
+      ...(store.inventoryStatus && { inventory: store.inventoryStatus }),
       fsck: {
         damagedVersions: fsck?.damaged ?? 0,
         finishedAtMs: fsck?.lastRun ? Date.parse(fsck.lastRun.finishedAt) : 0,

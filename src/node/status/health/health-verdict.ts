@@ -22,7 +22,14 @@ import { checkHostTolerance } from './host-tolerance.ts';
 import { countLostItems } from '../objects/lost-item-pages.ts';
 import type { HealthCause, Liveness, RingView } from '../node-service.ts';
 import { buildCodingView } from './shard-health.ts';
-import { computeTolerance, findMaxDataShards, isFull, isRangeAvailable, type Tolerance } from './tolerance.ts';
+import {
+  computeTolerance,
+  findMaxDataShards,
+  isFull,
+  isRangeAvailable,
+  mayLackFiles,
+  type Tolerance,
+} from './tolerance.ts';
 
 export interface HealthInput {
   /** Null if this node has not joined a cluster. */
@@ -103,7 +110,7 @@ export function assessHealth(input: HealthInput): HealthVerdict {
       health: 'healthy',
       ...details,
       isSafe: true,
-      safety: `Healthy: ${safety}${describeStandby(input.standbyMs ?? null)}`,
+      safety: `Healthy: ${safety}${describeInventories(cluster)}${describeStandby(input.standbyMs ?? null)}`,
     };
   }
   const safety = `${STATUS_LABELS[first.health]}: ${first.summary}`;
@@ -522,15 +529,26 @@ function checkMissingWrites({ layout, reports, behind, names }: Cluster): Health
 }
 
 function checkInventories(cluster: Cluster): HealthCause | null {
-  return checkReports(
-    cluster,
-    'catching-up',
-    ({ isTakingInventory }) => isTakingInventory === true,
-    (nodes) => ({
-      summary: `${formatSubject(cluster.names, nodes, 'is', 'are')} checking for missing files after a start.`,
-      nextStep: 'Wait; requests are served meanwhile. The log names any file that cannot be checked.',
-    }),
-  );
+  return checkReports(cluster, 'catching-up', mayLackFiles, (nodes) => ({
+    summary: `${formatInventories(cluster, nodes)}.`,
+    nextStep:
+      'Wait; requests are served meanwhile. This takes seconds, unless the log names missing or unreadable files.',
+  }));
+}
+
+/** Qualifies a healthy verdict that rests on samples. Returns a sentence to append, or ''. */
+function describeInventories(cluster: Cluster | null): string {
+  if (cluster === null) return '';
+  const nodes = listNames(cluster.layout, (nodeId) => cluster.reports.get(nodeId)?.inventory !== undefined);
+  return nodes.length === 0 ? '' : ` Meanwhile, ${formatInventories(cluster, nodes)}; none found so far.`;
+}
+
+/** Shows the progress of the slowest node. */
+function formatInventories({ layout, reports, names }: Cluster, nodes: readonly string[]): string {
+  const members = layout.members.filter(({ name }) => nodes.includes(name));
+  const progress = Math.min(...members.map(({ nodeId }) => reports.get(nodeId)?.inventory?.progress ?? 1));
+  const percent = Math.floor(100 * progress);
+  return `${formatSubject(names, nodes, 'is', 'are')} checking for missing files after a start (${percent}% done)`;
 }
 
 function checkLostRepairs(cluster: Cluster): HealthCause | null {

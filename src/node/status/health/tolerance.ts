@@ -77,7 +77,7 @@ export function computeTolerance(input: ToleranceInput): Tolerance {
   const samples = takeSamples(input);
   const unverifiedRecipients = findUnverifiedRecipients(layout, reports);
   const lacking = [...reports.values()].filter(
-    (report) => report.awaitsBody ?? report.isTakingInventory ?? listGaps(layout, report).length > 0,
+    (report) => report.awaitsBody ?? (mayLackFiles(report) || listGaps(layout, report).length > 0),
   );
   const unavailableRanges = new Set(samples.filter((sample) => !survives(sample, () => false)).map(({ sets }) => sets));
   const count = (getDomain: (member: LayoutMember) => string): ToleranceJson['drives'] =>
@@ -168,6 +168,10 @@ export function isFull(report: MemberReport | undefined): boolean {
   return report !== undefined && (report.isIndexFull || isAtLeast(report.space, 'full'));
 }
 
+export function mayLackFiles(report: MemberReport | undefined): boolean {
+  return report?.inventory?.mayLackFiles === true;
+}
+
 /** Without `gaps`, a report shows only that data is missing. No `old` set relies on what a rebalance delivers. */
 function listGaps(layout: Layout, { gaps, corruptCount, lostCount, bodies }: MemberReport): readonly Gap[] {
   if (gaps !== undefined) return gaps;
@@ -196,8 +200,8 @@ function takeSamples(input: Evidence): readonly Sample[] {
     const storedShards = isSystemRange ? 1 : Math.max(...stored.filter((k) => k === 1 || k <= sets.old.length));
     const newShards = isSystemRange ? 1 : getNewDataShards(layout);
     const holders = sets.old.filter(isIntact);
-    // Unchecked files are presumed readable, but nothing may be stopped on that presumption (R17).
-    const checked = holders.filter((nodeId) => reports.get(nodeId)?.isTakingInventory !== true);
+    // A member that may lack files makes nothing unavailable, but no other may be stopped in reliance on it (R17).
+    const checked = holders.filter((nodeId) => !mayLackFiles(reports.get(nodeId)));
     // The margin must hold for the next body too, but only a stored one can be unreadable.
     const data = listDataMargins(input, sets, checked, Math.max(storedShards, newShards));
     const countSpare = (members: readonly NodeId[]): number =>

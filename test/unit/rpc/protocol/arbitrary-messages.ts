@@ -123,7 +123,10 @@ const report = fc
     ),
     fc.oneof(
       fc.record({ reserveBytes: u64 }, { requiredKeys: [] }),
-      fc.record({ reserveBytes: u64, isTakingInventory: fc.constant(true as const) }),
+      fc.record({
+        reserveBytes: u64,
+        inventory: fc.record({ progress: fc.constant(0.5), mayLackFiles: fc.boolean() }),
+      }),
     ),
   )
   .map(([base, optional, reserve]) => ({ ...base, ...optional, ...(optional.details && reserve) }));

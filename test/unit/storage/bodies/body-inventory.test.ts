@@ -5,11 +5,11 @@ import { BODY_LIMITS } from '../../../../src/common/domain/bodies/body-limits.ts
 import { deriveLinkId, type BodyId } from '../../../../src/common/domain/ids.ts';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { BodyDirectories } from '../../../../src/storage/bodies/body-directories.ts';
-import { DIRECTORY_REMOVAL_DELAY_MS } from '../../../../src/storage/bodies/body-files.ts';
+import { DIRECTORY_REMOVAL_DELAY_MS, MAX_UNSYNCED_DIRECTORIES } from '../../../../src/storage/bodies/body-files.ts';
 import { getBodyDirectory, getBodyPath } from '../../../../src/storage/bodies/body-format.ts';
-import type { LocalStore } from '../../../../src/storage/local-store.ts';
+import { SAMPLE_FILES } from '../../../../src/storage/bodies/body-inventory.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
 import type { BodyWriter } from '../../../../src/storage/register-store.ts';
-import { TORN_WRITE_MARKER } from '../../../../src/storage/salvage/salvage-writer.ts';
 import { createSystemError } from '../../../simulation/harness/sim-error.ts';
 import {
   ballot,
@@ -47,14 +47,14 @@ class Fixture {
     return fixture;
   }
 
-  async restart(patch?: (disk: Disk) => void, bodies = LIMITS): Promise<void> {
+  async restart(patch?: (disk: Disk) => void, options: Partial<LocalStoreOptions> = {}): Promise<void> {
     this.disk.kill();
     this.clock = createTestClock();
     const mounted = this.disk.boot();
     patch?.(mounted);
     const report = (detail: unknown): void => void this.reports.push(String(detail));
     const deps = { clock: this.clock, onCorruption: report, onFailure: report };
-    const outcome = await openStore(mounted, { bodies }, deps);
+    const outcome = await openStore(mounted, { bodies: LIMITS, ...options }, deps);
     if (outcome.kind !== 'opened') throw new Error(outcome.kind);
     this.store = outcome.store;
     await tick();
@@ -111,7 +111,7 @@ describe('the inventory', () => {
         return f.disk.list(directory);
       };
     };
-    await f.restart(delayListings, BODY_LIMITS);
+    await f.restart(delayListings, { bodies: BODY_LIMITS });
     await f.step(40, 8);
     expect(listings).toBe(20);
     await f.store.close();
@@ -147,7 +147,7 @@ describe('the inventory', () => {
     },
   };
   test.each(Object.entries(RACES))('takes no stored file for missing or orphaned during %s', async (_, race) => {
-    for (let steps = 0; steps < 16; steps++) {
+    for (let steps = 0; steps < 22; steps++) {
       const f = await Fixture.create(2, 3, 4);
       await f.open(1);
       await f.restart();
@@ -164,6 +164,8 @@ describe('the inventory', () => {
     const f = await Fixture.create(1, 2, 3, 4);
     f.disk.loseFile(path(3));
     await f.restart();
+    // The sample ends at this error.
+    f.disk.failNext('open', 'EACCES', 0, id(2));
     for (let i = 0; i < 2; i++) {
       f.disk.failNext('list', 'EIO', 0, `${ROOT}/00`);
       f.disk.failNext('open', 'EACCES', 0, id(2));
@@ -188,20 +190,83 @@ describe('the inventory', () => {
     await f.step();
     expect(f.store.diskBytes() - f.store.totals().logBytes).toBe(CONTENT.size);
   });
+});
 
-  test('sets orphans aside after a torn write, however often it is interrupted', async () => {
+describe('the sample', () => {
+  const NUMBERS = Array.from({ length: 2 * SAMPLE_FILES }, (_, n) => n);
+  const options = { bodies: BODY_LIMITS };
+
+  function stallListings(disk: Disk): void {
+    const list = disk.list.bind(disk);
+    disk.list = (directory) => (directory.startsWith(`${ROOT}/01`) ? new Promise(() => undefined) : list(directory));
+  }
+
+  test('lets an intact store count until a read misses a file, but vouches for no other file', async () => {
+    const f = await Fixture.create(...NUMBERS);
+    await f.restart();
+    expect(f.store.inventoryStatus).toEqual({ progress: 0, mayLackFiles: true });
+    await f.restart(stallListings, options);
+    expect(f.store.inventoryStatus).toEqual({ progress: expect.closeTo(0.5), mayLackFiles: false });
+    expect(NUMBERS.filter((n) => f.store.confirmBody(key(n), id(n)) === null)).toHaveLength(SAMPLE_FILES);
+    f.disk.loseFile(path(1));
+    await f.store.readBody(key(1), id(1), 0, 1);
+    expect(f.store.inventoryStatus?.mayLackFiles).toBe(true);
+  });
+
+  test.each(['missing', 'EIO', 'EACCES'] as const)('notices that the last files are %s', async (damage) => {
+    const f = await Fixture.create(...NUMBERS);
+    const damageFiles = (disk: Disk): void => {
+      stallListings(disk);
+      for (const n of NUMBERS.slice(-30)) {
+        if (damage === 'missing') f.disk.loseFile(path(n));
+        else for (let i = 0; i < 2; i++) f.disk.failNext('open', damage, 0, id(n));
+      }
+    };
+    await f.restart(damageFiles, options);
+    expect(f.store.inventoryStatus).toEqual({ progress: expect.closeTo(0.5), mayLackFiles: true });
+  });
+});
+
+describe('after a torn write, orphans are set aside', () => {
+  /** Release 0.5.0 refuses a format above 11. */
+  function readFormat({ disk }: Fixture): number {
+    return Number(
+      /"format":(\d+)/.exec(Buffer.from(disk.snapshot().get(`${DIRECTORY}/node.json`) ?? []).toString())?.[1],
+    );
+  }
+
+  async function tearWrite(): Promise<Fixture> {
     const f = await Fixture.create(1);
-    await f.store.adoptLayout(makeSingleNodeLayout(1), []);
+    await f.store.adoptLayout({ ...makeSingleNodeLayout(1), minVersion: 11 }, []);
     await f.open(2);
     const [segment = ''] = f.disk.files().findLast(([name]) => name.endsWith('.seg')) ?? [];
     const before = Buffer.from(f.disk.snapshot().get(segment) ?? []);
     await f.delete(9);
     f.disk.truncateFile(segment, before.findLastIndex((byte) => byte !== 0) + 60);
+    f.disk.loseFile(`${DIRECTORY}/durable-position`);
+    return f;
+  }
+
+  test('by the inventory, however often it is interrupted, and release 0.5.0 cannot start until then', async () => {
+    const f = await tearWrite();
     for (let i = 0; i < 2; i++) await f.restart();
-    expect(f.disk.list(`${DIRECTORY}/repair`)).toEqual([TORN_WRITE_MARKER]);
+    expect(readFormat(f)).toBe(12);
+    await f.step();
+    expect([readFormat(f), ...f.disk.list(`${DIRECTORY}/salvaged/files`)]).toEqual([11, id(2)]);
+  });
+
+  test('even if the first start fails to write the identity file', async () => {
+    const f = await tearWrite();
+    await expect(f.restart(() => f.disk.failNext('rename', 'EIO', 0, 'node.json'))).rejects.toThrow();
+    await f.restart();
     await f.step();
     expect(f.disk.list(`${DIRECTORY}/salvaged/files`)).toEqual([id(2)]);
-    expect(f.disk.list(`${DIRECTORY}/repair`)).toEqual([]);
+  });
+
+  test('before the start, if a rollback must stay possible', async () => {
+    const f = await tearWrite();
+    await f.restart(undefined, { allowsRollback: true });
+    expect([readFormat(f), ...f.disk.list(`${DIRECTORY}/salvaged/files`)]).toEqual([11, id(2)]);
   });
 });
 
@@ -252,6 +317,18 @@ describe('before the inventory is complete', () => {
     const durable = new Map(f.disk.takeSnapshot().files).get(getBodyPath(DIRECTORY, bodyId));
     expect(durable?.length).toBeGreaterThan(CONTENT.size);
   });
+});
+
+test('unlinks in many directories become durable without waiting for the checkpoint of a stop', async () => {
+  const numbers = Array.from({ length: MAX_UNSYNCED_DIRECTORIES + 1 }, (_, n) => n);
+  const f = await Fixture.create(...numbers);
+  const listDurableFiles = (): string[] =>
+    [...new Map(f.disk.takeSnapshot().files).keys()].filter((file) => file.startsWith(ROOT));
+  await Promise.all(numbers.map((n) => f.delete(n)));
+  await tick();
+  expect(listDurableFiles()).toHaveLength(numbers.length);
+  await f.step(1, DIRECTORY_REMOVAL_DELAY_MS);
+  expect(listDurableFiles()).toEqual([]);
 });
 
 describe('empty directories', () => {

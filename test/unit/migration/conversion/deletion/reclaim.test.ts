@@ -213,12 +213,13 @@ describe('the command', () => {
     [[], { causes: [{ dependency: 'kms-key', summary: 'Unavailable' }] }, false],
     [[], { causes: [{ dependency: 'openid-provider', summary: 'Unavailable' }] }, true],
     [[], { lostItems: 1 }, false],
+    [[], { hosts: [{ drives: [{}, { inventoryProgress: 0 }] }] }, false],
     [[], { recoveries: [{ lostShare: 0.1 }] }, false],
   ])('a cluster with the causes %j and %j permits it: %s', (codes, fields, isPermitted) => {
     const health = { isSafe: codes.length === 0, causes: codes.map((code) => ({ code })), safety: 'Degraded' };
-    expect(findRisk({ ...health, lostItems: 0, recoveries: [], ...fields } as unknown as RingJson) === null).toBe(
-      isPermitted,
-    );
+    expect(
+      findRisk({ ...health, lostItems: 0, recoveries: [], hosts: [], ...fields } as unknown as RingJson) === null,
+    ).toBe(isPermitted);
   });
 });
 

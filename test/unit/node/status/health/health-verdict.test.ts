@@ -194,8 +194,14 @@ test("the warnings of many members do not displace an outage from a collector's 
   expect(warnings).toEqual([...Array<string>(7).fill('ignored'), ...OUTAGE.settingWarnings]);
 });
 
-test('members that are taking their inventory keep the cluster available, but let no other stop', () => {
-  const checking = { isTakingInventory: true } as const;
+test('an inventory that has found nothing missing shows its progress, and delays no restart', () => {
+  const verdict = assess([0.5, 0.259].map((progress) => ({ inventory: { progress, mayLackFiles: false } })));
+  expect(verdict).toMatchObject({ health: 'healthy', isSafe: true, tolerance: assess([]).tolerance });
+  expect(verdict.safety).toContain('are checking for missing files after a start (25% done); none found so far.');
+});
+
+test('members that may lack files keep the cluster available, but let no other stop', () => {
+  const checking = { inventory: { progress: 0, mayLackFiles: true } };
   expect(assess([checking, checking])).toMatchObject({
     health: 'degraded',
     isSafe: false,
