@@ -32,6 +32,7 @@ import type { RestoreProgress } from '../common/domain/cluster/restore.ts';
 import type { ObjectKey, Position, TokenRange } from '../common/domain/cluster/ring-position.ts';
 import type { Rules } from '../common/domain/rules.ts';
 import { type RecordBody, type ObjectRecord } from '../common/domain/registers/stored-object.ts';
+import { runInSlices } from '../common/pacing/time-slice.ts';
 import type { Clock, Timer } from '../common/ports/clock.ts';
 import type { Disk, DiskLock } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
@@ -215,6 +216,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (outcome.kind !== 'opened') return outcome;
     const { recovered, lock } = outcome.opened;
     try {
+      await runInSlices(deps.clock, recovered.state.loadTrailers());
       const listing = await listAtStartup(deps.disk, options.directory);
       const space = await SpaceGuard.open(
         { ...deps, random: deps.random.fork('ballast') },

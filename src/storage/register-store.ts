@@ -235,9 +235,9 @@ export interface NameWalk extends NameInterval {
   readonly includesHidden: boolean;
   /**
    * If set, it is called instead of `visit` for tombstones and, unless `includesHidden`, for hidden records. It gets
-   * the ring position, scaled to 48 bits, and the digest of the key and accepted ballot, valid during the call.
+   * the ring position, scaled to 48 bits, and the two 32-bit words of the digest of the key and accepted ballot.
    */
-  readonly onSkip: ((position: number, digest: Uint32Array) => void) | null;
+  readonly onSkip: ((position: number, high: number, low: number) => void) | null;
   readonly visit: (entry: NamedEntry) => 'continue' | 'stop';
 }
 

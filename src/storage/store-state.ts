@@ -20,6 +20,7 @@ import { SYSTEM_PREFIX } from '../common/domain/registers/partition.ts';
 import { mayBeUndone } from '../common/domain/cluster/restore.ts';
 import { getKeyPosition, type ObjectKey, type TokenRange } from '../common/domain/cluster/ring-position.ts';
 import { ALL_RULES, type Rules } from '../common/domain/rules.ts';
+import type { Steps } from '../common/domain/steps.ts';
 import type { RecordBody } from '../common/domain/registers/stored-object.ts';
 import {
   BUCKET_COUNT,
@@ -40,7 +41,8 @@ import { CompactionDebt } from './log/compaction-debt.ts';
 import { BODY_IN_FILE } from './log/log-format.ts';
 import type { LogRecord } from './log/log-record.ts';
 import { NameIndex, type NamedKey } from './index/name-index.ts';
-import { toNamedEntry, walkNames } from './index/name-walk.ts';
+import { hasMemoryForTrailers } from './index/index-budget.ts';
+import { isDeleted, loadTrailers, toNamedEntry, walkNames } from './index/name-walk.ts';
 import { WorkIndex } from './index/work-index.ts';
 import { NodeState } from './node-state.ts';
 import type {
@@ -68,6 +70,8 @@ export interface StoreStateOptions {
   readonly stagedBodiesMax: number;
   readonly bodies: BodyLimits;
   readonly rules?: PinRules;
+  /** The memory budget of the index. Unlimited by default. */
+  readonly indexBytesMax?: number;
 }
 
 /** The concrete type of `RegisterSummary.recordLocation`. */
@@ -103,6 +107,7 @@ export class StoreState {
    */
   readonly #forgottenBodyFiles = new Set<number>();
   readonly #keyBits: number;
+  readonly #hasMemoryForTrailers: () => boolean;
   readonly #rules: PinRules;
   readonly pinsMax: number;
   /** See `LocalReplica.getRevision`. System records do not count, because every scan writes some. */
@@ -117,11 +122,16 @@ export class StoreState {
 
   constructor(options: StoreStateOptions) {
     this.#keyBits = options.keyBits;
+    this.#hasMemoryForTrailers = () => hasMemoryForTrailers(this, options.indexBytesMax ?? Infinity);
     this.index = new KeyIndex(options.keyBits, getMinCodedBytes(options.bodies));
     this.#rules = options.rules ?? ALL_RULES;
     this.pinsMax = options.stagedBodiesMax;
     const hashName = (name: string): ObjectKey => computeObjectKey(name, options.keyBits);
-    this.names = new NameIndex({ hashName, isLive: (key) => this.index.isAccepted(key) });
+    this.names = new NameIndex({
+      hashName,
+      isLive: (key) => this.index.isAccepted(key),
+      fillTrailer: (trailer) => void this.index.fillTrailer(trailer, 0),
+    });
     this.work = new WorkIndex({ hashName, isLive: (key) => this.index.hasWork(key) });
     this.#stagedBodies = new StagedBodies({
       countMax: options.stagedBodiesMax,
@@ -140,6 +150,11 @@ export class StoreState {
   finishLoading(): void {
     this.names.finishLoading();
     this.work.names.finishLoading();
+  }
+
+  /** Speeds up the first listings. Call it after `finishLoading`. */
+  loadTrailers(): Steps<void> {
+    return loadTrailers(this.names, this.index, this.#hasMemoryForTrailers);
   }
 
   /** Applies a record. `at` is its location in the log and `bodyBytes` the size of its inline body. */
@@ -664,8 +679,7 @@ export class StoreState {
     const replaced = this.index.setAccepted(key, entry);
     this.debt.onEntryReplaced(previous, entry);
     if (!record.name.startsWith(SYSTEM_PREFIX)) this.revision++;
-    if (value.kind === 'tombstone' || value.isHidden === true) this.names.add(record.name, key, null);
-    else if (!replaced.wasAccepted) this.names.add(record.name, key, objectKey(record.name, this.#keyBits));
+    this.#indexName(record, isDeleted(entry), replaced.wasAccepted && !isDeleted(previous));
     if (hasWork && !replaced.hadWork) this.work.add(record.name, key, objectKey(record.name, this.#keyBits));
     if (!hasWork && replaced.hadWork) this.work.onWorkCleared();
     if (recordPin !== null) this.#pin(recordPin, now);
@@ -676,6 +690,12 @@ export class StoreState {
     if (body !== null && (bodyAt !== 0 || isPinnedCopy(this.getPin(body.bodyId))))
       this.#stagedBodies.delete(body.bodyId);
     if (body !== null) this.onBodyReference?.(key, body.bodyId);
+  }
+
+  /** Unless the key was visible, its name is new or may have a trailer, which must not outlive its record. */
+  #indexName({ name, key }: AcceptRecord, isNowDeleted: boolean, wasVisible: boolean): void {
+    if (isNowDeleted && this.#hasMemoryForTrailers()) this.names.addDeleted(name, key);
+    else if (isNowDeleted || !wasVisible) this.names.add(name, key, objectKey(name, this.#keyBits));
   }
 
   /** Returns the pin for the record that this one replaces, if a snapshot restore may return to it (C9). */

@@ -56,7 +56,8 @@ export class NameTable {
 
   set({ name, key, ...entry }: NamedEntry): void {
     this.state.index.setAccepted(key, { ...NOTHING_ACCEPTED, ...entry });
-    this.state.names.add(name, key, entry.kind === 'tombstone' || entry.isHidden ? null : key);
+    if (entry.kind === 'tombstone' || entry.isHidden) this.state.names.addDeleted(name, key);
+    else this.state.names.add(name, key);
   }
 
   flushed(): Promise<void> {

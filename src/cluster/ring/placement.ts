@@ -52,12 +52,7 @@ const indexCache = new WeakMap<Layout, LayoutIndex>();
 
 /** Returns the replica sets of the range that contains the position. */
 export function findReplicaSets(layout: Layout, position: Position): ReplicaSets {
-  return getIndex(layout).sets[findRangeIndex(layout, position)] as ReplicaSets;
-}
-
-/** Returns the index in the layout of the range that contains the position. */
-export function findRangeIndex(layout: Layout, position: Position): number {
-  const { ends } = getIndex(layout);
+  const { ends, sets } = getIndex(layout);
   let low = 0;
   let high = ends.length;
   while (low < high) {
@@ -65,7 +60,7 @@ export function findRangeIndex(layout: Layout, position: Position): number {
     if ((ends[middle] as number) < position) low = middle + 1;
     else high = middle;
   }
-  return low === ends.length ? 0 : low;
+  return sets[low === ends.length ? 0 : low] as ReplicaSets;
 }
 
 /** Returns the replica sets of the register with this index key. */

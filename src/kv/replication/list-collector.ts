@@ -4,12 +4,11 @@
  * Keys that this node no longer replicates are omitted. With a delimiter, the keys after the first visible one of each
  * common prefix are skipped by a seek.
  */
-import { alignPosition, type Position } from '../../common/domain/cluster/ring-position.ts';
 import { ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
 import { findCommonPrefix, getResumeBound } from '../../common/domain/registers/list-cursor.ts';
 import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { findRangeIndex, findReplicasOf, getAllReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicasOf } from '../../cluster/ring/placement.ts';
 import {
   isVisibleEntry,
   MAX_LIST_REPLY_BYTES,
@@ -23,9 +22,8 @@ import type {
   ListWindowRequest,
   PeerListRequest,
 } from '../../rpc/protocol/message.ts';
-import { addDigest, DIGEST_WORDS } from '../../storage/index/hash-tree.ts';
 import type { NamedEntry, NameWalk, RegisterStore } from '../../storage/register-store.ts';
-import { getReplicaGroups } from './replica-groups.ts';
+import { GroupDigests } from './replica-groups.ts';
 
 export interface ListSourceOptions {
   /** Maximum entries per reply, visible or not. */
@@ -75,16 +73,9 @@ export class ListCollector {
 
   #collectWindow(request: ListWindowRequest): ListWindowReply {
     const { layout, self } = this.#view;
-    const groups = getReplicaGroups(layout);
-    const scale = alignPosition(1, layout.keyBits);
-    const words = new Uint32Array(groups.length * DIGEST_WORDS);
-    const end = this.#scan(request, (position, digest) => {
-      addDigest(digest, 0, words, groups[findRangeIndex(layout, Math.floor(position / scale) as Position)] as number);
-    });
-    const digests = getAllReplicaSets(layout).flatMap(({ all }, group) => {
-      const [high = 0, low = 0] = [words[group * DIGEST_WORDS], words[group * DIGEST_WORDS + 1]];
-      return (high | low) !== 0 && all.includes(self) ? [{ group, high, low }] : [];
-    });
+    const skipped = new GroupDigests(layout);
+    const end = this.#scan(request, skipped.add);
+    const digests = skipped.list(self);
     return { kind: 'list-window-reply', epoch: request.epoch, entries: this.#entries, end, digests };
   }
 

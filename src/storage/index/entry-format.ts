@@ -183,6 +183,10 @@ export function isEntryHidden(format: EntryFormat, bytes: Buffer, offset: number
   return ((bytes[offset + format.kind] ?? 0) & IS_HIDDEN) !== 0;
 }
 
+export function readEntryVersionHlc(format: EntryFormat, bytes: Buffer, offset: number): number {
+  return readBallotHlc(bytes, offset + (format === COMPACT_FORMAT ? format.accepted : FULL_VERSION_OFFSET));
+}
+
 export function readEntryBodyId(format: EntryFormat, bytes: Buffer, offset: number): BodyId {
   return bytes.toString('hex', offset + format.bodyId, offset + format.bodyId + BODY_ID_BYTES) as BodyId;
 }
@@ -271,9 +275,13 @@ function readU48(bytes: Buffer, offset: number): number {
   return getU16(bytes, offset) * 2 ** 32 + getU32(bytes, offset + 2);
 }
 
+function readBallotHlc(bytes: Buffer, offset: number): number {
+  return (getU32(bytes, offset + 4) >>> 8) * 2 ** 32 + getU32(bytes, offset + 7);
+}
+
 function readBallot(bytes: Buffer, offset: number, nodeIds: NodeIdTable): Ballot {
   const epoch = getU32(bytes, offset);
-  const hlc = (getU32(bytes, offset + 4) >>> 8) * 2 ** 32 + getU32(bytes, offset + 7);
+  const hlc = readBallotHlc(bytes, offset);
   const nodeNumber = getU16(bytes, offset + 11);
   if (epoch === 0 && hlc === 0 && nodeNumber === 0) return ZERO_BALLOT;
   return { epoch, hlc, nodeId: nodeIds.resolve(nodeNumber) };

@@ -39,10 +39,17 @@ export function estimateIndexBytes({ index, names, work }: Indexes): number {
 /** Fractions of the budget at which new keys from clients are rejected, and accepted again (hysteresis). */
 export const INDEX_FULL_RATIO = 0.8;
 const RESUME_RATIO = 0.78;
+/** Fraction of the budget from which deleted names get no trailers (name-trailer.ts). */
+const TRAILER_RATIO = 0.7;
 const MIB = 2 ** 20;
 /** The reserve for writes that free space, as a fraction of the budget. The minimum holds about 100,000 keys. */
 const RESERVE_RATIO = 0.1;
 const MIN_RESERVE_BYTES = 16 * MIB;
+
+/** Trailers only speed up listings, so they must not be what fills the index. */
+export function hasMemoryForTrailers(indexes: Indexes, budgetBytes: number): boolean {
+  return estimateIndexBytes(indexes) < TRAILER_RATIO * budgetBytes;
+}
 
 export class IndexBudget {
   readonly #indexes: Indexes;

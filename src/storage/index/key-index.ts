@@ -10,11 +10,11 @@
  *
  * Source: protocol#log.
  */
-import type { Ballot } from '../../common/domain/registers/ballot.ts';
+import { getBallotWallMs, type Ballot } from '../../common/domain/registers/ballot.ts';
 import { getShardSize, MAX_CODE_WIDTH, type ShardId } from '../../common/domain/bodies/erasure-code.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { MAX_KEY_BITS, KEY_BYTES, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
-import { getU16, getU32, setHex } from '../../common/encoding/bytes.ts';
+import { getU16, getU32, setHex, setU32 } from '../../common/encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import { BUCKET_COUNT, positionToBucket, type InclusiveSpan } from './bucket-table.ts';
 import {
@@ -32,14 +32,22 @@ import {
   readEntry,
   readEntryShard,
   readEntrySize,
+  readEntryVersionHlc,
   writeEntry,
   type AcceptedEntry,
   type BucketEntries,
   type IndexEntry,
 } from './entry-format.ts';
-import { DigestCache } from './digest-cache.ts';
 import { EntryTable } from './entry-table.ts';
 import { DIGEST_WORDS, computeEntryDigest, HashTree, nodeIdToWords } from './hash-tree.ts';
+import {
+  DIGEST_OFFSET,
+  isDeletedState,
+  STAMP_OFFSET,
+  STATE_OFFSET,
+  TRAILER_STATE,
+  type TrailerState,
+} from './name-trailer.ts';
 import { NodeIdTable } from './node-id-table.ts';
 
 /** Describes the previous contents of a replaced or removed entry. */
@@ -69,8 +77,8 @@ interface EntryRef {
 export class KeyIndex {
   /** Digests of the accepted entries, updated on every mutation. */
   readonly tree = new HashTree();
-  /** Updated on every mutation. If it lacks a key, use `digestIfInvisible`. */
-  readonly digestCache = new DigestCache();
+  /** By trailer state: the lowest stamp that is above those of all removed entries. */
+  readonly #minValidStamps = new Float64Array(Object.keys(TRAILER_STATE).length);
   readonly #compactTable = new EntryTable(COMPACT_FORMAT, PAGE_SHIFT);
   readonly #fullTable = new EntryTable(FULL_FORMAT, PAGE_SHIFT);
   readonly #nodeIds = new NodeIdTable();
@@ -115,6 +123,10 @@ export class KeyIndex {
   /** Registers that hold only a promise. */
   get emptyRegisters(): number {
     return this.registers - this.#acceptedCount;
+  }
+  /** Tombstones and hidden records. */
+  get deletedRegisters(): number {
+    return this.#acceptedCount - this.#objectCount;
   }
   get tombstones(): number {
     return this.#tombstoneCount;
@@ -184,30 +196,40 @@ export class KeyIndex {
     return ref !== null && readEntryKind(ref.table.format, ref.bytes, ref.offset) !== 'none';
   }
 
-  /**
-   * Classifies the register whose binary key is at `keyOffset`, without allocating. If a listing does not show its
-   * record, this also writes the record's hash tree digest to `digest`.
-   */
-  digestIfInvisible(
-    source: Buffer,
-    keyOffset: number,
-    includesHidden: boolean,
-    digest: Uint32Array,
-  ): 'absent' | 'visible' | 'invisible' {
-    const key = this.#lookupKey;
+  /** Returns the state in the name trailer at `at`, or `unknown` if its register may have been removed since. */
+  readTrailerState(bytes: Buffer, at: number): TrailerState {
+    const state = bytes[at + STATE_OFFSET] as TrailerState;
+    return getU32(bytes, at + STAMP_OFFSET) < (this.#minValidStamps[state] as number) ? TRAILER_STATE.unknown : state;
+  }
+
+  /** Looks up the key of the name trailer at `at`, and writes the trailer's other fields. */
+  fillTrailer(bytes: Buffer, at: number): TrailerState {
     this.#lastKey = null;
-    for (let i = 0; i < KEY_BYTES; i++) key[i] = source[keyOffset + i] as number;
-    const compactAddress = this.#compactTable.find(key);
-    const table = compactAddress < 0 ? this.#fullTable : this.#compactTable;
-    const address = compactAddress < 0 ? table.find(key) : compactAddress;
-    if (address < 0) return 'absent';
-    const bytes = table.getSlab(address);
-    const at = table.getOffset(address);
-    const kind = readEntryKind(table.format, bytes, at);
-    if (kind === 'none') return 'absent';
-    if (kind === 'object' && (includesHidden || !isEntryHidden(table.format, bytes, at))) return 'visible';
-    this.#computeDigest(table, bytes, at, digest);
-    return 'invisible';
+    for (let i = 0; i < KEY_BYTES; i++) this.#lookupKey[i] = bytes[at + i] as number;
+    const ref = this.#findLookupKey();
+    const state = ref === null ? TRAILER_STATE.absent : getTrailerState(ref);
+    bytes[at + STATE_OFFSET] = state;
+    if (ref === null || !isDeletedState(state)) return state;
+    this.#computeDigest(ref);
+    setU32(bytes, at + STAMP_OFFSET, this.#getStamp(ref, state));
+    setU32(bytes, at + DIGEST_OFFSET, this.#digest[0] as number);
+    setU32(bytes, at + DIGEST_OFFSET + 4, this.#digest[1] as number);
+    return state;
+  }
+
+  /**
+   * Tombstones are purged all day, but only old ones, so their stamp is their time in seconds. Hidden records are
+   * rarely removed, so they share one stamp, and a removal invalidates all their trailers until these are filled again.
+   */
+  #getStamp({ table, bytes, offset }: EntryRef, state: TrailerState): number {
+    if (state === TRAILER_STATE.hidden) return this.#minValidStamps[state] as number;
+    return Math.floor(getBallotWallMs({ hlc: readEntryVersionHlc(table.format, bytes, offset) }) / 1000);
+  }
+
+  #invalidateTrailer(ref: EntryRef): void {
+    const state = getTrailerState(ref);
+    if (!isDeletedState(state)) return;
+    this.#minValidStamps[state] = Math.max(this.#minValidStamps[state] as number, this.#getStamp(ref, state) + 1);
   }
 
   hasWork(key: ObjectKey): boolean {
@@ -220,6 +242,7 @@ export class KeyIndex {
     if (ref === null) return NOTHING_REPLACED;
     this.#beforeChange?.(getU16(this.#lookupKey, 0));
     const replaced = this.#subtractFromTotals(ref);
+    this.#invalidateTrailer(ref);
     this.#lastKey = null;
     ref.table.remove(this.#lookupKey);
     this.#registerCount--;
@@ -314,11 +337,16 @@ export class KeyIndex {
     if (key === this.#lastKey) return this.#lastRef;
     this.#lastKey = null;
     setHex(this.#lookupKey, 0, key, KEY_BYTES);
-    this.#lastRef =
-      this.#toRef(this.#fullTable, this.#fullTable.find(this.#lookupKey)) ??
-      this.#toRef(this.#compactTable, this.#compactTable.find(this.#lookupKey));
+    this.#lastRef = this.#findLookupKey();
     this.#lastKey = key;
     return this.#lastRef;
+  }
+
+  #findLookupKey(): EntryRef | null {
+    return (
+      this.#toRef(this.#fullTable, this.#fullTable.find(this.#lookupKey)) ??
+      this.#toRef(this.#compactTable, this.#compactTable.find(this.#lookupKey))
+    );
   }
 
   #toRef(table: EntryTable, address: number): EntryRef | null {
@@ -368,13 +396,9 @@ export class KeyIndex {
     const kind = readEntryKind(table.format, bytes, at);
     if (kind === 'none') return;
     this.#acceptedCount += sign;
-    this.#computeDigest(table, bytes, at, this.#digest);
+    this.#computeDigest(ref);
     const objectDelta = kind === 'object' && !isEntryHidden(table.format, bytes, at) ? sign : 0;
     this.tree.toggle(getU16(this.#lookupKey, 0), this.#digest, objectDelta);
-    if (objectDelta === 0) {
-      if (sign === 1) this.digestCache.add(bytes, at + KEY_SUFFIX_BYTES, kind === 'object', this.#digest);
-      else this.digestCache.delete(bytes, at + KEY_SUFFIX_BYTES);
-    }
     if (kind === 'tombstone') {
       this.#tombstoneCount += sign;
       return;
@@ -384,13 +408,14 @@ export class KeyIndex {
     this.#updateBodyTotals(ref, sign);
   }
 
-  #computeDigest(table: EntryTable, bytes: Buffer, at: number, digest: Uint32Array): void {
+  /** Sets `#digest`. */
+  #computeDigest({ table, bytes, offset: at }: EntryRef): void {
     const ballotOffset = at + table.format.accepted;
     const nodeIndex = getU16(bytes, ballotOffset + 11);
     const words = (this.#nodeWords[nodeIndex] ??= nodeIdToWords(this.#nodeIds.resolve(nodeIndex)));
     const bucket = getU16(this.#lookupKey, 0);
     computeEntryDigest(
-      digest,
+      this.#digest,
       bucket,
       bytes,
       at,
@@ -417,6 +442,12 @@ export class KeyIndex {
     totals.count += sign;
     totals.bytes += sign * size;
   }
+}
+
+function getTrailerState({ table: { format }, bytes, offset }: EntryRef): TrailerState {
+  const kind = readEntryKind(format, bytes, offset);
+  if (kind === 'object') return isEntryHidden(format, bytes, offset) ? TRAILER_STATE.hidden : TRAILER_STATE.visible;
+  return kind === 'none' ? TRAILER_STATE.absent : TRAILER_STATE.tombstone;
 }
 
 function withPromise(entry: AcceptedEntry, promised: Ballot): IndexEntry {

@@ -2,17 +2,17 @@
  * Prefix-compressed block of object names in UTF-8 byte order. Each entry omits the prefix that it shares with the
  * previous name; the first name is stored in full.
  *
- *   block = (shared prefix length | 2 * suffix length + key flag | suffix | optional 20-byte key)*
+ *   block = (shared prefix length | 2 * suffix length + trailer flag | suffix | optional trailer)*
  *
- * Both numbers are varints: one byte below 128, two bytes up to 32,767. The key (the ring position) is stored if it
- * differs from the hash of the name, and for a deleted name, so that a listing can pass it without hashing.
+ * Both numbers are varints: one byte below 128, two bytes up to 32,767. A name has a trailer (name-trailer.ts) if it is
+ * deleted, or if its key differs from its hash.
  */
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
-import { KEY_BYTES } from '../../common/domain/cluster/ring-position.ts';
+import { TRAILER_BYTES } from './name-trailer.ts';
 
 const MAX_HEADER_BYTES = 4;
 /** Maximum size of an encoded entry. */
-export const MAX_NAME_ENTRY_BYTES = MAX_HEADER_BYTES + MAX_NAME_BYTES + KEY_BYTES;
+export const MAX_NAME_ENTRY_BYTES = MAX_HEADER_BYTES + MAX_NAME_BYTES + TRAILER_BYTES;
 
 function readVarint(block: Buffer, offset: number): number {
   const first = block[offset] ?? 0;
@@ -34,19 +34,46 @@ function writeVarint(target: Buffer, offset: number, number: number): number {
 }
 
 /** Encodes an entry and returns its end offset. `shared` is the length of the prefix shared with the previous name. */
-function writeEntry(target: Buffer, offset: number, shared: number, name: Buffer, key: Buffer | null): number {
+function writeEntry(target: Buffer, offset: number, shared: number, name: Buffer, trailer: Buffer | null): number {
   let end = writeVarint(target, offset, shared);
-  end = writeVarint(target, end, 2 * (name.length - shared) + (key === null ? 0 : 1));
+  end = writeVarint(target, end, 2 * (name.length - shared) + (trailer === null ? 0 : 1));
   end += name.copy(target, end, shared);
-  return key === null ? end : end + key.copy(target, end);
+  return trailer === null ? end : end + trailer.copy(target, end);
 }
 
-/** Flags the entry at `offset` as having a key. Returns where the caller must insert it, or null if it has one. */
-export function setKeyFlag(block: Buffer, offset: number): number | null {
+/**
+ * Sets or clears the trailer flag of the entry at `offset`.
+ *
+ * @returns The bounds of its present trailer, which the caller must replace. They are equal if it has none.
+ */
+export function setTrailerFlag(block: Buffer, offset: number, hasTrailer: boolean): { from: number; to: number } {
   const suffixHeaderOffset = offset + varintLength(readVarint(block, offset));
   const suffixHeader = readVarint(block, suffixHeaderOffset);
-  if ((suffixHeader & 1) === 1) return null;
-  return writeVarint(block, suffixHeaderOffset, suffixHeader | 1) + (suffixHeader >>> 1);
+  const from = writeVarint(block, suffixHeaderOffset, (suffixHeader & ~1) | Number(hasTrailer)) + (suffixHeader >>> 1);
+  return { from, to: from + (suffixHeader & 1) * TRAILER_BYTES };
+}
+
+/** Returns an unpooled copy of the block in which each trailer of `fromBytes` is cut or zero-padded to `toBytes`. */
+export function resizeTrailers(block: Buffer, fromBytes: number, toBytes: number): Buffer {
+  const starts: number[] = [];
+  for (let offset = 0; offset < block.length;) {
+    offset += varintLength(readVarint(block, offset));
+    const suffixHeader = readVarint(block, offset);
+    offset += varintLength(suffixHeader) + (suffixHeader >>> 1);
+    if ((suffixHeader & 1) === 0) continue;
+    starts.push(offset);
+    offset += fromBytes;
+  }
+  const resized = Buffer.allocUnsafeSlow(block.length + starts.length * (toBytes - fromBytes)).fill(0);
+  const keptBytes = Math.min(fromBytes, toBytes);
+  let from = 0;
+  let to = 0;
+  for (const start of starts) {
+    to += block.copy(resized, to, from, start + keptBytes) + toBytes - keptBytes;
+    from = start + fromBytes;
+  }
+  block.copy(resized, to, from);
+  return resized;
 }
 
 /** Cursor over the entries of a block. It decompresses names only on demand. */
@@ -54,8 +81,8 @@ export class NameReader {
   /** Start and end offsets of the current entry. */
   start = 0;
   end = 0;
-  /** Offset of the current entry's key, if `hasKey`. */
-  keyOffset = 0;
+  /** Offset of the current entry's trailer, if `hasTrailer`. */
+  trailerOffset = 0;
   block: Buffer = Buffer.alloc(0);
   readonly #name = Buffer.alloc(MAX_NAME_BYTES);
   #nameBytes = 0;
@@ -86,8 +113,8 @@ export class NameReader {
     this.start = this.end;
     const suffixHeaderOffset = this.start + varintLength(readVarint(block, this.start));
     const suffixHeader = readVarint(block, suffixHeaderOffset);
-    this.keyOffset = suffixHeaderOffset + varintLength(suffixHeader) + (suffixHeader >>> 1);
-    this.end = this.keyOffset + (suffixHeader & 1) * KEY_BYTES;
+    this.trailerOffset = suffixHeaderOffset + varintLength(suffixHeader) + (suffixHeader >>> 1);
+    this.end = this.trailerOffset + (suffixHeader & 1) * TRAILER_BYTES;
     return true;
   }
 
@@ -103,7 +130,7 @@ export class NameReader {
       // Most suffixes are a few bytes long, so a loop is faster than a native copy.
       for (let i = from, to = shared; i < end; i++, to++) this.#name[to] = block[i] ?? 0;
       this.#nameBytes = shared + end - from;
-      this.#decodedEnd = end + (suffixHeader & 1) * KEY_BYTES;
+      this.#decodedEnd = end + (suffixHeader & 1) * TRAILER_BYTES;
     }
     return this.#nameBytes;
   }
@@ -123,19 +150,18 @@ export class NameReader {
     return this.#name.toString('utf8', 0, this.#decode());
   }
 
-  get hasKey(): boolean {
-    return this.keyOffset !== this.end;
+  get hasTrailer(): boolean {
+    return this.trailerOffset !== this.end;
   }
 
-  /** The explicitly stored ring key (20 bytes), or null if the ring key is the hash of the name. */
-  get key(): Buffer | null {
-    return this.hasKey ? this.block.subarray(this.keyOffset, this.end) : null;
+  get trailer(): Buffer | null {
+    return this.hasTrailer ? this.block.subarray(this.trailerOffset, this.end) : null;
   }
 
   /** Returns a new block with the current and all following entries. */
   tail(): Buffer {
     const tail = Buffer.allocUnsafeSlow(MAX_NAME_ENTRY_BYTES + this.block.length - this.end);
-    const end = writeEntry(tail, 0, 0, this.name, this.key);
+    const end = writeEntry(tail, 0, 0, this.name, this.trailer);
     return tail.subarray(0, end + this.block.copy(tail, end, this.end));
   }
 }
@@ -157,19 +183,20 @@ export class NameBlockBuilder {
     return this.#length;
   }
 
-  add(name: Buffer, key: Buffer | null): void {
+  add(name: Buffer, trailer: Buffer | null): void {
     const maxShared = this.#length === 0 ? 0 : Math.min(name.length, this.#lastBytes);
     let shared = 0;
     while (shared < maxShared && name[shared] === this.#last[shared]) shared++;
     this.#lastOffset = this.#length;
-    this.#length = writeEntry(this.#bytes, this.#length, shared, name, key);
+    this.#length = writeEntry(this.#bytes, this.#length, shared, name, trailer);
     name.copy(this.#last, shared, shared);
     this.#lastBytes = name.length;
   }
 
-  /** Stores the key with the last name of the block, which must not be empty. */
-  setLastKey(key: Buffer): void {
-    if (setKeyFlag(this.#bytes, this.#lastOffset) !== null) this.#length += key.copy(this.#bytes, this.#length);
+  /** Stores the trailer with the last name of the block, which must not be empty. */
+  setLastTrailer(trailer: Buffer): void {
+    const { from } = setTrailerFlag(this.#bytes, this.#lastOffset, true);
+    this.#length = from + trailer.copy(this.#bytes, from);
   }
 
   /** Returns whether `name` is the most recently added name, even if that was in the previous block. */
@@ -218,7 +245,7 @@ export function findName(block: Buffer, name: Buffer): NamePosition {
       if (i < end && (matched === name.length || (block[i] ?? 0) > (name[matched] ?? 0)))
         return { offset, isPresent: false, shared, sharedWithNext: matched };
     }
-    offset = end + (suffixHeader & 1) * KEY_BYTES;
+    offset = end + (suffixHeader & 1) * TRAILER_BYTES;
   }
   return { offset: block.length, isPresent: false, shared: matched, sharedWithNext: 0 };
 }
@@ -245,9 +272,9 @@ export function encodeInsertion(
   block: Buffer,
   { offset, shared, sharedWithNext }: NamePosition,
   name: Buffer,
-  key: Buffer | null,
+  trailer: Buffer | null,
 ): { readonly from: number; readonly to: number; readonly bytes: Buffer } {
-  let end = writeEntry(REPLACEMENT, 0, shared, name, key);
+  let end = writeEntry(REPLACEMENT, 0, shared, name, trailer);
   if (offset === block.length) return { from: offset, to: offset, bytes: REPLACEMENT.subarray(0, end) };
   const sharedBefore = readVarint(block, offset);
   const suffixHeaderOffset = offset + varintLength(sharedBefore);

@@ -24,10 +24,12 @@ import {
   NameBlockBuilder,
   NameReader,
   encodeInsertion,
-  setKeyFlag,
+  resizeTrailers,
+  setTrailerFlag,
 } from './name-block.ts';
 import type { NameInterval } from '../register-store.ts';
 import { sortNames } from './name-sort.ts';
+import { createTrailer, readTrailerKey, TRAILER_BYTES } from './name-trailer.ts';
 
 /** Split threshold. Larger blocks have less memory overhead but slower inserts and lookups. */
 const MAX_BLOCK_BYTES = 4096;
@@ -54,9 +56,11 @@ export interface NameIndexDeps {
   readonly hashName: (name: string) => ObjectKey;
   /** Returns whether the key still has an accepted record. */
   readonly isLive: (key: ObjectKey) => boolean;
+  /** See `KeyIndex.fillTrailer`. */
+  readonly fillTrailer?: (trailer: Buffer) => void;
 }
 
-/** Unsorted names. Each entry is: name length (2 bytes), name, has-key flag (1 byte), optional key (20 bytes). */
+/** Unsorted names. Each entry is: name length (2 bytes), name, trailer flag (1 byte), optional trailer. */
 interface PendingNames {
   arena: Buffer;
   length: number;
@@ -83,20 +87,30 @@ export class NameIndex {
   }
 
   get bytes(): number {
-    return this.#bytes;
+    return this.#bytes + (this.#pending?.length ?? 0);
   }
 
   /**
-   * Adds a name. The key is stored only if it differs from `nameHash`, which callers may pass to avoid rehashing. Null
-   * always stores it, also for a name that is already present.
+   * Adds a name, or replaces its entry. It gets a trailer only if the key differs from `nameHash`, which callers may
+   * pass to avoid rehashing.
    */
-  add(name: string, key: ObjectKey, nameHash: ObjectKey | null = this.#deps.hashName(name)): void {
-    const explicitKey = nameHash === key ? null : Buffer.from(key, 'hex');
+  add(name: string, key: ObjectKey, nameHash: ObjectKey = this.#deps.hashName(name)): void {
+    this.#add(name, nameHash === key ? null : createTrailer(key));
+  }
+
+  /** Like `add`, but always with a trailer. */
+  addDeleted(name: string, key: ObjectKey): void {
+    this.#add(name, createTrailer(key));
+  }
+
+  #add(name: string, trailer: Buffer | null): void {
     if (this.#pending === null) {
-      this.#insert(Buffer.from(name), explicitKey);
+      if (trailer !== null) this.#deps.fillTrailer?.(trailer);
+      this.#insert(Buffer.from(name), trailer);
       return;
     }
-    appendPending(this.#pending, name, explicitKey);
+    // The trailer stays unknown, because the sort does not preserve the order of a name's entries.
+    appendPending(this.#pending, name, trailer);
     if (this.#pending.length < Math.min(MAX_PENDING_BYTES, Math.max(MIN_MERGE_BYTES, this.#bytes / MERGE_DIVISOR)))
       return;
     this.#merge(this.#pending);
@@ -105,8 +119,7 @@ export class NameIndex {
 
   /** Appends a copy of a checkpoint block. Blocks must be loaded in order. */
   loadBlock(block: Buffer): void {
-    this.#blocks.push(copyUnpooled(block));
-    this.#bytes += block.length;
+    this.#replace(this.#blocks.length, [resizeTrailers(block, KEY_BYTES, TRAILER_BYTES)]);
   }
 
   /**
@@ -122,7 +135,7 @@ export class NameIndex {
       const fullBlock = assertDefined(this.#blocks[index], 'block');
       const block = isFirst && after !== null ? this.#sliceAfter(fullBlock, after) : fullBlock;
       if (block === null) continue;
-      emit(block);
+      emit(resizeTrailers(block, TRAILER_BYTES, KEY_BYTES));
       bytes += block.length;
       if (bytes < maxBytes) continue;
       this.#reader.open(block);
@@ -142,8 +155,8 @@ export class NameIndex {
     }
     for (let offset = 0; offset < pending.length; offset = pendingEntryEnd(pending.arena, offset)) {
       const name = readPendingName(pending.arena, offset);
-      const key = readPendingKey(pending.arena, offset);
-      if (this.#isLive(name, key)) this.#insert(name, key);
+      const trailer = readPendingTrailer(pending.arena, offset);
+      if (this.#isLive(name, trailer)) this.#insert(name, trailer);
     }
   }
 
@@ -166,8 +179,8 @@ export class NameIndex {
       let staleNames = 0;
       this.#reader.open(block);
       for (; this.#reader.next(); checkedNames++) {
-        const { name, key } = this.#reader;
-        if (this.#isLive(name, key)) builder.add(name, key);
+        const { name, trailer } = this.#reader;
+        if (this.#isLive(name, trailer)) builder.add(name, trailer);
         else staleNames++;
       }
       if (staleNames > 0) this.#replace(this.#sweepCursor, builder.length > 0 ? [builder.take()] : []);
@@ -217,24 +230,24 @@ export class NameIndex {
     return stoppedAt;
   }
 
-  decode({ text: name, key }: NameReader): NamedKey {
-    return { name, key: (key?.toString('hex') as ObjectKey | undefined) ?? this.#deps.hashName(name) };
+  decode({ text: name, trailer }: NameReader): NamedKey {
+    return { name, key: trailer === null ? this.#deps.hashName(name) : readTrailerKey(trailer) };
   }
 
-  #isLive(name: Buffer, key: Buffer | null): boolean {
-    return this.#deps.isLive((key?.toString('hex') as ObjectKey | undefined) ?? this.#deps.hashName(name.toString()));
+  #isLive(name: Buffer, trailer: Buffer | null): boolean {
+    return this.#deps.isLive(trailer === null ? this.#deps.hashName(name.toString()) : readTrailerKey(trailer));
   }
 
-  #insert(name: Buffer, key: Buffer | null): void {
+  #insert(name: Buffer, trailer: Buffer | null): void {
     const index = this.#findBlock(name);
     const block = this.#blocks[index];
     if (block === undefined) {
       const single = new NameBlockBuilder(0);
-      single.add(name, key);
+      single.add(name, trailer);
       this.#replace(0, [single.take()]);
       return;
     }
-    const updatedBlock = insertName(block, name, key);
+    const updatedBlock = insertName(block, name, trailer);
     if (updatedBlock === block) return;
     this.#replace(index, updatedBlock.length <= MAX_BLOCK_BYTES ? [updatedBlock] : this.#split(updatedBlock));
   }
@@ -252,26 +265,26 @@ export class NameIndex {
       this.#bytes += builder.length;
       this.#blocks.push(builder.take());
     };
-    const appendName = (name: Buffer, key: Buffer | null): void => {
+    const appendName = (name: Buffer, trailer: Buffer | null): void => {
       if (!builder.isLastAdded(name)) {
         if (builder.length >= BLOCK_FILL_BYTES) flush();
-        builder.add(name, key);
-      } else if (key !== null) builder.setLastKey(key);
+        builder.add(name, trailer);
+      } else if (trailer !== null) builder.setLastTrailer(trailer);
     };
     let next = 0;
     let nextName = count === 0 ? null : readPendingName(arena, starts[0] ?? 0);
     const appendNextPending = (): void => {
-      const key = readPendingKey(arena, starts[next] ?? 0);
-      if (nextName !== null && this.#isLive(nextName, key)) appendName(nextName, key);
+      const trailer = readPendingTrailer(arena, starts[next] ?? 0);
+      if (nextName !== null && this.#isLive(nextName, trailer)) appendName(nextName, trailer);
       next++;
       nextName = next < count ? readPendingName(arena, starts[next] ?? 0) : null;
     };
     for (let block = oldBlocks.pop(); block !== undefined; block = oldBlocks.pop()) {
       this.#reader.open(block);
       while (this.#reader.next()) {
-        const { name, key } = this.#reader;
+        const { name, trailer } = this.#reader;
         while (nextName !== null && nextName.compare(name) < 0) appendNextPending();
-        appendName(name, key);
+        appendName(name, trailer);
       }
     }
     while (nextName !== null) appendNextPending();
@@ -332,32 +345,32 @@ function toByteBounds({ prefix, from, until }: NameInterval): { readonly start: 
   };
 }
 
-/** Inserts the name, or only its key if the name is present. Returns `block` itself if nothing has changed. */
-function insertName(block: Buffer, name: Buffer, key: Buffer | null): Buffer {
+/** Inserts the name, or replaces its trailer if it is present. Returns `block` itself if nothing has changed. */
+function insertName(block: Buffer, name: Buffer, trailer: Buffer | null): Buffer {
   const position = findName(block, name);
   if (!position.isPresent) {
-    const { from, to, bytes } = encodeInsertion(block, position, name, key);
+    const { from, to, bytes } = encodeInsertion(block, position, name, trailer);
     return splice(block, from, to, bytes);
   }
-  if (key === null) return block;
-  const keyOffset = setKeyFlag(block, position.offset);
-  return keyOffset === null ? block : splice(block, keyOffset, keyOffset, key);
+  const { from, to } = setTrailerFlag(block, position.offset, trailer !== null);
+  return trailer === null && from === to ? block : splice(block, from, to, trailer ?? Buffer.alloc(0));
 }
 
-/** Replaces bytes [from, to) with a longer sequence, in place if the buffer has capacity. */
+/** Replaces bytes [from, to), in place if the buffer has capacity and would not be left with much unused. */
 function splice(block: Buffer, from: number, to: number, bytes: Buffer): Buffer {
   const length = block.length + bytes.length - (to - from);
-  const hasCapacity = length <= block.buffer.byteLength;
-  const result = hasCapacity
+  const spareBytes = block.buffer.byteLength - length;
+  const isInPlace = spareBytes >= 0 && spareBytes < 2 * ALLOCATION_STEP_BYTES;
+  const result = isInPlace
     ? Buffer.from(block.buffer, 0, length)
     : Buffer.allocUnsafeSlow(ALLOCATION_STEP_BYTES * Math.ceil(length / ALLOCATION_STEP_BYTES)).subarray(0, length);
-  if (!hasCapacity) block.copy(result);
-  result.copyWithin(from + bytes.length, to, block.length);
+  if (!isInPlace) block.copy(result, 0, 0, from);
+  block.copy(result, from + bytes.length, to);
   bytes.copy(result, from);
   return result;
 }
 
-function appendPending(pending: PendingNames, name: string, key: Buffer | null): void {
+function appendPending(pending: PendingNames, name: string, trailer: Buffer | null): void {
   const requiredBytes = pending.length + LENGTH_BYTES + MAX_NAME_ENTRY_BYTES;
   if (requiredBytes > pending.arena.length) {
     const grown = Buffer.allocUnsafeSlow(2 * pending.arena.length);
@@ -367,8 +380,8 @@ function appendPending(pending: PendingNames, name: string, key: Buffer | null):
   const { arena, length: offset } = pending;
   const end = offset + LENGTH_BYTES + arena.write(name, offset + LENGTH_BYTES);
   arena.writeUInt16BE(end - offset - LENGTH_BYTES, offset);
-  arena[end] = key === null ? 0 : 1;
-  pending.length = end + 1 + (key?.copy(arena, end + 1) ?? 0);
+  arena[end] = trailer === null ? 0 : 1;
+  pending.length = end + 1 + (trailer?.copy(arena, end + 1) ?? 0);
   pending.count++;
 }
 
@@ -380,12 +393,12 @@ function readPendingName(arena: Buffer, offset: number): Buffer {
   return arena.subarray(offset + LENGTH_BYTES, pendingNameEnd(arena, offset));
 }
 
-function readPendingKey(arena: Buffer, offset: number): Buffer | null {
+function readPendingTrailer(arena: Buffer, offset: number): Buffer | null {
   const end = pendingNameEnd(arena, offset);
-  return arena[end] === 0 ? null : arena.subarray(end + 1, end + 1 + KEY_BYTES);
+  return arena[end] === 0 ? null : arena.subarray(end + 1, end + 1 + TRAILER_BYTES);
 }
 
 function pendingEntryEnd(arena: Buffer, offset: number): number {
   const end = pendingNameEnd(arena, offset);
-  return end + 1 + (arena[end] ?? 0) * KEY_BYTES;
+  return end + 1 + (arena[end] ?? 0) * TRAILER_BYTES;
 }

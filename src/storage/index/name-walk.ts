@@ -1,37 +1,41 @@
 /**
- * Walks the registers in name order for a listing, with a bounded amount of work. It can skip tombstones and hidden
- * records without decoding or hashing their names, because the name index stores their keys.
- *
- * It also tidies the name index: it adds missing keys, and deletes the blocks whose names have all been purged.
+ * Walks the registers in name order, with a bounded amount of work per call. Tombstones and hidden records are passed
+ * by reading their trailers (name-trailer.ts), without decoding their names or visiting the key index.
  */
-import { KEY_BYTES, type ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
+import type { Steps } from '../../common/domain/steps.ts';
 import { getU16, getU32 } from '../../common/encoding/bytes.ts';
-import type { NamedEntry, NameWalk, NameWalkResult } from '../register-store.ts';
+import type { NamedEntry, NameInterval, NameWalk, NameWalkResult } from '../register-store.ts';
 import type { IndexEntry } from './entry-format.ts';
-import { DIGEST_WORDS } from './hash-tree.ts';
 import type { KeyIndex } from './key-index.ts';
 import type { NameReader } from './name-block.ts';
-import type { NameIndex } from './name-index.ts';
+import type { NamedKey, NameIndex } from './name-index.ts';
+import { createTrailer, DIGEST_OFFSET, isDeletedState, TRAILER_STATE } from './name-trailer.ts';
 
-/** The work of skipping a name, relative to decoding it, if its digest is cached and if its key must be looked up. */
-const CACHED_COST = 1 / 8;
-const LOOKUP_COST = 1 / 2;
-const DIGEST = new Uint32Array(DIGEST_WORDS);
+/** The work of reading a trailer and of filling one, relative to decoding a name and its entry. */
+const SKIP_COST = 1 / 16;
+const FILL_COST = 1 / 2;
+const DECODE_MICROSECONDS = 3;
+const LOAD_STEP_COST = 1000;
+/** Missing trailers are not worth hashing every name if they are fewer than this share of the registers. */
+const NEGLIGIBLE_SHARE = 0.001;
 
 /** See `RegisterStore.walkNames`. */
 export function walkNames(names: NameIndex, index: KeyIndex, walk: NameWalk): NameWalkResult {
-  const { includesHidden, onSkip, visit } = walk;
-  /** Deleted names from a checkpoint of 0.5.0, which get their keys afterward. */
-  const keyless: [string, ObjectKey][] = [];
+  const { includesHidden, budget, onSkip, visit } = walk;
   let cost = 0;
-  const trySkip = (reader: NameReader, bytes: Buffer, keyOffset: number): boolean => {
-    const cached = index.digestCache.get(bytes, keyOffset + KEY_BYTES, DIGEST);
-    if (cached === 'hidden' && includesHidden) return false;
-    const state = cached === null ? index.digestIfInvisible(bytes, keyOffset, includesHidden, DIGEST) : 'invisible';
-    if (state === 'absent') reader.markStale();
-    else if (state === 'visible' || onSkip === null) return false;
-    else onSkip(getU16(bytes, keyOffset) * 2 ** 32 + getU32(bytes, keyOffset + 2), DIGEST);
-    cost += cached === null ? LOOKUP_COST : CACHED_COST;
+  const trySkip = (reader: NameReader, bytes: Buffer, at: number): boolean => {
+    let state = index.readTrailerState(bytes, at);
+    cost += state === TRAILER_STATE.unknown ? FILL_COST : SKIP_COST;
+    if (state === TRAILER_STATE.unknown) state = index.fillTrailer(bytes, at);
+    if (state === TRAILER_STATE.absent) {
+      reader.markStale();
+      return true;
+    }
+    const isInvisible = includesHidden ? state === TRAILER_STATE.tombstone : isDeletedState(state);
+    if (!isInvisible || onSkip === null) return false;
+    const position = getU16(bytes, at) * 2 ** 32 + getU32(bytes, at + 2);
+    onSkip(position, getU32(bytes, at + DIGEST_OFFSET) | 0, getU32(bytes, at + DIGEST_OFFSET + 4) | 0);
     return true;
   };
   const decodeAndVisit = (reader: NameReader): boolean => {
@@ -39,19 +43,56 @@ export function walkNames(names: NameIndex, index: KeyIndex, walk: NameWalk): Na
     const { name, key } = names.decode(reader);
     const entry = toNamedEntry(name, key, index.find(key));
     if (entry === null) reader.markStale();
-    else if (!reader.hasKey && (entry.kind === 'tombstone' || entry.isHidden)) {
-      cost += 1;
-      keyless.push([name, key]);
-      if (trySkip(reader, Buffer.from(key, 'hex'), 0)) return true;
-    }
+    else if (!reader.hasTrailer && isDeleted(entry) && trySkip(reader, createTrailer(key), 0)) return true;
     return entry === null || visit(entry) === 'continue';
   };
   const stoppedAt = names.walk(walk, (reader) => {
-    const isSkipped = reader.hasKey && trySkip(reader, reader.block, reader.keyOffset);
-    return (isSkipped || decodeAndVisit(reader)) && cost < walk.budget;
+    const isSkipped = reader.hasTrailer && trySkip(reader, reader.block, reader.trailerOffset);
+    return (isSkipped || decodeAndVisit(reader)) && cost < budget;
   });
-  for (const [name, key] of keyless) names.add(name, key, null);
   return { stoppedAt, cost };
+}
+
+/**
+ * Fills the trailers after recovery, so that the first listing need not. While `hasMemory` holds, it then adds the
+ * missing ones: those of names that were deleted by 0.5.0, or while memory was short.
+ */
+export function* loadTrailers(names: NameIndex, index: KeyIndex, hasMemory: () => boolean): Steps<void> {
+  let missingCount = index.deletedRegisters;
+  yield* walkInSteps(names, ({ hasTrailer, block, trailerOffset }) => {
+    if (hasTrailer && isDeletedState(index.fillTrailer(block, trailerOffset))) missingCount--;
+    return hasTrailer ? FILL_COST : SKIP_COST;
+  });
+  const found: NamedKey[] = [];
+  const search = walkInSteps(names, (reader) => {
+    if (reader.hasTrailer) return SKIP_COST;
+    const named = names.decode(reader);
+    if (isDeleted(index.find(named.key))) found.push(named);
+    return 1;
+  });
+  while (missingCount > NEGLIGIBLE_SHARE * index.registers && hasMemory()) {
+    const step = search.next();
+    if (step.done === true) return;
+    missingCount -= found.length;
+    for (const { name, key } of found.splice(0)) if (hasMemory()) names.addDeleted(name, key);
+    yield step.value;
+  }
+}
+
+/** Visits every name. `visit` returns its cost. The index may change between steps. */
+function* walkInSteps(names: NameIndex, visit: (reader: NameReader) => number): Steps<void> {
+  let from: NameInterval['from'] = null;
+  do {
+    let cost = 0;
+    const name = names.walk({ prefix: '', from, until: null }, (reader) => (cost += visit(reader)) < LOAD_STEP_COST);
+    from = name === null ? null : { name, isInclusive: false };
+    yield cost * DECODE_MICROSECONDS;
+  } while (from !== null);
+}
+
+/** Returns whether the entry is a tombstone or a hidden record, such as a delete marker. */
+export function isDeleted(entry: Pick<IndexEntry, 'kind' | 'isHidden'> | null): boolean {
+  return entry !== null && (entry.kind === 'tombstone' || entry.isHidden);
 }
 
 /** Returns null if the register has no accepted record. */

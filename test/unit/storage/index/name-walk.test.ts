@@ -1,66 +1,134 @@
 import { expect, test } from '@jest/globals';
+import fc from 'fast-check';
 import { computeObjectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
-import { NOTHING_ACCEPTED } from '../../../../src/storage/index/entry-format.ts';
+import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
+import type { Ballot } from '../../../../src/common/domain/registers/ballot.ts';
+import { runToEnd } from '../../../../src/common/domain/steps.ts';
+import { BUCKET_COUNT } from '../../../../src/storage/index/bucket-table.ts';
 import { computeRegisterDigest } from '../../../../src/storage/index/hash-tree.ts';
-import { KeyIndex } from '../../../../src/storage/index/key-index.ts';
-import { NameIndex } from '../../../../src/storage/index/name-index.ts';
-import { walkNames } from '../../../../src/storage/index/name-walk.ts';
-import { ballot } from '../../../support/register-replica.ts';
+import { estimateIndexBytes, INDEX_FULL_RATIO } from '../../../../src/storage/index/index-budget.ts';
+import { StoreState } from '../../../../src/storage/store-state.ts';
+import { ballot, bodyId, buildLiveRecord, storeOptions, tombstone } from '../store-fixture.ts';
 
-const NAMES = Array.from({ length: 4000 }, (_, i) => String(1000 + i));
+type Kind = 'visible' | 'tombstone' | 'hidden';
+
+const NAMES = Array.from({ length: 900 }, (_, i) => String(1000 + i));
+/** The cost of a walk that neither decodes a name nor looks up a key. */
+const MIN_COST = NAMES.length / 16;
 const hashName = (name: string): ObjectKey => computeObjectKey(name, 48);
+const toBallot = (minute: number): Ballot => ballot(minute * 60_000 * 1024);
 
-/** All names are deleted. Without `storesKeys`, they are stored as by 0.5.0. */
-function createIndexes(storesKeys: boolean) {
-  const index = new KeyIndex();
-  const names = new NameIndex({ hashName, isLive: (key) => index.isAccepted(key) });
-  const accept = (name: string, kind: 'object' | 'tombstone', time: number): unknown =>
-    index.setAccepted(hashName(name), { ...NOTHING_ACCEPTED, kind, accepted: ballot(time), version: ballot(time) });
-  for (const name of NAMES) {
-    names.add(name, hashName(name));
-    accept(name, 'tombstone', 1);
-    if (storesKeys) names.add(name, hashName(name), null);
-  }
-  names.finishLoading();
-  const walk = (budget = Infinity) => {
-    const seen: string[] = [];
-    const result = walkNames(names, index, {
-      ...{ prefix: '', from: null, until: null, budget, includesHidden: false },
-      onSkip: (_, digest) => void seen.push(digest.join()),
-      visit: ({ name }) => {
-        seen.push(name);
-        return 'continue';
-      },
-    });
-    return { ...result, seen };
-  };
-  return { index, accept, walk };
+function accept(state: StoreState, name: string, kind: Kind, minute: number): void {
+  const version = toBallot(minute);
+  const live = { ...buildLiveRecord(version, bodyId(1), 0), isHidden: kind === 'hidden' };
+  const record = kind === 'tombstone' ? tombstone(version) : live;
+  const at = { recordAt: 100, recordBytes: 1, bodyAt: 0 };
+  state.apply(
+    { kind: 'accept', key: hashName(name), name, ballot: version, record, bodyAt: 0 },
+    at,
+    0,
+    0 as MonotonicMs,
+  );
 }
 
-test('deleted names are not decoded after a replay, and only once after an upgrade', () => {
-  const replayed = createIndexes(true).walk();
-  expect(replayed.cost).toBe(NAMES.length / 8);
-  const { walk } = createIndexes(false);
-  expect(walk().seen).toEqual(replayed.seen);
-  expect(walk()).toEqual(replayed);
+/** Without memory for trailers, the names are stored as by 0.5.0. */
+function createDeleted(names: readonly string[], indexBytesMax = Infinity): StoreState {
+  const state = new StoreState({ ...storeOptions, indexBytesMax });
+  state.finishLoading();
+  for (const [i, name] of names.entries()) {
+    accept(state, name, 'visible', 1);
+    accept(state, name, i % 2 === 0 ? 'tombstone' : 'hidden', 2);
+  }
+  return state;
+}
+
+/** Copies the indexes as a checkpoint does. */
+function restart({ index, names }: StoreState, indexBytesMax = Infinity): StoreState {
+  const state = new StoreState({ ...storeOptions, indexBytesMax });
+  state.index.loadNodeIds(index.nodeIds());
+  for (let bucket = index.nextBucket(0); bucket < BUCKET_COUNT; bucket = index.nextBucket(bucket + 1))
+    state.index.loadBucket(bucket, index.readBucket(bucket));
+  names.exportBlocks(null, Infinity, (block) => state.names.loadBlock(block));
+  state.finishLoading();
+  runToEnd(state.loadTrailers());
+  return state;
+}
+
+function walk(state: StoreState, budget = Infinity, includesHidden = false) {
+  const seen: string[] = [];
+  const result = state.walkNames({
+    ...{ prefix: '', from: null, until: null, budget, includesHidden },
+    onSkip: (_, high, low) => void seen.push(Uint32Array.of(high, low).join()),
+    visit: ({ name }) => {
+      seen.push(name);
+      return 'continue';
+    },
+  });
+  return { ...result, seen };
+}
+
+test.each([
+  ['the deletes', () => createDeleted(NAMES)],
+  ['a restart', () => restart(createDeleted(NAMES))],
+  ['an upgrade', () => restart(createDeleted(NAMES, 0))],
+])('the first walk after %s reads only trailers', (_, create) => {
+  expect(walk(create())).toMatchObject({ cost: MIN_COST, seen: walk(createDeleted(NAMES, 0)).seen });
 });
 
-test('a walk reflects every later write and purge', () => {
-  const { index, accept, walk } = createIndexes(true);
-  const expected = NAMES.flatMap((name, i) => {
-    if (i % 3 === 0) index.remove(hashName(name));
-    else accept(name, i % 3 === 1 ? 'object' : 'tombstone', 2);
-    return [[], name, computeRegisterDigest(hashName(name), ballot(2)).join()][i % 3];
+test('purging an old tombstone leaves the other trailers valid', () => {
+  const state = createDeleted(NAMES);
+  accept(state, 'old', 'tombstone', 1);
+  state.index.remove(hashName('old'));
+  expect(walk(state).cost).toBeLessThan(MIN_COST + 1);
+});
+
+test('trailers do not fill an index that has room without them', () => {
+  const old = createDeleted(NAMES, 0);
+  const fullBytes = 1.15 * estimateIndexBytes(old);
+  expect(estimateIndexBytes(restart(old))).toBeGreaterThan(fullBytes);
+  expect(estimateIndexBytes(restart(old, fullBytes / INDEX_FULL_RATIO))).toBeLessThan(fullBytes);
+});
+
+test('a checkpoint has only the key of a trailer, and nothing once the name is visible again', () => {
+  const state = createDeleted(['a', 'b']);
+  accept(state, 'b', 'visible', 3);
+  const blocks: string[] = [];
+  state.names.exportBlocks(null, Infinity, (block) => void blocks.push(block.toString('hex')));
+  expect(blocks).toEqual([`000361${hashName('a')}000262`]);
+});
+
+test('a walk reflects every write and removal', () => {
+  const names = Array.from('abcdef', (letter) => letter.repeat(900));
+  const action = fc.constantFrom('visible', 'tombstone', 'hidden', 'remove', 'restart');
+  const step = fc.tuple(fc.constantFrom(...names), action, fc.integer({ min: 1, max: 4 }), fc.boolean());
+  const property = fc.property(fc.array(step, { minLength: 30 }), (steps) => {
+    let state = createDeleted([]);
+    const model = new Map<string, { kind: Kind; digest: string }>();
+    for (const [name, kind, minute, flag] of steps) {
+      if (kind === 'restart') state = restart(state, flag ? 0 : Infinity);
+      else if (kind === 'remove') {
+        state.index.remove(hashName(name));
+        model.delete(name);
+      } else {
+        accept(state, name, kind, minute);
+        model.set(name, { kind, digest: computeRegisterDigest(hashName(name), toBallot(minute)).join() });
+      }
+      const expected = names.flatMap((each) => {
+        const entry = model.get(each);
+        return entry?.kind === 'visible' || (entry?.kind === 'hidden' && flag) ? each : (entry?.digest ?? []);
+      });
+      expect(walk(state, Infinity, flag).seen).toEqual(expected);
+    }
   });
-  expect(walk().seen).toEqual(expected);
+  fc.assert(property, { numRuns: 50 });
 });
 
 test('purged names count against the budget, and are passed only once', () => {
-  const { index, walk } = createIndexes(true);
-  for (const name of NAMES.slice(0, -1)) index.remove(hashName(name));
-  expect(walk(10)).toMatchObject({ stoppedAt: expect.any(String), seen: [] });
-  const first = walk();
-  expect(walk().cost).toBeLessThan(first.cost / 10);
-  expect(walk().seen).toHaveLength(1);
+  const state = createDeleted(NAMES);
+  for (const name of NAMES.slice(0, -1)) state.index.remove(hashName(name));
+  expect(walk(state, 10)).toMatchObject({ stoppedAt: expect.any(String), seen: [] });
+  walk(state);
+  expect(walk(state).cost).toBeLessThan(MIN_COST / 4);
+  expect(walk(state).seen).toHaveLength(1);
 });
