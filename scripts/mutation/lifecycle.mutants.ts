@@ -94,7 +94,11 @@ export const MUTANTS: readonly Mutant[] = [
         '',
       ],
       ['a noncurrent delete marker counts as expired', 'version === head.current &&', ''],
-      ['a delete marker that hides a version is removed', '(isMarker && (yield* hasOlderVersion(version)))', 'false'],
+      [
+        'a delete marker that hides a version is removed',
+        '(isMarker && (yield* hasOtherVersion([version, ...expired])))',
+        'false',
+      ],
       [
         'a version expires although its successor was deleted',
         'yield* findBySeq(head, candidate.successor)',
@@ -124,7 +128,10 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants('src/model/jobs/lifecycle.ts', BATCH_TESTS, [
-    ['a batch is not rechecked', 'yield* this.#checkNoncurrent(name, batch[0], versions, context);', ''],
+    ['a batch is not rechecked', 'yield* this.#requireDue(name, batch, versions, context);', ''],
+    ['the marker of a batch is not rechecked', 'if (current !== undefined)', 'else if (current !== undefined)'],
+    ['a batch overlooks a version between its own', 'prev === expected', 'expected !== undefined'],
+    ['a batch overlooks a version below its own', 'prev === expected) continue', 'prev === expected) break'],
     ['one due version makes a whole batch due', 'Math.max(...versions.map(', 'Math.min(...versions.map('],
     ['a batch has one event for all versions', 'if (needsEventPerVersion(context.bucket, name))', 'if (false)'],
   ]),

@@ -133,7 +133,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/jobs/lifecycle.ts', TESTS, [
     [
       'lifecycle does not recheck its rule',
-      'this.#checkVersion(name, candidate, version, context);',
+      'this.#requireDue(name, [candidate], [requireNominated(candidate, found)], context);',
       '(function* () {})();',
     ],
   ]),

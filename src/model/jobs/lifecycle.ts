@@ -23,7 +23,7 @@ import type { Quotas } from '../buckets/quotas.ts';
 import { getDeletionEvent } from '../objects/objects.ts';
 import { isLostVersion } from '../records/lost-versions.ts';
 import { isLocked, type Version } from '../records/object-version.ts';
-import type { EventType } from '../records/records.ts';
+import type { EventType, Head } from '../records/records.ts';
 import { formatRowName, toVersionRow } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
 import { formatVersionId, type Seq } from '../records/seq.ts';
@@ -32,7 +32,7 @@ import { listEventSubscriptions } from '../transaction/next-head.ts';
 import {
   findBySeq,
   planDelete,
-  planDeleteNoncurrent,
+  planDeleteBatch,
   planDeleteVersion,
   read,
   runPlan,
@@ -76,8 +76,18 @@ export interface Candidate {
   readonly successor: Seq | null;
 }
 
-/** The candidates of one transaction. If there are several, they are newest first and have the same successor. */
+/**
+ * The candidates of one transaction. If there are several, they are newest first and have the same successor. That
+ * successor may follow them, if it is a delete marker that their deletion leaves expired.
+ */
 export type Batch = [Candidate, ...Candidate[]];
+
+interface KeyWithRules {
+  readonly name: string;
+  readonly head: Head;
+  /** Read after the head. */
+  readonly rules: readonly LifecycleRule[];
+}
 
 /** The row changes of a batch must fit into a head that is full of metadata and events. */
 const MAX_BATCH_SIZE = 32;
@@ -90,7 +100,6 @@ export class CandidateFinder {
   /** The oldest version so far that stays. */
   #successor: Version | null = null;
   #newerNoncurrent = 0;
-  #isOnlyVersion = true;
   #nextDueMs = Infinity;
 
   constructor(rules: readonly LifecycleRule[], name: string, time: LifecycleTime) {
@@ -117,7 +126,6 @@ export class CandidateFinder {
         isCurrentVersionDue(this.#rules, object, false, this.#time);
       return isDue ? nominate(version, null) : null;
     }
-    this.#isOnlyVersion = false;
     const required = isLostVersion(successor)
       ? Infinity
       : newerVersionsRequired(this.#rules, object, successor.modifiedMs, this.#time);
@@ -128,10 +136,10 @@ export class CandidateFinder {
     return null;
   }
 
-  /** Call after the last version. Returns an expired object delete marker. */
+  /** Call after the last version. Returns a delete marker that is expired once the other candidates are gone. */
   finish(): Candidate | null {
     const version = this.#successor;
-    if (version?.kind !== 'delete-marker' || !this.#isOnlyVersion) return null;
+    if (version?.kind !== 'delete-marker' || this.#newerNoncurrent > 0) return null;
     const isDue = isCurrentVersionDue(this.#rules, describeVersion(this.#name, version), true, this.#time);
     return isDue ? nominate(version, null) : null;
   }
@@ -161,7 +169,7 @@ export class Lifecycle {
     return { nowMs: this.#deps.clusterTime.getConfirmed(), dayMs: this.#dayMs };
   }
 
-  /** Divides a key's candidates, newest first, into transactions. */
+  /** Divides a key's candidates, in the order of `CandidateFinder`, into transactions. */
   createBatches(bucketName: string, name: string, candidates: readonly Candidate[]): Batch[] {
     const bucket = this.#deps.buckets.findLastKnown(bucketName);
     const maxSize = bucket !== undefined && needsEventPerVersion(bucket, name) ? 1 : MAX_BATCH_SIZE;
@@ -243,7 +251,7 @@ export class Lifecycle {
   }
 
   #planSingle(name: string, candidate: Candidate, context: PlanContext): Plan<Change | null> {
-    const guard: Guard = (version) => this.#checkVersion(name, candidate, version, context);
+    const guard: Guard = (found) => this.#requireDue(name, [candidate], [requireNominated(candidate, found)], context);
     return isCurrentObject(candidate)
       ? planDelete(context, guard, null)
       : planDeleteVersion(context, candidate.version.id, guard, 'none');
@@ -255,27 +263,31 @@ export class Lifecycle {
       Promise.all(batch.map(({ version }) => runPlan(findBySeq(context.head, version.seq), key, ciphers))),
     );
     const versions = batch.map((candidate, i) => requireNominated(candidate, found[i] ?? null));
-    yield* this.#checkNoncurrent(name, batch[0], versions, context);
-    return yield* planDeleteNoncurrent(context, versions);
+    yield* this.#requireDue(name, batch, versions, context);
+    return yield* planDeleteBatch(context, versions);
   }
 
-  *#checkVersion(name: string, candidate: Candidate, found: Version | null, context: PlanContext): Plan<void> {
-    const version = requireNominated(candidate, found);
-    if (candidate.successor !== null) return yield* this.#checkNoncurrent(name, candidate, [version], context);
-    const { head } = context;
-    const rules = yield* this.#readRules(context);
+  /** @param versions - Those of the batch, as the transaction has read them. */
+  *#requireDue(name: string, batch: Batch, versions: Version[], context: PlanContext): Plan<void> {
+    const key = { name, head: context.head, rules: yield* this.#readRules(context) };
+    const noncurrent = versions.filter((_, i) => batch[i]?.successor !== null);
+    const current = versions[noncurrent.length];
+    if (noncurrent.length > 0) yield* this.#checkNoncurrent(key, batch[0], noncurrent);
+    if (current !== undefined) yield* this.#checkCurrent(key, current, noncurrent);
+  }
+
+  /** @param expired - The noncurrent versions that the same commit deletes, newest first. */
+  *#checkCurrent({ name, head, rules }: KeyWithRules, version: Version, expired: Version[]): Plan<void> {
     const object = describeVersion(name, version);
     const isMarker = version.kind === 'delete-marker';
     const isDue = version === head.current && isCurrentVersionDue(rules, object, isMarker, this.getTime());
     // Removing a marker that hides a version would restore the object.
-    if (!isDue || (isMarker && (yield* hasOlderVersion(version)))) throw createNotDueError();
+    if (!isDue || (isMarker && (yield* hasOtherVersion([version, ...expired])))) throw createNotDueError();
   }
 
   /** @param candidate - That of the newest of the versions. */
-  *#checkNoncurrent(name: string, candidate: Candidate, versions: Version[], context: PlanContext): Plan<void> {
-    const { head } = context;
+  *#checkNoncurrent({ name, head, rules }: KeyWithRules, candidate: Candidate, versions: Version[]): Plan<void> {
     if (head.current === null || candidate.successor === null) throw createNotDueError();
-    const rules = yield* this.#readRules(context);
     // While the successor exists, these versions have been noncurrent ever since the successor was created.
     const successor = yield* findBySeq(head, candidate.successor);
     if (successor === null || isLostVersion(successor)) throw createNotDueError();
@@ -331,8 +343,9 @@ function isCurrentObject({ version, successor }: Candidate): boolean {
 }
 
 /** Excludes the null version, and imported IDs, whose aliases would not fit into the head. */
-function canShareBatch(a: Candidate, b: Candidate): boolean {
-  return a.successor === b.successor && [a, b].every(({ version }) => version.id === formatVersionId(version.seq));
+function canShareBatch(first: Candidate, next: Candidate): boolean {
+  const hasNativeId = ({ version }: Candidate): boolean => version.id === formatVersionId(version.seq);
+  return first.successor === (next.successor ?? next.version.seq) && hasNativeId(first) && hasNativeId(next);
 }
 
 function needsEventPerVersion(bucket: Bucket, name: string): boolean {
@@ -354,8 +367,14 @@ function describeDeletion(bucket: Bucket, name: string, candidate: Candidate): O
   return { operation: 'DeleteObject', bucket: bucket.name, key: getKey(name), ...version };
 }
 
-function* hasOlderVersion({ prev }: Version): Plan<boolean> {
-  return prev !== null && (yield* read((key) => key.readNewestVersion(prev))) !== null;
+/** Whether a version lies between or below these, which are newest first. An unbroken chain of `prev` needs no read. */
+function* hasOtherVersion(versions: readonly Version[]): Plan<boolean> {
+  for (const [i, { prev }] of versions.entries()) {
+    const expected = versions[i + 1]?.seq;
+    if (prev === null || prev === expected) continue;
+    if ((yield* read((key) => key.readNewestVersion(prev)))?.seq !== expected) return true;
+  }
+  return false;
 }
 
 function describeVersion(name: string, version: Version): LifecycleObject {

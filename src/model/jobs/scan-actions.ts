@@ -21,7 +21,7 @@ export interface KeyExpiration {
   readonly bucket: BucketSummary;
   /** The key's full name, "bucket/key". */
   readonly name: string;
-  /** Newest first, and at most MAX_CANDIDATES. */
+  /** In the order of `CandidateFinder`, and at most MAX_CANDIDATES. */
   readonly candidates: readonly Candidate[];
   readonly onDestroyed: (version: Version) => void;
 }

@@ -7,6 +7,7 @@ export type Seq = string;
 /** The ID of the version that was written while versioning was off or suspended. */
 export const NULL_VERSION_ID = 'null';
 
+const HEX_DIGITS = '0123456789abcdef';
 const EPOCH_DIGITS = 8;
 const CLOCK_DIGITS = 14;
 /** Versions of release 0.2 have this epoch, which their IDs omit. */
@@ -39,5 +40,7 @@ export function isWellFormedVersionId(id: string): boolean {
 
 /** Complements every digit, which reverses the sort order. */
 export function invertSeq(seq: Seq): string {
-  return seq.replace(/./g, (digit) => (15 - parseInt(digit, 16)).toString(16));
+  let inverted = '';
+  for (const digit of seq) inverted += HEX_DIGITS.charAt(15 - HEX_DIGITS.indexOf(digit));
+  return inverted;
 }

@@ -68,7 +68,7 @@ export interface Change {
   readonly archives: boolean;
   readonly pending: readonly PendingChange[];
   readonly destroyed: Version | null;
-  /** See `planDeleteNoncurrent`. */
+  /** See `planDeleteBatch`. */
   readonly destroyedBatch?: readonly Version[];
   /** The existing version that an event about this change describes. */
   readonly subject: Version | null;
@@ -172,17 +172,20 @@ export function* planDeleteVersion(
 }
 
 /**
- * Permanently deletes several noncurrent versions, or none. A commit has room for one event, so the caller must ensure
- * that no subscription needs an event for each.
+ * Permanently deletes several versions, or none. A commit has room for one event, so the caller must ensure that no
+ * subscription needs an event for each.
  *
  * @param victims - Read by the same plan. None may be the null version, whose deletion the head tracks.
+ *   If one is current, they must be all versions of the key.
  */
-export function* planDeleteNoncurrent(context: PlanContext, victims: readonly Version[]): Plan<Change> {
+export function* planDeleteBatch(context: PlanContext, victims: readonly Version[]): Plan<Change> {
   const refs = new ReferenceChanges(context.head);
   const rows: PendingChange[] = [];
   for (const version of victims) rows.push(...(yield* destroy(context, version, refs, 'none')));
   const subject = victims[0] ?? null;
-  return { ...NO_CHANGE, pending: rows.concat(refs.toPending()), destroyedBatch: victims, subject };
+  const change = { ...NO_CHANGE, pending: rows.concat(refs.toPending()), destroyedBatch: victims, subject };
+  const deletesCurrent = victims.some((version) => version === context.head.current);
+  return deletesCurrent ? { ...change, current: { kind: 'none' }, body: 'none' } : change;
 }
 
 export function listDestroyed(change: Change | null): readonly Version[] {

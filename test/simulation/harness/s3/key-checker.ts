@@ -105,8 +105,8 @@ export class KeyChecker {
     const index = isMarkerAdded ? 0 : Math.max(deleted, 0);
     const victim = versions[index];
     if (victim === undefined) this.#fail('I27', `a job committed ${write.seq} to a key without versions`);
+    if (!isMarkerAdded) this.#replayBatch(write, versions.slice(index + 1));
     this.#requireExpired(write, victim);
-    if (index > 0) this.#replayBatch(write, versions.slice(index + 1));
     if (index === 0 && victim.label !== null) return { kind: 'delete', condition: null };
     return { kind: 'delete-version', versionId: victim.id, bypassesGovernance: false };
   }

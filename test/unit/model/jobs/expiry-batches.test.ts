@@ -1,7 +1,14 @@
 import { describe, expect, test } from '@jest/globals';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
+import { formatRowName, toVersionRow } from '../../../../src/model/records/row-names.ts';
 import { getFeedName } from '../../../../src/model/transaction/change-feed.ts';
-import { BUCKET, buildLifecycleRule, LEGAL_HOLD, StoreFixture } from '../../../support/store-fixture.ts';
+import {
+  BUCKET,
+  buildLifecycleRule,
+  forEachInterleaving,
+  LEGAL_HOLD,
+  StoreFixture,
+} from '../../../support/store-fixture.ts';
 import { countRows, failUpdates, JobNode } from './job-node.ts';
 
 const TAGGED = { tags: [['class', 'temporary']] } as const;
@@ -82,4 +89,83 @@ describe('the noncurrent versions of one key', () => {
     await fixture.node.jobs.runDueWork();
     expect([countRows(fixture, 'part'), await fixture.read()]).toEqual([1, '39']);
   });
+});
+
+describe('a delete marker whose last versions expire', () => {
+  /** Returns the IDs of the objects, oldest first. The body of each is its index. */
+  async function createDeletedKey(count: number): Promise<[StoreFixture, string[]]> {
+    const lifecycle = [buildLifecycleRule({ ...NONCURRENT, expiration: { markers: true } })];
+    const fixture = await StoreFixture.create({ versioning: 'enabled', lifecycle });
+    const ids: string[] = [];
+    for (let i = 0; i < count; i++) ids.push(await fixture.put(String(i)));
+    await fixture.delete();
+    await fixture.advance(2 * DAY_MS);
+    return [fixture, ids];
+  }
+
+  test.each([
+    [1, 1],
+    [40, 2],
+  ])('is removed with %i of them in %i commits', async (count, commits) => {
+    const [fixture] = await createDeletedKey(count);
+    const { jobs, actions } = new JobNode(fixture);
+    let headWrites = 0;
+    fixture.registers.beforeOperation = (operation, name) => {
+      if (operation === 'update' && name === `${BUCKET}/a`) headWrites++;
+      return Promise.resolve();
+    };
+    await jobs.runScan();
+    expect([headWrites, actions.length, actions.at(-1)?.deleteMarker]).toEqual([2 * commits, count + 1, true]);
+    expect([await fixture.listVersionBodies(), countRows(fixture, 'version')]).toEqual([[], 0]);
+  });
+
+  test('has its own event if a subscription needs it', async () => {
+    const [fixture] = await createDeletedKey(1);
+    await fixture.configure(SUBSCRIBED);
+    const { jobs } = fixture.node;
+    let count = 0;
+    jobs.registerConsumer('hook', ({ events }) => Promise.resolve(void (count += events.length)));
+    await jobs.runScan();
+    await jobs.runDueWork();
+    expect(count).toBe(2);
+  });
+
+  test.each([0, 1, 2])('stays if the local replica has missed version %i', async (index) => {
+    const [fixture, ids] = await createDeletedKey(3);
+    const missed = formatRowName(`${BUCKET}/a`, toVersionRow(ids[index] ?? ''));
+    const node = new JobNode(fixture);
+    node.replica.entries = new Map([...fixture.registers.entries].filter(([name]) => name !== missed));
+    await node.jobs.runScan();
+    expect(await fixture.listVersionBodies()).toEqual(['marker', String(index)]);
+  });
+
+  test('stays if its rule is removed after its nomination', async () => {
+    const [fixture] = await createDeletedKey(1);
+    fixture.runBefore(isHeadRead, () => fixture.configure({ lifecycle: [buildLifecycleRule(NONCURRENT)] }));
+    await fixture.node.jobs.runScan();
+    expect(await fixture.listVersionBodies()).toEqual(['marker']);
+  });
+
+  test('stays if a version is locked during the scan', () =>
+    forEachInterleaving(async () => {
+      const [fixture, [id = '']] = await createDeletedKey(1);
+      let isLocked = false;
+      return {
+        fixture,
+        work: () => fixture.node.jobs.runScan(),
+        concurrent: async () => (isLocked = await fixture.update(id, LEGAL_HOLD)),
+        check: async () => expect(await fixture.listVersionBodies()).toEqual(isLocked ? ['marker', '0'] : []),
+      };
+    }));
+
+  test('does not take an object with it that is written during the scan', () =>
+    forEachInterleaving(async () => {
+      const [fixture] = await createDeletedKey(1);
+      return {
+        fixture,
+        work: () => fixture.node.jobs.runScan(),
+        concurrent: () => fixture.put('new'),
+        check: async () => expect(await fixture.read()).toBe('new'),
+      };
+    }));
 });
