@@ -59,6 +59,7 @@ export class ActionPacer {
   #limit = 1;
   #running = 0;
   #operations = 0;
+  #waitingOperations = 0;
   #phase: Phase = 'open';
   /** An action has had to wait since the last probe. */
   #isLimiting = false;
@@ -81,6 +82,7 @@ export class ActionPacer {
     if (!this.#isControlling) scope.run('action-pacing', () => this.#control());
     await new Promise<void>((start) => {
       this.#waiters.push({ operations, start });
+      this.#waitingOperations += operations;
       this.#dispatch();
     });
     const latency = this.#getLimit() > this.#minLimit ? this.#latency : this.#baseLatency;
@@ -98,12 +100,19 @@ export class ActionPacer {
     }
   }
 
-  /** Resolves once no action is waiting for a slot. */
+  /**
+   * Resolves once fewer operations wait than there are slots. The slots that one group commit frees are thus refilled
+   * at once, so the next actions share their reads, frames and log writes too.
+   */
   async waitForRoom(): Promise<void> {
-    if (this.#waiters.length > 0)
+    if (!this.#hasRoom())
       await new Promise<void>((resolve) => {
         this.#roomWaiters.push(resolve);
       });
+  }
+
+  #hasRoom(): boolean {
+    return this.#waitingOperations < this.#getLimit();
   }
 
   #getLimit(): number {
@@ -116,10 +125,11 @@ export class ActionPacer {
       if (waiter === undefined) break;
       this.#running++;
       this.#operations += waiter.operations;
+      this.#waitingOperations -= waiter.operations;
       waiter.start();
     }
     if (this.#waiters.length > 0) this.#isLimiting = true;
-    else for (const resolve of this.#roomWaiters.splice(0)) resolve();
+    if (this.#hasRoom()) for (const resolve of this.#roomWaiters.splice(0)) resolve();
   }
 
   /** Ends with the actions, so that an idle node has no timer. */
