@@ -57,6 +57,8 @@ export interface DeliveryOptions {
   /** A segment that is known to have events for the subscription, or null. */
   readonly segmentId: Seq | null;
   readonly maxBatches: number;
+  /** Called once the consumer has received the key's last batch, before that is removed from the outbox. */
+  readonly onSent?: (() => void) | undefined;
 }
 
 interface Segment extends EventSegment {
@@ -106,7 +108,7 @@ export class Outbox {
    *
    * @throws DhtError, or the consumer's error. Whatever has not been delivered then stays in the outbox.
    */
-  async deliver(name: string, subscription: string, { segmentId, maxBatches }: DeliveryOptions): Promise<void> {
+  async deliver(name: string, subscription: string, { segmentId, maxBatches, onSent }: DeliveryOptions): Promise<void> {
     const key = new KeyRegisters(this.#deps.registers, name, true);
     const progressKey = JSON.stringify([name, subscription]);
     let progress = this.#progress.get(progressKey) ?? { segmentId: null, delivered: [] };
@@ -121,6 +123,7 @@ export class Outbox {
       const inHead = batch.snapshot?.head.events.filter((event) => event.subscriptions.includes(subscription)) ?? [];
       if (inHead.length > 0) progress = { ...progress, delivered: inHead.map(({ seq }) => seq) };
       this.#progress.set(progressKey, progress);
+      if (batch.snapshot !== null) onSent?.();
       await trimBatch(key, subscription, batch, new Set(events.map(({ seq }) => seq)));
       const lastId = batch.segments.at(-1)?.id ?? '';
       if (lastId > (progress.segmentId ?? '')) progress = { ...progress, segmentId: lastId };

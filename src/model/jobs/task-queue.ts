@@ -24,8 +24,12 @@ export interface QueuedTask {
   readonly id: string;
   /** The register in which the sweep found the task. */
   readonly name: string;
-  /** Resolves to false if the task failed in a way that the lane's other tasks probably will. Must not reject. */
-  readonly run: () => Promise<boolean>;
+  /**
+   * Resolves to false if the task failed in a way that the lane's other tasks probably will. Must not reject.
+   *
+   * @param releaseSlot - Lets the next task start while this one finishes, within `maxOverdue`.
+   */
+  readonly run: (releaseSlot: () => void) => Promise<boolean>;
 }
 
 const MAX_LANE_LENGTH = 1_000;
@@ -133,9 +137,13 @@ export class TaskQueue {
 
   #releaseOverdue(lane: Lane): void {
     if (lane.running.size === 0 || this.#clock.monotonicNow() - lane.activeAt < STALL_MS) return;
-    for (const task of lane.running) {
+    this.#releaseSlots(lane, lane.running);
+  }
+
+  #releaseSlots(lane: Lane, tasks: Iterable<QueuedTask>): void {
+    for (const task of tasks) {
       if (lane.overdue >= task.policy.maxOverdue || this.#overdue >= this.#scale(MAX_OVERDUE_TASKS)) break;
-      lane.running.delete(task);
+      if (!lane.running.delete(task)) continue;
       lane.overdue++;
       this.#running--;
       this.#overdue++;
@@ -161,7 +169,7 @@ export class TaskQueue {
     lane.running.add(task);
     lane.activeAt = this.#clock.monotonicNow();
     lane.lastStarted = task.name;
-    const isOk = await task.run();
+    const isOk = await task.run(() => this.#releaseSlots(lane, [task]));
     if (lane.running.delete(task)) {
       this.#running--;
       lane.activeAt = this.#clock.monotonicNow();

@@ -94,8 +94,13 @@ function createDeliveries(
     id: name,
     delayMs: 0,
     sinceMs: Math.min(...changes.events.filter((it) => it.subscriptions.includes(subscription)).map(getEventTimeMs)),
-    run: async (isTakeover) => {
-      await outbox.deliver(name, subscription, { segmentId, maxBatches: isTakeover ? 1 : Infinity });
+    run: async (isTakeover, releaseSlot) => {
+      // The slots protect the receiver. Holding one through an fsync would keep deliveries far below the write rate.
+      await outbox.deliver(name, subscription, {
+        segmentId,
+        maxBatches: isTakeover ? 1 : Infinity,
+        onSent: releaseSlot,
+      });
       return null;
     },
   }));

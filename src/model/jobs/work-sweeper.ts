@@ -29,8 +29,9 @@ export interface Task {
    * Must act only on quorum reads. Resolves to the milliseconds until the task is due again, or null if it is done.
    *
    * @param isTakeover - This node is not the owner, which may be doing the same work.
+   * @param releaseSlot - See `QueuedTask.run`.
    */
-  readonly run: (isTakeover: boolean) => Promise<number | null>;
+  readonly run: (isTakeover: boolean, releaseSlot?: () => void) => Promise<number | null>;
 }
 
 export interface Work {
@@ -268,7 +269,8 @@ export class WorkSweeper {
       // One offer per delay, even if it is refused. Otherwise all replicas would work through the same backlog.
       if (rank > 0) schedule.notBefore = clock.monotonicNow();
       const { bucket, id } = schedule.task;
-      const run = async (): Promise<boolean> => (await this.#runTask(schedule, rank > 0)) || schedule.isStuck;
+      const run = async (releaseSlot: () => void): Promise<boolean> =>
+        (await this.#runTask(schedule, rank > 0, releaseSlot)) || schedule.isStuck;
       const kind = selectLane(schedule, this.#items.has(entry.name));
       const policy = LANE_POLICIES[kind];
       const [queue, lane] = [this.#getQueue(schedule.task), `${bucket}/${kind}`];
@@ -348,13 +350,13 @@ export class WorkSweeper {
     }
   }
 
-  async #runTask(schedule: Schedule, isTakeover: boolean): Promise<boolean> {
+  async #runTask(schedule: Schedule, isTakeover: boolean, releaseSlot?: () => void): Promise<boolean> {
     const { clock, metrics } = this.#deps;
     const { job, bucket, id, run } = schedule.task;
     let dueInMs: number | null = null;
     let isOk = true;
     try {
-      dueInMs = await run(isTakeover);
+      dueInMs = await run(isTakeover, releaseSlot);
       metrics.recordSuccess(job);
       schedule.isStuck = false;
     } catch (error) {

@@ -1,9 +1,10 @@
 /** What expiry costs, and how fast it is in virtual time. */
 import { describe, expect, test } from '@jest/globals';
 import { sleep } from '../../../../src/common/ports/clock.ts';
+import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import type { BucketSettings } from '../../../../src/model/buckets/bucket.ts';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
-import { buildLifecycleRule, StoreFixture } from '../../../support/store-fixture.ts';
+import { BUCKET, buildLifecycleRule, StoreFixture } from '../../../support/store-fixture.ts';
 import { countRows, JobNode } from './job-node.ts';
 
 const EXPIRE_ALL = { lifecycle: [buildLifecycleRule({ expiration: { atMs: 0 } })] };
@@ -41,6 +42,19 @@ describe('current objects', () => {
     expect(node.actions.length).toBe(3_000);
   });
 
+  test('share the reads of their rules', async () => {
+    const fixture = await createKeys(400);
+    const { registers, clock } = fixture;
+    let groupCommit: Promise<unknown> | null = null;
+    let reads = 0;
+    registers.beforeOperation = async (operation, name) => {
+      if (name === BUCKET_PREFIX + BUCKET) reads++;
+      if (operation === 'update') await (groupCommit ??= sleep(clock, 1).then(() => (groupCommit = null)));
+    };
+    await fixture.run(fixture.node.jobs.runScan());
+    expect(reads).toBeLessThan(80);
+  });
+
   test('are scanned again without a pause after a scan that expired many', async () => {
     const fixture = await createKeys(8);
     delayWrites(fixture, 5_000);
@@ -60,6 +74,20 @@ describe('with notifications', () => {
     node.jobs.registerConsumer('hook', () => sleep(fixture.clock, 4).then(() => void events++));
     await fixture.advance(2_800);
     expect(events).toBe(3_000);
+  });
+
+  test('a slow disk does not limit deliveries to the concurrency of the receiver', async () => {
+    const fixture = await createKeys(1_000, SUBSCRIBED);
+    await fixture.node.jobs.runScan();
+    delayWrites(fixture, 50);
+    const receiver = { started: 0, ended: 0, peak: 0 };
+    new JobNode(fixture).start().jobs.registerConsumer('hook', async () => {
+      receiver.peak = Math.max(receiver.peak, ++receiver.started - receiver.ended);
+      await sleep(fixture.clock, 4);
+      receiver.ended++;
+    });
+    await fixture.advance(2_000);
+    expect(receiver).toEqual({ started: 1_000, ended: 1_000, peak: 8 });
   });
 
   test('expiry slows down long before the backlog blocks clients, but goes on while the target is down', async () => {
