@@ -95,7 +95,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/storage/log/log-maintenance.ts',
     ['test/unit/storage/log/shrink.test.ts'],
-    [['churn shrinks the log after every burst', '!isChurning && ', '']],
+    [['churn shrinks the log after every burst', ' && !mustWaitForQuiet(recentBytes, log.bytes, quietIntervals)', '']],
   ),
   ...createMutants(
     'src/storage/log/compaction-debt.ts',

@@ -28,6 +28,8 @@ export class CompactionDebt {
   #allowanceBytes = 0;
   /** Net bytes deleted since maintenance last reset this field. Removing segments does not reduce it. */
   recentBytes = 0;
+  /** Of all records and inline bodies since the start, without tombstones and the copies that compaction makes. */
+  writtenBytes = 0;
 
   /** The total size of the segments that must be removed if nothing more is copied. */
   get bytes(): number {
@@ -74,6 +76,7 @@ export class CompactionDebt {
     this.#garbageBytes = Math.max(0, this.#garbageBytes + oldBytes);
     this.#allowanceBytes = Math.max(0, this.#allowanceBytes + ALLOWANCE_FACTOR * (oldBytes - newBytes));
     this.recentBytes = Math.max(0, this.recentBytes + oldBytes - newBytes);
+    this.writtenBytes += newBytes;
   }
 }
 

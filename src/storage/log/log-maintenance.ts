@@ -12,8 +12,8 @@
  * that would clearly speed up the next startup.
  *
  * Deletes barely grow the log, so a *shrink round* starts once they have subsided (shrink-policy.ts). It compacts until
- * the deleted bytes are returned (compaction-debt.ts). No timer runs while there are none to return. If writes take
- * back the space of a costly round, the next one also waits for them to pause.
+ * the deleted bytes are returned (compaction-debt.ts). No timer runs while there are none to return. Unless most of
+ * the log was deleted, the round also waits for writes to pause.
  *
  * A nearly full volume rejects client writes, so its log would never grow by `checkpointBytes`, and deleted inline
  * bodies would stay forever. Under such pressure, rounds also start after any growth (`onSpacePressure`), and compact
@@ -21,7 +21,7 @@
  * other disk error is fatal.
  *
  * Cost: the checkpoint interval is at least the size of the last checkpoint, so under overwrites, checkpoints account
- * for at most half of all bytes written. Compaction copies at most one byte per byte reclaimed, 19 after deletes, or 32
+ * for at most half of all bytes written. Compaction copies at most one byte per byte reclaimed, or 32 after deletes or
  * under pressure. Log size is bounded by `live / minLiveFraction + 3 * checkpointBytes`, plus whatever is written
  * during a round, and the segments that pinned records keep (C9).
  *
@@ -42,11 +42,10 @@ import { formatSegmentName } from './log-format.ts';
 import type { Segment } from './log-segments.ts';
 import { computeLiveFraction, findUnreferencedSegments, SegmentUsage } from './segment-usage.ts';
 import {
-  CHURN_QUIET_INTERVALS,
-  computeRefillBytes,
   computeShrinkThreshold,
   haveDeletesSettled,
   isLogQuiet,
+  mustWaitForQuiet,
   selectShrinkSegments,
 } from './shrink-policy.ts';
 import type { StoreState } from '../store-state.ts';
@@ -161,8 +160,6 @@ export class LogMaintenance {
   #shrinkTimer: Timer | null = null;
   /** Whether a shrink round is running or was interrupted. */
   #isShrinkUnfinished = false;
-  /** Log position at which writes have undone the last shrink round. */
-  #refillPosition = Infinity;
   /** The segments that the last shrink round had to keep for their pins (C9). */
   #pinnedSegments: readonly Segment[] = [];
   #isStopping = false;
@@ -346,10 +343,10 @@ export class LogMaintenance {
     if (this.#shrinkTimer !== null || this.#isStopping || log.failure !== null) return;
     const startBytes = state.debt.recentBytes;
     if (startBytes < this.#shrinkThreshold && !this.#isShrinkUnfinished && this.#pinnedSegments.length === 0) return;
-    const startPosition = log.durablePosition;
+    const { writtenBytes } = state.debt;
     this.#shrinkTimer = clock.after(this.#options.settleMs, () => {
       this.#shrinkTimer = null;
-      const intervals = isLogQuiet(log.durablePosition - startPosition, startBytes) ? quietIntervals + 1 : 0;
+      const intervals = isLogQuiet(state.debt.writtenBytes - writtenBytes, startBytes) ? quietIntervals + 1 : 0;
       if (!space.isUnderPressure && this.#isShrinkDue(startBytes, intervals)) this.#startRound(() => this.#shrink());
       this.#scheduleShrink(intervals);
     });
@@ -358,8 +355,8 @@ export class LogMaintenance {
   #isShrinkDue(startBytes: number, quietIntervals: number): boolean {
     const { log, state } = this.#deps;
     const { recentBytes } = state.debt;
-    const isChurning = log.durablePosition >= this.#refillPosition && quietIntervals < CHURN_QUIET_INTERVALS;
-    if (recentBytes >= this.#shrinkThreshold) return !isChurning && haveDeletesSettled(startBytes, recentBytes);
+    if (recentBytes >= this.#shrinkThreshold)
+      return haveDeletesSettled(startBytes, recentBytes) && !mustWaitForQuiet(recentBytes, log.bytes, quietIntervals);
     if (this.#isShrinkUnfinished || this.#pinnedSegments.length === 0) return this.#isShrinkUnfinished;
     const pins = new SegmentUsage(log.segments);
     for (const pin of state.listPins()) pins.addPin(pin);
@@ -374,7 +371,6 @@ export class LogMaintenance {
   async #shrink(): Promise<void> {
     const { log, space, state } = this.#deps;
     this.#isShrinkUnfinished = true;
-    const [deletedBytes, copiedBytes] = [state.debt.recentBytes, this.#copiedBytes];
     state.debt.recentBytes = 0;
     // Later segments are left to the next round, so that this one ends despite concurrent writes.
     const endPosition = log.durablePosition;
@@ -389,7 +385,6 @@ export class LogMaintenance {
     }
     // The older checkpoint still has the purged keys.
     if (this.#olderCheckpointBytes - this.#checkpointBytes >= this.#shrinkThreshold) await this.#checkpoint();
-    this.#refillPosition = log.durablePosition + computeRefillBytes(deletedBytes, this.#copiedBytes - copiedBytes);
     this.#isShrinkUnfinished = false;
   }
 

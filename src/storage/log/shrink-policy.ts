@@ -14,16 +14,15 @@ export interface SegmentCost {
   readonly copyBytes: number;
 }
 
-/** Bytes copied per byte of debt, at most. A segment with under 5% of garbage therefore stays. */
-const MAX_COPY_FACTOR = 19;
+/** Bytes copied per byte of debt, at most. A segment with under 3% of garbage therefore stays. */
+const MAX_COPY_FACTOR = 32;
 /** Up to this live fraction, a segment is cheap enough to compact whatever has caused its garbage. */
 const CHEAP_LIVE_FRACTION = 1 / 4;
 const MIN_DELETED_FRACTION = 1 / 4;
 /** Deletes at a constant rate count as settled after 32 intervals. */
 const SETTLED_FRACTION = 1 / 32;
-/** Quiet intervals before a round if writes have undone the last one. Two minutes leave three for the compaction. */
-export const CHURN_QUIET_INTERVALS = 8;
-const REFILLED_FRACTION = 1 / 2;
+/** 90 seconds outlast the pauses of a job that runs every minute, and leave three minutes for the compaction. */
+const QUIET_INTERVALS = 6;
 
 /** Returns the deleted bytes that justify a round, which writes at least one checkpoint of the given size. */
 export function computeShrinkThreshold(segmentBytes: number, checkpointBytes: number): number {
@@ -38,17 +37,17 @@ export function haveDeletesSettled(startBytes: number, endBytes: number): boolea
   return Math.abs(endBytes - startBytes) <= SETTLED_FRACTION * endBytes;
 }
 
-/** Returns whether the log's growth in an interval is negligible next to the deleted bytes. */
-export function isLogQuiet(growthBytes: number, deletedBytes: number): boolean {
-  return growthBytes <= SETTLED_FRACTION * deletedBytes;
+/** Returns whether the writes of an interval are negligible next to the deleted bytes. */
+export function isLogQuiet(writtenBytes: number, deletedBytes: number): boolean {
+  return writtenBytes <= SETTLED_FRACTION * deletedBytes;
 }
 
 /**
- * Returns the log growth after which a round has been wasted, because writes have taken its space again. Infinity if
- * it has copied no more than ordinary compaction may.
+ * Returns whether a round that may copy more than it frees must wait. While writes continue, they would take the space
+ * again, and ordinary compaction frees it with fewer copies.
  */
-export function computeRefillBytes(deletedBytes: number, copiedBytes: number): number {
-  return copiedBytes > deletedBytes ? REFILLED_FRACTION * deletedBytes : Infinity;
+export function mustWaitForQuiet(deletedBytes: number, logBytes: number, quietIntervals: number): boolean {
+  return deletedBytes < logBytes - deletedBytes && quietIntervals < QUIET_INTERVALS;
 }
 
 /** Returns the segments whose compaction frees `debtBytes` with the fewest copies, sparsest first. */

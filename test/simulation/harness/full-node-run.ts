@@ -80,7 +80,7 @@ const MAX_SEARCH_STEPS = 1_000_000;
  * A partitioned sender can delay the deletion of a partial file by up to 15 s (a 10 s stall timeout and a 5 s retry).
  */
 const ORPHAN_GRACE_MS = 30_000;
-/** A shrink round waits for space pressure, which outlasts a full disk by a minute, and two minutes after churn. */
+/** A shrink round waits for space pressure, which outlasts a full disk by a minute, and 90 seconds after writes. */
 const SHRINK_GRACE_MS = 210_000;
 /** Reading a body can reveal corruption that is repaired only a second later, so the body check is retried. */
 const MAX_BODY_CHECK_ATTEMPTS = 5;

@@ -26,7 +26,7 @@ function createScenario(): Scenario {
     ...store.maintenance,
     checkpointBytes: 4 * SEGMENT_BYTES,
     bytesPerSecond: 2 ** 20,
-    settleMs: 500,
+    settleMs: 100,
   };
   const space = { ...store.space, ballastBytes: 0 };
   return new Scenario(ALL_RULES, {

@@ -70,7 +70,7 @@ class Fixture {
     await this.store.purgeTombstones(keys.map((key) => ({ key, ballot: ballot(this.#writes) })));
   }
 
-  async wait(intervals = 4): Promise<void> {
+  async wait(intervals = 10): Promise<void> {
     for (let i = 0; i < intervals; i++) {
       this.#clock.advance(SETTLE_MS);
       await waitTicks(3);
@@ -93,6 +93,7 @@ describe('the log shrinks', () => {
     [3, BODY_BYTES],
     [5, BODY_BYTES],
     [10, BODY_BYTES],
+    [25, 4 * BODY_BYTES],
   ])('after 1 in %i objects of %i bytes is deleted, and then stays unchanged', async (step, bytes) => {
     const fixture = await Fixture.fill(bytes);
     const usedBytes = fixture.disk.usedBytes();
@@ -112,7 +113,7 @@ describe('the log shrinks', () => {
     const fixture = await Fixture.fill();
     const usedBytes = fixture.disk.usedBytes();
     await fixture.put(selectEvery(3), BODY_BYTES / 2);
-    for (let n = 1; n < 12; n += 3) {
+    for (let n = 1; n < 30; n += 3) {
       await fixture.put(KEYS.slice(n, n + 1));
       await fixture.delete(KEYS.slice(n + 1, n + 2));
       await fixture.wait(1);
@@ -193,19 +194,18 @@ describe('write amplification', () => {
     expect(await measure(SETTLE_MS)).toBeLessThanOrEqual(await measure(Infinity));
   });
 
-  test('of alternating deletes and writes is that of one round, and the space returns once they end', async () => {
+  test('of alternating deletes and writes is zero, and the space returns once they end', async () => {
     const fixture = await Fixture.fill();
-    const { logBytes } = fixture.store.totals();
     for (let burst = 0; burst < 6; burst++) {
       const keys = KEYS.filter((_, n) => n % 13 === burst);
       await fixture.delete(keys);
-      await fixture.wait();
+      await fixture.wait(4);
       await fixture.put(keys);
     }
-    expect(fixture.store.maintenanceStats().copiedBytes).toBeLessThan(1.2 * logBytes);
+    expect(fixture.store.maintenanceStats().copiedBytes).toBe(0);
     const usedBytes = fixture.disk.usedBytes();
     await fixture.delete(selectEvery(3));
-    await fixture.wait(12);
+    await fixture.wait();
     expect(usedBytes - fixture.disk.usedBytes()).toBeGreaterThan((0.9 * BODY_BYTES * KEYS.length) / 3);
   });
 
