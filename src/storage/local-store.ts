@@ -284,7 +284,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     );
     this.bulkReader = new BulkReader(
       { ...deps, index: state.index, log: this.#log, cache: this.#recordCache, space },
-      { ...(options.bulkRead ?? BULK_READ_TUNING), directory: options.directory, bootCount: identity.bootCount },
+      { ...(options.bulkRead ?? BULK_READ_TUNING), directory: logDirectory, bootCount: identity.bootCount },
     );
     this.#maintenance = new LogMaintenance(
       {

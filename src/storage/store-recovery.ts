@@ -24,6 +24,7 @@ import { formatSegmentName } from './log/log-format.ts';
 import { recoverLog, type BatchBytes, type LogCorruption } from './log/log-recovery.ts';
 import { LogSegments } from './log/log-segments.ts';
 import { SegmentUsage } from './log/segment-usage.ts';
+import { isSpoolName } from './log/spool.ts';
 import type { StoreState } from './store-state.ts';
 
 export interface StoreRecoveryDeps {
@@ -83,12 +84,14 @@ export async function recoverStore(
     .map(parseCheckpointName)
     .filter((position) => position !== null)
     .sort((a, b) => b - a);
-  const unfinishedCheckpoints = names.filter(isUnfinishedCheckpoint).map((name) => `${directory}/${name}`);
+  const temporaryFiles = names
+    .filter((name) => isUnfinishedCheckpoint(name) || isSpoolName(name))
+    .map((name) => `${directory}/${name}`);
   let corruption: LogCorruption | null = null;
   const createPlan = (state: StoreState, start: LoadedCheckpoint | null): ReplayPlan => ({
     state,
     start,
-    unfinished: unfinishedCheckpoints,
+    temporaryFiles,
     isNewestCheckpointCorrupt: corruption !== null,
     mayHaveLostBodies: corruption !== null || positions.length === 1,
   });
@@ -132,7 +135,7 @@ interface ReplayPlan {
   readonly state: StoreState;
   /** Null to replay from the start of the log. */
   readonly start: LoadedCheckpoint | null;
-  readonly unfinished: readonly string[];
+  readonly temporaryFiles: readonly string[];
   readonly isNewestCheckpointCorrupt: boolean;
   /**
    * Whether segments may have been deleted after a newer checkpoint that is now corrupt or missing. The store normally
@@ -147,7 +150,7 @@ async function replayLog(
   plan: ReplayPlan,
 ): Promise<StoreRecoveryOutcome> {
   const { disk, clock } = deps;
-  const { state, start, unfinished: unfinishedCheckpoints, isNewestCheckpointCorrupt, mayHaveLostBodies } = plan;
+  const { state, start, temporaryFiles, isNewestCheckpointCorrupt, mayHaveLostBodies } = plan;
   const recovered = await recoverLog(
     { disk, retryDelay: createRetryDelay(clock) },
     options,
@@ -182,7 +185,7 @@ async function replayLog(
   if (start?.hasDebtCounters === false)
     state.debt.estimate(segments.bytes(end.position) - usage.total, state.index.registers);
   const checkpoint = start === null ? null : { position: start.position, bytes: start.bytes };
-  const leftovers = [...recovered.orphanedFiles, ...unfinishedCheckpoints];
+  const leftovers = [...recovered.orphanedFiles, ...temporaryFiles];
   return {
     kind: 'recovered',
     state,

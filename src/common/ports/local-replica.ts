@@ -22,7 +22,7 @@ export interface LocalEntry {
   readonly name: string;
   readonly position: number;
   readonly version: Ballot;
-  /** Opaque. Spares `readRecords` a lookup in the index. */
+  /** Opaque. Without it, `readRecords` yields no record. */
   readonly location?: unknown;
 }
 

@@ -26,6 +26,7 @@ import type {
 } from '../../common/ports/local-replica.ts';
 import { openIfExists } from '../../storage/bodies/disk-errors.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
+import type { BulkEntry } from '../../storage/log/bulk-reader.ts';
 import type { NamedEntry } from '../../storage/register-store.ts';
 import { isUnreadable } from '../../storage/unreadable.ts';
 
@@ -111,10 +112,8 @@ export class NodeReplica implements LocalReplica {
   }
 
   async *readRecords(...[pages, throttle]: Parameters<LocalReplica['readRecords']>): AsyncGenerator<LocalRecord, void> {
-    for await (const { name, version, record, cache } of this.#deps.store.bulkReader.read(
-      toNamedEntries(pages),
-      throttle,
-    ))
+    const entries = pages[Symbol.asyncIterator]() as AsyncIterator<readonly BulkEntry[], void>;
+    for await (const { name, version, record, cache } of this.#deps.store.bulkReader.read(entries, throttle))
       yield { name, version, cache, record: record?.kind === 'object' && !isLostRecord(record) ? record : null };
   }
 
@@ -166,10 +165,6 @@ export class NodeReplica implements LocalReplica {
 
 function toLocalEntry(entry: NamedEntry, keyBits: number): LocalEntry {
   return { name: entry.name, version: entry.version, position: getKeyPosition(entry.key, keyBits), location: entry };
-}
-
-async function* toNamedEntries(pages: AsyncIterable<readonly LocalEntry[]>): AsyncGenerator<NamedEntry[], void> {
-  for await (const entries of pages) yield entries.map(({ location }) => location as NamedEntry);
 }
 
 function toSpans({ from, to }: TokenRange, ringSize: number): Span[] {

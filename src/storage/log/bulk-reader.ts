@@ -3,7 +3,8 @@
  * their locations into log order, and another sorts the records back, into batches that fit in memory. The index is
  * consulted only for the records of a segment that compaction removes in the meantime.
  *
- * The spools never use the disk reserve, so a nearly full volume needs several passes, at worst one for each batch.
+ * A full volume depends on the scan for expiry, so the spools may use part of the disk reserve. Records that fit
+ * neither there nor in memory take several passes. Recovery removes the files of a killed process.
  *
  * Damage is not reported. For a record that is missing, the caller makes an ordinary read, which handles it.
  */
@@ -23,7 +24,7 @@ import type { SpaceGuard } from '../volume/space-guard.ts';
 import type { LogCache } from './log-cache.ts';
 import { RECORD_HEADER_BYTES } from './log-format.ts';
 import { OrderedReader, type LogRange } from './ordered-reader.ts';
-import { Spool, type SpoolOptions } from './spool.ts';
+import { formatSpoolName, Spool, SpoolError, type SpoolDeps, type SpoolOptions } from './spool.ts';
 import { parseAcceptedRecord } from './stored-record.ts';
 import type { WriteAheadLog } from './write-ahead-log.ts';
 
@@ -33,7 +34,7 @@ export interface BulkReaderDeps {
   readonly index: Pick<KeyIndex, 'find'>;
   readonly log: Pick<WriteAheadLog, 'segments' | 'durablePosition'>;
   readonly cache: Pick<LogCache, 'view' | 'put'>;
-  readonly space: Pick<SpaceGuard, 'view' | 'freeBytes'>;
+  readonly space: Pick<SpaceGuard, 'view' | 'measureFreeBytes'>;
 }
 
 export interface BulkReadTuning extends SpoolOptions {
@@ -44,9 +45,14 @@ export interface BulkReadTuning extends SpoolOptions {
 }
 
 export interface BulkReaderOptions extends BulkReadTuning {
-  /** The node's data directory. */
+  /** The log directory. */
   readonly directory: string;
   readonly bootCount: number;
+}
+
+export interface BulkEntry extends Pick<NamedEntry, 'name' | 'version'> {
+  /** Absent for an entry that only keeps its place in the order. */
+  readonly location?: Pick<NamedEntry, 'key' | 'recordAt' | 'recordBytes'>;
 }
 
 export interface BulkRecord {
@@ -78,7 +84,12 @@ export const BULK_READ_TUNING: BulkReadTuning = {
   partitionsPerGroup: 256,
 };
 
-const FILE_PREFIX = 'spool-';
+/** The batches of a pass without files. They are kept compressed, typically to the size of one. */
+const BATCHES_IN_MEMORY = 4;
+/** The part of the disk reserve that stays free for deletes and checkpoints. */
+const KEPT_RESERVE_FRACTION = 1 / 2;
+/** What an entry without a location counts toward its batch, besides its name. */
+const ENTRY_BYTES = 256;
 /** In a stored record, the name follows the key and its own 16-bit length. */
 const NAME_OFFSET = RECORD_HEADER_BYTES + KEY_BYTES + 2;
 const LOCATION = struct({ position: u64, bytes: u32, key: hex<ObjectKey>(KEY_BYTES), batch: u32, index: u32 });
@@ -87,7 +98,6 @@ export class BulkReader {
   readonly #deps: BulkReaderDeps;
   readonly #options: BulkReaderOptions;
   #fileCount = 0;
-  #cleanup: Promise<void> | null = null;
   /** The next read then uses no files, so that a retry succeeds on a volume that rejects them. */
   #hasFailed = false;
 
@@ -99,25 +109,25 @@ export class BulkReader {
   /**
    * Yields one result for each entry, in order. Usually consumes all pages before the first result.
    *
-   * @throws If a temporary file cannot be written or read.
+   * @throws SpoolError if a temporary file cannot be written or read.
    */
   async *read(
-    pages: AsyncIterator<readonly NamedEntry[], void>,
+    pages: AsyncIterator<readonly BulkEntry[], void>,
     throttle: BulkThrottle,
   ): AsyncGenerator<BulkRecord, void> {
-    await (this.#cleanup ??= this.#removeLeftovers().catch(() => undefined));
     const mayUseFiles = !this.#hasFailed;
     this.#hasFailed = false;
     for (let isLast = false; !isLast;) {
-      const spareBytes = mayUseFiles ? this.#getSpareBytes() : 0;
-      const { batchBytes } = this.#options;
-      const pass = this.#createPass(throttle, spareBytes > batchBytes);
+      // Half is left to other writers, even if the records are incompressible.
+      const fileBytes = mayUseFiles ? (await this.#measureSpareBytes()) / 2 : 0;
+      const residentBytes = BATCHES_IN_MEMORY * this.#options.batchBytes;
+      const pass = this.#createPass(throttle, fileBytes > residentBytes);
       try {
-        isLast = await pass.collect(pages, Math.max(batchBytes, spareBytes));
+        isLast = await pass.collect(pages, Math.max(residentBytes, fileBytes));
         await pass.readLog();
         yield* pass.takeRecords();
       } catch (error) {
-        this.#hasFailed = true;
+        if (error instanceof SpoolError) this.#hasFailed = true;
         throw error;
       } finally {
         await pass.close();
@@ -127,32 +137,25 @@ export class BulkReader {
 
   #createPass(throttle: BulkThrottle, usesFiles: boolean): LogPass {
     const { directory, bootCount, memoryBytes } = this.#options;
-    const createPath = (): string => `${directory}/${FILE_PREFIX}${bootCount}-${this.#fileCount++}`;
+    const createPath = (): string => `${directory}/${formatSpoolName(bootCount, this.#fileCount++)}`;
+    const hasRoom = async (bytes: number): Promise<boolean> => bytes <= (await this.#measureSpareBytes());
     const pace = async (records = 0): Promise<void> => {
       await yieldIfDue(this.#deps.clock);
       await throttle(records);
     };
     const tuning = { ...this.#options, memoryBytes: usesFiles ? memoryBytes : Infinity };
-    return new LogPass({ ...this.#deps, createPath, pace }, tuning);
+    return new LogPass({ ...this.#deps, createPath, hasRoom, pace }, tuning);
   }
 
-  /** Leaves half of the space above the reserve to clients, even if the records are incompressible. */
-  #getSpareBytes(): number {
+  async #measureSpareBytes(): Promise<number> {
     const { space } = this.#deps;
-    const { level, reserveBytes } = space.view();
-    return isAtLeast(level, 'full') ? 0 : (space.freeBytes - reserveBytes) / 2;
-  }
-
-  async #removeLeftovers(): Promise<void> {
-    const { disk } = this.#deps;
-    const { directory } = this.#options;
-    for (const name of await disk.list(directory))
-      if (name.startsWith(FILE_PREFIX)) await disk.remove(`${directory}/${name}`);
+    const { level, limitingResource, reserveBytes } = space.view();
+    if (isAtLeast(level, limitingResource === 'inodes' ? 'full' : 'read-only')) return 0;
+    return (await space.measureFreeBytes()) - KEPT_RESERVE_FRACTION * reserveBytes;
   }
 }
 
-interface LogPassDeps extends BulkReaderDeps {
-  readonly createPath: () => string;
+interface LogPassDeps extends BulkReaderDeps, SpoolDeps {
   readonly pace: (records?: number) => Promise<void>;
 }
 
@@ -174,11 +177,11 @@ class LogPass {
   }
 
   /** Takes pages until their records have `maxBytes`. Returns true if there are no more. */
-  async collect(pages: AsyncIterator<readonly NamedEntry[], void>, maxBytes: number): Promise<boolean> {
+  async collect(pages: AsyncIterator<readonly BulkEntry[], void>, maxBytes: number): Promise<boolean> {
     for (let totalBytes = 0, lastBatch = 0, index = 0; totalBytes < maxBytes;) {
       const page = await pages.next();
       if (page.done === true) return true;
-      for (const { name, version, key, recordAt, recordBytes } of page.value) {
+      for (const { name, version, location } of page.value) {
         const batch = Math.floor(totalBytes / this.#tuning.batchBytes);
         if (batch !== lastBatch) index = 0;
         this.#batches.add(batch, (writer) => {
@@ -186,9 +189,11 @@ class LogPass {
           writer.text(name);
           writer.ballot(version);
         });
-        this.#request({ position: recordAt, bytes: recordBytes, key, batch, index: index++ });
+        if (location !== undefined)
+          this.#request({ position: location.recordAt, bytes: location.recordBytes, key: location.key, batch, index });
+        index++;
         lastBatch = batch;
-        totalBytes += recordBytes;
+        totalBytes += location?.recordBytes ?? ENTRY_BYTES + name.length;
       }
       await this.#pause(0);
     }

@@ -17,6 +17,8 @@ export interface SpoolDeps {
   readonly disk: Disk;
   /** Returns an unused path. */
   readonly createPath: () => string;
+  /** Whether the volume can spare this many more bytes. */
+  readonly hasRoom: (bytes: number) => Promise<boolean>;
   /** Awaited after each frame that is read. Its errors propagate. */
   readonly pace: () => Promise<void>;
 }
@@ -40,7 +42,18 @@ const HEADER_BYTES = 8;
 const READ_BYTES = 2 * 1024 * 1024;
 const COMPRESSION = { params: { [constants.ZSTD_c_compressionLevel]: 1 } };
 
-/** Calls must not overlap. Disk errors propagate, after which only `close` may be called. */
+/** A temporary file could not be written or read back. */
+export class SpoolError extends Error {}
+
+export function formatSpoolName(bootCount: number, sequence: number): string {
+  return `spool-${bootCount}-${sequence}`;
+}
+
+export function isSpoolName(name: string): boolean {
+  return /^spool-\d+-\d+$/.test(name);
+}
+
+/** Calls must not overlap. After a SpoolError, only `close` may be called. */
 export class Spool {
   readonly #deps: SpoolDeps;
   readonly #options: SpoolOptions;
@@ -76,12 +89,18 @@ export class Spool {
 
   async spillIfFull(): Promise<void> {
     if (this.#memoryBytes < this.#options.memoryBytes) return;
+    if (!(await this.#deps.hasRoom(this.#memoryBytes))) throw new SpoolError('Out of space for spool files.');
     for (const bin of this.#bins.values()) {
       if (bin.writer.length > 0) this.#compress(bin);
       if (bin.frames.length === 0) continue;
       this.#paths.add(bin.path);
-      const file = await this.#deps.disk.open(bin.path, bin.fileBytes === 0 ? 'create' : 'update');
-      await file.write(bin.fileBytes, bin.frames).finally(() => file.close());
+      const file = await this.#deps.disk
+        .open(bin.path, bin.fileBytes === 0 ? 'create' : 'update')
+        .catch(throwSpoolError);
+      await file
+        .write(bin.fileBytes, bin.frames)
+        .finally(() => file.close())
+        .catch(throwSpoolError);
       bin.fileBytes += sumLengths(bin.frames);
       bin.frames = [];
       bin.writer = new BinaryWriter();
@@ -93,7 +112,6 @@ export class Spool {
    * Removes the lowest partition, and visits its items in the order in which they were added.
    *
    * @returns False if the spool was empty.
-   * @throws If a file is corrupt or truncated.
    */
   async take(visit: (item: BinaryReader) => void): Promise<boolean> {
     const first = Math.min(...this.#bins.keys());
@@ -144,13 +162,14 @@ export class Spool {
   }
 
   async *#readFile({ path, fileBytes }: Bin): AsyncGenerator<Buffer, void> {
-    const file = await this.#deps.disk.open(path, 'read');
+    const file = await this.#deps.disk.open(path, 'read').catch(throwSpoolError);
     try {
       let rest = Buffer.alloc(0);
       let decodedBytes = 0;
       // No frame is as long as a read, so a longer remainder has a corrupt length.
       for (let offset = 0; offset < fileBytes && rest.length < READ_BYTES; offset += READ_BYTES) {
-        rest = Buffer.concat([rest, await file.read(offset, Math.min(READ_BYTES, fileBytes - offset))]);
+        const chunk = await file.read(offset, Math.min(READ_BYTES, fileBytes - offset)).catch(throwSpoolError);
+        rest = Buffer.concat([rest, chunk]);
         while (rest.length > HEADER_BYTES && rest.length >= rest.readUInt32BE(0)) {
           const frame = rest.subarray(0, rest.readUInt32BE(0));
           yield decompress(frame);
@@ -158,16 +177,21 @@ export class Spool {
           rest = rest.subarray(frame.length);
         }
       }
-      if (decodedBytes !== fileBytes) throw new Error('A spool file is truncated.');
+      if (decodedBytes !== fileBytes) throw new SpoolError('A spool file is truncated.');
     } finally {
       await file.close();
     }
   }
 }
 
+function throwSpoolError(cause: unknown): never {
+  throw new SpoolError(`Cannot use a spool file: ${String(cause)}`, { cause });
+}
+
 function decompress(frame: Buffer): Buffer {
   const data = frame.subarray(HEADER_BYTES);
-  if (data.length === 0 || crc32(data) !== frame.readUInt32BE(4)) throw new Error('Checksum mismatch in a spool file.');
+  if (data.length === 0 || crc32(data) !== frame.readUInt32BE(4))
+    throw new SpoolError('Checksum mismatch in a spool file.');
   return zstdDecompressSync(data);
 }
 

@@ -38,7 +38,7 @@ async function createStore() {
 
 function read(store: LocalStore, afterListing = (): unknown => null) {
   async function* list() {
-    const entries = [...store.scanNames('', null, Infinity).entries];
+    const entries = store.scanNames('', null, Infinity).entries.map((entry) => ({ ...entry, location: entry }));
     while (entries.length > 0) yield entries.splice(0, 10);
     await afterListing();
   }
@@ -49,6 +49,19 @@ async function readValues(...args: Parameters<typeof read>): Promise<unknown[]> 
   const values = [];
   for await (const { record } of read(...args)) values.push(record?.kind === 'object' ? record.value : null);
   return values;
+}
+
+async function countPasses(store: LocalStore): Promise<number> {
+  const reads = jest.spyOn(LogSegments.prototype, 'read');
+  expect(await readValues(store)).toEqual(SORTED);
+  return reads.mock.calls.filter(([position], i, calls) => position < (calls[i - 1]?.[0] ?? Infinity)).length;
+}
+
+function setFreeReserve(fraction: number): void {
+  jest.spyOn(SpaceGuard.prototype, 'level', 'get').mockReturnValue('full');
+  jest.spyOn(SpaceGuard.prototype, 'measureFreeBytes').mockImplementation(function (this: SpaceGuard) {
+    return Promise.resolve(fraction * this.view().reserveBytes);
+  });
 }
 
 test('returns hashed names in order from one ascending pass, without index lookups', async () => {
@@ -79,9 +92,27 @@ test('omits only a corrupt record', async () => {
   expect(await readValues(store)).toEqual(SORTED.map((name) => (name === NAMES[0] ? null : name)));
 });
 
-test('creates no files on a full volume', async () => {
+test('needs one pass on a volume that rejects uploads', async () => {
+  const { store } = await createStore();
+  setFreeReserve(0.9);
+  expect(await countPasses(store)).toBe(1);
+});
+
+test("needs one pass after a read that failed with its caller's error", async () => {
+  const { store } = await createStore();
+  await expect(readValues(store, () => Promise.reject(new Error('no quorum')))).rejects.toThrow('no quorum');
+  expect(await countPasses(store)).toBe(1);
+});
+
+test('gives up its files if other writers take the space that it planned with', async () => {
+  const { store, listSpools } = await createStore();
+  await expect(readValues(store, () => setFreeReserve(0.5))).rejects.toThrow('Out of space');
+  expect(listSpools()).toEqual([]);
+});
+
+test('creates no files in the last half of the reserve', async () => {
   const { disk, store } = await createStore();
-  jest.spyOn(SpaceGuard.prototype, 'level', 'get').mockReturnValue('full');
+  setFreeReserve(0.5);
   disk.failNext('write', 'ENOSPC', 0, 'spool-');
   expect(await readValues(store)).toEqual(SORTED);
 });
@@ -99,16 +130,16 @@ test.each(['unwritable', 'corrupt', 'truncated'])('fails if a file is %s, and th
   expect(await readValues(store, damage)).toEqual(SORTED);
 });
 
-test('deletes its files when it is closed early, and those of a killed process', async () => {
+test('leaves no files after a restart, or when it is closed early', async () => {
   const { disk, store, listFiles, listSpools } = await createStore();
+  const segments = listFiles().filter((path) => path.endsWith('.seg'));
   await read(store).next();
   disk.kill();
-  const restarted = await openStoreOrThrow(disk.boot(), OPTIONS);
   expect(listSpools()).not.toEqual([]);
-  const others = listFiles().filter((path) => !listSpools().includes(path));
-  const records = read(restarted);
+  const records = read(await openStoreOrThrow(disk.boot(), OPTIONS));
+  expect(listSpools()).toEqual([]);
+  expect(listFiles()).toEqual(expect.arrayContaining(segments));
   await records.next();
   await records.return();
   expect(listSpools()).toEqual([]);
-  expect(listFiles()).toEqual(expect.arrayContaining(others));
 });
