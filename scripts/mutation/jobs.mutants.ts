@@ -101,12 +101,25 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
+    'src/model/jobs/verified-replica.ts',
+    ['test/unit/model/jobs/verified-replica.test.ts'],
+    [['a recount trusts a stale record', 'isChosen ? local', 'local?.name === name ? local']],
+  ),
+  ...createMutants(
     'src/storage/log/bulk-reader.ts',
     ['test/unit/storage/log/bulk-reader.test.ts'],
     [
-      ['the log is read once per batch', 'Math.max(batchBytes, spareBytes)', 'batchBytes'],
-      ['other files are deleted with the spools', 'name.startsWith(FILE_PREFIX)', "name !== 'log'"],
-      ['a retry needs files again', 'this.#hasFailed = true;', ''],
+      ['the log is read once per batch', 'Math.max(residentBytes, fileBytes)', 'residentBytes'],
+      ['spools may use up the reserve', 'KEPT_RESERVE_FRACTION = 1 / 2', 'KEPT_RESERVE_FRACTION = 0'],
+      ['a retry needs files again', 'error instanceof SpoolError', 'false'],
+    ],
+  ),
+  ...createMutants(
+    'src/storage/store-recovery.ts',
+    ['test/unit/storage/log/bulk-reader.test.ts'],
+    [
+      ['spools outlive a restart', '|| isSpoolName(name)', ''],
+      ['other files are deleted with the spools', '|| isSpoolName(name)', '|| true'],
     ],
   ),
   ...createMutants(

@@ -96,7 +96,7 @@ export class MemoryReplica implements LocalReplica {
     const found = [];
     for (const [name, { record }] of this.entries)
       if (record.kind === 'object' && matches(name, record) && (after === null || compareNames(name, after) > 0))
-        found.push({ name, version: record.version });
+        found.push({ name, version: record.version, location: name });
     const page = found.sort((a, b) => compareNames(a.name, b.name)).slice(0, limit);
     const entries = page.map((entry) => ({ ...entry, position: getNamePosition(entry.name, KEY_BITS) }));
     return { entries, next: found.length > limit ? (entries.at(-1)?.name ?? null) : null };

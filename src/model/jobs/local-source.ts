@@ -16,8 +16,12 @@ import type { JobMetrics } from './job-metrics.ts';
 import type { ScanPosition } from './scan-state.ts';
 import { NAME_COST, type Throttle } from './throttle.ts';
 
+export interface RecordStore extends Pick<LocalReplica, 'readRecords' | 'load'> {
+  scanNames(prefix: string, after: string | null, limit: number): LocalPage | Promise<LocalPage>;
+}
+
 export interface LocalSourceDeps {
-  readonly localReplica: LocalReplica;
+  readonly localReplica: RecordStore;
   readonly metrics: JobMetrics;
   readonly scope: TaskScope;
 }
@@ -190,7 +194,7 @@ export class LocalSource {
 
   async #listPage(prefix: string, after: string | null): Promise<LocalPage> {
     if (this.#deps.scope.isStopped) return { entries: [], next: null };
-    const page = this.#deps.localReplica.scanNames(prefix, after, PAGE_SIZE);
+    const page = await this.#deps.localReplica.scanNames(prefix, after, PAGE_SIZE);
     if (page.next === null) await this.#throttle(SEEK_COST + page.entries.length * NAME_COST);
     else await this.#throttle(PAGE_SIZE * NAME_COST, true);
     return page;

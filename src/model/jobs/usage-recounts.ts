@@ -5,6 +5,7 @@ import { throwIfDisconnected, type IsClientWaiting } from '../../common/domain/r
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Bucket, Usage } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
@@ -18,13 +19,23 @@ import {
 } from '../buckets/usage.ts';
 import { measureStoredVersion } from '../transaction/commit-results.ts';
 import type { Uploads } from '../uploads/uploads.ts';
-import { createClusterSource, getUploadPrefix, readKeys, readUploads } from './bucket-contents.ts';
+import {
+  createClusterSource,
+  getKeyPrefixes,
+  getUploadPrefix,
+  readKeys,
+  readUploads,
+  type KeyContents,
+} from './bucket-contents.ts';
 import type { JobMetrics } from './job-metrics.ts';
-import { createThrottle, UNTHROTTLED } from './throttle.ts';
+import { LocalSource } from './local-source.ts';
+import { createThrottle, UNTHROTTLED, type Throttle } from './throttle.ts';
+import { VerifiedReplica } from './verified-replica.ts';
 import { isInBucket } from '../records/records.ts';
 
 export interface UsageRecountsDeps {
   readonly registers: Registers;
+  readonly localReplica: LocalReplica;
   readonly buckets: Pick<Buckets, 'find'>;
   readonly uploads: Pick<Uploads, 'measure'>;
   readonly quotas: Pick<Quotas, 'invalidateUsage'>;
@@ -149,7 +160,8 @@ export class UsageRecounts {
     });
     const mustStop = (): boolean => scope.isStopped || records > maxRecords;
     let total = NO_STORAGE;
-    for await (const { name, head, versions } of readKeys(source, bucket.name)) {
+    const keys = maxRecords === Infinity ? this.#readAllKeys(bucket.name, throttle) : readKeys(source, bucket.name);
+    for await (const { name, head, versions } of keys) {
       if (mustStop()) return null;
       if (!isInBucket(head, bucket.id)) continue;
       for await (const version of versions) {
@@ -164,6 +176,24 @@ export class UsageRecounts {
       records += UPLOAD_COST;
       total = addAmounts(total, await uploads.measure(upload));
     }
-    return { ...total, countedMs };
+    return scope.isStopped ? null : { ...total, countedMs };
+  }
+
+  /** Reads the log once if this node replicates the whole bucket. May end early once the scope is stopped. */
+  async *#readAllKeys(bucket: string, throttle: Throttle): AsyncGenerator<KeyContents, void> {
+    const { registers, localReplica } = this.#deps;
+    const verified = new VerifiedReplica(registers, localReplica);
+    if (!(await verified.isMostlyLocal(getKeyPrefixes(bucket)[0]))) {
+      yield* readKeys(createClusterSource(registers, throttle), bucket);
+      return;
+    }
+    const source = new LocalSource({ ...this.#deps, localReplica: verified }, () => [[0, Infinity]], throttle);
+    const section = { bucket, phase: 'keys', after: null } as const;
+    try {
+      await source.open([section]);
+      yield* source.readKeys(section);
+    } finally {
+      await source.close();
+    }
   }
 }

@@ -119,3 +119,28 @@ test('one pass over the log covers all buckets, versions and uploads, and the ke
     new Scenario(ALL_RULES, { store, scrub: NODE_TUNING.scrub }, { replicas: 1 }),
   );
 });
+
+test('a recount reads the heads and versions in one pass over one log', () => {
+  const space = { ...NODE_TUNING.store.space, ballastBytes: 4096, ballastChunkBytes: 1024 };
+  const store = { ...NODE_TUNING.store, recordCacheBytes: 4096, space };
+  return runOnNodes(
+    3,
+    async (scenario, [node]) => {
+      const service = scenario.getInstance(assertDefined(node, 'node')).service as DhtNode;
+      const deps = { registers: service.objects, localReplica: service.localReplica };
+      const model = createTestObjectStore(new MemoryObjects(), 'node', scenario.sim.clock, deps);
+      await model.buckets.create(BUCKET, { owner: 'anna', versioning: 'enabled' }, true);
+      const keys = Array.from({ length: OBJECTS / 2 }, (_, i) => createHash('sha256').update(String(i)).digest('hex'));
+      const put = (key: string): Promise<unknown> => model.objects.put(authorizeOwner(BUCKET, key), buildPut('x'));
+      await pMap([...keys, ...keys], put, { concurrency: 4 });
+      await scenario.sleep(5_000);
+      const drive = modelDrive(scenario, 8);
+      expect(await model.jobs.recountUsage(BUCKET)).toBe(true);
+      expect(drive.seeks).toBeLessThan(20);
+      expect(drive.bytes).toBeLessThan(scenario.getInstance(assertDefined(node, 'node')).store.totals().logBytes);
+      expect(await model.jobs.getUsage(await model.buckets.get(BUCKET))).toMatchObject({ bytes: OBJECTS });
+      model.scope.stop();
+    },
+    new Scenario(ALL_RULES, { store, scrub: NODE_TUNING.scrub }),
+  );
+});

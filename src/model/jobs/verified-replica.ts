@@ -1,0 +1,76 @@
+/**
+ * Gives a `LocalSource` the chosen records instead of the local ones. A quorum lists the names and versions, which
+ * takes only the indexes. A version identifies one value, so this node's log supplies those that it has, in one pass.
+ * A listing with records would cost a hard disk one seek for each.
+ */
+import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { formatBallot, ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
+import type { ListedObject } from '../../common/domain/registers/object-operation.ts';
+import type { Registers } from '../../common/domain/registers/register-update.ts';
+import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
+import type { LocalEntry, LocalPage, LocalRecord, LocalReplica } from '../../common/ports/local-replica.ts';
+import { readPage } from '../records/scan.ts';
+import type { RecordStore } from './local-source.ts';
+
+const SAMPLE_SIZE = 256;
+/** Every other record takes a quorum read, which costs several times as much as listing it. */
+const MIN_LOCAL_FRACTION = 0.9;
+const READ_CONCURRENCY = 32;
+
+/** Every method throws DhtError if a token range lacks a quorum. */
+export class VerifiedReplica implements RecordStore {
+  readonly #registers: Pick<Registers, 'list' | 'get'>;
+  readonly #local: Pick<LocalReplica, 'scanNames' | 'readRecords'>;
+
+  constructor(registers: Pick<Registers, 'list' | 'get'>, local: Pick<LocalReplica, 'scanNames' | 'readRecords'>) {
+    this.#registers = registers;
+    this.#local = local;
+  }
+
+  /** Estimates from the first names whether this node has nearly all records under the prefix. */
+  async isMostlyLocal(prefix: string): Promise<boolean> {
+    const { entries } = await this.scanNames(prefix, null, SAMPLE_SIZE);
+    return entries.filter(({ location }) => location !== undefined).length > MIN_LOCAL_FRACTION * entries.length;
+  }
+
+  /** An entry whose chosen version is not local has only its name. */
+  async scanNames(prefix: string, after: string | null, limit: number): Promise<LocalPage> {
+    const from = after === null ? null : { name: after, isInclusive: false };
+    const request = { prefix, from, limit, delimiter: null, includesHidden: true, includesCorrupt: true };
+    for (let cursor: string | null = null; ;) {
+      const page = await readPage(this.#registers, { ...request, cursor });
+      const entries = page.objects.map((object) => this.#locate(object));
+      const next = page.cursor === null ? null : entries.at(-1)?.name;
+      if (next !== undefined) return { entries, next };
+      cursor = page.cursor;
+    }
+  }
+
+  /** Omits the records that turn out to be deleted, and yields none as null. */
+  async *readRecords(...args: Parameters<LocalReplica['readRecords']>): AsyncGenerator<LocalRecord, void> {
+    const batch: LocalRecord[] = [];
+    for await (const local of this.#local.readRecords(...args))
+      if (batch.push(local) === READ_CONCURRENCY) yield* await this.#loadMissing(batch.splice(0));
+    yield* await this.#loadMissing(batch);
+  }
+
+  async load(name: string): Promise<LiveRecord | null> {
+    const found = await this.#registers.get({ name, wantBody: false });
+    if (found.kind !== 'unavailable') return found.kind === 'found' ? found.record : null;
+    if (found.lostRecord === undefined) throw new DhtError(found.code, found.detail);
+    return found.lostRecord;
+  }
+
+  #locate({ name, etag }: ListedObject): LocalEntry {
+    const [local] = this.#local.scanNames(name, null, 1).entries;
+    const isChosen = local?.name === name && etag === `"${formatBallot(local.version)}"`;
+    return isChosen ? local : { name, position: 0, version: ZERO_BALLOT };
+  }
+
+  async #loadMissing(batch: readonly LocalRecord[]): Promise<LocalRecord[]> {
+    const loaded = await Promise.all(
+      batch.map(async (local) => ({ ...local, record: local.record ?? (await this.load(local.name)) })),
+    );
+    return loaded.filter(({ record }) => record !== null);
+  }
+}
