@@ -322,6 +322,8 @@ describe('before the inventory is complete', () => {
 test('unlinks in many directories become durable without waiting for the checkpoint of a stop', async () => {
   const numbers = Array.from({ length: MAX_UNSYNCED_DIRECTORIES + 1 }, (_, n) => n);
   const f = await Fixture.create(...numbers);
+  // Keeps the directories from being removed.
+  for (const n of numbers) f.disk.makeDirectory(`${getBodyDirectory(DIRECTORY, id(n))}/other`);
   const listDurableFiles = (): string[] =>
     [...new Map(f.disk.takeSnapshot().files).keys()].filter((file) => file.startsWith(ROOT));
   await Promise.all(numbers.map((n) => f.delete(n)));
