@@ -404,6 +404,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#spaceGuard.close();
   }
 
+  setStandby(isStandby: boolean): void {
+    this.#ownership.setStandby(isStandby);
+  }
+
   async close(): Promise<void> {
     // Must come first: background body work may be waiting on a change that is blocked on disk space.
     await this.abortSpaceWaits();

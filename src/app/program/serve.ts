@@ -69,7 +69,7 @@ import { watchOidcProviders } from './oidc-providers.ts';
 import { loadDeclaredTargets } from './declared-targets.ts';
 import { createGatewayServices, type GatewayServices } from './gateway-services.ts';
 import { openAudit, type Audit } from './audit.ts';
-import { createServerFiles } from './server-files.ts';
+import { createPolledFiles, createServerFiles } from './server-files.ts';
 import { withPortAdvice, withPortHint, openServers, type ServerState, type Servers } from './servers.ts';
 import { GracefulShutdown } from './graceful-shutdown.ts';
 import { completeRestore } from './restore.ts';
@@ -212,7 +212,7 @@ async function loadContext(
 
 /** The ports open before the node starts, so that probes and clients learn what it is waiting for. */
 async function openGateway(context: ProcessContext): Promise<ServingContext> {
-  const { settings, supervisor, options, state, clock, random, log, meter, connections, version } = context;
+  const { settings, supervisor, options, state, clock, random, log, meter, connections, scope, version } = context;
   let secureServers: readonly (HttpServer | null)[] = [];
   state.tls = await watchGatewayTls(settings, context, (identity) => {
     state.tls = identity;
@@ -220,7 +220,7 @@ async function openGateway(context: ProcessContext): Promise<ServingContext> {
   });
   const audit = openAudit(settings, clock, log, supervisor === null ? undefined : formatAddress(settings));
   const services = await loadServices(context, audit);
-  const deps = { clock, random, log, meter, connections, version, services, supervisor, options };
+  const deps = { clock, random, log, meter, connections, scope, version, services, supervisor, options };
   const servers = await openServers(settings, { ...deps, tls: state.tls, audit: audit?.log ?? null }, state);
   secureServers = [servers.gateway, servers.website, servers.console];
   return { ...context, audit, services, servers, ports: supervisor?.ports ?? servers.ports };
@@ -406,7 +406,8 @@ export function startBackgroundWork(
     } else if (services.wrappingKeys().length > 1) log.info('The keyring accepts both cluster secrets');
     // Without a cluster secret, any process could pose as a member, so the root key is not shared.
     await (hasSecret ? provisionKeys(services, !options.mayReuseRootKey, scope) : authRequirement.enable(null));
-    const bucketDeps = { buckets: store.buckets, files: createServerFiles(options.volumes), scope, log };
+    const files = createPolledFiles(options.volumes, () => node.standby.isActive());
+    const bucketDeps = { buckets: store.buckets, files, scope, log };
     await createInitialBuckets(bucketDeps, buckets, options.conversionKey ? [] : options.volumes);
     store.keyNames.startMigration();
     if (declarationFile !== null)

@@ -4,18 +4,25 @@ import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
 import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
 import { NodeLocalFiles } from '../../platform/runtime/cli-files/node-local-files.ts';
 import { withFileTimeout } from '../../platform/runtime/settings/read-timeout.ts';
-import { cacheListings } from '../../platform/runtime/disk/polled-directory.ts';
+import { cacheDuringStandby } from '../../platform/runtime/disk/polled-directory.ts';
 
 const LIST_TIMEOUT_MS = 15_000;
 
-export function createServerFiles(polledDirectories: readonly string[] = []): ServerFiles {
+export function createServerFiles(): ServerFiles {
   const disk = new NodeDisk();
   const files = new NodeLocalFiles();
   return {
-    list: cacheListings((directory) => disk.list(directory), polledDirectories),
+    list: (directory) => disk.list(directory),
     isDirectory: (path) => files.isDirectory(path),
     read: (path, maxBytes) => files.read(path, maxBytes),
   };
+}
+
+/** Like `createServerFiles`, for a caller that keeps listing the volumes. */
+export function createPolledFiles(volumes: readonly string[], isStandby: () => boolean): ServerFiles {
+  const files = createServerFiles();
+  const lists = new Map(volumes.map((path) => [path, cacheDuringStandby(path, isStandby, () => files.list(path))]));
+  return { ...files, list: (directory) => lists.get(directory)?.() ?? files.list(directory) };
 }
 
 /**

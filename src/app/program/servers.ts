@@ -41,6 +41,7 @@ import { createAdminUser, ROOT_USER } from '../../iam/access/principal.ts';
 import { needsClusterKey } from '../../iam/identity/auth-mode.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import { LOCK_WAIT_REASON } from '../../common/domain/drives/lock-files.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { listPlausibleTimes, replaceWallTime } from '../../common/ports/cluster-time.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -73,6 +74,7 @@ type Listener = Pick<HttpServerOptions, 'host' | 'port' | 'connectionsMax' | 'tl
 
 /** The console uses this port if no console port is configured and this one is free. */
 const PREFERRED_CONSOLE_PORT = 9080;
+const MINIO_FILES_POLL_MS = 60_000;
 
 /** What a node knows about the drive supervisor, which owns the configured ports. */
 export interface Supervision {
@@ -83,6 +85,7 @@ export interface Supervision {
 }
 
 export interface ServersDeps {
+  readonly scope: TaskScope;
   readonly supervisor: Supervision | null;
   readonly options: ServerOptions;
   readonly clock: Clock;
@@ -304,7 +307,7 @@ function createApps(
       listDriveWarnings,
       listDeclarationWarnings: () => context.services.declarations.listWarnings(),
       minioDrives: context.options.minioDrives,
-      ...(context.options.command === 'server' && { readMinioFiles: createMinioFilesReader(settings.dataDir, clock) }),
+      ...(context.options.command === 'server' && { readMinioFiles: watchMinioFiles(context) }),
     },
     { version },
   );
@@ -485,4 +488,11 @@ export async function withPortAdvice<T>(advice: string, start: Promise<T>): Prom
     if (error instanceof Error && getErrnoCode(error) === 'EADDRINUSE') error.message += `; ${advice}`;
     throw error;
   });
+}
+
+/** Keeps the reader's cache filled, because the first status request may arrive during standby. */
+function watchMinioFiles({ settings, state, scope }: AppContext): ReturnType<typeof createMinioFilesReader> {
+  const read = createMinioFilesReader(settings.dataDir, scope.clock, () => state.node?.standby.isActive() === true);
+  scope.every(MINIO_FILES_POLL_MS, 'minio-files', read);
+  return read;
 }

@@ -8,7 +8,8 @@ import { LOOPBACK } from '../../config/parse-settings.ts';
 import type { DriveStatus } from './drive-state.ts';
 
 const MAX_HOST_METRICS_BYTES = 64 * 2 ** 20;
-const HOST_METRICS_TIMEOUT_MS = 10_000;
+/** The supervisor gives up on a hung drive much sooner, so this expires only if the supervisor itself hangs. */
+const HOST_METRICS_TIMEOUT_MS = 60_000;
 
 /**
  * Returns the merged metrics of all drives, from the supervisor's admin port. A gateway connection reaches any node of

@@ -4,6 +4,7 @@ import { coalesce } from '../../api/admin/coalesce.ts';
 import type { RingJson } from '../../common/domain/http/api-types.ts';
 import { getErrnoCode } from '../../common/domain/errors/caught-errors.ts';
 import { isInUseError } from '../../common/domain/drives/lock-files.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
 import { sleep, type Clock } from '../../common/ports/clock.ts';
 import type { DiskLock } from '../../common/ports/disk.ts';
 import { CONVERSION_FILE, DATA_DIRECTORY, MINIO_DIRECTORY } from '../../compat/minio/server/server-volume.ts';
@@ -11,8 +12,9 @@ import { createGuardedDisk } from '../../host/guarded-disk.ts';
 import { replaceFile } from '../../platform/runtime/conversion/conversion-files.ts';
 import { listNodeDirectories } from '../../platform/runtime/disk/drive-files.ts';
 import { NodeDisk } from '../../platform/runtime/disk/node-disk.ts';
+import { cacheDuringStandby } from '../../platform/runtime/disk/polled-directory.ts';
 import { NodeLocalFiles } from '../../platform/runtime/cli-files/node-local-files.ts';
-import { withFileTimeout, withReadTimeout } from '../../platform/runtime/settings/read-timeout.ts';
+import { withFileTimeout } from '../../platform/runtime/settings/read-timeout.ts';
 import type { DriveFinding } from './conversion-rules.ts';
 import { decodeState, encodeState, type ConversionState } from './conversion-state.ts';
 
@@ -153,13 +155,19 @@ export function getDataDirectory(directory: string): string {
 }
 
 /** Returns a function that tells the status what MinIO's files take, from the state on a node's own drive. */
-export function createMinioFilesReader(dataDirectory: string, clock: Clock): () => Promise<RingJson['minioFiles']> {
-  const files = withReadTimeout(new NodeLocalFiles(), clock, STATUS_TIMEOUT_MS);
-  return coalesce(clock, async () => {
-    const state = await readState(files, dataDirectory);
+export function createMinioFilesReader(
+  dataDirectory: string,
+  clock: Clock,
+  isStandby = (): boolean => false,
+): () => Promise<RingJson['minioFiles']> {
+  const read = cacheDuringStandby(dataDirectory, isStandby, async () => {
+    const state = await readState(new NodeLocalFiles(), dataDirectory);
     if (state === null || state === 'corrupt' || state.minioBytes === 0) return undefined;
     return { bytes: state.minioBytes, ...(state.minioBytes > state.keptBytes && { command: DELETE_COMMAND }) };
   });
+  // Each read of a hung drive would occupy a thread.
+  const readOnce = coalesce(clock, read);
+  return async () => (await new Sleeper(clock).withTimeout(readOnce(), STATUS_TIMEOUT_MS)) ?? undefined;
 }
 
 /**

@@ -218,7 +218,7 @@ function createDriveRecords(
 }
 
 function createStandby(
-  { deps, diskMonitor, guard, late }: Assembly,
+  { deps, diskMonitor, guard, store, late }: Assembly,
   caller: PeerCaller,
   history: CapacityHistory,
 ): HostStandby {
@@ -228,7 +228,7 @@ function createStandby(
     getView: () => late.core?.member.driver.current() ?? null,
     isLocalVolume: guard.isLocalVolume,
     onChange: (isActive) => {
-      for (const component of [diskMonitor, guard, history]) component.setStandby(isActive);
+      for (const component of [diskMonitor, guard, store, history]) component.setStandby(isActive);
     },
   });
 }

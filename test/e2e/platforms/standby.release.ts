@@ -48,12 +48,15 @@ async function watchStandby(drives: readonly string[], mounts: readonly string[]
   const server = new ConvertingServer(port, drives, { MINIO_PROMETHEUS_AUTH_TYPE: 'public' });
   await server.waitUntilReady(3 * MINUTE_MS);
   await populate(client);
+  const cached = [...mounts.map(findDevice), ...run(`find ${mounts.join(' ')} -name node.json`).split('\n')];
   await sleep(10 * MINUTE_MS);
   // The server cannot flush a pool's drives, and this kernel may delay its writeback for longer than by default.
   for (const mount of mounts) if (!drives.includes(mount)) run(`sync -f ${mount}`);
   const changes: object[] = [];
   let before = mounts.map(readDeviceStatistics);
   for (let minute = 10; minute < 40; minute++) {
+    // Memory pressure can evict any block, however often it is read.
+    for (const file of cached) run(`dd if=${file} iflag=nocache count=0 status=none`);
     await probe(server, endpoint);
     await sleep(MINUTE_MS);
     const after = mounts.map(readDeviceStatistics);
@@ -69,8 +72,12 @@ async function watchStandby(drives: readonly string[], mounts: readonly string[]
   return changes;
 }
 
+function findDevice(mount: string): string {
+  return run(`findmnt -no SOURCE -M ${mount}`);
+}
+
 function readDeviceStatistics(mount: string): string {
-  return fs.readFileSync(`/sys/block/${path.basename(run(`findmnt -no SOURCE -M ${mount}`))}/stat`, 'utf8');
+  return fs.readFileSync(`/sys/block/${path.basename(findDevice(mount))}/stat`, 'utf8');
 }
 
 async function probe(server: ConvertingServer, endpoint: string): Promise<void> {

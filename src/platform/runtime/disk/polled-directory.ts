@@ -1,24 +1,27 @@
-/** Lists a directory only if it may have changed. A listing updates its access time daily, which wakes the drive. */
+/**
+ * Keeps polls from waking a drive. A read does so if the kernel has evicted a block, or updates an access time. A stat
+ * of the data directory or an ancestor does not, because the node's open files keep those inodes in memory.
+ */
 import * as fs from 'node:fs/promises';
-import { classifyFileSystem } from './file-system-kind.ts';
-
-type List = (directory: string) => Promise<readonly string[]>;
 
 /** Two changes within this time may have the same timestamp. */
 const TIMESTAMP_GRANULARITY_MS = 3_000;
 
-/** Wraps `list` with a cache for the given directories. Only the timestamps of a local file system are trusted. */
-export function cacheListings(list: List, directories: readonly string[]): List {
-  const cache = new Map<string, { readonly stamp: string; readonly names: readonly string[] }>();
-  return async (directory) => {
-    const stats = directories.includes(directory) ? await fs.stat(directory).catch(() => null) : null;
-    if (stats === null) return await list(directory);
+/** Wraps `read` so that during standby, it runs only after an entry of the directory is created, renamed or deleted. */
+export function cacheDuringStandby<T>(
+  directory: string,
+  isStandby: () => boolean,
+  read: () => Promise<T>,
+): () => Promise<T> {
+  let cached: { readonly stamp: string; readonly value: T } | null = null;
+  return async () => {
+    const stats = await fs.stat(directory).catch(() => null);
+    if (stats === null) return await read();
     const stamp = [stats.dev, stats.ino, stats.ctimeMs, stats.mtimeMs, stats.nlink].join();
-    const cached = cache.get(directory);
-    if (cached?.stamp === stamp) return cached.names;
+    if (isStandby() && cached?.stamp === stamp) return cached.value;
     const isSettled = Date.now() - stats.ctimeMs > TIMESTAMP_GRANULARITY_MS;
-    const names = await list(directory);
-    if (isSettled && (await classifyFileSystem(directory)) === 'local') cache.set(directory, { stamp, names });
-    return names;
+    const value = await read();
+    cached = isSettled ? { stamp, value } : null;
+    return value;
   };
 }

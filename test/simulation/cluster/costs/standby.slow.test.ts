@@ -28,6 +28,7 @@ class Drive {
   spinUpMs = 0;
   isBroken = false;
   readonly #clock: SimClock;
+  readonly #openPaths = new Set<string>();
   #readyAtMs = 0;
 
   constructor(clock: SimClock) {
@@ -37,8 +38,11 @@ class Drive {
   wrap<T extends object>(target: T, filePath?: string): T {
     const call = async (method: string, args: unknown[]): Promise<object> => {
       const path = filePath ?? (args[0] as string);
-      // The kernel serves these from its cache.
-      if (!['getSpace', 'close'].includes(method) && !path.endsWith('/node.json')) await this.#access(method, path);
+      // These need only the inodes of open files, which the kernel cannot evict.
+      const isCached = method === 'getFileId' ? this.#openPaths.has(path) : ['getSpace', 'close'].includes(method);
+      if (!isCached) await this.#access(method, path);
+      if (method === 'open') this.#openPaths.add(path);
+      if (method === 'close') this.#openPaths.delete(path);
       const result = await (Reflect.get(target, method) as (...args: unknown[]) => Promise<object>).apply(target, args);
       return method === 'open' ? this.wrap(result, path) : result;
     };
