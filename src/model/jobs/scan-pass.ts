@@ -65,7 +65,10 @@ interface PlannedBucket extends ListedBucket {
 export interface ScanPassOptions {
   readonly results: ScanResults;
   readonly fingerprints: FingerprintCache;
+  /** For quorum operations. */
   readonly throttle: Throttle;
+  /** For the local index and log. */
+  readonly readThrottle: Throttle;
   readonly credit: ReadCredit;
   readonly saveIntervalMs: number;
 }
@@ -110,8 +113,8 @@ export class ScanPass {
    */
   async run(): Promise<ScanCounts | null> {
     const { scope } = this.#deps;
-    const { credit, throttle } = this.#options;
-    const source = new LocalSource(this.#deps, () => this.#getSpans(), credit.discount(throttle));
+    const { credit, readThrottle } = this.#options;
+    const source = new LocalSource(this.#deps, () => this.#getSpans(), credit.discount(readThrottle));
     this.#source = source;
     const buckets = await this.#plan(source);
     try {

@@ -93,6 +93,7 @@ export class Scanner {
     const options = {
       ...this.#caches,
       throttle: UNTHROTTLED,
+      readThrottle: UNTHROTTLED,
       credit: new ReadCredit(),
       saveIntervalMs: Infinity,
     };
@@ -112,9 +113,11 @@ export class Scanner {
 
   /** Returns false if the scan could not count usage. */
   async #scan(state: ScanState): Promise<boolean> {
-    const { scope, metrics, reports } = this.#deps;
+    const { scope, metrics, reports, standby } = this.#deps;
     const throttle = createThrottle(scope, THROTTLE_RECORDS, THROTTLE_PAUSE_MS);
-    const options = { ...this.#options, ...this.#caches, throttle, credit: this.#credit };
+    // There are no clients to yield to during standby, and the drives cannot spin down until the scan ends.
+    const readThrottle = createThrottle(scope, THROTTLE_RECORDS, THROTTLE_PAUSE_MS, () => standby?.isActive() === true);
+    const options = { ...this.#options, ...this.#caches, throttle, readThrottle, credit: this.#credit };
     const pass = new ScanPass(this.#deps, options, state);
     let counts: ScanCounts | null | undefined;
     while (counts === undefined && !scope.isStopped)

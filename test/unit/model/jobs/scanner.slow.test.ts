@@ -419,3 +419,21 @@ describe('the orphan check', () => {
     expect([countRows(fixture, 'version'), countRows(fixture, 'part')]).toEqual([1, 1]);
   });
 });
+
+test.each([
+  [false, undefined],
+  [true, 1_000],
+])('a running scan is unthrottled only once standby begins: %s', async (entersStandby, objects) => {
+  const fixture = await StoreFixture.create();
+  const { registers, clock } = fixture;
+  await fill(fixture, 1_000);
+  const localReplica = new MemoryReplica(registers, 'worker');
+  const scanNames = jest.spyOn(localReplica, 'scanNames');
+  const hasBegun = (): boolean => scanNames.mock.calls.length > 0;
+  const standby = { isActive: () => entersStandby && hasBegun(), waitUntilAwake: () => Promise.resolve() };
+  const options = { scanIntervalMs: 2_000 };
+  createTestObjectStore(registers, 'worker', clock, { localReplica, standby, options }).start();
+  while (!hasBegun()) await fixture.advance(50);
+  await fixture.advance(100);
+  expect((await getUsage(fixture))?.objects).toBe(objects);
+});
