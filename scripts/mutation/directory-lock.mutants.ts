@@ -18,6 +18,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['a lease outlasts a suspension', 'clock.wallNow() - wall', '0'],
     ["a waiting successor deletes the holder's ballast", 'if (rivals.size === 0) throw error;', 'throw error;'],
   ]),
+  ...createMutants(
+    'src/storage/volume/ownership-monitor.ts',
+    ['test/unit/storage/volume/ownership-monitor.test.ts'],
+    [['a takeover goes unnoticed during standby', 'id === this.#pinned?.id', 'this.#pinned !== null']],
+  ),
   ...createMutants('src/storage/volume/takeover.ts', TESTS, [
     ['a late write reaches the log', 'if (isDirty || hasForeignSocket)', 'if (false)'],
     ['release 0.5.0 keeps writing', 'if (hasForeignSocket) await evict(deps, directory);', ''],

@@ -3,7 +3,7 @@
  * volumes.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { beforeEach, expect, test } from '@jest/globals';
+import { beforeEach, expect, jest, test } from '@jest/globals';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../../src/storage/local-store.ts';
 import { ballot, buildKeyAt, openStoreOrThrow } from '../store-fixture.ts';
@@ -40,6 +40,18 @@ test('the first process fails when a second one starts, and the second keeps run
   expect(failures).toHaveLength(1);
   await second.close();
   await first.close();
+});
+
+test('a process in standby reads no file, and still fails when a second one starts', async () => {
+  const first = await startStore();
+  first.setStandby(true);
+  await waitForCheck();
+  const open = jest.spyOn(disk, 'open');
+  await waitForCheck();
+  expect([open.mock.calls.filter(([, mode]) => mode === 'read'), failures]).toEqual([[], []]);
+  await startStore();
+  await waitForCheck();
+  expect(failures).toMatchObject([IN_USE_ERROR]);
 });
 
 test('a process creates no log segment after another process has taken over the directory', async () => {
