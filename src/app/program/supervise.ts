@@ -14,7 +14,7 @@ import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-options.ts';
-import { mergeExpositions } from '../../platform/metrics/merge-expositions.ts';
+import { ExpositionMerger } from '../../platform/metrics/exposition-merger.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { readManifestText } from '../../platform/runtime/disk/drive-files.ts';
 import { exitProcess } from '../../platform/runtime/process/exit-process.ts';
@@ -228,6 +228,7 @@ function createHostMetrics(supervisor: Supervisor): MetricsSource {
   const meter = new PromMeter(getBuildInfo());
   registerDriveMetrics(meter, () => supervisor.listStatuses());
   const http = new NodeHttpClient({ bytesMax: MAX_SCRAPE_BYTES });
+  const merger = new ExpositionMerger();
   const scrape = async (port: number): Promise<string> => {
     const url = `http://${LOOPBACK}:${port}${GetMetrics.path}`;
     const request = { method: 'GET', url, headers: {}, body: null, idleTimeoutMs: SCRAPE_TIMEOUT_MS } as const;
@@ -241,7 +242,7 @@ function createHostMetrics(supervisor: Supervisor): MetricsSource {
         text: adminPort === null || state === 'unresponsive' ? '' : await scrape(adminPort),
       })),
     );
-    return mergeExpositions([{ labels: {}, text: await meter.text() }, ...nodes]);
+    return merger.merge([{ labels: {}, text: await meter.text() }, ...nodes]);
   };
   return { contentType: meter.contentType, text };
 }

@@ -51,7 +51,6 @@ import type { StopSafety } from '../status/health/stop-safety.ts';
 import { countPlacedOutages } from '../status/health/tolerance.ts';
 import { registerRepairGauges } from '../status/health/repair-gauges.ts';
 import { registerClockMetrics } from '../status/health/clock-report.ts';
-import { registerClusterHealthMetrics } from '../status/health/cluster-health-metrics.ts';
 import { createClientOperations } from './client-operations.ts';
 import { UngatedLayout } from './legacy/ungated-layout.ts';
 import type { FsckSource } from './monitoring/local-report.ts';
@@ -139,10 +138,6 @@ export class DhtNode implements NodeService {
     registerClockMetrics(
       meter,
       readIfStarted(({ clockMonitor }) => clockMonitor),
-    );
-    registerClusterHealthMetrics(
-      meter,
-      readIfStarted(({ store }) => ({ nodeId: store.nodeId, ring: this.ring() })),
     );
     this.#layoutMetrics = new JoinAndLayoutMetrics(
       meter,

@@ -1,9 +1,9 @@
 /**
- * Implements the Meter interface with prom-client. Each node has its own registry, so tests can run several nodes in
- * one process. Declared label sets are initialized to zero, because `rate()` misses the first event of a new series.
+ * Implements the Meter interface for Prometheus. Each node has its own registry, so tests can run several nodes in one
+ * process. Declared label sets are initialized to zero, because `rate()` misses the first event of a new series.
  *
- * Counters and histograms accumulate in plain numbers, which avoids validating and hashing labels on every event. A
- * scrape formats only the series that have changed, because formatting all would dominate an idle node's CPU time.
+ * prom-client provides only the process's default metrics. It validates and hashes labels on every event and formats
+ * every series at each scrape, which would dominate an idle node's CPU time. Here, only changed series are formatted.
  *
  * Two groups of default metrics are excluded: the nodejs_active_*_total gauges, which are misnamed as counters, and the
  * event loop delay distribution, which wakes an idle process 100 times per second. Source: [Prometheus] "Writing client
@@ -12,7 +12,7 @@
 import * as prom from 'prom-client';
 import type { Counter, Gauge, Histogram, Labels, Meter, MetricOptions } from '../../common/ports/meter.ts';
 import { Series } from './series.ts';
-import { formatLabels, formatSample } from './text-format.ts';
+import { formatComments, formatLabels, formatSample } from './text-format.ts';
 
 const EXCLUDED_METRICS = [
   ...['resources', 'handles', 'requests'].map((suffix) => `nodejs_active_${suffix}_total`),
@@ -28,14 +28,15 @@ export interface PromMeterOptions {
   readonly nodeVersion: string;
 }
 
-interface CounterSeries {
+interface ScalarSeries {
   readonly labels: Labels;
-  sum: number;
+  /** For a histogram, the sum of the observations. */
+  value: number;
   /** The formatted samples, or null if they have changed since the last scrape. */
   text: string | null;
 }
 
-interface HistogramSeries extends CounterSeries {
+interface HistogramSeries extends ScalarSeries {
   /** Per bucket, not cumulative. The last has no upper bound. */
   readonly counts: Float64Array;
 }
@@ -43,8 +44,8 @@ interface HistogramSeries extends CounterSeries {
 export class PromMeter implements Meter {
   readonly #registry = new prom.Registry();
   readonly #scrapeCallbacks: (() => void)[] = [];
-  /** By metric name. prom-client formats only the comments of these metrics. */
-  readonly #formatters = new Map<string, () => string[]>();
+  /** By metric name. Each returns the lines of its family. */
+  readonly #formatters = new Map<string, () => string>();
 
   constructor(options: PromMeterOptions) {
     prom.collectDefaultMetrics({ register: this.#registry, eventLoopMonitoringPrecision: HOUR_MS });
@@ -64,36 +65,30 @@ export class PromMeter implements Meter {
 
   async text(): Promise<string> {
     for (const refresh of this.#scrapeCallbacks) refresh();
-    const families = this.#registry.getMetricsAsArray().map(async ({ name }) => {
-      const samples = this.#formatters.get(name)?.() ?? [];
-      return [await this.#registry.getSingleMetricAsString(name), ...samples, ''].join('\n');
-    });
-    return (await Promise.all(families)).join('\n');
+    const families = Array.from(this.#formatters.values(), (format) => format());
+    return [await this.#registry.metrics(), ...families].join('\n');
   }
 
   counter(options: MetricOptions): Counter {
-    const series = new Series<CounterSeries>(options, (labels) => ({ labels, sum: 0, text: null }));
-    this.#register(options, 'counter', series, ({ labels, sum }) =>
-      formatSample(options.name, formatLabels(labels), sum),
-    );
+    const series = this.#registerScalar(options, 'counter');
     return {
       add: (amount, labels) => {
         const entry = series.getOrCreate(labels);
-        entry.sum += amount;
+        entry.value += amount;
         entry.text = null;
       },
     };
   }
 
   gauge(options: MetricOptions): Gauge {
-    const { name, help, labelNames = [] } = options;
-    const gauge = new prom.Gauge({ name, help, labelNames, registers: [this.#registry] });
-    for (const labels of options.initial ?? []) gauge.set(labels, 0);
+    const series = this.#registerScalar(options, 'gauge');
     return {
-      set: (value, labels) => (labels === undefined ? gauge.set(value) : gauge.set(labels, value)),
-      remove: (labels) => {
-        gauge.remove(labels);
+      set: (value, labels) => {
+        const entry = series.getOrCreate(labels);
+        if (entry.value !== value) entry.text = null;
+        entry.value = value;
       },
+      remove: (labels) => series.remove(labels),
     };
   }
 
@@ -101,7 +96,7 @@ export class PromMeter implements Meter {
     const { name, buckets } = options;
     const series = new Series<HistogramSeries>(options, (labels) => ({
       labels,
-      sum: 0,
+      value: 0,
       text: null,
       counts: new Float64Array(buckets.length + 1),
     }));
@@ -112,7 +107,7 @@ export class PromMeter implements Meter {
         let bucket = 0;
         while (bucket < buckets.length && value > (buckets[bucket] as number)) bucket++;
         entry.counts[bucket] = (entry.counts[bucket] as number) + 1;
-        entry.sum += value;
+        entry.value += value;
         entry.text = null;
       },
     };
@@ -122,21 +117,30 @@ export class PromMeter implements Meter {
     this.#scrapeCallbacks.push(refresh);
   }
 
-  #register<T extends CounterSeries>(
+  #registerScalar(options: MetricOptions, type: 'counter' | 'gauge'): Series<ScalarSeries> {
+    const series = new Series<ScalarSeries>(options, (labels) => ({ labels, value: 0, text: null }));
+    this.#register(options, type, series, (it) => formatSample(options.name, formatLabels(it.labels), it.value));
+    return series;
+  }
+
+  #register<T extends ScalarSeries>(
     { name, help }: MetricOptions,
-    type: 'counter' | 'histogram',
+    type: 'counter' | 'gauge' | 'histogram',
     series: Series<T>,
     format: (entry: T) => string,
   ): void {
-    // The registry needs only `name` and `get`.
-    const metric = { name, get: () => ({ name, help, type, values: [] }) };
-    this.#registry.registerMetric(metric as unknown as prom.Metric);
-    this.#formatters.set(name, () => series.all().map((entry) => (entry.text ??= format(entry))));
+    if (this.#formatters.has(name)) throw new Error(`Metric ${name} is already registered`);
+    const comments = formatComments(name, help, type);
+    this.#formatters.set(name, () => {
+      let text = comments;
+      for (const entry of series.all()) text += entry.text ??= `${format(entry)}\n`;
+      return text;
+    });
   }
 }
 
 function formatHistogram(name: string, buckets: readonly number[], entry: HistogramSeries): string {
-  const { sum, counts } = entry;
+  const { value: sum, counts } = entry;
   const labels = formatLabels(entry.labels);
   const suffix = labels === '' ? '' : `,${labels}`;
   let count = 0;

@@ -15,7 +15,7 @@ export class Series<T extends object> {
   readonly #labelNames: readonly string[];
   readonly #create: (labels: Labels) => T;
   readonly #root: Branch<T> = { byValue: null, series: null };
-  readonly #all: T[] = [];
+  readonly #all = new Set<T>();
 
   constructor({ labelNames = [], initial = [] }: MetricOptions, create: (labels: Labels) => T) {
     this.#labelNames = labelNames;
@@ -33,11 +33,23 @@ export class Series<T extends object> {
       if (next === undefined) byValue.set(labels[name], (next = { byValue: null, series: null }));
       branch = next;
     }
-    if (branch.series === null) this.#all.push((branch.series = this.#create(labels)));
+    if (branch.series === null) this.#all.add((branch.series = this.#create(labels)));
     return branch.series;
   }
 
-  all(): readonly T[] {
+  remove(labels: Labels): void {
+    const prune = (branch: Branch<T>, [name, ...rest]: readonly string[]): void => {
+      if (branch.series !== null) this.#all.delete(branch.series);
+      branch.series = null;
+      if (name === undefined) return;
+      const next = branch.byValue?.get(labels[name]);
+      if (next !== undefined) prune(next, rest);
+      if ((next?.byValue?.size ?? 0) === 0) branch.byValue?.delete(labels[name]);
+    };
+    prune(this.#root, this.#labelNames);
+  }
+
+  all(): Iterable<T> {
     return this.#all;
   }
 }

@@ -100,7 +100,8 @@ export class PeerMeters {
     this.#durations = meter.histogram({
       name: 'dht_peer_request_duration_seconds',
       help: 'Duration of requests to peers.',
-      ...declareLabels({ op: REQUEST_KINDS }),
+      // Zeros for the kinds that a node never sends would be a third of a scrape, and no alert uses this metric.
+      labelNames: ['op'],
       buckets: DURATION_BUCKETS_SECONDS,
     });
     const connections = meter.gauge({

@@ -96,10 +96,11 @@ const filterDhtFamilies = (families: readonly Family[]): readonly Family[] =>
   families.filter(({ name }) => name.startsWith('dht_'));
 const isCumulative = ({ type }: Family): boolean => type === 'counter' || type === 'histogram';
 
-test('every counter and histogram series is initialized to 0 before the first request', async () => {
+test('counters and histograms are initialized to 0 before the first request, except peer request durations', async () => {
   const initialSeries = new Set(parseExposition(initialScrape).flatMap(({ series }) => series.map(formatSeries)));
   const finalSeries = filterDhtFamilies(parseExposition(finalScrape))
     .filter(isCumulative)
+    .filter(({ name }) => name !== 'dht_peer_request_duration_seconds')
     .flatMap(({ series }) => series.map(formatSeries));
   expect(finalSeries.length).toBeGreaterThan(500);
   expect(finalSeries.filter((series) => !initialSeries.has(series))).toEqual([]);

@@ -4,6 +4,7 @@
  */
 import { declareLabels, type Meter } from '../../../common/ports/meter.ts';
 import { majoritySize } from '../../../common/domain/cluster/quorum.ts';
+import { registerClusterHealthMetrics } from '../../status/health/cluster-health-metrics.ts';
 import type { NodeViewState, NodeView, RingView, StorageView } from '../../status/node-service.ts';
 import type { StoreTotals } from '../../../storage/register-store.ts';
 
@@ -248,9 +249,12 @@ export function registerNodeGauges(meter: Meter, getSnapshot: () => NodeGaugeSna
     registerLabeledGauge(meter, RANGES_GAUGE),
     registerLabeledGauge(meter, QUORUM_GAUGE),
   ];
+  const refreshHealth = registerClusterHealthMetrics(meter);
   meter.onScrape(() => {
     const snapshot = getSnapshot();
-    if (snapshot !== null) for (const refresh of refreshers) refresh(snapshot);
+    if (snapshot === null) return;
+    refreshHealth(snapshot.node.nodeId, snapshot.ring);
+    for (const refresh of refreshers) refresh(snapshot);
   });
 }
 

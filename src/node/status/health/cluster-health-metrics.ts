@@ -3,16 +3,11 @@ import { HEALTH_CAUSE_CODES, HEALTH_STATUSES } from '../../../common/domain/http
 import type { Labels, Meter } from '../../../common/ports/meter.ts';
 import type { RingView } from '../node-service.ts';
 
-export interface ClusterHealthSnapshot {
-  readonly nodeId: string;
-  readonly ring: RingView;
-}
-
 /** Every node exports the same series, so their number must not grow with the square of the cluster's size. */
 const MAX_OFFLINE_SERIES = 100;
 
-/** @param getSnapshot - Returns null while the node is starting. */
-export function registerClusterHealthMetrics(meter: Meter, getSnapshot: () => ClusterHealthSnapshot | null): void {
+/** Returns the function that refreshes the gauges. */
+export function registerClusterHealthMetrics(meter: Meter): (nodeId: string, ring: RingView) => void {
   const info = meter.gauge({
     name: 'dht_node_info',
     help: 'Always 1. The labels identify the node and its cluster. Absent until the node has joined one.',
@@ -41,10 +36,7 @@ export function registerClusterHealthMetrics(meter: Meter, getSnapshot: () => Cl
   const setVerdict = registerVerdictGauges(meter);
   const setOfflineDrives = registerOfflineDrives(meter);
   let previousLabels: Readonly<Record<string, string>> | null = null;
-  meter.onScrape(() => {
-    const status = getSnapshot();
-    if (status === null) return;
-    const { nodeId, ring } = status;
+  return (nodeId, ring) => {
     setVerdict(ring);
     setOfflineDrives(ring);
     safeGauge.set(ring.isSafe ? 1 : 0);
@@ -63,7 +55,7 @@ export function registerClusterHealthMetrics(meter: Meter, getSnapshot: () => Cl
       info.set(0, previousLabels);
     info.set(1, labels);
     previousLabels = labels;
-  });
+  };
 }
 
 function registerVerdictGauges(meter: Meter): (ring: RingView) => void {

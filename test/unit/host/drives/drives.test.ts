@@ -21,7 +21,7 @@ import {
   selectPrimary,
   type DriveStatus,
 } from '../../../../src/host/drives/drive-state.ts';
-import { mergeExpositions } from '../../../../src/platform/metrics/merge-expositions.ts';
+import { ExpositionMerger } from '../../../../src/platform/metrics/exposition-merger.ts';
 import { lacksMount, type DriveContents } from '../../../../src/platform/runtime/disk/drive-files.ts';
 
 const MANIFEST: DriveManifest = {
@@ -252,7 +252,9 @@ test('merged metrics keep each family together and label every series', () => {
     { text: '', labels: { drive: '/' } },
     { text, labels: { drive: '/"$&' } },
   ];
-  expect(mergeExpositions(sources)).toBe(
+  const merger = new ExpositionMerger();
+  merger.merge(sources.map(({ labels }) => ({ labels, text: text.replace('a 1', 'a 0') })));
+  expect(merger.merge(sources)).toBe(
     '# HELP a A.\n# TYPE a gauge\na 1\na{drive="/\\"$&"} 1\n\n' +
       '# HELP b B.\n# TYPE b counter\nb{op="x y"} 2\nb{drive="/\\"$&",op="x y"} 2\n',
   );

@@ -26,3 +26,19 @@ test("counters and histograms produce the same output as prom-client's at every 
     expect(lines(await meter.text())).toEqual(lines(await registry.metrics()));
   }
 });
+
+test("gauges produce the same output as prom-client's, also after a removal", async () => {
+  const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
+  const registry = new prom.Registry();
+  const options = { name: 'sample', help: 'Two\n"lines" \\.', labelNames: ['host', 'drive'] };
+  const [gauge, reference] = [meter.gauge(options), new prom.Gauge({ ...options, registers: [registry] })];
+  for (const [i, value] of [0, 1.5, 1.5, Infinity, -Infinity].entries()) {
+    for (const drive of ['d0', 'd1', 'C:\\']) {
+      gauge.set(value, { host: 'a', drive });
+      reference.set({ host: 'a', drive }, value);
+    }
+    gauge.remove({ host: 'a', drive: `d${i}` });
+    reference.remove({ host: 'a', drive: `d${i}` });
+    expect((await meter.text()).split('\n\n').at(-1)).toBe(await registry.metrics());
+  }
+});

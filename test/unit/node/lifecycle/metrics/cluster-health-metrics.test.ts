@@ -2,10 +2,12 @@ import { expect, test } from '@jest/globals';
 import { NO_TOLERANCE } from '../../../../../src/node/status/health/tolerance.ts';
 import { PromMeter } from '../../../../../src/platform/metrics/prom-meter.ts';
 import type { RingView } from '../../../../../src/node/status/node-service.ts';
-import {
-  registerClusterHealthMetrics,
-  type ClusterHealthSnapshot,
-} from '../../../../../src/node/status/health/cluster-health-metrics.ts';
+import { registerClusterHealthMetrics } from '../../../../../src/node/status/health/cluster-health-metrics.ts';
+
+interface ClusterHealthSnapshot {
+  readonly nodeId: string;
+  readonly ring: RingView;
+}
 
 const NO_REBALANCE = { ranges: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null };
 const buildSnapshot = (ring: Partial<RingView>, nodeId = 'n1'): ClusterHealthSnapshot => ({
@@ -28,12 +30,11 @@ const buildSnapshot = (ring: Partial<RingView>, nodeId = 'n1'): ClusterHealthSna
 });
 
 async function scrape(snapshots: readonly (ClusterHealthSnapshot | null)[]): Promise<Readonly<Record<string, string>>> {
-  let current: ClusterHealthSnapshot | null = null;
   const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
-  registerClusterHealthMetrics(meter, () => current);
+  const refresh = registerClusterHealthMetrics(meter);
   let text = '';
   for (const next of snapshots) {
-    current = next;
+    if (next !== null) refresh(next.nodeId, next.ring);
     text = await meter.text();
   }
   return Object.fromEntries(
@@ -69,7 +70,7 @@ test('reports rebalance progress, with NaN until there is a time estimate', asyn
     await scrape([buildSnapshot({ moves: { ranges: 4, keysLeft: 9, bytesLeft: 0, estimatedSeconds: null } })]),
   ).toMatchObject({
     dht_rebalance_pending_ranges: '4',
-    dht_rebalance_remaining_seconds: 'Nan',
+    dht_rebalance_remaining_seconds: 'NaN',
   });
   expect(
     await scrape([buildSnapshot({ moves: { ranges: 3, keysLeft: 9, bytesLeft: 700, estimatedSeconds: 12.5 } })]),
