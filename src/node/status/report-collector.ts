@@ -19,7 +19,7 @@ import { findUnverifiedMembers } from './health/health-verdict.ts';
 export interface ReportCollectorDeps {
   readonly clock: Clock;
   readonly caller: PeerCaller;
-  readonly views: Pick<ViewSource, 'current'>;
+  readonly views: Pick<ViewSource, 'current' | 'isQuietSince'>;
 }
 
 interface Snapshot {
@@ -111,11 +111,14 @@ export class ReportCollector {
   }
 
   async #askCollectors(isScrape: boolean): Promise<readonly MemberReport[]> {
-    const view = this.#deps.views.current();
+    const { views, clock } = this.#deps;
+    const view = views.current();
     if (view === null) return [];
+    // The drives of a quiet host have no broken links, so one poll suffices.
+    const count = views.isQuietSince?.(clock.monotonicNow()) === true ? 1 : COLLECTOR_COUNT;
     const replies = await Promise.all(
       listReachableMembers(view)
-        .slice(0, COLLECTOR_COUNT)
+        .slice(0, count)
         .map(async (collector) => {
           const outcome = await this.#call<'reports'>(collector, { kind: 'reports', isScrape }, COLLECTOR_TIMEOUT_MS);
           return outcome.kind === 'reply' && outcome.reply.kind === 'reports-reply' ? outcome.reply.body : [];

@@ -82,6 +82,15 @@ test('four drives stay within their budget for an idle minute', () =>
     expect(host.costs.timers).toBeLessThanOrEqual(1_150);
   }));
 
+test('a scrape polls each drive once', () =>
+  runIdleHost(async (host, [node]) => {
+    host.costs.messages = 0;
+    await node?.refreshReports('scrape');
+    expect(node?.ring().health).toBe('healthy');
+    // Three collectors would send at least 11.
+    expect(host.costs.messages).toBeLessThan(8);
+  }));
+
 test.each([1, 2])('%i hung nodes are suspected as soon as with every ping sent', (count) =>
   runIdleHost(async (host, nodes) => {
     const gates = nodes.slice(0, count).map((node) => host.getGate(node));
