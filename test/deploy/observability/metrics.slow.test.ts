@@ -96,7 +96,7 @@ const filterDhtFamilies = (families: readonly Family[]): readonly Family[] =>
   families.filter(({ name }) => name.startsWith('dht_'));
 const isCumulative = ({ type }: Family): boolean => type === 'counter' || type === 'histogram';
 
-test('counters and histograms are initialized to 0 before the first request, except peer request durations', async () => {
+test('counters and histograms start at 0, except peer request durations', async () => {
   const initialSeries = new Set(parseExposition(initialScrape).flatMap(({ series }) => series.map(formatSeries)));
   const finalSeries = filterDhtFamilies(parseExposition(finalScrape))
     .filter(isCumulative)
