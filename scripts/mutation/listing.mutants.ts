@@ -34,7 +34,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['a rewritten key keeps its trailer', 'replaced.wasAccepted && !isDeleted(previous)', 'replaced.wasAccepted'],
   ]),
   ...createMutants('src/storage/index/key-index.ts', WALK_TESTS, [
-    ['a removed key keeps its trailer', 'this.#getStamp(ref, state) + 1', 'this.#getStamp(ref, state)'],
+    ['a purged key keeps its trailer', '<= this.#newestPurgedSeconds', '< this.#newestPurgedSeconds'],
+    ['a dropped key keeps its trailer', 'this.#generation++', 'return'],
   ]),
   ...createMutants('src/model/objects/listings.ts', VERSION_TESTS, [
     [

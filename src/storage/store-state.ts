@@ -34,7 +34,7 @@ import { WatermarkMap } from './index/watermark-map.ts';
 import { addDigest, computeRegisterDigest, DIGEST_WORDS, BUCKETS_PER_PAGE, PAGE_COUNT } from './index/hash-tree.ts';
 import { visitIntervals } from './index/hash-intervals.ts';
 import { createBodyFilter, readEntryIds, visitLogPositions, type IndexEntry } from './index/entry-format.ts';
-import { KeyIndex, type ReplacedEntry } from './index/key-index.ts';
+import { KeyIndex, type RemovalCause, type ReplacedEntry } from './index/key-index.ts';
 import { computeObjectKey, objectKey } from '../common/domain/cluster/hasher.ts';
 import type { AppendResult } from './log/write-ahead-log.ts';
 import { CompactionDebt } from './log/compaction-debt.ts';
@@ -195,11 +195,11 @@ export class StoreState {
           this.watermarks.raise(buckets, record.watermark);
         return;
       case 'drop-registers':
-        for (const key of record.keys) this.#removeRegister(key);
+        for (const key of record.keys) this.#removeRegister(key, 'drop');
         return;
       case 'purge':
         for (const { key, ballot } of record.entries) {
-          this.#removeRegister(key);
+          this.#removeRegister(key, 'purge');
           const bucket = keyToBucket(key);
           this.watermarks.raise({ first: bucket, last: bucket }, ballot);
         }
@@ -735,19 +735,19 @@ export class StoreState {
       this.index.setBodyPosition(key, to);
   }
 
-  #removeRegister(key: ObjectKey): void {
+  #removeRegister(key: ObjectKey, cause: RemovalCause): void {
     this.#scheduleSweep(1);
-    const { fileBodyId } = this.#removeEntry(key);
+    const { fileBodyId } = this.#removeEntry(key, cause);
     if (fileBodyId !== null) this.#unreferencedBodyFiles.add(fileBodyId);
   }
 
-  #removeEntry(key: ObjectKey): ReplacedEntry {
+  #removeEntry(key: ObjectKey, cause: RemovalCause): ReplacedEntry {
     // A restore would resurrect them, because the record that has replaced them is gone.
     this.#stagedBodies.dropPinnedRecords(key);
     const entry = this.index.find(key);
     this.debt.onEntryRemoved(entry);
     if (entry?.kind === 'object') this.revision++;
-    const removed = this.index.remove(key);
+    const removed = this.index.remove(key, cause);
     if (removed.hadWork) this.work.onWorkCleared();
     return removed;
   }
@@ -773,7 +773,7 @@ export class StoreState {
         return 'continue';
       });
     }
-    for (const key of discarded) this.#removeEntry(key);
+    for (const key of discarded) this.#removeEntry(key, 'drop');
     this.#scheduleSweep(discarded.length);
     for (const buckets of findContainedBuckets(ranges, this.#keyBits)) this.watermarks.clear(buckets);
   }

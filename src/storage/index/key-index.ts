@@ -42,9 +42,10 @@ import { EntryTable } from './entry-table.ts';
 import { DIGEST_WORDS, computeEntryDigest, HashTree, nodeIdToWords } from './hash-tree.ts';
 import {
   DIGEST_OFFSET,
+  GENERATION_OFFSET,
   isDeletedState,
-  STAMP_OFFSET,
   STATE_OFFSET,
+  TIME_OFFSET,
   TRAILER_STATE,
   type TrailerState,
 } from './name-trailer.ts';
@@ -59,6 +60,9 @@ export interface ReplacedEntry {
   /** Set if that file is a shard. `size` is the shard's. */
   readonly shardFile?: { readonly size: number; readonly shard: ShardId };
 }
+
+/** `purge` is tombstone GC. The cause affects only the speed of later listings. */
+export type RemovalCause = 'purge' | 'drop';
 
 const NOTHING_REPLACED: ReplacedEntry = { wasAccepted: false, hadWork: false, fileBodyId: null };
 
@@ -77,8 +81,6 @@ interface EntryRef {
 export class KeyIndex {
   /** Digests of the accepted entries, updated on every mutation. */
   readonly tree = new HashTree();
-  /** By trailer state: the lowest stamp that is above those of all removed entries. */
-  readonly #minValidStamps = new Float64Array(Object.keys(TRAILER_STATE).length);
   readonly #compactTable = new EntryTable(COMPACT_FORMAT, PAGE_SHIFT);
   readonly #fullTable = new EntryTable(FULL_FORMAT, PAGE_SHIFT);
   readonly #nodeIds = new NodeIdTable();
@@ -105,6 +107,9 @@ export class KeyIndex {
   #missingShards = 0;
   #missingBodies = 0;
   readonly #fileBodies = Array.from({ length: MAX_CODE_WIDTH }, () => ({ count: 0, bytes: 0 }));
+  /** These two invalidate name trailers; see name-trailer.ts. */
+  #generation = 0;
+  #newestPurgedSeconds = -1;
   #beforeChange: ((bucket: number) => void) | null = null;
 
   /** @param codedBytesMin - Inline bodies of at least this size count among `fileBodies`. */
@@ -199,7 +204,9 @@ export class KeyIndex {
   /** Returns the state in the name trailer at `at`, or `unknown` if its register may have been removed since. */
   readTrailerState(bytes: Buffer, at: number): TrailerState {
     const state = bytes[at + STATE_OFFSET] as TrailerState;
-    return getU32(bytes, at + STAMP_OFFSET) < (this.#minValidStamps[state] as number) ? TRAILER_STATE.unknown : state;
+    const mayBePurged =
+      state === TRAILER_STATE.tombstone && getU32(bytes, at + TIME_OFFSET) <= this.#newestPurgedSeconds;
+    return mayBePurged || getU32(bytes, at + GENERATION_OFFSET) < this.#generation ? TRAILER_STATE.unknown : state;
   }
 
   /** Looks up the key of the name trailer at `at`, and writes the trailer's other fields. */
@@ -209,27 +216,20 @@ export class KeyIndex {
     const ref = this.#findLookupKey();
     const state = ref === null ? TRAILER_STATE.absent : getTrailerState(ref);
     bytes[at + STATE_OFFSET] = state;
+    setU32(bytes, at + GENERATION_OFFSET, this.#generation);
     if (ref === null || !isDeletedState(state)) return state;
     this.#computeDigest(ref);
-    setU32(bytes, at + STAMP_OFFSET, this.#getStamp(ref, state));
+    setU32(bytes, at + TIME_OFFSET, getVersionSeconds(ref));
     setU32(bytes, at + DIGEST_OFFSET, this.#digest[0] as number);
     setU32(bytes, at + DIGEST_OFFSET + 4, this.#digest[1] as number);
     return state;
   }
 
-  /**
-   * Tombstones are purged all day, but only old ones, so their stamp is their time in seconds. Hidden records are
-   * rarely removed, so they share one stamp, and a removal invalidates all their trailers until these are filled again.
-   */
-  #getStamp({ table, bytes, offset }: EntryRef, state: TrailerState): number {
-    if (state === TRAILER_STATE.hidden) return this.#minValidStamps[state] as number;
-    return Math.floor(getBallotWallMs({ hlc: readEntryVersionHlc(table.format, bytes, offset) }) / 1000);
-  }
-
-  #invalidateTrailer(ref: EntryRef): void {
+  #invalidateTrailer(ref: EntryRef, cause: RemovalCause): void {
     const state = getTrailerState(ref);
-    if (!isDeletedState(state)) return;
-    this.#minValidStamps[state] = Math.max(this.#minValidStamps[state] as number, this.#getStamp(ref, state) + 1);
+    if (cause === 'purge' && state === TRAILER_STATE.tombstone)
+      this.#newestPurgedSeconds = Math.max(this.#newestPurgedSeconds, getVersionSeconds(ref));
+    else if (isDeletedState(state)) this.#generation++;
   }
 
   hasWork(key: ObjectKey): boolean {
@@ -237,12 +237,12 @@ export class KeyIndex {
     return ref !== null && hasEntryWork(ref.table.format, ref.bytes, ref.offset);
   }
 
-  remove(key: ObjectKey): ReplacedEntry {
+  remove(key: ObjectKey, cause: RemovalCause = 'drop'): ReplacedEntry {
     const ref = this.#locate(key);
     if (ref === null) return NOTHING_REPLACED;
     this.#beforeChange?.(getU16(this.#lookupKey, 0));
     const replaced = this.#subtractFromTotals(ref);
-    this.#invalidateTrailer(ref);
+    this.#invalidateTrailer(ref, cause);
     this.#lastKey = null;
     ref.table.remove(this.#lookupKey);
     this.#registerCount--;
@@ -448,6 +448,10 @@ function getTrailerState({ table: { format }, bytes, offset }: EntryRef): Traile
   const kind = readEntryKind(format, bytes, offset);
   if (kind === 'object') return isEntryHidden(format, bytes, offset) ? TRAILER_STATE.hidden : TRAILER_STATE.visible;
   return kind === 'none' ? TRAILER_STATE.absent : TRAILER_STATE.tombstone;
+}
+
+function getVersionSeconds({ table, bytes, offset }: EntryRef): number {
+  return Math.floor(getBallotWallMs({ hlc: readEntryVersionHlc(table.format, bytes, offset) }) / 1000);
 }
 
 function withPromise(entry: AcceptedEntry, promised: Ballot): IndexEntry {

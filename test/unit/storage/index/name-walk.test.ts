@@ -79,8 +79,15 @@ test.each([
 test('purging an old tombstone leaves the other trailers valid', () => {
   const state = createDeleted(NAMES);
   accept(state, 'old', 'tombstone', 1);
-  state.index.remove(hashName('old'));
+  state.index.remove(hashName('old'), 'purge');
   expect(walk(state).cost).toBeLessThan(MIN_COST + 1);
+});
+
+test('dropping a recent tombstone, as a rebalance does, slows only one walk', () => {
+  const state = createDeleted(NAMES);
+  state.index.remove(hashName('1000'), 'drop');
+  walk(state);
+  expect(walk(state).cost).toBe(MIN_COST);
 });
 
 test('trailers do not fill an index that has room without them', () => {
@@ -108,7 +115,7 @@ test('a walk reflects every write and removal', () => {
     for (const [name, kind, minute, flag] of steps) {
       if (kind === 'restart') state = restart(state, flag ? 0 : Infinity);
       else if (kind === 'remove') {
-        state.index.remove(hashName(name));
+        state.index.remove(hashName(name), flag ? 'purge' : 'drop');
         model.delete(name);
       } else {
         accept(state, name, kind, minute);
