@@ -87,6 +87,11 @@ export const MUTANTS: readonly Mutant[] = [
         'buckets.findLatest(planned.name)',
         'buckets.findLatest(planned.name).catch(() => planned)',
       ],
+      ['an in-round expiry uses cached rules', 'buckets.findLatest(cached.name)', 'buckets.find(cached.name)'],
+      ['an in-round expiry applies earlier rules to later tags', 'context.head.revision === revision', 'true'],
+      ['an in-round expiry ignores new settings', '|| !canExpireInRound(latest, candidate)', ''],
+      ['an in-round expiry ignores a recovery', '&& !replication &&', '&&'],
+      ['an in-round expiry ignores a hold', "&& replicationHold !== 'held'", ''],
       ['an object expires under a stale versioning state', '|| bucket.versioning !== planned.versioning', ''],
       [
         'an object expires although its rule was removed or no longer matches',

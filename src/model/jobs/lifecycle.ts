@@ -41,7 +41,7 @@ import {
   type Plan,
   type PlanContext,
 } from '../transaction/plans.ts';
-import type { Commit, Transactions } from '../transaction/transaction.ts';
+import type { Commit, TransactionRequest, Transactions } from '../transaction/transaction.ts';
 import type { Upload } from '../uploads/upload-records.ts';
 import type { Uploads } from '../uploads/uploads.ts';
 
@@ -82,12 +82,21 @@ export interface Candidate {
  */
 export type Batch = [Candidate, ...Candidate[]];
 
+/** A key as the scan saw it. */
+export interface ScannedKey extends Pick<Head, 'revision'> {
+  readonly bucket: Pick<Bucket, 'name' | 'id'>;
+  /** The full name, "bucket/key". */
+  readonly name: string;
+}
+
 interface KeyWithRules {
   readonly name: string;
   readonly head: Head;
-  /** Read after the head. */
+  /** Read after the head's current version had reached this state. */
   readonly rules: readonly LifecycleRule[];
 }
+
+type PreparedPlan = Pick<TransactionRequest, 'plan' | 'readsRows'>;
 
 /** The row changes of a batch must fit into a head that is full of metadata and events. */
 const MAX_BATCH_SIZE = 32;
@@ -183,7 +192,8 @@ export class Lifecycle {
   }
 
   /** Deletes the versions, or hides one behind a delete marker. Returns null unless all of them are still due. */
-  async expire(target: Pick<Bucket, 'name' | 'id'>, name: string, batch: Batch): Promise<Commit | null> {
+  async expire(key: ScannedKey, batch: Batch): Promise<Commit | null> {
+    const { bucket: target, name } = key;
     const { buckets, transactions, quotas } = this.#deps;
     const cached = await buckets.find(target.name);
     const bucket = cached?.id === target.id ? cached : await buckets.findUncached(target.name);
@@ -192,13 +202,12 @@ export class Lifecycle {
     const isExpiration = isCurrentObject(batch[0]);
     const actions = batch.map((candidate) => describeDeletion(bucket, name, candidate));
     if (bucket.quota !== null) await quotas.prepareRelease(bucket);
+    const plan = await this.#preparePlan(key, batch, bucket);
     const commit = await this.#attempt(actions, () =>
       transactions.run({
         name,
         bucket,
-        plan: (context) =>
-          batch.length > 1 ? this.#planBatch(name, batch, context) : this.#planSingle(name, batch[0], context),
-        readsRows: true,
+        ...plan,
         event: { type: getEventType, principal: null },
         target: successor === null || batch.length > 1 ? null : { versionId: version.id, needsVerifiedRow: true },
         freesSpace: !isExpiration || bucket.versioning !== 'enabled',
@@ -248,6 +257,23 @@ export class Lifecycle {
   *#checkUpload(upload: Upload): Plan<void> {
     const bucket = yield* read(() => this.#deps.buckets.findLatest(upload.bucket));
     if (bucket?.id !== upload.bucketId || !this.isUploadDue(bucket.lifecycle, upload)) throw createNotDueError();
+  }
+
+  /**
+   * In an unversioned bucket, reading the rules first lets the plan run inside the Paxos round, like a client's delete.
+   * Those rules are valid only for the revision that the scan saw before, because later tags may rely on later rules.
+   */
+  async #preparePlan({ name, revision }: ScannedKey, batch: Batch, cached: Bucket): Promise<PreparedPlan> {
+    const [candidate] = batch;
+    if (batch.length > 1) return { plan: (context) => this.#planBatch(name, batch, context), readsRows: true };
+    const plan: PreparedPlan['plan'] = (context) => this.#planSingle(name, candidate, context);
+    const latest = canExpireInRound(cached, candidate) ? await this.#deps.buckets.findLatest(cached.name) : null;
+    if (latest?.id !== cached.id || !canExpireInRound(latest, candidate)) return { plan, readsRows: true };
+    const guard: Guard = (found, { head }) =>
+      this.#checkCurrent({ name, head, rules: latest.lifecycle }, requireNominated(candidate, found), []);
+    return {
+      plan: (context) => (context.head.revision === revision ? planDelete(context, guard, null) : plan(context)),
+    };
   }
 
   #planSingle(name: string, candidate: Candidate, context: PlanContext): Plan<Change | null> {
@@ -340,6 +366,11 @@ function requireNominated(candidate: Candidate, version: Version | null): Versio
 
 function isCurrentObject({ version, successor }: Candidate): boolean {
   return successor === null && version.kind === 'object';
+}
+
+/** A replication hold must be checked after the key is read. */
+function canExpireInRound({ versioning, replication, replicationHold }: Bucket, candidate: Candidate): boolean {
+  return isCurrentObject(candidate) && versioning === 'off' && !replication && replicationHold !== 'held';
 }
 
 /** Excludes the null version, and imported IDs, whose aliases would not fit into the head. */

@@ -4,10 +4,9 @@ import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Version } from '../records/object-version.ts';
 import { listDestroyed } from '../transaction/plans.ts';
-import type { BucketSummary } from './bucket-directory.ts';
 import { isItemFailure } from './item-error.ts';
 import type { JobMetrics, ScanJob } from './job-metrics.ts';
-import type { Batch, Candidate, Lifecycle } from './lifecycle.ts';
+import type { Batch, Candidate, Lifecycle, ScannedKey } from './lifecycle.ts';
 
 export interface ScanActionsDeps {
   readonly lifecycle: Lifecycle;
@@ -17,10 +16,7 @@ export interface ScanActionsDeps {
   readonly log: Log;
 }
 
-export interface KeyExpiration {
-  readonly bucket: BucketSummary;
-  /** The key's full name, "bucket/key". */
-  readonly name: string;
+export interface KeyExpiration extends ScannedKey {
   /** In the order of `CandidateFinder`, and at most MAX_CANDIDATES. */
   readonly candidates: readonly Candidate[];
   readonly onDestroyed: (version: Version) => void;
@@ -116,14 +112,14 @@ export class ScanActions {
   }
 
   /** Returns false if the transaction rejected the batch. */
-  async #expireBatch({ bucket, name, onDestroyed }: KeyExpiration, batch: Batch): Promise<boolean> {
+  async #expireBatch(expiration: KeyExpiration, batch: Batch): Promise<boolean> {
     const { pacer, lifecycle, metrics } = this.#deps;
-    const commit = await pacer.run(() => lifecycle.expire(bucket, name, batch), batch.length);
+    const commit = await pacer.run(() => lifecycle.expire(expiration, batch), batch.length);
     if (commit !== null || batch.length === 1) metrics.recordSuccess('lifecycle', batch.length);
     if (commit === null) return false;
     this.#report.deleted += batch.length;
     this.#onRemoved(batch.length);
-    for (const version of listDestroyed(commit.change)) onDestroyed(version);
+    for (const version of listDestroyed(commit.change)) expiration.onDestroyed(version);
     return true;
   }
 }

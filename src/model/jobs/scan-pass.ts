@@ -21,7 +21,7 @@ import { readUploads, type KeyContents } from './bucket-contents.ts';
 import { classifyBucketId, type BucketDirectory, type BucketSummary, type ListedBucket } from './bucket-directory.ts';
 import type { FingerprintCache } from './fingerprint-cache.ts';
 import type { ScanJob } from './job-metrics.ts';
-import { CandidateFinder, type Candidate } from './lifecycle.ts';
+import { CandidateFinder, type Candidate, type ScannedKey } from './lifecycle.ts';
 import { LocalSource, type Section } from './local-source.ts';
 import { MAX_CANDIDATES, ScanActions, type ScanActionsDeps } from './scan-actions.ts';
 import { saveScanState, type ScanCounts, type ScanCursor, type ScanPosition, type ScanState } from './scan-state.ts';
@@ -252,6 +252,7 @@ export class ScanPass {
     if (isLostVersion(head.current))
       await this.#start('orphans', async () => void (await transactions.restore(name).catch(ignoreLost)));
     const finder = bucket.rules.length > 0 ? new CandidateFinder(bucket.rules, name, lifecycle.getTime()) : null;
+    const key = { bucket, name, revision: head.revision };
     const candidates: Candidate[] = [];
     for await (const version of versions) {
       if (scope.isStopped) return;
@@ -260,21 +261,22 @@ export class ScanPass {
       this.#result.amount = addAmounts(this.#result.amount ?? NO_STORAGE, amount);
       const candidate = finder?.visit(version);
       if (candidate) candidates.push(candidate);
-      if (candidates.length === MAX_CANDIDATES) await this.#expire(bucket, name, candidates.splice(0));
+      if (candidates.length === MAX_CANDIDATES) await this.#expire(key, candidates.splice(0));
     }
     const marker = finder?.finish();
     if (marker) candidates.push(marker);
-    if (candidates.length > 0) await this.#expire(bucket, name, candidates);
+    if (candidates.length > 0) await this.#expire(key, candidates);
     this.#result.dueMs = Math.min(this.#result.dueMs, finder?.nextDueMs ?? Infinity);
   }
 
-  async #expire(bucket: BucketSummary, name: string, candidates: readonly Candidate[]): Promise<void> {
+  async #expire(key: ScannedKey, candidates: readonly Candidate[]): Promise<void> {
+    const { bucket, name } = key;
     this.#requireRescan();
     this.#source?.cacheCurrent();
     if (this.#deps.isOutboxCongested(bucket.name))
       await this.#options.throttle(candidates.length * CONGESTED_EXPIRY_COST);
     const onDestroyed = (version: Version): void => this.#count(bucket, measureStoredVersion(name, version), -1);
-    await this.#actions.expire({ bucket, name, candidates, onDestroyed });
+    await this.#actions.expire({ ...key, candidates, onDestroyed });
   }
 
   async #visitUpload(bucket: BucketSummary, upload: Upload): Promise<void> {

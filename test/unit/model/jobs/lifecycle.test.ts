@@ -36,6 +36,14 @@ async function scanAfter(fixture: StoreFixture, days: number): Promise<(string |
 /** The first operation of a transaction, which follows the nomination of its candidate. */
 const isObjectRead = (_operation: string, name: string): boolean => name === `${BUCKET}/a`;
 
+function configureAfterNomination(fixture: StoreFixture, settings: Partial<BucketSettings>): void {
+  const { buckets } = fixture.node;
+  jest.spyOn(buckets, 'findLatest').mockImplementationOnce(async (name) => {
+    await fixture.configure(settings);
+    return await buckets.findLatest(name);
+  });
+}
+
 test('no rule applies while replication is held', async () => {
   const fixture = await setUp({ ...EXPIRE, ...ABORT }, 'off');
   await fixture.put('data');
@@ -422,9 +430,38 @@ describe('a scan', () => {
   test('does not destroy an object once versioning is enabled', async () => {
     const fixture = await setUp(EXPIRE, 'off');
     await fixture.put('data');
-    fixture.runBefore(isObjectRead, () => fixture.configure({ versioning: 'enabled' }));
+    configureAfterNomination(fixture, { versioning: 'enabled' });
     expect(await scanAfter(fixture, 2)).toEqual(['data']);
     expect(await scanAfter(fixture, 0)).toEqual(['marker', 'data']);
+  });
+
+  test.each([{ lifecycle: [] }, { replicationHold: 'held' }] as const)(
+    'keeps an unversioned object after %j',
+    async (settings) => {
+      const fixture = await setUp(EXPIRE, 'off');
+      await fixture.put('data');
+      configureAfterNomination(fixture, settings);
+      expect(await scanAfter(fixture, 2)).toEqual(['data']);
+    },
+  );
+
+  test('does not apply a removed rule to later tags', async () => {
+    const fixture = await setUp({ ...EXPIRE, ...TAGGED }, 'off');
+    await fixture.put('data', TAGGED);
+    fixture.runBefore(isObjectRead, async () => {
+      await fixture.update(null, { tags: [] });
+      await fixture.configure({ lifecycle: [] });
+      await fixture.update(null, TAGGED);
+    });
+    expect(await scanAfter(fixture, 2)).toEqual(['data']);
+  });
+
+  test('expires an unversioned object without reading it first', async () => {
+    const fixture = await setUp(EXPIRE, 'off');
+    await fixture.put('data');
+    const get = jest.spyOn(fixture.registers, 'get');
+    expect(await scanAfter(fixture, 2)).toEqual([]);
+    expect(get.mock.calls.map(([{ name }]) => name)).not.toContain(`${BUCKET}/a`);
   });
 
   test('keeps an object that was overwritten, although the local replica is stale', async () => {
