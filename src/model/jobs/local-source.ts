@@ -166,7 +166,7 @@ export class LocalSource {
     } while (after !== null);
   }
 
-  /** Follows each head with its version rows. They are listed after the heads, so they have every older version. */
+  /** Follows each head with its version rows. Rows that are listed after their head have every older version. */
   async *#joinRows(heads: readonly LocalEntry[], rowPrefix: string): AsyncGenerator<readonly LocalEntry[], void> {
     let joined: LocalEntry[] = [];
     let page: LocalPage = { entries: [], next: '' };

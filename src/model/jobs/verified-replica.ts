@@ -5,6 +5,7 @@
  */
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { formatBallot, ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
+import { compareNames } from '../../common/domain/registers/name-order.ts';
 import type { ListedObject } from '../../common/domain/registers/object-operation.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
@@ -17,10 +18,12 @@ const SAMPLE_SIZE = 256;
 const MIN_LOCAL_FRACTION = 0.9;
 const READ_CONCURRENCY = 32;
 
-/** Every method throws DhtError if a token range lacks a quorum. */
+/** Serves one count. Every method throws DhtError if a token range lacks a quorum. */
 export class VerifiedReplica implements RecordStore {
   readonly #registers: Pick<Registers, 'list' | 'get'>;
   readonly #local: Pick<LocalReplica, 'scanNames' | 'readRecords'>;
+  /** By prefix. */
+  readonly #lastPages = new Map<string, LocalPage>();
 
   constructor(registers: Pick<Registers, 'list' | 'get'>, local: Pick<LocalReplica, 'scanNames' | 'readRecords'>) {
     this.#registers = registers;
@@ -33,17 +36,16 @@ export class VerifiedReplica implements RecordStore {
     return entries.filter(({ location }) => location !== undefined).length > MIN_LOCAL_FRACTION * entries.length;
   }
 
-  /** An entry whose chosen version is not local has only its name. */
+  /** An entry whose chosen version is not local has only its name. For each prefix, `after` must not decrease. */
   async scanNames(prefix: string, after: string | null, limit: number): Promise<LocalPage> {
-    const from = after === null ? null : { name: after, isInclusive: false };
-    const request = { prefix, from, limit, delimiter: null, includesHidden: true, includesCorrupt: true };
-    for (let cursor: string | null = null; ;) {
-      const page = await readPage(this.#registers, { ...request, cursor });
-      const entries = page.objects.map((object) => this.#locate(object));
-      const next = page.cursor === null ? null : entries.at(-1)?.name;
-      if (next !== undefined) return { entries, next };
-      cursor = page.cursor;
-    }
+    const last = this.#lastPages.get(prefix);
+    const isAhead = (name: string): boolean => compareNames(name, after ?? '') > 0;
+    // A listing passes any number of tombstones to fill its page, so repeating it could take quadratic time.
+    if (last !== undefined && (last.next === null || isAhead(last.next)))
+      return { entries: last.entries.filter(({ name }) => isAhead(name)), next: last.next };
+    const page = await this.#listPage(prefix, after, limit);
+    this.#lastPages.set(prefix, page);
+    return page;
   }
 
   /** Omits the records that turn out to be deleted, and yields none as null. */
@@ -59,6 +61,18 @@ export class VerifiedReplica implements RecordStore {
     if (found.kind !== 'unavailable') return found.kind === 'found' ? found.record : null;
     if (found.lostRecord === undefined) throw new DhtError(found.code, found.detail);
     return found.lostRecord;
+  }
+
+  async #listPage(prefix: string, after: string | null, limit: number): Promise<LocalPage> {
+    const from = after === null ? null : { name: after, isInclusive: false };
+    const request = { prefix, from, limit, delimiter: null, includesHidden: true, includesCorrupt: true };
+    for (let cursor: string | null = null; ;) {
+      const page = await readPage(this.#registers, { ...request, cursor });
+      const entries = page.objects.map((object) => this.#locate(object));
+      const next = page.cursor === null ? null : entries.at(-1)?.name;
+      if (next !== undefined) return { entries, next };
+      cursor = page.cursor;
+    }
   }
 
   #locate({ name, etag }: ListedObject): LocalEntry {

@@ -1,5 +1,6 @@
 /** A recount takes records from the local log, but only those that a quorum has listed. */
 import { expect, jest, test } from '@jest/globals';
+import { getKeyPrefixes } from '../../../../src/model/jobs/bucket-contents.ts';
 import { BUCKET, StoreFixture } from '../../../support/store-fixture.ts';
 import { JobNode } from './job-node.ts';
 
@@ -43,4 +44,20 @@ test('lists the records if the node lacks many of them', async () => {
   await jobs.recountUsage(BUCKET);
   expect(await getUsage()).toMatchObject({ objects: 70 });
   expect(readRecords).not.toHaveBeenCalled();
+});
+
+test.each([
+  [0, 1],
+  [10, 1],
+  [600, 3],
+])('lists %i version rows in %i pages, however many heads there are', async (rows, pages) => {
+  const fixture = await StoreFixture.create({ versioning: 'enabled' });
+  for (let i = 0; i < 600; i++) await fixture.put('x', {}, String(i));
+  for (let i = 0; i < rows; i++) await fixture.put('x', {}, String((i * 61) % 600));
+  const { jobs } = new JobNode(fixture);
+  const list = jest.spyOn(fixture.registers, 'list');
+  await Promise.all([jobs.recountUsage(BUCKET), fixture.advance(1_000)]);
+  // Each listing passes all tombstones up to its last row, so one for each page of heads would take quadratic time.
+  expect(list.mock.calls.filter(([{ prefix }]) => prefix === getKeyPrefixes(BUCKET)[1])).toHaveLength(pages);
+  expect(await jobs.getUsage(await fixture.peer.buckets.get(BUCKET))).toMatchObject({ objects: 600 + rows });
 });
