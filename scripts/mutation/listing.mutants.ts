@@ -30,6 +30,9 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/index/name-block.ts', WALK_TESTS, [
     ['a walk deletes a block that is partly stale', 'this.#staleBytes === this.block.length', 'this.#staleBytes > 0'],
   ]),
+  ...createMutants('src/storage/index/name-index.ts', WALK_TESTS, [
+    ['eviction drops a key that differs from the hash', 'needsTrailer ? trailer : null', 'null'],
+  ]),
   ...createMutants('src/storage/store-state.ts', WALK_TESTS, [
     ['a rewritten key keeps its trailer', 'replaced.wasAccepted && !isDeleted(previous)', 'replaced.wasAccepted'],
   ]),

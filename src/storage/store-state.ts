@@ -41,7 +41,7 @@ import { CompactionDebt } from './log/compaction-debt.ts';
 import { BODY_IN_FILE } from './log/log-format.ts';
 import type { LogRecord } from './log/log-record.ts';
 import { NameIndex, type NamedKey } from './index/name-index.ts';
-import { hasMemoryForTrailers } from './index/index-budget.ts';
+import { getTrailerPolicy, type TrailerPolicy } from './index/index-budget.ts';
 import { isDeleted, loadTrailers, toNamedEntry, walkNames } from './index/name-walk.ts';
 import { WorkIndex } from './index/work-index.ts';
 import { NodeState } from './node-state.ts';
@@ -107,7 +107,7 @@ export class StoreState {
    */
   readonly #forgottenBodyFiles = new Set<number>();
   readonly #keyBits: number;
-  readonly #hasMemoryForTrailers: () => boolean;
+  readonly #getTrailerPolicy: () => TrailerPolicy;
   readonly #rules: PinRules;
   readonly pinsMax: number;
   /** See `LocalReplica.getRevision`. System records do not count, because every scan writes some. */
@@ -122,7 +122,7 @@ export class StoreState {
 
   constructor(options: StoreStateOptions) {
     this.#keyBits = options.keyBits;
-    this.#hasMemoryForTrailers = () => hasMemoryForTrailers(this, options.indexBytesMax ?? Infinity);
+    this.#getTrailerPolicy = () => getTrailerPolicy(this, options.indexBytesMax ?? Infinity);
     this.index = new KeyIndex(options.keyBits, getMinCodedBytes(options.bodies));
     this.#rules = options.rules ?? ALL_RULES;
     this.pinsMax = options.stagedBodiesMax;
@@ -154,7 +154,7 @@ export class StoreState {
 
   /** Speeds up the first listings. Call it after `finishLoading`. */
   loadTrailers(): Steps<void> {
-    return loadTrailers(this.names, this.index, this.#hasMemoryForTrailers);
+    return loadTrailers(this.names, this.index, this.#getTrailerPolicy);
   }
 
   /** Applies a record. `at` is its location in the log and `bodyBytes` the size of its inline body. */
@@ -694,7 +694,9 @@ export class StoreState {
 
   /** Unless the key was visible, its name is new or may have a trailer, which must not outlive its record. */
   #indexName({ name, key }: AcceptRecord, isNowDeleted: boolean, wasVisible: boolean): void {
-    if (isNowDeleted && this.#hasMemoryForTrailers()) this.names.addDeleted(name, key);
+    const policy = this.#getTrailerPolicy();
+    if (policy === 'evict') this.names.evictTrailers();
+    if (isNowDeleted && policy === 'add') this.names.addDeleted(name, key);
     else if (isNowDeleted || !wasVisible) this.names.add(name, key, objectKey(name, this.#keyBits));
   }
 

@@ -39,16 +39,21 @@ export function estimateIndexBytes({ index, names, work }: Indexes): number {
 /** Fractions of the budget at which new keys from clients are rejected, and accepted again (hysteresis). */
 export const INDEX_FULL_RATIO = 0.8;
 const RESUME_RATIO = 0.78;
-/** Fraction of the budget from which deleted names get no trailers (name-trailer.ts). */
+/** Fractions of the budget from which deleted names get no trailers (name-trailer.ts), and lose those they have. */
 const TRAILER_RATIO = 0.7;
+const TRAILER_EVICTION_RATIO = 0.72;
 const MIB = 2 ** 20;
 /** The reserve for writes that free space, as a fraction of the budget. The minimum holds about 100,000 keys. */
 const RESERVE_RATIO = 0.1;
 const MIN_RESERVE_BYTES = 16 * MIB;
 
+export type TrailerPolicy = 'add' | 'keep' | 'evict';
+
 /** Trailers only speed up listings, so they must not be what fills the index. */
-export function hasMemoryForTrailers(indexes: Indexes, budgetBytes: number): boolean {
-  return estimateIndexBytes(indexes) < TRAILER_RATIO * budgetBytes;
+export function getTrailerPolicy(indexes: Indexes, budgetBytes: number): TrailerPolicy {
+  const usedBytes = estimateIndexBytes(indexes);
+  if (usedBytes < TRAILER_RATIO * budgetBytes) return 'add';
+  return usedBytes < TRAILER_EVICTION_RATIO * budgetBytes ? 'keep' : 'evict';
 }
 
 export class IndexBudget {

@@ -77,6 +77,8 @@ export class NameIndex {
   #blocks: Buffer[] = [];
   #sweepCursor = 0;
   #bytes = 0;
+  /** The first name that may have an evictable trailer, or null if none does. */
+  #evictionCursor: string | null = '';
 
   constructor(deps: NameIndexDeps) {
     this.#deps = deps;
@@ -100,7 +102,31 @@ export class NameIndex {
 
   /** Like `add`, but always with a trailer. */
   addDeleted(name: string, key: ObjectKey): void {
+    this.#evictionCursor = '';
     this.#add(name, createTrailer(key));
+  }
+
+  /**
+   * Removes the trailers of one block, except those whose key cannot be derived from the name.
+   *
+   * @returns False if no block is left, or during bulk loading.
+   */
+  evictTrailers(): boolean {
+    if (this.#evictionCursor === null || this.#pending !== null) return false;
+    const index = this.#findBlock(Buffer.from(this.#evictionCursor));
+    const [block, nextBlock = Buffer.alloc(0)] = this.#blocks.slice(index, index + 2);
+    if (block === undefined) return false;
+    const reader = this.#reader;
+    const builder = new NameBlockBuilder(block.length);
+    for (reader.open(block); reader.next();) {
+      const { name, trailer } = reader;
+      const needsTrailer = trailer !== null && readTrailerKey(trailer) !== this.#deps.hashName(reader.text);
+      builder.add(name, needsTrailer ? trailer : null);
+    }
+    if (builder.length < block.length) this.#replace(index, [builder.take()]);
+    reader.open(nextBlock);
+    this.#evictionCursor = reader.next() ? reader.text : null;
+    return true;
   }
 
   #add(name: string, trailer: Buffer | null): void {

@@ -7,6 +7,7 @@ import type { Steps } from '../../common/domain/steps.ts';
 import { getU16, getU32 } from '../../common/encoding/bytes.ts';
 import type { NamedEntry, NameInterval, NameWalk, NameWalkResult } from '../register-store.ts';
 import type { IndexEntry } from './entry-format.ts';
+import type { TrailerPolicy } from './index-budget.ts';
 import type { KeyIndex } from './key-index.ts';
 import type { NameReader } from './name-block.ts';
 import type { NamedKey, NameIndex } from './name-index.ts';
@@ -16,6 +17,7 @@ import { createTrailer, DIGEST_OFFSET, isDeletedState, TRAILER_STATE } from './n
 const SKIP_COST = 1 / 16;
 const FILL_COST = 1 / 2;
 const DECODE_MICROSECONDS = 3;
+const EVICTION_MICROSECONDS = 300;
 const LOAD_STEP_COST = 1000;
 /** Missing trailers are not worth hashing every name if they are fewer than this share of the registers. */
 const NEGLIGIBLE_SHARE = 0.001;
@@ -54,10 +56,11 @@ export function walkNames(names: NameIndex, index: KeyIndex, walk: NameWalk): Na
 }
 
 /**
- * Fills the trailers after recovery, so that the first listing need not. While `hasMemory` holds, it then adds the
+ * Fills the trailers after recovery, so that the first listing need not. While the policy allows, it then adds the
  * missing ones: those of names that were deleted by 0.5.0, or while memory was short.
  */
-export function* loadTrailers(names: NameIndex, index: KeyIndex, hasMemory: () => boolean): Steps<void> {
+export function* loadTrailers(names: NameIndex, index: KeyIndex, getPolicy: () => TrailerPolicy): Steps<void> {
+  while (getPolicy() === 'evict' && names.evictTrailers()) yield EVICTION_MICROSECONDS;
   let missingCount = index.deletedRegisters;
   yield* walkInSteps(names, ({ hasTrailer, block, trailerOffset }) => {
     if (hasTrailer && isDeletedState(index.fillTrailer(block, trailerOffset))) missingCount--;
@@ -70,11 +73,11 @@ export function* loadTrailers(names: NameIndex, index: KeyIndex, hasMemory: () =
     if (isDeleted(index.find(named.key))) found.push(named);
     return 1;
   });
-  while (missingCount > NEGLIGIBLE_SHARE * index.registers && hasMemory()) {
+  while (missingCount > NEGLIGIBLE_SHARE * index.registers && getPolicy() === 'add') {
     const step = search.next();
     if (step.done === true) return;
     missingCount -= found.length;
-    for (const { name, key } of found.splice(0)) if (hasMemory()) names.addDeleted(name, key);
+    for (const { name, key } of found.splice(0)) if (getPolicy() === 'add') names.addDeleted(name, key);
     yield step.value;
   }
 }

@@ -97,6 +97,27 @@ test('trailers do not fill an index that has room without them', () => {
   expect(estimateIndexBytes(restart(old, fullBytes / INDEX_FULL_RATIO))).toBeLessThan(fullBytes);
 });
 
+test('trailers make room for new keys', () => {
+  const deleted = Array.from({ length: 5000 }, (_, i) => `a${i}`);
+  const addKeys = (state: StoreState): StoreState => {
+    for (const name of deleted) accept(state, `b${name}`, 'visible', 3);
+    return state;
+  };
+  const old = addKeys(createDeleted(deleted, 0));
+  const fullBytes = 1.01 * estimateIndexBytes(old);
+  const state = addKeys(createDeleted(deleted, fullBytes / INDEX_FULL_RATIO));
+  expect(estimateIndexBytes(state)).toBeLessThan(fullBytes);
+  expect(walk(state).seen).toEqual(walk(old).seen);
+});
+
+test('a restart with a lower budget evicts trailers, but no key that differs from the hash of its name', () => {
+  const state = createDeleted(['a']);
+  state.names.addDeleted('b', hashName('c'));
+  const blocks: string[] = [];
+  restart(state, 0).names.exportBlocks(null, Infinity, (block) => void blocks.push(block.toString('hex')));
+  expect(blocks).toEqual([`000261000362${hashName('c')}`]);
+});
+
 test('a checkpoint has only the key of a trailer, and nothing once the name is visible again', () => {
   const state = createDeleted(['a', 'b']);
   accept(state, 'b', 'visible', 3);
