@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
+import { fc } from '../../../support/property-testing.ts';
 import { computeObjectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import type { ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
