@@ -29,7 +29,13 @@ import {
 } from '../common/domain/limits.ts';
 import { isLostRecord } from '../common/domain/registers/lost-record.ts';
 import type { RestoreProgress } from '../common/domain/cluster/restore.ts';
-import type { ObjectKey, Position, TokenRange } from '../common/domain/cluster/ring-position.ts';
+import {
+  getKeyPosition,
+  type ObjectKey,
+  type Position,
+  type TokenRange,
+} from '../common/domain/cluster/ring-position.ts';
+import { SYSTEM_POSITION } from '../common/domain/registers/partition.ts';
 import type { Rules } from '../common/domain/rules.ts';
 import { type RecordBody, type ObjectRecord } from '../common/domain/registers/stored-object.ts';
 import { runInSlices } from '../common/pacing/time-slice.ts';
@@ -1096,7 +1102,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   ): void {
     const isLimited = record.kind === 'promise' || record.kind === 'accept' || record.kind === 'stage';
     const rejection =
-      this.#log.failure ?? (isLimited ? this.#checkAdmission(record.key, (body?.length ?? 0) > 0, origin) : null);
+      this.#log.failure ?? (isLimited ? this.#admitRecord(record.key, body?.length ?? 0, origin) : null);
     if (rejection !== null) throw rejection;
     checkBounds(record);
     const location = this.#log.append(record, body, affectedKeys);
@@ -1123,6 +1129,13 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   #checkAdmission(key: ObjectKey, hasData: boolean, origin: WriteOrigin): DhtError | null {
     if (this.#spaceGuard.isStalled) return new DhtError('DHT_ERR_DISK_FULL', 'the volume has no space for the log');
     return (hasData ? this.#spaceGuard.checkCapacity(origin) : null) ?? this.#indexBudget.checkCapacity(key, origin);
+  }
+
+  /** System records are few, and revoking access must work on any volume. */
+  #admitRecord(key: ObjectKey, bodyBytes: number, origin: WriteOrigin): DhtError | null {
+    const isCopy =
+      origin === 'frees-space' && bodyBytes > 0 && getKeyPosition(key, this.#options.keyBits) !== SYSTEM_POSITION;
+    return this.#checkAdmission(key, bodyBytes > 0, origin) ?? (isCopy ? this.#spaceGuard.admitCopy(bodyBytes) : null);
   }
 
   #appendPeerPositions(): void {

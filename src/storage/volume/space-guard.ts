@@ -159,6 +159,10 @@ export class SpaceGuard {
   #ballastBytes = 0;
   /** Free space that counts as used, because the ballast or checkpoints will need it. */
   #committedBytes = 0;
+  /** The free bytes and ballast that `admitCopy` may use, as of the last sample. */
+  #copyRoomBytes = Infinity;
+  /** Admitted in this sample interval and in the one before, whose writes the sample may have missed. */
+  #copiedBytes = { current: 0, previous: 0 };
   /** Sample intervals since the last write. */
   #idleIntervals = 0;
   /** The timer of the next sample, if it has the long interval. */
@@ -260,6 +264,20 @@ export class SpaceGuard {
     return isAllowed
       ? null
       : new DhtError('DHT_ERR_DISK_FULL', `the volume is nearly full: ${formatFreeSpace(this.view())}`);
+  }
+
+  /**
+   * Admits an inline body that a deletion copies, such as that of the version that becomes current. These copies can
+   * outgrow the reserve, and once the ballast is gone too, neither a delete nor compaction can free anything.
+   *
+   * @returns DHT_ERR_DISK_FULL if the copy would leave less than half of the needed ballast, or else null.
+   */
+  admitCopy(bytes: number): DhtError | null {
+    const { current, previous } = this.#copiedBytes;
+    if (current + previous + bytes > this.#copyRoomBytes)
+      return new DhtError('DHT_ERR_DISK_FULL', 'the volume is full; retry, or delete noncurrent versions first');
+    this.#copiedBytes.current += bytes;
+    return null;
   }
 
   /** Returns the free bytes that a body file must leave. One large upload could otherwise use up the reserve. */
@@ -422,12 +440,19 @@ export class SpaceGuard {
     this.#updatePressure(level);
     if (this.isUnderPressure) this.#reclaimer?.onSpacePressure();
     const neededBytes = Math.min(this.#getBallastTarget(), this.#reclaimer?.estimateDeletionBytes() ?? 0);
+    this.#updateCopyRoom(neededBytes / 2);
     this.#startBallastWrite(Math.floor(neededBytes / MIB) * MIB, 0);
     if (level === previousLevel) return;
     const fields = { volumeLevel: level, ...space };
     if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${formatFreeSpace(this.view())}`, fields);
     else if (level === 'low') log.warn(`The volume is low on space: ${formatFreeSpace(this.view())}`, fields);
     else log.info('The volume has enough free space again', fields);
+  }
+
+  #updateCopyRoom(keptBytes: number): void {
+    const spareBytes = (this.freeBytes - this.#estimateHeadroomBytes()) / (this.#options.directoryCount ?? 1);
+    this.#copyRoomBytes = spareBytes + this.#ballastBytes - keptBytes;
+    this.#copiedBytes = { current: 0, previous: this.#copiedBytes.current };
   }
 
   /** The nodes on one file system hold about as many keys each, and come under pressure together. */

@@ -505,6 +505,26 @@ describe('a volume that is full of small objects', () => {
     expect(store.spaceView().isStalled).toBe(false);
   });
 
+  test.each([1000, 10])('recovers from copies that bypass the limit, at %i per second', async (rate) => {
+    const { store, count, pass } = await createFullStore(64 * 1024);
+    const copy = async (n: number): Promise<void> => {
+      const [key, name] = [buildKeyAt(n * 1000), `file ${n}`];
+      await store.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(20_000) }, 'frees-space');
+      await store.accept(key, name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), 20_000), 'frees-space');
+    };
+    for (let n = count + 1; n <= count + 200; n++) {
+      copy(n).catch(() => undefined);
+      await (n % rate === 0 ? pass(1) : flushMicrotasks());
+    }
+    expect([isStored(store, count + 1), store.spaceView().isStalled]).toEqual([true, false]);
+    for (let n = 1; n <= count / 2; n++) {
+      void store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(9000), tombstone(ballot(9000)));
+      if (n % 50 === 0) await pass(1);
+    }
+    await pass(60);
+    expect(store.spaceView().level).toBe('ample');
+  });
+
   test('writes no more checkpoints while it is idle', async () => {
     const { store, pass } = await createFullStore();
     await pass(120);
