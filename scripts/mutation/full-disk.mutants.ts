@@ -38,11 +38,18 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
+    'src/storage/volume/space-guard.ts',
+    ['test/unit/storage/volume/full-volume.slow.test.ts'],
+    [['copies of inline bodies take the whole ballast', 'current + previous + bytes > this.#copyRoomBytes', 'false']],
+  ),
+  ...createMutants(
     'src/model/jobs/lifecycle.ts',
     ['test/unit/model/jobs/lifecycle.test.ts'],
     [
-      ['an unversioned expiration is rejected', "|| bucket.versioning !== 'enabled',", ','],
-      ['the expiration of a noncurrent version is rejected', 'freesSpace: !isExpiration ||', 'freesSpace:'],
+      ['an unversioned expiration is rejected', "&& bucket.versioning === 'enabled';", ';'],
+      ['the expiration of a noncurrent version is rejected', 'isCurrentObject(batch[0]) &&', ''],
+      ['an expiry marker takes the whole reserve', '&& (await this.#deps.localReplica.shouldBorrowReserve())', ''],
+      ['an expiry marker that frees nothing takes the reserve', 'return freesLater &&', 'return'],
     ],
   ),
   ...createMutants(

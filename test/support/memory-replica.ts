@@ -28,6 +28,7 @@ export class MemoryReplica implements LocalReplica {
   readonly files = new Map<StateFile, string>();
   /** The number of records read. */
   loads = 0;
+  canLendReserve = false;
   /** The local records. Replace them with a copy to make the replica stale. */
   entries: MemoryObjects['entries'];
   readonly #registers: MemoryObjects;
@@ -38,6 +39,10 @@ export class MemoryReplica implements LocalReplica {
     this.entries = registers.entries;
     this.#registers = registers;
     this.#nodeId = nodeId;
+  }
+
+  shouldBorrowReserve(): Promise<boolean> {
+    return Promise.resolve(this.canLendReserve);
   }
 
   getOwnership(): Ownership {

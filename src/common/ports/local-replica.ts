@@ -58,6 +58,11 @@ export interface LocalReplica {
    * is not a replica of the position, or cannot reach a quorum of its replicas.
    */
   getRank(position: number): number | null;
+  /**
+   * Whether some volume rejects uploads, but every reachable member can still lend part of its disk reserve, as it
+   * does for repair. Asks the members only while one is full. Never rejects.
+   */
+  shouldBorrowReserve(): Promise<boolean>;
   /** Lists the records whose `hasWork` is set. Served from memory, at a cost independent of all other records. */
   scanWork(after: string | null, limit: number): LocalPage;
   /** Calls `listener` whenever a record gains `hasWork`. Returns a function that unsubscribes. */

@@ -7,6 +7,7 @@ import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';
 import { isOutcomeUnknown, type Registers } from '../../common/domain/registers/register-update.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
+import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import {
@@ -47,6 +48,7 @@ import type { Uploads } from '../uploads/uploads.ts';
 
 export interface LifecycleDeps {
   readonly registers: Registers;
+  readonly localReplica: Pick<LocalReplica, 'shouldBorrowReserve'>;
   readonly buckets: Buckets;
   readonly transactions: Transactions;
   readonly uploads: Pick<Uploads, 'abort'>;
@@ -199,7 +201,8 @@ export class Lifecycle {
     const bucket = cached?.id === target.id ? cached : await buckets.findUncached(target.name);
     if (bucket?.id !== target.id) return null;
     const [{ version, successor }] = batch;
-    const isExpiration = isCurrentObject(batch[0]);
+    const addsMarker = isCurrentObject(batch[0]) && bucket.versioning === 'enabled';
+    const freesSpace = !addsMarker || (await this.#mayMarkerUseReserve(bucket, name));
     const actions = batch.map((candidate) => describeDeletion(bucket, name, candidate));
     if (bucket.quota !== null) await quotas.prepareRelease(bucket);
     const plan = await this.#preparePlan(key, batch, bucket);
@@ -210,7 +213,8 @@ export class Lifecycle {
         ...plan,
         event: { type: getEventType, principal: null },
         target: successor === null || batch.length > 1 ? null : { versionId: version.id, needsVerifiedRow: true },
-        freesSpace: !isExpiration || bucket.versioning !== 'enabled',
+        freesSpace,
+        obeysBacklogLimit: addsMarker,
       }),
     );
     if (commit === null) return null;
@@ -240,6 +244,14 @@ export class Lifecycle {
     });
     if (isAborted !== null) this.#deps.onLifecycleAction?.({ ...action, outcome: 'success' });
     return isAborted !== null;
+  }
+
+  /** A delete marker takes space, but without it, no rule could ever free a volume that is full of current versions. */
+  async #mayMarkerUseReserve({ lifecycle }: Bucket, name: string): Promise<boolean> {
+    const freesLater = lifecycle.some(
+      ({ isEnabled, noncurrent, prefix }) => isEnabled && noncurrent?.kept === 0 && getKey(name).startsWith(prefix),
+    );
+    return freesLater && (await this.#deps.localReplica.shouldBorrowReserve());
   }
 
   /** Returns null if the transaction rejects the action: it is no longer due, or its target is locked or gone. */

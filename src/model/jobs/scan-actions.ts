@@ -100,7 +100,7 @@ export class ScanActions {
       try {
         if (await this.#expireBatch(expiration, batch)) continue;
       } catch (error) {
-        // A full disk rejects a delete marker, but accepts the deletion of the versions behind it.
+        // A full disk may reject a delete marker, but accepts the deletion of the versions behind it.
         const isUnavailable = !isItemFailure(error) && batch[0].successor !== null;
         if (isUnavailable || batch.length === 1) this.recordFailure('lifecycle', bucket.name, error);
         if (isUnavailable) return false;

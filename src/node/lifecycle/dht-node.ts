@@ -286,9 +286,10 @@ export class DhtNode implements NodeService {
 
   /** This node's own registers, for the object model's background jobs. */
   get localReplica(): LocalReplica {
-    const { store, member, address } = this.#components;
+    const { store, member, address, collector } = this.#components;
     return (this.#localReplica ??= new NodeReplica({
       store,
+      collector,
       getView: () => (this.#termination === null ? member.driver.current() : null),
       disk: this.#components.guard.wrap(this.#deps.disk),
       directory: getNodeDirectory(this.#options.dataDirectory, address),

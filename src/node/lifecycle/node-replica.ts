@@ -6,6 +6,7 @@ import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { computeObjectKey } from '../../common/domain/cluster/hasher.ts';
+import { acceptsRepairs } from '../../common/domain/drives/space-level.ts';
 import { isLostRecord, RECORD_LOST } from '../../common/domain/registers/lost-record.ts';
 import {
   getKeyPosition,
@@ -29,6 +30,7 @@ import type { LocalStore } from '../../storage/local-store.ts';
 import type { BulkEntry } from '../../storage/log/bulk-reader.ts';
 import type { NamedEntry } from '../../storage/register-store.ts';
 import { isUnreadable } from '../../storage/unreadable.ts';
+import { indexReports, type ReportCollector } from '../status/report-collector.ts';
 
 export interface NodeReplicaDeps {
   readonly store: Pick<
@@ -37,6 +39,7 @@ export interface NodeReplicaDeps {
   >;
   /** Returns null before the node has joined a cluster, and after it has terminated. */
   readonly getView: () => ClusterView | null;
+  readonly collector?: Pick<ReportCollector, 'refresh' | 'reports'>;
   readonly disk: Disk;
   /** The node's data directory. */
   readonly directory: string;
@@ -72,6 +75,18 @@ export class NodeReplica implements LocalReplica {
     const reachable = old.filter((nodeId) => !view.unreachable.has(nodeId));
     const rank = reachable.indexOf(view.self);
     return rank >= 0 && 2 * reachable.length > old.length ? rank : null;
+  }
+
+  async shouldBorrowReserve(): Promise<boolean> {
+    const { collector, getView } = this.#deps;
+    const view = getView();
+    if (view === null || view.overload.full.size === 0) return false;
+    await collector?.refresh();
+    const reports = indexReports(collector?.reports ?? []);
+    return view.layout.members.every(({ nodeId }) => {
+      const report = reports.get(nodeId);
+      return report === undefined ? view.unreachable.has(nodeId) : acceptsRepairs(report.space) && !report.isIndexFull;
+    });
   }
 
   scanWork(after: string | null, limit: number): LocalPage {

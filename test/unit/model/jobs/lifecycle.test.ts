@@ -495,6 +495,23 @@ describe('a scan', () => {
     expect(await fixture.read()).toBeNull();
   });
 
+  test.each([
+    ['is freed', NONCURRENT, true, []],
+    ['gets no marker once the reserve is used up', NONCURRENT, false, ['data']],
+    ['gets no marker that would never free space', {}, true, ['data']],
+  ])('a disk that is full of current versions %s', async (_case, rule, canLendReserve, remaining) => {
+    const fixture = await setUp({ ...EXPIRE, ...rule });
+    await fixture.put('data');
+    const node = new JobNode(fixture);
+    node.replica.canLendReserve = canLendReserve;
+    fixture.registers.isFull = true;
+    for (let scan = 0; scan < 2; scan++) {
+      await fixture.advance(2 * DAY_MS);
+      await node.jobs.runScan().catch(() => undefined);
+    }
+    expect(await fixture.listVersionBodies()).toEqual(remaining);
+  });
+
   test('runs several times in a shortened day', async () => {
     const fixture = await setUp(EXPIRE, 'off');
     await fixture.put('data');

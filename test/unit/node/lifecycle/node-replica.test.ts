@@ -7,6 +7,21 @@ import { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import { buildLayout } from '../../../support/builders.ts';
 import { createTestClock, createTestRandom } from '../../storage/test-disk.ts';
 
+test.each([
+  ['is full too', { space: 'full' }, '', true],
+  ['is down', null, 'b', true],
+  ['is read-only', { space: 'read-only' }, '', false],
+  ['has a full index', { space: 'ample', isIndexFull: true }, '', false],
+  ['does not reply', null, '', false],
+])('whether a full node borrows the reserve if its peer %s', async (_case, report, down, expected) => {
+  const layout = { members: [{ nodeId: 'a' }, { nodeId: 'b' }] };
+  const getView = () => ({ layout, unreachable: new Set(down), overload: { full: new Set('a') } });
+  const reports = [{ nodeId: 'a', space: 'full' }, ...(report ? [{ nodeId: 'b', ...report }] : [])];
+  const collector = { refresh: () => Promise.resolve(), reports };
+  const replica = new NodeReplica({ getView, collector } as unknown as NodeReplicaDeps);
+  expect(await replica.shouldBorrowReserve()).toBe(expected);
+});
+
 describe('ownership', () => {
   const toRange = (end: number, replicas: string) => {
     const old = Array.from(replicas) as NodeId[];
