@@ -12,6 +12,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a write during the start is overwritten', 'delayMs > 0 &&', 'false &&'],
     ['a write that races with the commit is overwritten', 'revision === head.revision', 'true'],
     ['a rewind replaces the null version', 'needsVersioning: true', 'needsVersioning: false'],
+    ['a key with an expired history counts as newer', 'target === null && prev !== null', 'false'],
     ['a newer key gets a delete marker without the flag', 'target === null && !request.deletesNewer', 'false'],
     ['an older version stands in for a deleted one', 'getCommitMs(prev) <= request.toMs', 'false'],
     ['an older version stands in for a lost one', 'isLostVersion(version) ?', 'false ?'],

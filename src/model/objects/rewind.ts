@@ -57,7 +57,7 @@ export interface RewindRequest {
   readonly toMs: number;
   /** Null for a dry run. */
   readonly start: RewindStart | null;
-  /** Adds a delete marker to each key whose oldest version is newer than `toMs`. */
+  /** Adds a delete marker to each key whose first version is newer than `toMs`. */
   readonly deletesNewer: boolean;
   readonly cursor: RewindCursor | null;
   /** Authorizes the write of `source`, or of a delete marker if it is null. Returns null if access is denied. */
@@ -175,7 +175,8 @@ export class Rewinds {
     if (isTargetLatest) return { outcome: 'unchanged' };
     if (prev !== null && prev > (target?.seq ?? '') && getCommitMs(prev) <= request.toMs) return { outcome: 'missing' };
     // Only a complete history shows that the key was created later.
-    if (target === null && !request.deletesNewer) return { outcome: prev === null ? 'newer' : 'missing' };
+    if (target === null && prev !== null) return { outcome: 'missing' };
+    if (target === null && !request.deletesNewer) return { outcome: 'newer' };
     rejectLostVersion(target);
     try {
       return await this.#restoreTarget(bucket, history, request);

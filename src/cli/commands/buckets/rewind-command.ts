@@ -111,6 +111,8 @@ async function rewind(context: CommandContext, path: string, flags: RewindFlags)
     `${dryRun ? 'dry run, nothing was changed. ' : ''}${summarize(counts)}`,
     ...REWIND_OUTCOMES.flatMap((outcome) => (counts[outcome] > 0 ? (EXPLANATIONS[outcome] ?? []) : [])),
   ]);
+  if (Object.values(counts).every((count) => count === 0))
+    printNotice(terminal, 'no version matches; check the prefix. Keys that have expired completely cannot be rewound');
   const retryableCount = counts.denied + counts.failed;
   const failedCount = retryableCount + counts.missing + counts.conflict;
   const hint = dryRun || retryableCount === 0 ? '' : `; to retry, ${resumeHint}`;

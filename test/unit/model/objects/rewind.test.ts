@@ -94,7 +94,7 @@ test('a key that has lost its version from that time is reported, and is not set
   expect(await rewind(fixture, toMs)).toEqual({ ...missing, tidied: 'restored', unknown: 'missing' });
   expect(await fixture.read(null, 'only')).toBe('bad');
   const results = await rewind(fixture, toMs, { deletesNewer: true });
-  expect(results).toEqual({ ...missing, tidied: 'unchanged', unknown: 'deleted' });
+  expect(results).toEqual({ ...missing, tidied: 'unchanged', unknown: 'missing' });
 });
 
 test('lost records fail only their own keys', async () => {
