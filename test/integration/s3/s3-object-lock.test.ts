@@ -236,3 +236,10 @@ test("a peer's fast clock rejects no retention date while the clocks are split",
     timestamp.mockRestore();
   }
 });
+
+test('DeleteObjects deletes the versions of a key oldest first, so that none becomes current again', async () => {
+  const ids = [await put(), await put(), await put()];
+  const objects = ids.map((id) => `<Object><Key>a</Key><VersionId>${id}</VersionId></Object>`);
+  const { text } = await send('POST', '?delete', { body: `<Delete>${objects.toReversed().join('')}</Delete>` });
+  expect(text.match(/(?<=<Deleted><Key>a<\/Key><VersionId>)\w+/g)).toEqual(ids);
+});

@@ -3,6 +3,7 @@ import pMap from 'p-map';
 import { MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
 import { compareNames } from '../../../common/domain/registers/name-order.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
+import { parseVersionId } from '../../../model/records/seq.ts';
 import { S3Error } from '../../http/errors/s3-error.ts';
 import { estimateBatchDeleteBytes, estimatePolicyBytes } from '../../http/admission/request-memory.ts';
 import { parseDeletePrecondition } from '../conditions.ts';
@@ -60,13 +61,24 @@ export async function deleteObjects(request: S3Request, initialBucket: Bucket): 
   const byKey = Map.groupBy(await Promise.all(objects.map(normalize)), ({ key }) => key);
   const groups = [...byKey].sort(([a], [b]) => compareNames(a, b)).map(([, versions]) => versions);
   const deleteVersions = async (versions: readonly Entry[]): Promise<void> => {
-    for (const entry of versions) {
+    for (const entry of sortOldestFirst(versions)) {
       await request.context.pace();
       results.push(await deleteEntry(request, bucket, entry));
     }
   };
   await pMap(groups, deleteVersions, { concurrency: DELETE_CONCURRENCY });
   request.respondXml(['DeleteResult', results.filter((node) => !isQuiet || node?.[0] === 'Error')]);
+}
+
+/**
+ * Clients send a key's versions as listed, newest first. Each delete would then make the next version current, which
+ * copies its body. Null and imported IDs have no age, so they are only reversed.
+ */
+function sortOldestFirst(entries: readonly Entry[]): readonly Entry[] {
+  // The order matters if an entry adds a delete marker.
+  if (entries.some(({ object }) => object.childText('VersionId') === null)) return entries;
+  const getSeq = ({ object }: Entry): string => parseVersionId(object.childText('VersionId') ?? '') ?? '';
+  return entries.toReversed().sort((a, b) => compareNames(getSeq(a), getSeq(b)));
 }
 
 async function deleteEntry(
