@@ -40,7 +40,13 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/storage/volume/space-guard.ts',
     ['test/unit/storage/volume/full-volume.slow.test.ts'],
-    [['copies of inline bodies take the whole ballast', 'current + previous + bytes > this.#copyRoomBytes', 'false']],
+    [
+      [
+        'copies of inline bodies take the whole ballast',
+        'current + previous + bytes > this.#copyRoomBytes + lentBytes',
+        'false',
+      ],
+    ],
   ),
   ...createMutants(
     'src/model/jobs/lifecycle.ts',

@@ -163,6 +163,10 @@ export class SpaceGuard {
   #copyRoomBytes = Infinity;
   /** Admitted in this sample interval and in the one before, whose writes the sample may have missed. */
   #copiedBytes = { current: 0, previous: 0 };
+  /** Admitted before this sample interval, since the volume came under pressure. */
+  #totalCopiedBytes = 0;
+  /** The part of the ballast that `#copyRoomBytes` excludes. */
+  #keptBytes = 0;
   /** Sample intervals since the last write. */
   #idleIntervals = 0;
   /** The timer of the next sample, if it has the long interval. */
@@ -270,11 +274,13 @@ export class SpaceGuard {
    * Admits an inline body that a deletion copies, such as that of the version that becomes current. These copies can
    * outgrow the reserve, and once the ballast is gone too, neither a delete nor compaction can free anything.
    *
-   * @returns DHT_ERR_DISK_FULL if the copy would leave less than half of the needed ballast, or else null.
+   * @returns DHT_ERR_DISK_FULL if the copy would leave less than half of the needed ballast, and less than the
+   *   copies have taken. The latter keeps deletes working after another program has taken the rest.
    */
   admitCopy(bytes: number): DhtError | null {
     const { current, previous } = this.#copiedBytes;
-    if (current + previous + bytes > this.#copyRoomBytes)
+    const lentBytes = Math.max(0, this.#keptBytes - this.#totalCopiedBytes - current - bytes);
+    if (current + previous + bytes > this.#copyRoomBytes + lentBytes)
       return new DhtError('DHT_ERR_DISK_FULL', 'the volume is full; retry, or delete noncurrent versions first');
     this.#copiedBytes.current += bytes;
     return null;
@@ -452,6 +458,8 @@ export class SpaceGuard {
   #updateCopyRoom(keptBytes: number): void {
     const spareBytes = (this.freeBytes - this.#estimateHeadroomBytes()) / (this.#options.directoryCount ?? 1);
     this.#copyRoomBytes = spareBytes + this.#ballastBytes - keptBytes;
+    this.#keptBytes = keptBytes;
+    this.#totalCopiedBytes = this.isUnderPressure ? this.#totalCopiedBytes + this.#copiedBytes.current : 0;
     this.#copiedBytes = { current: 0, previous: this.#copiedBytes.current };
   }
 
