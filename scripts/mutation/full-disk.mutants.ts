@@ -13,6 +13,11 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
+    'src/model/objects/objects.ts',
+    ['test/integration/s3/s3-failures.test.ts'],
+    [['tags take the whole ballast', '&& (await this.#mayUseReserve(event))', '']],
+  ),
+  ...createMutants(
     'src/model/transaction/transaction.ts',
     [
       'test/unit/model/transaction/costs.test.ts',

@@ -700,6 +700,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#spaceGuard.view();
   }
 
+  get isReserveExhausted(): boolean {
+    return this.#spaceGuard.isReserveExhausted;
+  }
+
   scanTombstones(
     range: TokenRange,
     after: ObjectKey | null,

@@ -107,6 +107,8 @@ export class MemoryObjects implements Registers {
   checksFirstSentTime = false;
   /** Rejects every write that does not free space. */
   isFull = false;
+  /** What the replicas of these registers report. */
+  isReserveExhausted = false;
   /**
    * Hook that is awaited before each operation, with the method name (`put` also for `putStream`) and the register name
    * or prefix. Tests use it to inject delays and failures.

@@ -41,6 +41,10 @@ export class MemoryReplica implements LocalReplica {
     this.#nodeId = nodeId;
   }
 
+  isReserveExhausted(): Promise<boolean> {
+    return Promise.resolve(this.#registers.isReserveExhausted);
+  }
+
   shouldBorrowReserve(): Promise<boolean> {
     return Promise.resolve(this.canLendReserve);
   }

@@ -515,6 +515,7 @@ function createLazyReplica(node: () => DhtNode | null, startedNode: () => DhtNod
     getOwnership: () => node()?.localReplica.getOwnership() ?? null,
     getRank: (position) => node()?.localReplica.getRank(position) ?? null,
     shouldBorrowReserve: async () => (await node()?.localReplica.shouldBorrowReserve()) ?? false,
+    isReserveExhausted: async () => (await node()?.localReplica.isReserveExhausted()) ?? false,
     scanWork: (after, limit) => node()?.localReplica.scanWork(after, limit) ?? emptyPage,
     subscribeToWork: (listener) => startedNode()?.localReplica.subscribeToWork(listener) ?? (() => undefined),
     scanNames: (prefix, after, limit) => node()?.localReplica.scanNames(prefix, after, limit) ?? emptyPage,

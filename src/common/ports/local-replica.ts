@@ -63,6 +63,8 @@ export interface LocalReplica {
    * does for repair. Asks the members only while one is full. Never rejects.
    */
   shouldBorrowReserve(): Promise<boolean>;
+  /** Whether some member reports that only the space for deletes and compaction is left. Never rejects. */
+  isReserveExhausted(): Promise<boolean>;
   /** Lists the records whose `hasWork` is set. Served from memory, at a cost independent of all other records. */
   scanWork(after: string | null, limit: number): LocalPage;
   /** Calls `listener` whenever a record gains `hasWork`. Returns a function that unsubscribes. */

@@ -5,6 +5,7 @@ import { DhtError, type ErrorCode } from '../../common/domain/errors/error-catal
 import { MAX_INLINE_BODY_BYTES, MIN_CODED_BODY_BYTES } from '../../common/domain/limits.ts';
 import { ModelError } from '../../common/domain/errors/model-error.ts';
 import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/registers/object-operation.ts';
+import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
 import { getCanonicalId } from '../../iam/access/principal.ts';
 import type { Bucket } from '../buckets/bucket.ts';
@@ -69,6 +70,7 @@ export interface ObjectsDeps extends BodyPipelineDeps {
   readonly keyNames: KeyNames;
   readonly quotas: Quotas;
   readonly ciphers: Ciphers;
+  readonly localReplica: Pick<LocalReplica, 'isReserveExhausted'>;
   readonly uploadData: Pick<UploadData, 'checkParts'>;
 }
 
@@ -120,7 +122,7 @@ export interface ProtectionUpdate {
   readonly event: EventType;
   /** May throw, and may be called several times. */
   readonly change: (version: ObjectVersion) => Partial<ObjectProtection>;
-  /** The change can revoke access or permit a deletion, so a full disk must accept it. */
+  /** The change can revoke access or permit a deletion, so it may use the reserve of a full disk. */
   readonly freesSpace?: boolean;
 }
 
@@ -255,11 +257,12 @@ export class Objects {
   async updateProtection(
     authz: Authorization,
     versionId: string | null,
-    { event, change, freesSpace = false }: ProtectionUpdate,
+    { event, change, freesSpace: wantsReserve = false }: ProtectionUpdate,
   ): Promise<string | null> {
     const guard = createGuard(authz, null, 'version');
     const { buckets, quotas } = this.#deps;
     const bucket = await findAuthorizedBucket(buckets, authz);
+    const freesSpace = wantsReserve && (await this.#mayUseReserve(event));
     const queuesEvent = (bucket.notifications ?? []).some((rule) => matchesFilter(rule, authz.key ?? '', event));
     // The plan can run several times, and only its last run commits.
     const growth = { latest: 0, reserved: 0 };
@@ -279,6 +282,12 @@ export class Objects {
     });
     if (commit !== null) quotas.release(bucket, { ...NO_STORAGE, metadataBytes: growth.reserved - growth.latest });
     return commit?.change?.subject?.id ?? null;
+  }
+
+  /** New tags or ACLs for many objects can outgrow the reserve and the ballast, which blocks the log permanently. */
+  async #mayUseReserve(event: EventType): Promise<boolean> {
+    const canGrow = event === 'ObjectTagging:Put' || event === 'ObjectAcl:Put';
+    return !canGrow || !(await this.#deps.localReplica.isReserveExhausted());
   }
 
   async #write(

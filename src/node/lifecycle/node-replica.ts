@@ -89,6 +89,13 @@ export class NodeReplica implements LocalReplica {
     });
   }
 
+  async isReserveExhausted(): Promise<boolean> {
+    const { collector, getView } = this.#deps;
+    if (collector === undefined || (getView()?.overload.full.size ?? 0) === 0) return false;
+    await collector.refresh();
+    return collector.reports.some((report) => report.isReserveExhausted === true);
+  }
+
   scanWork(after: string | null, limit: number): LocalPage {
     return this.#scan(() => {
       const { entries, isLast } = this.#deps.store.scanWork(after, limit);

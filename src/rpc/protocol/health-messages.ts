@@ -172,8 +172,10 @@ export type MemberReport = field.ValueOf<typeof reportHead> &
     readonly details?: ReportDetails;
     /** Uploads are rejected below this many free bytes. Sent with the details, and not by release 0.5.0. */
     readonly reserveBytes?: number;
+    /** Present if only the space that deletes and compaction need is left. Follows `reserveBytes`. */
+    readonly isReserveExhausted?: true;
     /**
-     * Present until the node has checked all its body files (R17). Follows `reserveBytes`. A receiver that does not get
+     * Present until the node has checked all its body files (R17). Is sent last. A receiver that does not get
      * it, such as release 0.5.0, sees `isCatchingUp` in place of `mayLackFiles`.
      */
     readonly inventory?: field.ValueOf<typeof inventoryStatus>;
@@ -209,11 +211,12 @@ function readTail(reader: BinaryReader, head: field.ValueOf<typeof reportHead>):
 }
 
 /** Is sent with a length prefix, so that fields can be appended. Empty if there are no details. */
-function encodeDetails({ details, reserveBytes, inventory, isCatchingUp }: MemberReport): Buffer {
+function encodeDetails({ details, reserveBytes, isReserveExhausted, inventory, isCatchingUp }: MemberReport): Buffer {
   const writer = new BinaryWriter(MIN_REPORT_BYTES);
   if (details !== undefined) reportDetails.write(writer, details);
   if (details === undefined || reserveBytes === undefined) return writer.finish();
   field.u64.write(writer, reserveBytes);
+  writer.bool(isReserveExhausted === true);
   if (inventory !== undefined) {
     inventoryStatus.write(writer, inventory);
     writer.bool(isCatchingUp);
@@ -229,6 +232,7 @@ function readDetails(reader: BinaryReader, value: MemberReport): MemberReport {
     ...value,
     details: reportDetails.read(rest),
     ...(rest.remaining > 0 && { reserveBytes: field.u64.read(rest) }),
+    ...(rest.remaining > 0 && rest.bool() && { isReserveExhausted: true }),
     ...(rest.remaining > 0 && { inventory: inventoryStatus.read(rest), isCatchingUp: rest.bool() }),
   };
 }

@@ -226,6 +226,11 @@ export class SpaceGuard {
     return this.#ballastBytes;
   }
 
+  /** Whether only the space that deletes and compaction need is left, as of the last sample. */
+  get isReserveExhausted(): boolean {
+    return this.#copyRoomBytes <= 0;
+  }
+
   /** Returns the bytes that are free now, or as of the last sample if the volume does not tell. */
   async measureFreeBytes(): Promise<number> {
     const space = await this.#deps.disk.getSpace(this.#options.directory).catch(() => this.#space);

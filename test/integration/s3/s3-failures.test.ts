@@ -57,6 +57,18 @@ describe('a full disk', () => {
     for (const query of [subresource, `${subresource}&versionId=${String(older)}`])
       expect((await gateway.send(method, `/files/a?${query}`, { body, headers })).status).toBe(status);
   });
+
+  test.each([
+    [507, 'acl', '', { 'x-amz-acl': 'private' }],
+    [507, 'tagging', TAGGING, {}],
+    [200, 'legal-hold', legalHold('OFF'), {}],
+    [200, 'retention', '<Retention/>', BYPASS],
+  ])('returns %i for PUT ?%s once only the space for deletes is left', async (status, query, body, headers) => {
+    await gateway.send('PUT', '/files/a', { body: 'x' });
+    gateway.registers.isFull = true;
+    gateway.registers.isReserveExhausted = true;
+    expect((await gateway.send('PUT', `/files/a?${query}`, { body, headers })).status).toBe(status);
+  });
 });
 
 describe('an encrypted body that was modified on disk', () => {

@@ -140,7 +140,6 @@ export class LocalReporter {
 
   buildReport(): MemberReport {
     const { store, member, repair, configuration, systemRecords } = this.#components;
-    const { totalBytes, freeBytes, reserveBytes, level, isStalled } = store.spaceView();
     const view = member.driver.current();
     const { corruptCount, lostCount } = repair.getUnrepaired();
     const fsck = this.#isServing ? this.#getFsckResults() : null;
@@ -149,11 +148,8 @@ export class LocalReporter {
     return {
       nodeId: store.nodeId,
       isServing: this.#isServing,
-      totalBytes,
-      freeBytes,
-      reserveBytes,
+      ...this.#describeSpace(),
       storedBytes: store.totals().bodyBytes,
-      space: isStalled ? 'read-only' : level,
       isIndexFull: store.indexMemory().isFull,
       corruptCount,
       ...this.#describeRepair(),
@@ -174,6 +170,19 @@ export class LocalReporter {
       stuckDeliveries: this.#components.countStuckDeliveries?.() ?? 0,
       bodies: this.#describeBodies(view),
       ...(view === null ? { gaps: [] } : { ...this.#describeGaps(view), details: this.#describeDetails(view) }),
+    };
+  }
+
+  #describeSpace(): Pick<MemberReport, 'totalBytes' | 'freeBytes' | 'reserveBytes' | 'space' | 'isReserveExhausted'> {
+    const { store } = this.#components;
+    const { totalBytes, freeBytes, reserveBytes, level, isStalled } = store.spaceView();
+    const space = isStalled ? 'read-only' : level;
+    return {
+      totalBytes,
+      freeBytes,
+      reserveBytes,
+      space,
+      ...(store.isReserveExhausted && { isReserveExhausted: true }),
     };
   }
 

@@ -22,6 +22,13 @@ test.each([
   expect(await replica.shouldBorrowReserve()).toBe(expected);
 });
 
+test.each([true, false])('whether the reserve is exhausted if a peer reports %s', async (isReserveExhausted) => {
+  const getView = () => ({ overload: { full: new Set('b') } });
+  const collector = { refresh: () => Promise.resolve(), reports: [{}, { isReserveExhausted }] };
+  const replica = new NodeReplica({ getView, collector } as unknown as NodeReplicaDeps);
+  expect(await replica.isReserveExhausted()).toBe(isReserveExhausted);
+});
+
 describe('ownership', () => {
   const toRange = (end: number, replicas: string) => {
     const old = Array.from(replicas) as NodeId[];
