@@ -57,7 +57,8 @@ export const MUTANTS: readonly Mutant[] = [
     'src/model/jobs/lifecycle.ts',
     ['test/unit/model/jobs/lifecycle.test.ts'],
     [
-      ['an unversioned expiration is rejected', "&& bucket.versioning === 'enabled';", ';'],
+      ['an unversioned expiration is rejected', '&& becomesNoncurrent(bucket, version);', ';'],
+      ['the expiry markers of a suspended bucket take the ballast', 'id !== NULL_VERSION_ID', 'false'],
       ['the expiration of a noncurrent version is rejected', 'isCurrentObject(batch[0]) &&', ''],
       ['an expiry marker takes the whole reserve', '&& (await this.#deps.localReplica.shouldBorrowReserve())', ''],
       ['an expiry marker that frees nothing takes the reserve', 'return freesLater &&', 'return'],

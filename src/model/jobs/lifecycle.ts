@@ -27,7 +27,7 @@ import { isLocked, type Version } from '../records/object-version.ts';
 import type { EventType, Head } from '../records/records.ts';
 import { formatRowName, toVersionRow } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
-import { formatVersionId, type Seq } from '../records/seq.ts';
+import { formatVersionId, NULL_VERSION_ID, type Seq } from '../records/seq.ts';
 import { getAddedVersion, releaseDestroyed } from '../transaction/commit-results.ts';
 import { listEventSubscriptions } from '../transaction/next-head.ts';
 import {
@@ -201,7 +201,7 @@ export class Lifecycle {
     const bucket = cached?.id === target.id ? cached : await buckets.findUncached(target.name);
     if (bucket?.id !== target.id) return null;
     const [{ version, successor }] = batch;
-    const addsMarker = isCurrentObject(batch[0]) && bucket.versioning === 'enabled';
+    const addsMarker = isCurrentObject(batch[0]) && becomesNoncurrent(bucket, version);
     const freesSpace = !addsMarker || (await this.#mayMarkerUseReserve(bucket, name));
     const actions = batch.map((candidate) => describeDeletion(bucket, name, candidate));
     if (bucket.quota !== null) await quotas.prepareRelease(bucket);
@@ -378,6 +378,11 @@ function requireNominated(candidate: Candidate, version: Version | null): Versio
 
 function isCurrentObject({ version, successor }: Candidate): boolean {
   return successor === null && version.kind === 'object';
+}
+
+/** Whether an expiration keeps the current version. With versioning suspended, it replaces only the null version. */
+function becomesNoncurrent({ versioning }: Bucket, { id }: Candidate['version']): boolean {
+  return versioning === 'enabled' || (versioning === 'suspended' && id !== NULL_VERSION_ID);
 }
 
 /** A replication hold must be checked after the key is read. */

@@ -512,6 +512,19 @@ describe('a scan', () => {
     expect(await fixture.listVersionBodies()).toEqual(remaining);
   });
 
+  test.each([
+    ['enabled', 'data'],
+    ['suspended', null],
+  ] as const)('a full, suspended bucket expires only null versions (written while %s)', async (versioning, body) => {
+    const fixture = await setUp(EXPIRE, versioning);
+    await fixture.put('data');
+    await fixture.configure({ versioning: 'suspended' });
+    await fixture.advance(2 * DAY_MS);
+    fixture.registers.isFull = true;
+    await fixture.node.jobs.runScan().catch(() => undefined);
+    expect(await fixture.read()).toBe(body);
+  });
+
   test('runs several times in a shortened day', async () => {
     const fixture = await setUp(EXPIRE, 'off');
     await fixture.put('data');
