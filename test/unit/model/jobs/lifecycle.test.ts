@@ -74,8 +74,10 @@ describe('after a recovery', () => {
     const fixture = await setUp(EXPIRE, 'off');
     await fixture.configure({ replication });
     await fixture.put('data');
-    jest.spyOn(fixture.node.buckets, 'getRecoveryEpoch').mockReturnValue(2).mockReturnValueOnce(0);
+    const getEpoch = jest.spyOn(fixture.node.buckets, 'getRecoveryEpoch');
+    fixture.runBefore(isObjectRead, () => Promise.resolve(getEpoch.mockReturnValue(2)));
     expect(await scanAfter(fixture, 5)).toEqual(['data']);
+    expect(getEpoch).toHaveReturnedWith(2);
   });
 });
 

@@ -12,7 +12,7 @@ import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { MemoryReplica, RING_SIZE } from '../../../support/memory-replica.ts';
 import { authorizeOwner, createTestObjectStore } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildLifecycleRule, buildPut, StoreFixture } from '../../../support/store-fixture.ts';
-import { countRows, JobNode, MINUTE_MS } from './job-node.ts';
+import { countRows, failUpdates, JobNode, MINUTE_MS } from './job-node.ts';
 
 /** Returns the quarters of the ring from `start` up to `end`. */
 const quarters = (start: number, end: number): Span[] => [[(start * RING_SIZE) / 4, (end * RING_SIZE) / 4]];
@@ -283,7 +283,7 @@ describe('a bucket', () => {
     await fixture.put('1');
     await scan(fixture, node);
     await fixture.configure({ lifecycle: [buildLifecycleRule({ expiration: { atMs: 0 } })] });
-    const recover = fixture.failReads((name) => name === `${BUCKET}/a`);
+    const recover = failUpdates(fixture, (name) => name === `${BUCKET}/a`);
     expect(await scan(fixture, node)).toEqual([1, 1]);
     recover();
     expect(await scan(fixture, node)).toEqual([1, 0]);
