@@ -29,7 +29,7 @@ export function parseOutOfSpace(reply: PeerReply | null): WriteRejection | null 
 export function buildOutOfSpaceRejection(nodeName: string, { code, detail }: WriteRejection): WriteRejection {
   return {
     code,
-    detail: `too many replicas are out of space; reads and most permanent deletes are unaffected. ${nodeName}: ${detail}`,
+    detail: `too many replicas are out of space; reads and most permanent deletes still work. ${nodeName}: ${detail}`,
   };
 }
 
