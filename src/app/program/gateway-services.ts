@@ -195,6 +195,7 @@ function createServiceContext(settings: NodeSettings, deps: GatewayServicesDeps)
     documents,
     standby: {
       isActive: () => startedNode()?.standby.isActive() ?? false,
+      getIdleMs: () => startedNode()?.standby.getIdleMs() ?? 0,
       waitUntilAwake: async () => await startedNode()?.standby.waitUntilAwake(),
     },
     localReplica,

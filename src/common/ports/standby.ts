@@ -6,6 +6,8 @@
  */
 export interface Standby {
   isActive(): boolean;
+  /** During standby, how long there has been neither an S3 request nor a call for maintenance. Otherwise 0. */
+  getIdleMs(): number;
   /** Resolves once the standby ends or the node stops, and at once outside of standby. */
   waitUntilAwake(): Promise<void>;
 }

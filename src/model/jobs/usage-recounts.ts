@@ -6,6 +6,7 @@ import type { Registers } from '../../common/domain/registers/register-update.ts
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
+import type { Standby } from '../../common/ports/standby.ts';
 import type { Bucket, Usage } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
@@ -39,6 +40,7 @@ export interface UsageRecountsDeps {
   readonly buckets: Pick<Buckets, 'find'>;
   readonly uploads: Pick<Uploads, 'measure'>;
   readonly quotas: Pick<Quotas, 'invalidateUsage'>;
+  readonly standby?: Standby | undefined;
   readonly clock: Clock;
   readonly scope: TaskScope;
   readonly metrics: JobMetrics;
@@ -56,7 +58,7 @@ const MAX_IMMEDIATE_RECORDS = 10_000;
 const UPLOAD_COST = 100;
 const MIN_RECOUNT_AGE_MS = 30_000;
 const MAX_WAITING_BUCKETS = 100;
-const MAX_LARGE_COUNTS = 1000;
+const MAX_OWN_COUNTS = 1000;
 /** The pause after counting a large bucket, as a multiple of the count's duration. */
 const PAUSE_FACTOR = 9;
 const THROTTLE_RECORDS = 1000;
@@ -69,7 +71,7 @@ export class UsageRecounts {
   #queueTail = Promise.resolve(true);
   /** The large buckets that `getCurrent` has queued. They have their own queue, because writes wait for the other. */
   readonly #waiting = new Map<string, Bucket>();
-  readonly #largeCounts = new LRUCache<string, Usage>({ maxSize: MAX_LARGE_COUNTS, sizeCalculation: () => 1 });
+  readonly #ownCounts = new LRUCache<string, Usage>({ maxSize: MAX_OWN_COUNTS, sizeCalculation: () => 1 });
   #isCountingLarge = false;
 
   constructor(deps: UsageRecountsDeps) {
@@ -103,19 +105,33 @@ export class UsageRecounts {
    * @throws DhtError without a quorum, or if the client has disconnected.
    */
   async getCurrent(bucket: Bucket, isClientWaiting?: IsClientWaiting): Promise<CurrentUsage> {
-    const { registers, clock, scope } = this.#deps;
+    const { clock, scope } = this.#deps;
     const key = `${bucket.name}/${bucket.id}`;
-    const published = (await readUsage(registers, bucket))?.usage ?? null;
-    const own = this.#largeCounts.get(key) ?? null;
-    const latest = own !== null && own.countedMs >= (published?.countedMs ?? 0) ? own : published;
+    const latest = await this.#findLatest(bucket, key);
+    // Otherwise a console that was left open would keep the drives spinning.
+    if (latest !== null && this.#isIdleSince(latest.countedMs)) return { usage: latest, isCounting: false };
     if ((latest?.objects ?? 0) <= MAX_IMMEDIATE_RECORDS && !this.#waiting.has(key)) {
       const usage = await this.#measure(bucket, MAX_IMMEDIATE_RECORDS, isClientWaiting);
-      if (usage !== null) return { usage, isCounting: false };
+      if (usage !== null) {
+        this.#ownCounts.set(key, usage);
+        return { usage, isCounting: false };
+      }
     }
     const isDue = latest === null || clock.wallNow() - latest.countedMs >= MIN_RECOUNT_AGE_MS;
     if (isDue && this.#waiting.size < MAX_WAITING_BUCKETS) this.#waiting.set(key, bucket);
     if (this.#waiting.size > 0 && !this.#isCountingLarge) scope.run('usage-count', () => this.#countWaiting());
     return { usage: latest, isCounting: isDue };
+  }
+
+  async #findLatest(bucket: Bucket, key: string): Promise<Usage | null> {
+    const published = (await readUsage(this.#deps.registers, bucket))?.usage ?? null;
+    const own = this.#ownCounts.get(key) ?? null;
+    return own !== null && own.countedMs >= (published?.countedMs ?? 0) ? own : published;
+  }
+
+  #isIdleSince(wallMs: number): boolean {
+    const { clock, standby } = this.#deps;
+    return Math.abs(clock.wallNow() - wallMs) < (standby?.getIdleMs() ?? 0);
   }
 
   async #countWaiting(): Promise<void> {
@@ -129,7 +145,7 @@ export class UsageRecounts {
         metrics.recordFailure('usage', bucket.name, error);
         return null;
       });
-      if (usage !== null) this.#largeCounts.set(key, usage);
+      if (usage !== null) this.#ownCounts.set(key, usage);
       this.#waiting.delete(key);
       await scope.wait(PAUSE_FACTOR * elapsedMs(startedAt, clock.monotonicNow()));
     }

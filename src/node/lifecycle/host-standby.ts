@@ -55,6 +55,11 @@ export class HostStandby implements MaintenanceWindow {
     return this.#standby !== null;
   }
 
+  getIdleMs(): number {
+    // A request shortly after a renewal is not recorded.
+    return this.isActive() ? elapsedMs(this.#renewedAt, this.#deps.clock.monotonicNow()) - RENEWAL_MS : 0;
+  }
+
   async waitUntilAwake(): Promise<void> {
     await this.#standby?.promise;
   }

@@ -430,10 +430,32 @@ test.each([
   const localReplica = new MemoryReplica(registers, 'worker');
   const scanNames = jest.spyOn(localReplica, 'scanNames');
   const hasBegun = (): boolean => scanNames.mock.calls.length > 0;
-  const standby = { isActive: () => entersStandby && hasBegun(), waitUntilAwake: () => Promise.resolve() };
+  const standby = {
+    isActive: () => entersStandby && hasBegun(),
+    getIdleMs: () => 0,
+    waitUntilAwake: () => Promise.resolve(),
+  };
   const options = { scanIntervalMs: 2_000 };
   createTestObjectStore(registers, 'worker', clock, { localReplica, standby, options }).start();
   while (!hasBegun()) await fixture.advance(50);
   await fixture.advance(100);
   expect((await getUsage(fixture))?.objects).toBe(objects);
+});
+
+test('during standby, a bucket is counted again only if a request may have followed its latest count', async () => {
+  const fixture = await StoreFixture.create();
+  let idleMs = 7 * MINUTE_MS;
+  const standby = { isActive: () => idleMs > 0, getIdleMs: () => idleMs, waitUntilAwake: () => Promise.resolve() };
+  const { jobs, buckets } = createTestObjectStore(fixture.registers, 'worker', fixture.clock, { standby });
+  const getCurrent = async (): Promise<Usage | null> => (await jobs.getCurrentUsage(await buckets.get(BUCKET))).usage;
+  await jobs.recountUsage(BUCKET);
+  await fill(fixture, 1);
+  await fixture.advance(8 * MINUTE_MS);
+  const first = await getCurrent();
+  expect(first?.objects).toBe(1);
+  await fixture.advance(MINUTE_MS);
+  expect(await getCurrent()).toEqual(first);
+  idleMs = 0;
+  await fill(fixture, 2);
+  expect((await getCurrent())?.objects).toBe(2);
 });

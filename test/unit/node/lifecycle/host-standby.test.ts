@@ -42,6 +42,15 @@ test('only an authorized request ends the standby, both when it begins and when 
     expect(states).toEqual([true, false, false]);
   }));
 
+test('the idle time never includes a request', () =>
+  simulate(async (standby, clock) => {
+    await clock.sleep(29_000);
+    standby.recordRequest();
+    expect(standby.getIdleMs()).toBe(0);
+    await clock.sleep(HOUR_MS);
+    expect(standby.getIdleMs()).toBe(HOUR_MS - 1_000);
+  }));
+
 test.each([
   ['a few keys', 5, 10, false],
   ['a drive that takes 33 hours to read', 2_000, 60_000, false],
