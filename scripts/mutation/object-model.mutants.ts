@@ -1,11 +1,12 @@
 /**
  * One mutant for each safety rule of the object model, and for each race that an earlier release had. The S3 simulation
- * must kill them all, which proves that it can detect such bugs.
+ * must kill those of TESTS, which proves that it can detect such bugs.
  * Each entry is [injected bug, original code, replacement].
  */
 import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/simulation/must-fail/s3-rules.test.ts'];
+const BODY_IN_ROW_TESTS = ['test/unit/model/transaction/body-in-row.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/transaction/transaction.ts', TESTS, [
@@ -153,5 +154,20 @@ export const MUTANTS: readonly Mutant[] = [
       'await this.update(target, change); await this.#waitForCacheExpiry();',
       'await this.update(target, change);',
     ],
+  ]),
+  ...createMutants('src/model/transaction/key-registers.ts', BODY_IN_ROW_TESTS, [
+    [
+      'a body moves to its row although the head has changed',
+      'isUnchanged(getLiveRecord(state), snapshot) ? moved : KEEP',
+      'moved',
+    ],
+    [
+      'a body moves to its row without an archive',
+      '(await this.archiveCurrent(snapshot, head.current, found)) !== null',
+      'false',
+    ],
+  ]),
+  ...createMutants('src/model/transaction/body-in-row-gate.ts', BODY_IN_ROW_TESTS, [
+    ['a body moves to its row in a mixed cluster', 'await this.#gate.enable(BODY_IN_ROW_VERSION)', 'true'],
   ]),
 ];

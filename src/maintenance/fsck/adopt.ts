@@ -80,7 +80,7 @@ export async function adoptCopy(
   const { head } = await key.readHead();
   const seq = await findSeq(key, head, await findBucket(deps.buckets, name), request.versionId);
   const row = formatRowName(name, toVersionRow(seq));
-  if (head.current?.seq !== seq || isLostVersion(head.current))
+  if (head.current?.seq !== seq || head.isBodyInRow || isLostVersion(head.current))
     rejectLostRecord(await probeRecord(deps.registers, row));
   const holder = await locateVersion(key, seq);
   if (holder === null) throw createNotFoundError();

@@ -88,9 +88,9 @@ class Discard {
     const snapshot = await this.#key.readHead();
     const seq = await findSeq(this.#key, snapshot.head, this.#bucket, versionId);
     const row = formatRowName(name, toVersionRow(seq));
-    const { current } = snapshot.head;
+    const { current, isBodyInRow } = snapshot.head;
     const isCurrent = current?.seq === seq;
-    const rowHealth = isCurrent && !isLostVersion(current) ? null : await probeRecord(registers, row);
+    const rowHealth = isCurrent && !isBodyInRow && !isLostVersion(current) ? null : await probeRecord(registers, row);
     if (isCurrent && rowHealth !== null && rowHealth.kind !== 'intact') return await this.#discardVersion(current);
     if (rowHealth?.kind === 'record-lost')
       return await this.#discardVersion(describeLostVersion(rowHealth.record, seq, seq === snapshot.head.nullSeq));
@@ -150,7 +150,8 @@ class Discard {
   /** The head has the version intact. Raising its ballot stops any writer that relies on the row as it is. */
   async #discardSpareRow(snapshot: HeadSnapshot, seq: Seq, lost: LiveRecord): Promise<Outcome> {
     if (!this.#request.isDryRun) await this.#key.replaceHead(snapshot, snapshot.head);
-    if ((await this.#key.readHead()).head.current?.seq !== seq) throw createChangedError();
+    const { head } = await this.#key.readHead();
+    if (head.current?.seq !== seq || head.isBodyInRow) throw createChangedError();
     await this.#replace(formatRowName(this.#key.name, toVersionRow(seq)), lost, () => ({ kind: 'delete' }));
     return { discarded: 'duplicate', current: UNCHANGED, isLockUnknown: false };
   }

@@ -281,11 +281,13 @@ export async function locateVersion(
   const isHeadLost = 'kind' in snapshot;
   const { head, found } = isHeadLost ? { head: describeLostHead(snapshot, true), found: null } : snapshot;
   if (head.current === null) return null;
-  if (found !== null && head.current.seq === seq && !isLostVersion(head.current))
-    return { name: key.name, found, version: head.current };
+  const isCurrent = found !== null && head.current.seq === seq && !isLostVersion(head.current);
+  if (isCurrent && !head.isBodyInRow) return { name: key.name, found, version: head.current };
   const row = toVersionRow(seq);
   const stored = await key.readRow(row);
   if (stored === null && isHeadLost) throw new RecordLostError(snapshot);
+  if (stored === null && isCurrent && (await key.isHeadUnchanged({ head, found })))
+    throw new DhtError('DHT_ERR_DATA_LOST', "The record with the version's data is missing.");
   const version = stored && overlayPending(head, row, decodeVersionRow(stored.record).version);
   return version && stored && { name: formatRowName(key.name, row), found: stored, version };
 }

@@ -28,7 +28,7 @@ import { formatRowName, toAliasRow, toVersionRow, type RowId, type Table } from 
 import { scanIncludingCorrupt, type ScannedRecord } from '../../model/records/scan.ts';
 import { NULL_VERSION_ID, parseSeq, toSeq, type Seq } from '../../model/records/seq.ts';
 import { getLiveRecord, hasImportedId, hasOwnBody, KeyRegisters } from '../../model/transaction/key-registers.ts';
-import type { HeadSnapshot } from '../../model/transaction/key-registers.ts';
+import type { FoundRegister, HeadSnapshot } from '../../model/transaction/key-registers.ts';
 import type { MultipartData, UploadData } from '../../model/uploads/upload-data.ts';
 import {
   encodeUploadEntry,
@@ -60,6 +60,8 @@ interface FoundVersion extends VersionFacts, Pick<Version, 'modifiedMs'> {
   readonly name: string;
   readonly recordVersion: Ballot;
   readonly upload: MultipartData | null;
+  /** The register that has its body, if any does. */
+  readonly bodyName: string | null;
 }
 
 const DELETE: RegisterChange = { kind: 'delete' };
@@ -70,6 +72,7 @@ export class KeyReconciler {
   /** An upper bound on the versions that corruption hides from the recount. Each may use any upload of the key. */
   #unknownReferences = 0;
   #hasCorruption = false;
+  #salvage: readonly ScannedRecord[] = [];
 
   /** @param name - The key's full name, "bucket/key". */
   constructor(deps: KeyReconcilerDeps, name: string) {
@@ -80,6 +83,7 @@ export class KeyReconciler {
   /** @throws DhtError if a register is unavailable or has changed. The caller should retry. */
   async run(): Promise<void> {
     const salvage = await Array.fromAsync(this.#scan('salvage'));
+    this.#salvage = salvage;
     const { heads = [], rows = [] } = Object.groupBy(salvage, ({ name }) => (this.#holdsRow(name) ? 'rows' : 'heads'));
     try {
       const snapshot = await this.#key.readHead();
@@ -137,12 +141,17 @@ export class KeyReconciler {
       if (!keptSeqs.has(seq) && !(await this.#replace(name, recordVersion, DELETE))) this.#unknownReferences++;
     await this.#recountAll(uploads, kept);
     if (this.#unknownReferences === 0) await this.#recheckUploadRows();
-    for (const { id, isComplete } of live)
+    for (const { id, isComplete, upload } of live)
       if (!isComplete)
-        this.#deps.log.warn('Dropped a multipart object that was completed after the first snapshot', {
-          key: this.#key.name,
-          versionId: id,
-        });
+        this.#deps.log.warn(
+          upload === null
+            ? 'Dropped a version whose data is on no snapshot'
+            : 'Dropped a multipart object that was completed after the first snapshot',
+          {
+            key: this.#key.name,
+            versionId: id,
+          },
+        );
   }
 
   /** Returns those of the merged head and of the salvaged ones before it, newest first. */
@@ -292,6 +301,7 @@ export class KeyReconciler {
     const { seq, prev, id, modifiedMs } = version;
     const upload = version.kind === 'object' && version.content.data.kind === 'upload' ? version.content.data : null;
     const isRecent = this.#isRecent(record, seq);
+    const bodyName = !isRow(origin) && decodeHead(record).isBodyInRow ? await this.#findBody(seq) : name;
     // An older version that lacks data was damaged before the snapshots, and is left to `dht fsck`.
     const isTrusted = upload === null || (!isRecent && (origin === 'head' || origin === 'row'));
     // The version that would replace the head may be in a corrupt row.
@@ -300,8 +310,21 @@ export class KeyReconciler {
       (origin === 'head' && this.#unknownReferences > 0) ||
       (await this.#hasAllParts(upload).catch((error: unknown) => this.#skipCorruption(error))) !== false;
     const stamp = isRow(origin) ? decodeVersionRow(record).stamp : toSeq(record.version);
-    const register = { origin, name, recordVersion: record.version, stamp };
-    return { seq, prev, id, modifiedMs, isRecent, isComplete, upload, ...register };
+    const register = { origin, name, bodyName, recordVersion: record.version, stamp };
+    return { seq, prev, id, modifiedMs, isRecent, isComplete: isComplete && bodyName !== null, upload, ...register };
+  }
+
+  /** The merge can combine a head whose body is in a row with an earlier or later state of that row. */
+  async #findBody(seq: Seq): Promise<string | null> {
+    const rowName = formatRowName(this.#key.name, toVersionRow(seq));
+    // A corrupt row may become readable again, so it counts.
+    const row = await this.#key.readRow(toVersionRow(seq)).catch((error: unknown) => void this.#skipCorruption(error));
+    if (row !== null) return rowName;
+    const copy = this.#salvage.find(({ name, record }) => {
+      const version = this.#holdsRow(name) ? decodeVersionRow(record).version : decodeHead(record).current;
+      return version?.seq === seq && record.body.size > 0;
+    });
+    return copy?.name ?? null;
   }
 
   async #hasAllParts({ uploadId, manifestId }: MultipartData): Promise<boolean> {
@@ -379,7 +402,8 @@ export class KeyReconciler {
     const { found } = snapshot;
     const head = { ...snapshot.head, nullSeq, isNullDeleted, pending: [] };
     if (found === null) return;
-    const isKept = head.current === null || next?.origin === 'head';
+    // A head takes its body back from the row, which may be missing or have other tags and locks.
+    const isKept = head.current === null || next?.bodyName === this.#key.name;
     const copy =
       isKept || next === null
         ? undefined
@@ -396,8 +420,9 @@ export class KeyReconciler {
       ...head,
       current,
       // A newer revision would let bucket replication overwrite its copy of the dropped version.
-      revision: current === null ? '' : formatBallot({ ...found.record.version, ...parseSeq(current.seq) }),
+      revision: next?.origin === 'head' ? head.revision : formatRevision(found.record, current),
       isArchivable: true,
+      isBodyInRow: false,
     };
     await this.#replace(this.#key.name, found.record.version, encodeHead(rolledBack, body ? 'staged' : 'none'), body);
     if (await this.#key.isHeadUnchanged(snapshot)) throw new DhtError('DHT_ERR_CONFLICT', 'a head was not rewritten');
@@ -405,16 +430,22 @@ export class KeyReconciler {
 
   /** Reads a version again, and stages its body for another register. */
   async #copy(
-    source: Pick<FoundVersion, 'name' | 'origin'>,
+    source: Pick<FoundVersion, 'name' | 'origin' | 'bodyName'>,
     name: string,
   ): Promise<{ version: Version; body: StagedBody | null }> {
-    const found = await this.#deps.registers.get({ name: source.name, wantBody: true });
+    const found = await this.#reread(source.name);
+    const version = isRow(source.origin) ? decodeVersionRow(found.record).version : decodeHead(found.record).current;
+    const { bodyName } = source;
+    if (version === null || bodyName === null) throw new DhtError('DHT_ERR_CONFLICT', 'a version has changed');
+    const holder = bodyName === source.name ? found : await this.#reread(bodyName);
+    return { version, body: hasOwnBody(version) ? await this.#key.copyBody(bodyName, holder, name) : null };
+  }
+
+  async #reread(name: string): Promise<FoundRegister> {
+    const found = await this.#deps.registers.get({ name, wantBody: true });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
-    const decode = (record: LiveRecord): Version | null =>
-      isRow(source.origin) ? decodeVersionRow(record).version : decodeHead(record).current;
-    const version = found.kind === 'found' ? decode(found.record) : null;
-    if (found.kind !== 'found' || version === null) throw new DhtError('DHT_ERR_CONFLICT', 'a version has changed');
-    return { version, body: hasOwnBody(version) ? await this.#key.copyBody(source.name, found, name) : null };
+    if (found.kind !== 'found') throw new DhtError('DHT_ERR_CONFLICT', 'a version has changed');
+    return found;
   }
 
   async #recountAll(uploads: readonly ScannedRecord[], versions: readonly FoundVersion[]): Promise<void> {
@@ -510,6 +541,10 @@ export class KeyReconciler {
       }
     }
   }
+}
+
+function formatRevision({ version }: LiveRecord, current: Version | null): string {
+  return current === null ? '' : formatBallot({ ...version, ...parseSeq(current.seq) });
 }
 
 function isRow(origin: FoundVersion['origin']): boolean {

@@ -12,7 +12,7 @@ export interface VersionFacts {
   readonly stamp: Seq;
   /** It may have been committed after the first snapshot. */
   readonly isRecent: boolean;
-  /** False only for a recent multipart object of which no snapshot has the upload, the manifest or some part. */
+  /** False if no snapshot has the row with its body, or the upload, manifest or some part of a recent object. */
   readonly isComplete: boolean;
 }
 

@@ -1,5 +1,6 @@
 /** Reads a bucket's keys with their versions, and its open uploads, from this node's replicas or from the cluster. */
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import { getBallotWallMs } from '../../common/domain/registers/ballot.ts';
 import { isLostRecord } from '../../common/domain/registers/lost-record.ts';
 import { compareNames } from '../../common/domain/registers/name-order.ts';
 import { describeLostHead } from '../records/lost-versions.ts';
@@ -8,6 +9,7 @@ import { decodeHead, decodeVersionRow } from '../records/record-codec.ts';
 import { overlayPending, type Head } from '../records/records.ts';
 import { formatRowName, getTablePrefix, toVersionRow } from '../records/row-names.ts';
 import { scanRecords, type ScannedRecord } from '../records/scan.ts';
+import { getSmallBodySize } from '../transaction/key-registers.ts';
 import { decodeOpenUpload, type Upload } from '../uploads/upload-records.ts';
 import type { Throttle } from './throttle.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
@@ -23,6 +25,8 @@ export interface KeyContents {
   readonly head: Head;
   /** Newest first, starting with the current version. Valid until the next key is requested. */
   readonly versions: AsyncIterable<Version>;
+  /** Set by reading `versions`: when a row with a copy of the head's small body was written, in Unix milliseconds. */
+  readonly duplicate: { writtenMs: number | null };
 }
 
 /** Returns the prefixes of the records that `readKeys` reads: the heads, and the version rows. */
@@ -73,18 +77,25 @@ export async function* readKeys(source: RecordSource, bucket: string): AsyncGene
 export function decodeKey({ name, record }: ScannedRecord, readRows: RowSource): KeyContents | null {
   if (record.value === undefined) return null;
   const head = isLostRecord(record) ? describeLostHead({ ...record, isHidden: false }, true) : decodeHead(record);
-  return { name, head, versions: readVersions(name, head, readRows) };
+  const duplicate = { writtenMs: null };
+  return { name, head, duplicate, versions: readVersions({ name, head, duplicate }, readRows) };
 }
 
-async function* readVersions(name: string, head: Head, readRows: RowSource): AsyncGenerator<Version> {
+async function* readVersions(
+  { name, head, duplicate }: Omit<KeyContents, 'versions'>,
+  readRows: RowSource,
+): AsyncGenerator<Version> {
   const { current } = head;
   if (current === null) return;
   yield current;
-  if (current.prev === null) return;
+  const mayHaveDuplicate = head.isArchivable && !head.isBodyInRow && getSmallBodySize(current) > 0;
+  if (current.prev === null && !mayHaveDuplicate) return;
   for await (const { record } of readRows(getVersionPrefix(name))) {
     if (isLostRecord(record)) continue;
     const stored = decodeVersionRow(record).version;
     // The current version can also have a row.
+    if (mayHaveDuplicate && stored.seq === current.seq) duplicate.writtenMs = getBallotWallMs(record.version);
+    if (current.prev === null) return;
     const version = stored.seq < current.seq ? overlayPending(head, toVersionRow(stored.seq), stored) : null;
     if (version !== null) yield version;
   }

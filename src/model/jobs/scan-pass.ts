@@ -14,6 +14,7 @@ import { isLostVersion } from '../records/lost-versions.ts';
 import type { Version } from '../records/object-version.ts';
 import type { Seq } from '../records/seq.ts';
 import { measureStoredVersion } from '../transaction/commit-results.ts';
+import { getSmallBodySize } from '../transaction/key-registers.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import type { Upload } from '../uploads/upload-records.ts';
 import type { Uploads } from '../uploads/uploads.ts';
@@ -32,7 +33,7 @@ export interface ScanPassDeps extends ScanActionsDeps {
   readonly localReplica: LocalReplica;
   readonly directory: BucketDirectory;
   readonly staleUploads: StaleUploads;
-  readonly transactions: Pick<Transactions, 'purge' | 'restore'>;
+  readonly transactions: Pick<Transactions, 'deduplicate' | 'enableDeduplication' | 'purge' | 'restore'>;
   readonly uploads: Pick<Uploads, 'abort' | 'measure'>;
   readonly clock: Clock;
   /** Whether the bucket's subscriptions are far behind the changes in this node's ranges. */
@@ -77,6 +78,10 @@ export interface ScanPassOptions {
 const QUORUM_COST = 4;
 /** A full outbox blocks client writes. Expiry slows down before that, but must free space even if a target is down. */
 const CONGESTED_EXPIRY_COST = 8;
+/** A younger copy of a current version probably belongs to an overwrite that is in flight. */
+const MIN_DUPLICATE_AGE_MS = 60_000;
+/** Duplicates that must stay for now should not make every scan read their bucket. */
+const DUPLICATE_RETRY_MS = 24 * 3_600_000;
 
 export class ScanPass {
   readonly #deps: ScanPassDeps;
@@ -88,6 +93,7 @@ export class ScanPass {
   /** Null once the count is known to be incomplete. */
   #counts: ScanCounts | null;
   #savedAt: MonotonicMs;
+  #duplicateBytes = 0;
   /** Of the running phase. */
   #result: PhaseResult = { fingerprint: '', amount: null, dueMs: Infinity };
 
@@ -214,6 +220,7 @@ export class ScanPass {
   async #scanKeys(source: LocalSource, bucket: BucketSummary, section: Section): Promise<void> {
     for await (const key of source.readKeys(section)) {
       await this.#visitKey(bucket, key);
+      if (key.duplicate.writtenMs !== null) await this.#deduplicate(key, key.duplicate.writtenMs);
       if (!(await this.#advance(key.name))) return;
     }
   }
@@ -269,6 +276,21 @@ export class ScanPass {
     this.#result.dueMs = Math.min(this.#result.dueMs, finder?.nextDueMs ?? Infinity);
   }
 
+  /** A failed overwrite leaves a duplicate, as does a promotion before `BodyInRowGate` has opened. */
+  async #deduplicate({ name, head: { current } }: KeyContents, writtenMs: number): Promise<void> {
+    const { lifecycle, transactions } = this.#deps;
+    const { nowMs } = lifecycle.getTime();
+    if (current === null) return;
+    if (nowMs < writtenMs + MIN_DUPLICATE_AGE_MS) return this.#scheduleRescan(writtenMs + MIN_DUPLICATE_AGE_MS);
+    this.#duplicateBytes += getSmallBodySize(current);
+    if (!(await transactions.enableDeduplication(this.#duplicateBytes)))
+      return this.#scheduleRescan(nowMs + DUPLICATE_RETRY_MS);
+    await this.#start(
+      'orphans',
+      async () => void (await transactions.deduplicate(name, current.seq).catch(ignoreLost)),
+    );
+  }
+
   async #expire(key: ScannedKey, candidates: readonly Candidate[]): Promise<void> {
     const { bucket, name } = key;
     this.#requireRescan();
@@ -316,6 +338,10 @@ export class ScanPass {
   /** An action may fail, or depend on more than the local records. */
   #requireRescan(): void {
     this.#result.dueMs = -Infinity;
+  }
+
+  #scheduleRescan(dueMs: number): void {
+    this.#result.dueMs = Math.min(this.#result.dueMs, dueMs);
   }
 
   #recordFailure(job: ScanJob, error: unknown): void {

@@ -1,6 +1,6 @@
 /** Reads object versions. Reads never help writers: they overlay the head's pending changes instead. */
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
-import { getLostRecord, RecordLostError } from '../../common/domain/registers/lost-record.ts';
+import { getLostRecord, RECORD_LOST, RecordLostError } from '../../common/domain/registers/lost-record.ts';
 import type { BodyReader, ByteRange, GetRequest } from '../../common/domain/registers/object-operation.ts';
 import type { Registers } from '../../common/domain/registers/register-update.ts';
 import type { LiveRecord } from '../../common/domain/registers/stored-object.ts';
@@ -10,7 +10,7 @@ import type { Buckets } from '../buckets/buckets.ts';
 import { isProtectedEtag, type Ciphers, type CustomerKey, type ObjectCipher } from '../encryption/object-cipher.ts';
 import { openVerified } from '../records/checked-reader.ts';
 import { verifyContent } from '../records/content-mac.ts';
-import { isLostVersion, rejectLostVersion } from '../records/lost-versions.ts';
+import { isLostVersion } from '../records/lost-versions.ts';
 import { withProtection, type DeleteMarker, type ObjectVersion, type Version } from '../records/object-version.ts';
 import { createLegacyRecordError, decodeHead, decodeVersionRow } from '../records/record-codec.ts';
 import { BUILT_IN_STAMP, isInBucket, overlayPending, type Head } from '../records/records.ts';
@@ -74,10 +74,15 @@ interface StoredVersion {
   readonly register: FoundRegister;
 }
 
+interface LookupOptions extends Omit<ReadOptions, 'versionId' | 'customerKey'> {
+  /** The caller does not use the register, which therefore need not have the body. */
+  readonly isMetadataOnly?: boolean;
+}
+
 const ABSENT: Absent = { kind: 'absent', marker: null };
 /** A lookup is repeated only if it finds nothing while the key is being changed. */
 const MAX_ATTEMPTS = 16;
-const METADATA_ONLY = { wantBody: false } as const;
+const METADATA_ONLY = { wantBody: false, isMetadataOnly: true } as const;
 
 /** Every method throws DhtError if the key's replicas have no quorum. */
 export class ObjectReader {
@@ -191,7 +196,7 @@ export class ObjectReader {
     name: string,
     bucketId: Seq,
     id: string | null,
-    { wantBody, readsWhole, resolveRange }: Omit<ReadOptions, 'versionId' | 'customerKey'>,
+    { wantBody, readsWhole, resolveRange, isMetadataOnly }: LookupOptions,
     rejectsInvalidId = true,
   ): Promise<StoredVersion | null> {
     const key = new KeyRegisters(this.#deps.registers, name);
@@ -215,15 +220,14 @@ export class ObjectReader {
           continue;
         }
         const isCurrent = id === null || id === current.id;
-        if (isCurrent && !isLostVersion(current)) return { version: current, revision, register: found };
-        // The row of a stand-in may have become readable.
+        if (isCurrent && !needsRow(head, isMetadataOnly)) return { version: current, revision, register: found };
         const stored = await (isCurrent
-          ? readVersionRow(key, head, current.seq, wantBody)
+          ? readCurrentRow(key, head, current, wantBody)
           : readNoncurrent(key, head, id, wantBody));
         if (stored !== null) return stored;
-        // The row may be missing only because the version became current after the head was read.
+        // The row may be missing only because the key has changed since the head was read.
         if (!(await key.isHeadUnchanged(snapshot))) continue;
-        if (isCurrent) rejectLostVersion(current);
+        if (isCurrent) throw new DhtError(RECORD_LOST.code, RECORD_LOST.detail);
       }
       if (id !== null && rejectsInvalidId) checkMissingVersionId(head, id);
       return null;
@@ -285,6 +289,22 @@ export async function revealDigests(
     value: cipher?.revealChecksum(content.checksum.value) ?? '',
   };
   return { ...version, content: { ...content, etag, checksum } };
+}
+
+/** The row of a stand-in may have become readable. */
+function needsRow({ current, isBodyInRow }: Head, isMetadataOnly = false): boolean {
+  return isLostVersion(current) || (isBodyInRow && !isMetadataOnly);
+}
+
+async function readCurrentRow(
+  key: KeyRegisters,
+  head: Head,
+  current: Version,
+  wantBody: boolean,
+): Promise<StoredVersion | null> {
+  const stored = await readVersionRow(key, head, current.seq, wantBody);
+  // The row may already have the tags of a later commit.
+  return stored !== null && head.isBodyInRow ? { ...stored, version: current } : stored;
 }
 
 async function readNoncurrent(

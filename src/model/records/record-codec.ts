@@ -59,6 +59,7 @@ export function decodeHead(record: LiveRecord): Head {
     nullSeq: stored.nullSeq ?? EMPTY_HEAD.nullSeq,
     isNullDeleted: stored.isNullDeleted ?? EMPTY_HEAD.isNullDeleted,
     isArchivable: stored.isArchivable ?? EMPTY_HEAD.isArchivable,
+    isBodyInRow: stored.isBodyInRow ?? EMPTY_HEAD.isBodyInRow,
     hasAliases: stored.hasAliases ?? EMPTY_HEAD.hasAliases,
     isAfterDiscard: stored.isAfterDiscard ?? EMPTY_HEAD.isAfterDiscard,
     bucket: stored.bucket ?? EMPTY_HEAD.bucket,

@@ -107,6 +107,11 @@ export interface Head {
   readonly isNullDeleted: boolean | null;
   /** If false, no writer can be copying `current` to a row, so destroying it needs no tombstone there. */
   readonly isArchivable: boolean;
+  /**
+   * Only the row of `current` has its body, because two registers cannot share an inline one. That row also receives
+   * every change of the version's protection, so the version needs no archiving.
+   */
+  readonly isBodyInRow: boolean;
   /** Some version may have an imported ID. */
   readonly hasAliases: boolean;
   /** A current version was discarded, and no object was written since. The off-site copy may be all that is left. */
@@ -128,6 +133,7 @@ export const EMPTY_HEAD: Head = {
   nullSeq: null,
   isNullDeleted: null,
   isArchivable: false,
+  isBodyInRow: false,
   hasAliases: false,
   isAfterDiscard: false,
   bucket: BUILT_IN_STAMP,

@@ -1,7 +1,7 @@
 /** Reads and writes the head and rows of one object key. Every method throws DhtError if it cannot reach a quorum. */
 import { equalBallots, type Ballot } from '../../common/domain/registers/ballot.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
-import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import { MAX_INLINE_BODY_BYTES, MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import {
   getLostRecord,
   ignoreLost,
@@ -220,6 +220,23 @@ export class KeyRegisters {
     return true;
   }
 
+  /** Leaves the body of this version only in its row, unless the version is not current or the head changes. */
+  async moveBodyToRow(seq: Seq): Promise<void> {
+    const holdsBody = ({ current, isBodyInRow, isArchivable }: Head): boolean =>
+      current?.seq === seq && isArchivable && !isBodyInRow;
+    // Reading the body fails if it is lost. The row may then have the only intact copy.
+    const initial = await this.readHead(true);
+    if (!holdsBody(initial.head)) return;
+    // A new stamp makes the archive replace the existing row, which may be damaged or about to be discarded.
+    await this.replaceHead(initial, initial.head);
+    const snapshot = await this.readHead(true);
+    const { head, found } = snapshot;
+    if (found === null || head.current === null || !holdsBody(head)) return;
+    if ((await this.archiveCurrent(snapshot, head.current, found)) !== null) return;
+    const moved = encodeHead({ ...head, isBodyInRow: true }, 'none');
+    await this.#update(this.name, (state) => (isUnchanged(getLiveRecord(state), snapshot) ? moved : KEEP));
+  }
+
   /** Copies the head's events to a segment row, so that the next commit can drop them from the head. */
   async spillEvents({ events }: Head, headVersion: Ballot): Promise<void> {
     const segment = encodeRow({ events }, { hasWork: true });
@@ -328,6 +345,12 @@ export function isUnchanged(record: LiveRecord | null, { found }: HeadSnapshot):
 
 export function hasOwnBody(version: Version): boolean {
   return version.kind === 'object' && version.content.data.kind === 'body';
+}
+
+/** Returns the bytes that a second register would have to copy. That is 0 for a large body, which is hard-linked. */
+export function getSmallBodySize(version: Version): number {
+  const size = version.kind === 'object' && hasOwnBody(version) ? version.content.size : 0;
+  return size <= MAX_INLINE_BODY_BYTES ? size : 0;
 }
 
 export function hasImportedId({ id, seq }: Version): boolean {

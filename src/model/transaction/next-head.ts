@@ -66,6 +66,7 @@ export function buildNextHead(
     nullSeq: isNullAdded ? added.seq : head.nullSeq,
     isNullDeleted: isNullAdded ? null : trackNullDeletion(head, change, current),
     isArchivable: added === null ? next.kind === 'promoted' || head.isArchivable : !isNullAdded,
+    isBodyInRow: isBodyInRow(head, change),
     hasAliases: head.hasAliases || (next.kind === 'added' && next.imported !== null && !isNullAdded),
     isAfterDiscard: added?.kind !== 'object' && (isDiscard || head.isAfterDiscard),
     bucket: isBuiltIn(bucket) ? BUILT_IN_STAMP : { id: bucket.id, generation: bucket.generation },
@@ -77,6 +78,10 @@ export function buildNextHead(
   if (bucket.subscriptions.length === 0 || source === null) return committed;
   const event = describeChange(bucket, change, source, stamp);
   return event === null ? committed : publish(committed, bucket, name, { ...event, ...selectMetadata(bucket, added) });
+}
+
+function isBodyInRow(head: Head, { body }: Change): boolean {
+  return body === 'current' ? head.isBodyInRow : body === 'row';
 }
 
 function trackClientWrite(head: Head, change: Change, source: EventSource | null): Head['clientWrite'] {

@@ -23,7 +23,7 @@ import {
   type Version,
 } from '../records/object-version.ts';
 import { checkMetadataSize } from '../records/record-codec.ts';
-import { overlayPending, type Head, type PendingChange, type UploadState } from '../records/records.ts';
+import { findPending, overlayPending, type Head, type PendingChange, type UploadState } from '../records/records.ts';
 import { toAliasRow, toVersionRow } from '../records/row-names.ts';
 import { isWellFormedVersionId, NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
 import { checkImportOrder, checkNullReplacement, requireUnedited } from './import-rules.ts';
@@ -62,9 +62,12 @@ export interface Change {
     | ({ readonly kind: 'added' } & NewVersion)
     | { readonly kind: 'promoted' | 'updated'; readonly version: Version }
     | { readonly kind: 'unchanged' | 'none' };
-  /** Where the next head gets its body: from the request, the head itself, or the row of a noncurrent version. */
-  readonly body: 'staged' | 'current' | 'none' | { readonly seq: Seq };
-  /** The current version becomes noncurrent. */
+  /**
+   * Where the next head gets its body: from the request, the head itself, or the row of a version. With `row`, the body
+   * stays in the row of the promoted version.
+   */
+  readonly body: 'staged' | 'current' | 'none' | 'row' | { readonly seq: Seq };
+  /** The current version becomes noncurrent, and must be copied to its row. */
   readonly archives: boolean;
   readonly pending: readonly PendingChange[];
   readonly destroyed: Version | null;
@@ -126,7 +129,7 @@ export function* planAdd(context: PlanContext, operation: AddOperation): Plan<Ch
         : draft.kind === 'object' && draft.content.data.kind === 'body'
           ? 'staged'
           : 'none',
-    archives: current !== null && !replacesCurrent,
+    archives: !replacesCurrent && needsArchive(head),
     pending: [...deletions, ...refs.toPending()],
     destroyed: victim,
     subject: null,
@@ -207,9 +210,17 @@ export function* planProtect(
   const set = { ...(target.protection.origin === 'imported' && { origin: 'edited' as const }), ...change(target) };
   const version = withProtection(target, set);
   checkMetadataSize(version);
-  return target === context.head.current
-    ? { ...NO_CHANGE, current: { kind: 'updated', version }, pending: [], subject: version }
-    : { ...NO_CHANGE, pending: [{ kind: 'protect', row: toVersionRow(target.seq), set }], subject: version };
+  const row = toVersionRow(target.seq);
+  if (target !== context.head.current)
+    return { ...NO_CHANGE, pending: [{ kind: 'protect', row, set }], subject: version };
+  const deferred = findPending(context.head, row);
+  const rowChange = {
+    kind: 'protect',
+    row,
+    set: { ...(deferred?.kind === 'protect' && deferred.set), ...set },
+  } as const;
+  const pending = context.head.isBodyInRow ? [rowChange] : [];
+  return { ...NO_CHANGE, current: { kind: 'updated', version }, pending, subject: version };
 }
 
 /** AbortMultipartUpload. It commits through the head, so exactly one of Abort and Complete wins. */
@@ -355,9 +366,13 @@ function getDefaultRetention(bucket: Bucket, nowMs: number): Retention | null {
   return { mode: rule.mode, untilMs: nowMs + (rule.unit === 'Years' ? rule.count * YEAR_DAYS : rule.count) * DAY_MS };
 }
 
-function locateBody({ current }: Head, version: Version): Change['body'] {
+function needsArchive({ current, isBodyInRow }: Head): boolean {
+  return current !== null && !isBodyInRow;
+}
+
+function locateBody({ current, isBodyInRow }: Head, version: Version): Change['body'] {
   if (!hasOwnBody(version)) return 'none';
-  return version === current ? 'current' : { seq: version.seq };
+  return version === current && !isBodyInRow ? 'current' : { seq: version.seq };
 }
 
 function* requireOpenUpload(uploadId: string): Plan<void> {

@@ -34,10 +34,11 @@ import type { Version } from '../records/object-version.ts';
 import { decodeHead, encodeHead } from '../records/record-codec.ts';
 import { EMPTY_HEAD, findPending, isBuiltIn, isInBucket, type Head, type PendingChange } from '../records/records.ts';
 import { formatRowName, toVersionRow } from '../records/row-names.ts';
-import { NULL_VERSION_ID } from '../records/seq.ts';
+import { NULL_VERSION_ID, type Seq } from '../records/seq.ts';
+import type { BodyInRowGate } from './body-in-row-gate.ts';
 import type { ChangeFeed } from './change-feed.ts';
 import { createBucketMismatchError } from './guards.ts';
-import { getLiveRecord, isUnchanged, KeyRegisters, type HeadSnapshot } from './key-registers.ts';
+import { getLiveRecord, getSmallBodySize, isUnchanged, KeyRegisters, type HeadSnapshot } from './key-registers.ts';
 import { changeRow, createLostHeadError, readBehindLostHead, type RowBehindLostHead } from './lost-head.ts';
 import { buildNextHead, describeChange, isOutboxFull, type CommitStamp, type EventSource } from './next-head.ts';
 import {
@@ -59,6 +60,8 @@ export interface TransactionDeps {
   /** Throws DhtError DHT_ERR_OVERLOADED if the bucket's outbox backlog is over its limit. */
   readonly checkBacklog: (bucket: Bucket) => Promise<void>;
   readonly changeFeed?: ChangeFeed;
+  /** If absent, the format is enabled. */
+  readonly bodyInRowGate?: BodyInRowGate | undefined;
 }
 
 export interface TransactionRequest {
@@ -173,6 +176,17 @@ export class Transactions {
   async restore(name: string): Promise<void> {
     const key = new KeyRegisters(this.#deps.registers, name);
     await key.restoreCurrent(await key.readHead());
+  }
+
+  /** Whether `deduplicate` may be called. @param duplicateBytes - The size of all duplicates that the caller knows. */
+  async enableDeduplication(duplicateBytes: number): Promise<boolean> {
+    return (await this.#deps.bodyInRowGate?.admit(duplicateBytes)) ?? true;
+  }
+
+  /** Frees the head's copy of a small body that the row of this current version also has. */
+  async deduplicate(name: string, seq: Seq): Promise<void> {
+    const { registers } = this.#deps;
+    await registers.serialize(name, () => new KeyRegisters(registers, name, true).moveBodyToRow(seq));
   }
 
   /** Destroys the versions that a write left behind when it lost a race with DeleteBucket. Changes no other key. */
@@ -378,7 +392,7 @@ class Transaction {
     if (found !== null && (await this.#key.applyChanges(deferred, found.record.version)).length < deferred.length)
       return RESTART;
     if (planned === null) return await this.#concludeUnchanged(snapshot, error);
-    const change = keepDeferred(planned, deferred);
+    const change = keepDeferred(await this.#avoidBodyCopy(planned), deferred);
     if (change.archives && !head.isArchivable) {
       await this.#key.replaceHead(snapshot, { ...head, isArchivable: true });
       return RESTART;
@@ -395,6 +409,13 @@ class Transaction {
     } finally {
       if (link !== null && !this.#mayUseBody) this.#deps.registers.discardBody(link);
     }
+  }
+
+  /** A promoted version keeps its row, so a copy in the head would take the space that the deletion frees. */
+  async #avoidBodyCopy(change: Change): Promise<Change> {
+    const bytes = change.current.kind === 'promoted' ? getSmallBodySize(change.current.version) : 0;
+    if (bytes === 0 || (await this.#deps.bodyInRowGate?.admitPromotion(bytes)) === false) return change;
+    return { ...change, body: 'row' };
   }
 
   /** The head's PREPARE overlaps the archive, but nothing is proposed unless the archive has succeeded. */
@@ -453,6 +474,7 @@ class Transaction {
     const next = buildNextHead(head, this.#bucket, change, this.#request.event, stamp, this.#request.name);
     // The head's pending changes may include the new version's identity, which the plan could not know.
     this.#proposals.push({ ...stamp, change: { ...change, pending: next.pending } });
+    if (change.body === 'row') return encodeHead(next, 'none');
     return encodeHead(next, typeof change.body === 'string' ? change.body : 'staged');
   }
 
@@ -571,7 +593,7 @@ async function decide(plan: Plan<Change | null>, key: KeyRegisters, ciphers: Cip
   }
 }
 
-/** A plan changes a lost row only by deleting it, which supersedes the row's deferred change. */
+/** A plan's change to a lost row either deletes it, or includes its deferred change. */
 function keepDeferred(change: Change, deferred: readonly PendingChange[]): Change {
   const kept = deferred.filter(({ row }) => findPending(change, row) === undefined);
   return { ...change, pending: [...kept, ...change.pending] };

@@ -125,8 +125,8 @@ describe.each([...DAMAGES, 'truncated file'] as const)('over a %s on every repli
       expect(await fixture.read('a')).toBe('newer');
       await objects.deleteVersion(authorizeOwner(BUCKET, 'a'), newer, { bypassesGovernance: false });
       down?.start();
-      // A promoted version keeps its row.
-      await fixture.waitForLost([3, 3, 3]);
+      // A promoted version keeps its row, and only a large body is also linked to the head.
+      await fixture.waitForLost(getBody(damage) === SMALL ? [2, 2, 2] : [3, 3, 3]);
       expect([await fixture.read('a'), await fixture.read('a', lost)]).toEqual([DATA_LOST, DATA_LOST]);
     });
   });

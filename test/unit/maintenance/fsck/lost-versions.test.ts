@@ -287,12 +287,22 @@ describe('discard', () => {
 
   test('keeps an intact current version whose row is lost', async () => {
     const { fixture, discard } = await setUp(VERSIONED);
-    const versionId = await fixture.put('small');
+    const versionId = await fixture.put(LARGE);
     await fixture.deleteVersion(await fixture.put('newer'));
     fixture.registers.loseRecord(toRow(versionId));
     expect(await discard({ versionId })).toMatchObject({ discarded: 'duplicate' });
     await fixture.put('new');
-    expect(await fixture.listVersionBodies()).toEqual(['new', 'small']);
+    expect(await fixture.listVersionBodies()).toEqual(['new', LARGE]);
+  });
+
+  test('removes a promoted version whose only body was in its lost row', async () => {
+    const { fixture, discard } = await setUp(VERSIONED);
+    const versionId = await fixture.put('small');
+    await fixture.deleteVersion(await fixture.put('newer'));
+    fixture.registers.loseRecord(toRow(versionId));
+    expect(await discard({ versionId })).toMatchObject({ discarded: 'version' });
+    await fixture.put('new');
+    expect(await fixture.listVersionBodies()).toEqual(['new']);
   });
 
   test.each(['body', 'record'])('of a lost %s tells replication to keep the off-site copy', async (part) => {

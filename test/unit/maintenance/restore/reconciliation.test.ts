@@ -150,6 +150,34 @@ describe('in a versioned bucket', () => {
     expect(await fixture.listVersionBodies()).toEqual(expected);
   });
 
+  test.each([
+    ['takes its body from the deleted row', true, ['promoted', 'old']],
+    ['is dropped if every snapshot has the deletion of its row', false, ['old']],
+  ])('a promoted version %s', async (_name, hasRow, expected) => {
+    await fixture.put('old');
+    const id = await fixture.put('promoted');
+    await fixture.deleteVersion(await fixture.delete());
+    const early = takeSnapshot();
+    await fixture.deleteVersion(id);
+    rollBack(early, 'head');
+    if (hasRow) salvageDeletedRows(early);
+    await reconcile();
+    expect(await fixture.listVersionBodies()).toEqual(expected);
+  });
+
+  test.each(['missing', 'outdated'])('a promoted version keeps its body and lock if its row is %s', async (state) => {
+    const id = await fixture.put('old');
+    const early = takeSnapshot();
+    await fixture.deleteVersion(await fixture.delete());
+    const promoted = takeSnapshot();
+    await fixture.update(id, LEGAL_HOLD);
+    rollBack(state === 'missing' ? early : promoted, 'version');
+    await reconcile([early]);
+    await fixture.put('new');
+    expect(await fixture.listVersionBodies()).toEqual(['new', 'old']);
+    await expect(fixture.deleteVersion(id)).rejects.toMatchObject({ code: 'ObjectLocked' });
+  });
+
   test('deletes the row of a version that the head has dropped', async () => {
     await fixture.put('kept');
     const id = await fixture.put('deleted');

@@ -363,13 +363,14 @@ describe('in a versioned bucket', () => {
     expect([await fixture.listVersionBodies(), listRows(fixture, 'version').length]).toEqual([['2', '1'], 1]);
   });
 
-  test('the lost row of a version that is current again is rewritten from the head', async () => {
+  test('the lost row of a large version that is current again is rewritten from the head', async () => {
     const fixture = await StoreFixture.create({ versioning: 'enabled' });
-    const first = await fixture.put('1');
+    const large = '1'.repeat(200_000);
+    const first = await fixture.put(large);
     await fixture.deleteVersion(await fixture.put('2'));
     loseVersion(fixture, first);
     await fixture.put('3');
-    expect(await fixture.listVersionBodies()).toEqual(['3', '1']);
+    expect(await fixture.listVersionBodies()).toEqual(['3', large]);
   });
 
   test('lifecycle expires the versions around a lost one', async () => {
