@@ -211,6 +211,7 @@ export class Lifecycle {
         name,
         bucket,
         ...plan,
+        archives: addsMarker,
         event: { type: getEventType, principal: null },
         target: successor === null || batch.length > 1 ? null : { versionId: version.id, needsVerifiedRow: true },
         freesSpace,

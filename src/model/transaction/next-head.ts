@@ -65,7 +65,8 @@ export function buildNextHead(
     revision: next.kind === 'unchanged' ? head.revision : formatBallot(ballot),
     nullSeq: isNullAdded ? added.seq : head.nullSeq,
     isNullDeleted: isNullAdded ? null : trackNullDeletion(head, change, current),
-    isArchivable: added === null ? next.kind === 'promoted' || head.isArchivable : !isNullAdded,
+    isArchivable:
+      added === null ? next.kind === 'promoted' || head.isArchivable : expectsArchive(added, change, source),
     isBodyInRow: isBodyInRow(head, change),
     hasAliases: head.hasAliases || (next.kind === 'added' && next.imported !== null && !isNullAdded),
     isAfterDiscard: added?.kind !== 'object' && (isDiscard || head.isAfterDiscard),
@@ -84,8 +85,20 @@ function isBodyInRow(head: Head, { body }: Change): boolean {
   return body === 'current' ? head.isBodyInRow : body === 'row';
 }
 
+/**
+ * A null version, and the delete marker of an expiration, are usually destroyed while they are current. Leaving them
+ * unmarked then saves the tombstone of a row, and otherwise costs one more write of the head.
+ */
+function expectsArchive({ id }: Version, change: Change, source: EventSource | null): boolean {
+  return id !== NULL_VERSION_ID && !isExpiration(change, source);
+}
+
+function isExpiration(change: Change, source: EventSource | null): boolean {
+  return source !== null && getEventType(source, change).startsWith('LifecycleExpiration:');
+}
+
 function trackClientWrite(head: Head, change: Change, source: EventSource | null): Head['clientWrite'] {
-  const isClientWrite = source !== null && !getEventType(source, change).startsWith('LifecycleExpiration:');
+  const isClientWrite = source !== null && !isExpiration(change, source);
   return isClientWrite || head.current === null ? null : getLastClientWrite(head);
 }
 

@@ -72,6 +72,8 @@ export interface TransactionRequest {
   readonly plan: (context: PlanContext) => Plan<Change | null>;
   /** The plan always reads rows, so an attempt to run it inside the Paxos round would be wasted. */
   readonly readsRows?: boolean;
+  /** A hint to read the current version's body with the head. By default, set for a versioned write with a body. */
+  readonly archives?: boolean;
   /** From `readHeadEarly`. The first attempt starts from it, like a writer that was paused after its read. */
   readonly earlyHead?: Promise<HeadSnapshot | null> | null;
   /** Null if consumers of the outbox need not see the change. */
@@ -361,9 +363,9 @@ class Transaction {
   }
 
   async #retry(onConflict: () => Promise<void>): Promise<Commit | null> {
-    const isOverwrite = this.#bucket.versioning === 'enabled' && Boolean(this.#request.body);
+    const { body, archives = this.#bucket.versioning === 'enabled' && Boolean(body) } = this.#request;
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      const snapshot = this.#earlyHead ?? (await (isOverwrite ? this.#key.readHeadToArchive() : this.#key.readHead()));
+      const snapshot = this.#earlyHead ?? (await (archives ? this.#key.readHeadToArchive() : this.#key.readHead()));
       this.#earlyHead = null;
       const bucketState = await this.#checkBucket(snapshot.head);
       if (bucketState === 'purge') {

@@ -2,9 +2,11 @@ import { describe, expect, test } from '@jest/globals';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { formatRowName, toVersionRow } from '../../../../src/model/records/row-names.ts';
 import { getFeedName } from '../../../../src/model/transaction/change-feed.ts';
+import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import {
   BUCKET,
   buildLifecycleRule,
+  buildPut,
   forEachInterleaving,
   LEGAL_HOLD,
   StoreFixture,
@@ -166,6 +168,39 @@ describe('a delete marker whose last versions expire', () => {
         work: () => fixture.node.jobs.runScan(),
         concurrent: () => fixture.put('new'),
         check: async () => expect(await fixture.read()).toBe('new'),
+      };
+    }));
+});
+
+describe('the delete marker of an expiration', () => {
+  /** Returns the ID of the marker, which is due together with the version behind it. */
+  async function createExpiredKey(): Promise<[StoreFixture, string]> {
+    const lifecycle = [buildLifecycleRule({ ...NONCURRENT, expiration: { days: 1 } })];
+    const fixture = await StoreFixture.create({ versioning: 'enabled', lifecycle });
+    await fixture.put('old');
+    await fixture.advance(2 * DAY_MS);
+    const { jobs, actions } = new JobNode(fixture);
+    await jobs.runScan();
+    await fixture.advance(2 * DAY_MS);
+    return [fixture, actions[0]?.createdVersionId ?? ''];
+  }
+
+  test('is removed without a tombstone for its row', async () => {
+    const [fixture, id] = await createExpiredKey();
+    await fixture.node.jobs.runScan();
+    expect(await fixture.listVersionBodies()).toEqual([]);
+    expect(fixture.registers.entries.has(formatRowName(`${BUCKET}/a`, toVersionRow(id)))).toBe(false);
+  });
+
+  test('leaves no row if it is deleted while a writer archives it', () =>
+    forEachInterleaving(async () => {
+      const [fixture, id] = await createExpiredKey();
+      return {
+        fixture,
+        work: () => fixture.node.objects.put(authorizeOwner(BUCKET, 'a'), buildPut('new')),
+        concurrent: () => fixture.deleteVersion(id),
+        check: async () =>
+          expect([await fixture.listVersionBodies(), countRows(fixture, 'version')]).toEqual([['new', 'old'], 1]),
       };
     }));
 });
