@@ -400,7 +400,9 @@ export class KeyReconciler {
     { nullSeq, isNullDeleted, isOutdated }: Pick<Head, 'nullSeq' | 'isNullDeleted'> & { readonly isOutdated: boolean },
   ): Promise<void> {
     const { found } = snapshot;
-    const head = { ...snapshot.head, nullSeq, isNullDeleted, pending: [] };
+    // The merge can keep a row without the write that marked its version as archivable.
+    const isArchivable = snapshot.head.isArchivable || isOutdated;
+    const head = { ...snapshot.head, nullSeq, isNullDeleted, isArchivable, pending: [] };
     if (found === null) return;
     // A head takes its body back from the row, which may be missing or have other tags and locks.
     const isKept = head.current === null || next?.bodyName === this.#key.name;

@@ -107,6 +107,18 @@ describe('in a versioned bucket', () => {
     expect(await fixture.listVersionBodies()).toEqual(['new', 'old']);
   });
 
+  test('the row of a version whose head is from before it became archivable is deleted with it', async () => {
+    await fixture.configure({ versioning: 'suspended' });
+    const id = await fixture.delete();
+    await fixture.configure({ versioning: 'enabled' });
+    const early = takeSnapshot();
+    await fixture.put('undone');
+    rollBack(early, 'head');
+    await reconcile();
+    await fixture.deleteVersion(id);
+    expect(listRows(fixture, 'version')).toEqual([]);
+  });
+
   test('keeps a legal hold that was set after the version was promoted', async () => {
     const id = await fixture.put('old');
     await fixture.deleteVersion(await fixture.put('deleted'));
