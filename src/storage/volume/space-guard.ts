@@ -43,6 +43,7 @@ import {
   removeIfExists,
   withFile,
 } from '../bodies/disk-errors.ts';
+import { CopyBudget } from './copy-budget.ts';
 import { getIdentityPath, hasIdentityFile } from './identity-file.ts';
 import type { WriteOrigin } from '../register-store.ts';
 
@@ -159,14 +160,7 @@ export class SpaceGuard {
   #ballastBytes = 0;
   /** Free space that counts as used, because the ballast or checkpoints will need it. */
   #committedBytes = 0;
-  /** The free bytes and ballast that `admitCopy` may use, as of the last sample. */
-  #copyRoomBytes = Infinity;
-  /** Admitted in this sample interval and in the one before, whose writes the sample may have missed. */
-  #copiedBytes = { current: 0, previous: 0 };
-  /** Admitted before this sample interval, since the volume came under pressure. */
-  #totalCopiedBytes = 0;
-  /** The part of the ballast that `#copyRoomBytes` excludes. */
-  #keptBytes = 0;
+  readonly #copyBudget = new CopyBudget();
   /** Sample intervals since the last write. */
   #idleIntervals = 0;
   /** The timer of the next sample, if it has the long interval. */
@@ -228,7 +222,7 @@ export class SpaceGuard {
 
   /** Whether only the space that deletes and compaction need is left, as of the last sample. */
   get isReserveExhausted(): boolean {
-    return this.#copyRoomBytes <= 0;
+    return this.#copyBudget.isExhausted;
   }
 
   /** Returns the bytes that are free now, or as of the last sample if the volume does not tell. */
@@ -275,20 +269,10 @@ export class SpaceGuard {
       : new DhtError('DHT_ERR_DISK_FULL', `the volume is nearly full: ${formatFreeSpace(this.view())}`);
   }
 
-  /**
-   * Admits an inline body that a deletion copies, such as that of the version that becomes current. These copies can
-   * outgrow the reserve, and once the ballast is gone too, neither a delete nor compaction can free anything.
-   *
-   * @returns DHT_ERR_DISK_FULL if the copy would leave less than half of the needed ballast, and less than the
-   *   copies have taken. The latter keeps deletes working after another program has taken the rest.
-   */
+  /** Admits an inline body that a deletion copies. Returns DHT_ERR_DISK_FULL if it exceeds the `CopyBudget`. */
   admitCopy(bytes: number): DhtError | null {
-    const { current, previous } = this.#copiedBytes;
-    const lentBytes = Math.max(0, this.#keptBytes - this.#totalCopiedBytes - current - bytes);
-    if (current + previous + bytes > this.#copyRoomBytes + lentBytes)
-      return new DhtError('DHT_ERR_DISK_FULL', 'the volume is full; retry, or delete noncurrent versions first');
-    this.#copiedBytes.current += bytes;
-    return null;
+    if (this.#copyBudget.tryTake(bytes)) return null;
+    return new DhtError('DHT_ERR_DISK_FULL', 'the volume is full; retry, or delete noncurrent versions first');
   }
 
   /** Returns the free bytes that a body file must leave. One large upload could otherwise use up the reserve. */
@@ -451,7 +435,7 @@ export class SpaceGuard {
     this.#updatePressure(level);
     if (this.isUnderPressure) this.#reclaimer?.onSpacePressure();
     const neededBytes = Math.min(this.#getBallastTarget(), this.#reclaimer?.estimateDeletionBytes() ?? 0);
-    this.#updateCopyRoom(neededBytes / 2);
+    this.#updateCopyBudget(neededBytes / 2);
     this.#startBallastWrite(Math.floor(neededBytes / MIB) * MIB, 0);
     if (level === previousLevel) return;
     const fields = { volumeLevel: level, ...space };
@@ -460,12 +444,10 @@ export class SpaceGuard {
     else log.info('The volume has enough free space again', fields);
   }
 
-  #updateCopyRoom(keptBytes: number): void {
+  #updateCopyBudget(floorBytes: number): void {
     const spareBytes = (this.freeBytes - this.#estimateHeadroomBytes()) / (this.#options.directoryCount ?? 1);
-    this.#copyRoomBytes = spareBytes + this.#ballastBytes - keptBytes;
-    this.#keptBytes = keptBytes;
-    this.#totalCopiedBytes = this.isUnderPressure ? this.#totalCopiedBytes + this.#copiedBytes.current : 0;
-    this.#copiedBytes = { current: 0, previous: this.#copiedBytes.current };
+    const availableBytes = spareBytes + this.#ballastBytes;
+    this.#copyBudget.recordSample({ availableBytes, floorBytes, isUnderPressure: this.isUnderPressure });
   }
 
   /** The nodes on one file system hold about as many keys each, and come under pressure together. */
