@@ -46,7 +46,7 @@ export class JobMetrics {
     });
     this.#backlog = meter.gauge({
       name: 'dht_jobs_backlog_items',
-      help: "Items in this node's own token ranges that are due. For lifecycle and orphans: those the last scan left.",
+      help: "Items in this node's own token ranges that are due. For lifecycle and orphans: the last scan's failures.",
       ...declareLabels({ kind: [...WORK_JOBS, 'lifecycle', 'orphans'] }),
     });
     this.#backlogAge = meter.gauge({
