@@ -45,13 +45,20 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/storage/volume/space-guard.ts',
     ['test/unit/storage/volume/full-volume.slow.test.ts'],
+    [['copies of inline bodies take the whole ballast', 'this.#copyBudget.tryTake(bytes)', 'true']],
+  ),
+  ...createMutants(
+    'src/storage/volume/copy-budget.ts',
+    ['test/unit/storage/volume/copy-budget.test.ts'],
     [
-      [
-        'copies of inline bodies take the whole ballast',
-        'current + previous + bytes > this.#copyRoomBytes + lentBytes',
-        'false',
-      ],
+      ['no copy is admitted below the floor', 'floorBytes, total + bytes)', 'floorBytes)'],
+      ['each sample renews the allowance for copies', 'space.isUnderPressure ? total : 0', '0'],
     ],
+  ),
+  ...createMutants(
+    'src/model/jobs/scanner.ts',
+    ['test/simulation/cluster/model/full-owner.slow.test.ts'],
+    [['a full node scans ranges whose writes it missed', 'await this.#deps.localReplica.refreshOwnership();', '']],
   ),
   ...createMutants(
     'src/model/jobs/lifecycle.ts',

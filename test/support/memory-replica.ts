@@ -49,6 +49,10 @@ export class MemoryReplica implements LocalReplica {
     return Promise.resolve(this.canLendReserve);
   }
 
+  refreshOwnership(): Promise<void> {
+    return Promise.resolve();
+  }
+
   getOwnership(): Ownership {
     return { nodeId: this.#nodeId, epoch: this.epoch, ringSize: RING_SIZE, spans: this.spans };
   }

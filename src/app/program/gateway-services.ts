@@ -515,6 +515,7 @@ function createLazyRegisters(node: () => DhtNode | null, clock: Clock): Register
 function createLazyReplica(node: () => DhtNode | null, startedNode: () => DhtNode | null): LocalReplica {
   const emptyPage = { entries: [], next: null };
   return {
+    refreshOwnership: async () => await node()?.localReplica.refreshOwnership(),
     getOwnership: () => node()?.localReplica.getOwnership() ?? null,
     getRank: (position) => node()?.localReplica.getRank(position) ?? null,
     shouldBorrowReserve: async () => (await node()?.localReplica.shouldBorrowReserve()) ?? false,

@@ -8,7 +8,7 @@ import type { LiveRecord } from '../domain/registers/stored-object.ts';
 /** The ring positions from `start` up to, but excluding, `end`. A span never wraps around. */
 export type Span = readonly [start: number, end: number];
 
-/** The part of the ring for which a node is the first reachable replica. */
+/** The part of the ring that a node scans: it is the first reachable replica, or those before it are fuller. */
 export interface Ownership {
   readonly nodeId: string;
   /** The node keeps the data of these spans for as long as the layout has this epoch. */
@@ -51,6 +51,8 @@ export type StateFile =
   | 'cluster-conflicts-copy';
 
 export interface LocalReplica {
+  /** Asks which members are out of space, for later calls of `getOwnership`. Never rejects. */
+  refreshOwnership(): Promise<void>;
   /** Returns null unless the node is a member of a cluster. */
   getOwnership(): Ownership | null;
   /**

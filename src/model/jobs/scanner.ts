@@ -59,7 +59,7 @@ export class Scanner {
       await this.#deferDuringStandby();
       await scope.waitUntil(() => localReplica.getOwnership() !== null, pollIntervalMs);
       const startedAt = clock.monotonicNow();
-      const isCounted = await this.#scan(state.cursor.position === null ? this.#createState() : state);
+      const isCounted = await this.#scan(state.cursor.position === null ? await this.#createState() : state);
       if (scope.isStopped) return;
       const pauseMs = Math.min(maxScanPauseMs, PAUSE_FACTOR * elapsedMs(startedAt, clock.monotonicNow()));
       const isProductive = this.#credit.endScan();
@@ -89,7 +89,7 @@ export class Scanner {
 
   /** Runs one whole scan without throttling, and publishes the usage. @throws DhtError without a system quorum. */
   async runOnce(): Promise<void> {
-    const state = this.#createState();
+    const state = await this.#createState();
     const options = {
       ...this.#caches,
       throttle: UNTHROTTLED,
@@ -104,8 +104,9 @@ export class Scanner {
     await this.#deps.reports.publish({ isForced: true });
   }
 
-  #createState(): ScanState {
+  async #createState(): Promise<ScanState> {
     const nowMs = this.#deps.clock.wallNow();
+    await this.#deps.localReplica.refreshOwnership();
     const ownership = this.#deps.localReplica.getOwnership();
     const cursor = { startMs: nowMs, finishedMs: this.#finishedMs ?? nowMs, position: null };
     return { cursor, counts: ownership && { ownership, totals: new Map() } };

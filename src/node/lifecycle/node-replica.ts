@@ -1,12 +1,11 @@
 /** Gives the object model's background jobs access to this node's own registers, and keeps their state files. */
 import { crc32 } from 'node:zlib';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { findOwner } from '../../cluster/ring/owner.ts';
 import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { DhtError } from '../../common/domain/errors/error-catalog.ts';
 import { computeObjectKey } from '../../common/domain/cluster/hasher.ts';
-import { acceptsRepairs } from '../../common/domain/drives/space-level.ts';
+import { acceptsRepairs, isAtLeast } from '../../common/domain/drives/space-level.ts';
 import { isLostRecord, RECORD_LOST } from '../../common/domain/registers/lost-record.ts';
 import {
   getKeyPosition,
@@ -25,12 +24,14 @@ import type {
   Span,
   StateFile,
 } from '../../common/ports/local-replica.ts';
+import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { openIfExists } from '../../storage/bodies/disk-errors.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import type { BulkEntry } from '../../storage/log/bulk-reader.ts';
 import type { NamedEntry } from '../../storage/register-store.ts';
 import { isUnreadable } from '../../storage/unreadable.ts';
 import { indexReports, type ReportCollector } from '../status/report-collector.ts';
+import { computeScanPenalties, findScanOwner, type ScanPenalties } from './scan-owner.ts';
 
 export interface NodeReplicaDeps {
   readonly store: Pick<
@@ -39,7 +40,7 @@ export interface NodeReplicaDeps {
   >;
   /** Returns null before the node has joined a cluster, and after it has terminated. */
   readonly getView: () => ClusterView | null;
-  readonly collector?: Pick<ReportCollector, 'refresh' | 'reports'>;
+  readonly collector?: Pick<ReportCollector, 'refresh' | 'refreshForScrape' | 'reports'>;
   readonly disk: Disk;
   /** The node's data directory. */
   readonly directory: string;
@@ -53,9 +54,19 @@ export class NodeReplica implements LocalReplica {
   readonly #deps: NodeReplicaDeps;
   /** Only this class creates state files, so a missing one need not be looked up for every request. */
   readonly #exists = new Map<StateFile, boolean>();
+  #penalties: ScanPenalties = new Map();
+  /** As of the last reports. The view knows that only of ping neighbors. */
+  #hasFullMember = false;
 
   constructor(deps: NodeReplicaDeps) {
     this.#deps = deps;
+  }
+
+  async refreshOwnership(): Promise<void> {
+    const { collector, getView } = this.#deps;
+    // All nodes start their scans together, so they share a poll as scrapes do.
+    if (getView()?.layout.members.length !== 1) await collector?.refreshForScrape();
+    this.#penalties = computeScanPenalties(this.#readReports());
   }
 
   getOwnership(): Ownership | null {
@@ -63,7 +74,7 @@ export class NodeReplica implements LocalReplica {
     if (view === null) return null;
     const { layout, self } = view;
     const ringSize = getRingSize(layout.keyBits);
-    const ranges = filterRanges(layout, ({ end }) => findOwner(view, end) === self);
+    const ranges = filterRanges(layout, ({ end }) => findScanOwner(view, end, this.#penalties) === self);
     const spans = ranges.flatMap((range) => toSpans(range, ringSize)).sort(([a], [b]) => a - b);
     return { nodeId: self, epoch: layout.epoch, ringSize, spans };
   }
@@ -78,11 +89,9 @@ export class NodeReplica implements LocalReplica {
   }
 
   async shouldBorrowReserve(): Promise<boolean> {
-    const { collector, getView } = this.#deps;
-    const view = getView();
-    if (view === null || view.overload.full.size === 0) return false;
-    await collector?.refresh();
-    const reports = indexReports(collector?.reports ?? []);
+    const reports = indexReports(await this.#fetchReportsIfFull());
+    const view = this.#deps.getView();
+    if (view === null || reports.size === 0) return false;
     return view.layout.members.every(({ nodeId }) => {
       const report = reports.get(nodeId);
       return report === undefined ? view.unreachable.has(nodeId) : acceptsRepairs(report.space) && !report.isIndexFull;
@@ -90,10 +99,7 @@ export class NodeReplica implements LocalReplica {
   }
 
   async isReserveExhausted(): Promise<boolean> {
-    const { collector, getView } = this.#deps;
-    if (collector === undefined || (getView()?.overload.full.size ?? 0) === 0) return false;
-    await collector.refresh();
-    return collector.reports.some((report) => report.isReserveExhausted === true);
+    return (await this.#fetchReportsIfFull()).some((report) => report.isReserveExhausted === true);
   }
 
   scanWork(after: string | null, limit: number): LocalPage {
@@ -161,6 +167,20 @@ export class NodeReplica implements LocalReplica {
     const padding = Buffer.alloc(Math.max(0, MIN_FILE_BYTES - bytes.length), ' ');
     await file.writeDurably(0, [Buffer.concat([bytes, padding])]).finally(() => file.close());
     if (existing === null) await disk.syncDirectory(directory);
+  }
+
+  /** Returns no reports, and sends no request, unless some member is known to be full. */
+  async #fetchReportsIfFull(): Promise<readonly MemberReport[]> {
+    const { collector, getView } = this.#deps;
+    if (!this.#hasFullMember && (getView()?.overload.full.size ?? 0) === 0) return [];
+    await collector?.refresh();
+    return this.#readReports();
+  }
+
+  #readReports(): readonly MemberReport[] {
+    const reports = this.#deps.collector?.reports ?? [];
+    this.#hasFullMember = reports.some(({ space }) => isAtLeast(space, 'full'));
+    return reports;
   }
 
   async #readFile(name: StateFile): Promise<Buffer | null> {

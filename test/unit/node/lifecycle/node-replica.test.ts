@@ -7,6 +7,10 @@ import { SimDisk } from '../../../simulation/harness/sim-disk.ts';
 import { buildLayout } from '../../../support/builders.ts';
 import { createTestClock, createTestRandom } from '../../storage/test-disk.ts';
 
+function createCollector(reports: readonly object[]): object {
+  return { refresh: () => Promise.resolve(), refreshForScrape: () => Promise.resolve(), reports };
+}
+
 test.each([
   ['is full too', { space: 'full' }, '', true],
   ['is down', null, 'b', true],
@@ -17,16 +21,24 @@ test.each([
   const layout = { members: [{ nodeId: 'a' }, { nodeId: 'b' }] };
   const getView = () => ({ layout, unreachable: new Set(down), overload: { full: new Set('a') } });
   const reports = [{ nodeId: 'a', space: 'full' }, ...(report ? [{ nodeId: 'b', ...report }] : [])];
-  const collector = { refresh: () => Promise.resolve(), reports };
+  const collector = createCollector(reports);
   const replica = new NodeReplica({ getView, collector } as unknown as NodeReplicaDeps);
   expect(await replica.shouldBorrowReserve()).toBe(expected);
 });
 
 test.each([true, false])('whether the reserve is exhausted if a peer reports %s', async (isReserveExhausted) => {
   const getView = () => ({ overload: { full: new Set('b') } });
-  const collector = { refresh: () => Promise.resolve(), reports: [{}, { isReserveExhausted }] };
+  const collector = createCollector([{}, { isReserveExhausted }]);
   const replica = new NodeReplica({ getView, collector } as unknown as NodeReplicaDeps);
   expect(await replica.isReserveExhausted()).toBe(isReserveExhausted);
+});
+
+test('a scan reveals the exhausted reserve of a member that is no ping neighbor', async () => {
+  const getView = () => ({ layout: { members: ['a', 'b'] }, overload: NO_OVERLOAD });
+  const collector = createCollector([{ space: 'read-only', isReserveExhausted: true }]);
+  const replica = new NodeReplica({ getView, collector } as unknown as NodeReplicaDeps);
+  await replica.refreshOwnership();
+  expect(await replica.isReserveExhausted()).toBe(true);
 });
 
 describe('ownership', () => {
@@ -37,10 +49,10 @@ describe('ownership', () => {
   const ranges = [toRange(0, 'abc'), toRange(99, 'bcd'), toRange(199, 'cda'), toRange(255, 'abd')];
   const layout = buildLayout([], [], ranges, { keyBits: 8 });
 
-  function createReplica(self: string, down = ''): NodeReplica {
+  function createReplica(self: string, down = '', reports: object[] = []): NodeReplica {
     const unreachable = new Set(Array.from(down) as NodeId[]);
     const getView = () => ({ self: self as NodeId, layout, unreachable, overload: NO_OVERLOAD });
-    return new NodeReplica({ getView } as unknown as NodeReplicaDeps);
+    return new NodeReplica({ getView, collector: createCollector(reports) } as unknown as NodeReplicaDeps);
   }
 
   test('covers the ring once, and passes to the next replica of a node that is down', () => {
@@ -54,6 +66,27 @@ describe('ownership', () => {
     ]);
     expect(getSpans('b', 'a')).toBe('[[0,100],[200,256]]');
     expect(getSpans('c', 'abd')).toBe('[[0,200]]');
+  });
+
+  const full = { space: 'full' };
+  test.each<[string, object[], string]>([
+    ['the first is full', [full, {}, {}], 'c'],
+    ['the first has a full index', [{ isIndexFull: true }, {}, {}], 'c'],
+    ['the first is low on space', [{ space: 'low' }, {}, {}], 'b'],
+    ['the first is low on space and behind', [{ space: 'low', overdueKeys: 1 }, {}, {}], 'c'],
+    ['the first has no room for body files', [{ freeBytes: 2 ** 26, overdueKeys: 1 }, {}, {}], 'c'],
+    ['the first is only behind', [{ overdueKeys: 1 }, {}, {}], 'b'],
+    ['all are full', [full, full, full], 'b'],
+    ['all are full, and two miss writes', [{ space: 'read-only' }, { ...full, overdueKeys: 1 }, full], 'd'],
+    ['one runs release 0.5.0', [full, { details: {} }, {}], 'b'],
+  ])('goes to one of three replicas if %s', async (_case, states, expected) => {
+    const healthy = { space: 'ample', totalBytes: 2 ** 29, freeBytes: 2 ** 28, isIndexFull: false, overdueKeys: 0 };
+    const reports = Array.from('bcd', (nodeId, i) => ({ nodeId, ...healthy, ...states[i] }));
+    for (const { nodeId } of reports) {
+      const replica = createReplica(nodeId, '', reports);
+      await replica.refreshOwnership();
+      expect(replica.getOwnership()?.spans.some(([start, end]) => start <= 50 && end > 50)).toBe(nodeId === expected);
+    }
   });
 
   test('ranks the reachable replicas, unless they are no quorum', () => {
