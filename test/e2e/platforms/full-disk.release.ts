@@ -84,7 +84,7 @@ async function populate(client: s3.S3Client): Promise<void> {
   const { ETag } = await client.send(new s3.UploadPartCommand({ ...upload, PartNumber: 1, Body: Buffer.alloc(MIB) }));
   const MultipartUpload = { Parts: [{ PartNumber: 1, ETag }] };
   await client.send(new s3.CompleteMultipartUploadCommand({ ...upload, MultipartUpload }));
-  await put('video', 150 * MIB);
+  await put('video', 135 * MIB);
 }
 
 function fill(disk: string): void {
