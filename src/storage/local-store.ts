@@ -55,7 +55,7 @@ import { raiseFormat, type DirectoryFormat, writeIdentity, type Identity } from 
 import { IndexBudget, type IndexMemory } from './index/index-budget.ts';
 import { NameFinder } from './index/name-finder.ts';
 import { WriteAheadLog } from './log/write-ahead-log.ts';
-import type { LogRecord } from './log/log-record.ts';
+import { listRecordKeys, type LogRecord } from './log/log-record.ts';
 import { LogMaintenance, type LogMaintenanceTuning, type MaintenanceStats } from './log/log-maintenance.ts';
 import type {
   BodyBytes,
@@ -428,6 +428,19 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     await this.#identityUpdate;
     await this.#ownership.stop();
     await this.#lock.release();
+  }
+
+  /** Test only. */
+  get state(): StoreState {
+    return this.#state;
+  }
+
+  hold<T>(keys: ObjectKey | readonly ObjectKey[], run: () => T | Promise<T>): Promise<T> {
+    return this.#state.index.hold(keys, run);
+  }
+
+  readSummary(key: ObjectKey): Promise<RegisterSummary | null> {
+    return this.hold(key, () => this.getSummary(key));
   }
 
   getSummary(key: ObjectKey): RegisterSummary | null {
@@ -1109,6 +1122,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       this.#log.failure ?? (isLimited ? this.#admitRecord(record.key, body?.length ?? 0, origin) : null);
     if (rejection !== null) throw rejection;
     checkBounds(record);
+    for (const key of listRecordKeys(record)) this.#state.index.assertHeld(key);
     const location = this.#log.append(record, body, affectedKeys);
     this.#state.apply(record, location, body?.length ?? 0, this.#deps.clock.monotonicNow());
     this.#indexBudget.update();

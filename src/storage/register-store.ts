@@ -248,6 +248,18 @@ export interface NameWalkResult {
 }
 
 export interface RegisterStore {
+  /**
+   * Loads the index entries of the keys, calls `run`, and keeps them in memory until its result has settled. If nothing
+   * must be read from disk, `run` is called synchronously. Holds may nest, and exclude nobody.
+   *
+   * A synchronous method that reads a key's entry requires a hold. An asynchronous one takes its own, so its change is
+   * applied at once only if the caller has one.
+   *
+   * @throws DhtError if an entry cannot be read. The register's state is then unknown.
+   */
+  hold<T>(keys: ObjectKey | readonly ObjectKey[], run: () => T | Promise<T>): Promise<T>;
+  /** `getSummary` within a hold. The register may change before the caller resumes. */
+  readSummary(key: ObjectKey): Promise<RegisterSummary | null>;
   /** Returns the register's metadata without reading its record, or null if this node has no register for the key. */
   getSummary(key: ObjectKey): RegisterSummary | null;
   /** Returns the watermark of the key's bucket. */

@@ -159,7 +159,7 @@ export class StoreState {
 
   /** Applies a record. `at` is its location in the log and `bodyBytes` the size of its inline body. */
   apply(record: LogRecord, at: AppendResult, bodyBytes: number, now: MonotonicMs): void {
-    this.#applyRecord(record, at, bodyBytes, now);
+    this.index.peek(() => this.#applyRecord(record, at, bodyBytes, now));
     if (this.#unsweptNames === 0) return;
     const names = Math.min(this.#unsweptNames, SWEEP_BATCH_SIZE);
     this.#unsweptBlocks -= this.names.sweep(names);
@@ -425,7 +425,7 @@ export class StoreState {
           lost.push({ ...readEntryIds(bucket, entries, entryAt), at: bodyAt });
       });
     }
-    for (const { key, bodyId, at } of lost) this.markBodyLost(key, bodyId, at);
+    for (const { key, bodyId, at } of lost) this.index.peek(() => this.markBodyLost(key, bodyId, at));
     return lost.length - stagedCount;
   }
 
@@ -521,7 +521,7 @@ export class StoreState {
   }
 
   walkNames(walk: NameWalk): NameWalkResult {
-    return walkNames(this.names, this.index, walk);
+    return this.index.peek(() => walkNames(this.names, this.index, walk));
   }
 
   scanWork(afterName: string | null, limit: number): NamedPage {
@@ -531,7 +531,11 @@ export class StoreState {
   #collectPage(limit: number, scan: (visit: (entry: NamedKey) => 'continue' | 'stop') => 'end' | 'stopped'): NamedPage {
     const entries: NamedEntry[] = [];
     const result = scan(({ name, key }) => {
-      const entry = toNamedEntry(name, key, this.index.find(key));
+      const entry = toNamedEntry(
+        name,
+        key,
+        this.index.peek(() => this.index.find(key)),
+      );
       if (entry === null) return 'continue';
       if (entries.length === limit) return 'stop';
       entries.push(entry);

@@ -15,6 +15,7 @@ import { MessageFilter, type MessageHold, type MessageMatcher } from '../simulat
 import { findShardFile, listShardFiles, type ShardFile } from '../simulation/harness/shard-files.ts';
 import type { SimNode } from '../simulation/harness/sim-node.ts';
 import { KEY_BITS, Scenario } from './scenario.ts';
+import { peek } from './peek.ts';
 
 export interface CodedScenarioOptions {
   /** The rules to disable, such as `{ retainShard: false }`. */
@@ -85,7 +86,7 @@ export class CodedScenario extends Scenario {
   }
 
   getSummary(node: SimNode, name: string): RegisterSummary | null {
-    return this.getInstance(node).store.getSummary(objectKey(name, KEY_BITS));
+    return peek(this.getInstance(node).store).getSummary(objectKey(name, KEY_BITS));
   }
 
   /** Returns every intact shard on the node's disk, even if the node is down. */

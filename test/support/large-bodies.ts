@@ -8,6 +8,7 @@ import { objectKey } from '../../src/common/domain/cluster/hasher.ts';
 import { createSingleRangeLayout, ReplicaCluster, type ReplicaNode } from './replica-cluster.ts';
 import { buildStreamingPut } from './builders.ts';
 import type { PutOutcome, PutStreamRequest } from './conditional-writes.ts';
+import { peek } from './peek.ts';
 
 /** Limits small enough for a test to inspect every chunk. */
 export const SMALL_BODY_LIMITS: BodyLimits = { ...BODY_LIMITS, inlineBytesMax: 16, chunkBytes: 32, lagBytesMax: 256 };
@@ -91,7 +92,7 @@ export async function advanceUntil(cluster: ReplicaCluster, condition: () => boo
 
 /** Returns the body ID in the node's accepted record. */
 export function getBodyId(node: ReplicaNode): BodyId {
-  const id = node.store.getSummary(KEY)?.bodyId;
+  const id = peek(node.store).getSummary(KEY)?.bodyId;
   if (id === undefined || id === null) throw new Error('no body');
   return id;
 }

@@ -102,6 +102,7 @@ export function createSingleRangeLayout(
   );
 }
 import { silentLog } from './silent-log.ts';
+import { peek } from './peek.ts';
 
 export class FakeViews implements ViewSource {
   view: ClusterView;
@@ -303,7 +304,7 @@ export class ReplicaCluster {
           log: silentLog,
           random: new SimRandom(id),
           rules,
-          getLocalSummary: (key) => store.getSummary(key),
+          getLocalSummary: (key) => peek(store).getSummary(key),
           loadLocalRecord: (key, summary) => store.load(key, summary),
           repair,
           onRetry: (op) => {

@@ -267,6 +267,11 @@ export function createBodyFilter(bodyIds: Iterable<BodyId>): (entries: BucketEnt
   };
 }
 
+/** Returns a 32-bit number that all hard links of a body share, and almost no other body. */
+export function getBodyTag(bodyId: BodyId): number {
+  return parseInt(bodyId.slice(2 * BODY_TAG_OFFSET, 2 * BODY_TAG_OFFSET + 8), 16) | 0;
+}
+
 export function readEntryKey(bucket: number, bytes: Buffer, offset: number): ObjectKey {
   return (bucket.toString(16).padStart(4, '0') + bytes.toString('hex', offset, offset + KEY_SUFFIX_BYTES)) as ObjectKey;
 }

@@ -23,6 +23,7 @@ import {
   COMPACT_FORMAT,
   selectEntryFormat,
   FULL_FORMAT,
+  getBodyTag,
   hasEntryWork,
   isEntryHidden,
   KEY_SUFFIX_BYTES,
@@ -78,7 +79,25 @@ interface EntryRef {
   entry: IndexEntry | null;
 }
 
+/** An entry that a walk is visiting. Fields are decoded on demand, and are valid only during the visit. */
+export interface EntryView extends Pick<
+  IndexEntry,
+  'kind' | 'recordAt' | 'recordBytes' | 'bodyAt' | 'bodyId' | 'size'
+> {
+  readonly key: ObjectKey;
+  /** See `getBodyTag`. Much cheaper than `bodyId`. 0 if there is no body. */
+  readonly bodyTag: number;
+  decode(): IndexEntry;
+}
+
+export const ALL_POSITIONS: InclusiveSpan = { first: 0, last: 2 ** 48 - 1 };
+
+const STRICT_HOLDS = process.env['STRICT_HOLDS'];
+const reportedStacks = new Set<string>();
+
 export class KeyIndex {
+  readonly #holds = new Map<ObjectKey, number>();
+  #peekDepth = 0;
   /** Digests of the accepted entries, updated on every mutation. */
   readonly tree = new HashTree();
   readonly #compactTable = new EntryTable(COMPACT_FORMAT, PAGE_SHIFT);
@@ -163,7 +182,64 @@ export class KeyIndex {
     return this.#compactTable.allocatedBytes + this.#fullTable.allocatedBytes;
   }
 
+  /** See `RegisterStore.hold`. */
+  async hold<T>(keys: ObjectKey | readonly ObjectKey[], run: () => T | Promise<T>): Promise<T> {
+    const list = typeof keys === 'string' ? [keys] : keys;
+    for (const key of list) this.#holds.set(key, (this.#holds.get(key) ?? 0) + 1);
+    try {
+      const result = run();
+      return result instanceof Promise ? await result : result;
+    } finally {
+      for (const key of list) {
+        const count = (this.#holds.get(key) ?? 0) - 1;
+        if (count === 0) this.#holds.delete(key);
+        else this.#holds.set(key, count);
+      }
+    }
+  }
+
+  isHeld(key: ObjectKey): boolean {
+    return this.#holds.has(key);
+  }
+
+  assertHeld(key: ObjectKey): void {
+    if (STRICT_HOLDS === undefined || this.#peekDepth > 0 || this.#holds.has(key)) return;
+    const error = new Error('the key must be held');
+    if (STRICT_HOLDS === '1') throw error;
+    const stack = (error.stack ?? '').split('\n').slice(3, 10).join('\n');
+    if (!reportedStacks.has(stack)) process.getBuiltinModule('fs').appendFileSync(STRICT_HOLDS, `${stack}\n\n`);
+    reportedStacks.add(stack);
+  }
+
+  /** Test only: lets `run` read keys that are not held. */
+  peek<T>(run: () => T): T {
+    this.#peekDepth++;
+    try {
+      return run();
+    } finally {
+      this.#peekDepth--;
+    }
+  }
+
+  /**
+   * Visits the entries of a span in key order, starting after `after`, until `visit` returns 'stop'. It is no snapshot,
+   * but misses no key that exists throughout. `visit` must not change the index.
+   */
+  walk(
+    span: InclusiveSpan,
+    after: ObjectKey | null,
+    visit: (entry: EntryView) => 'continue' | 'stop',
+  ): Promise<'end' | 'stopped'> {
+    return Promise.resolve(
+      this.scan(span, after, (key, entry) =>
+        visit({ ...entry, key, bodyTag: entry.bodyId === null ? 0 : getBodyTag(entry.bodyId), decode: () => entry }),
+      ),
+    );
+  }
+
+  /** The key must be held. */
   find(key: ObjectKey): IndexEntry | null {
+    this.assertHeld(key);
     return this.#read(this.#locate(key));
   }
 

@@ -70,7 +70,7 @@ export function* loadTrailers(names: NameIndex, index: KeyIndex, getPolicy: () =
   const search = walkInSteps(names, (reader) => {
     if (reader.hasTrailer) return SKIP_COST;
     const named = names.decode(reader);
-    if (isDeleted(index.find(named.key))) found.push(named);
+    if (isDeleted(index.peek(() => index.find(named.key)))) found.push(named);
     return 1;
   });
   while (missingCount > NEGLIGIBLE_SHARE * index.registers && getPolicy() === 'add') {

@@ -224,6 +224,16 @@ export function getRecordTypeNumber(kind: Kind): number {
   return FORMATS[kind][0];
 }
 
+const NO_KEYS: readonly ObjectKey[] = [];
+
+/** Returns the keys whose index entries applying the record reads. They must be held. */
+export function listRecordKeys(record: LogRecord): readonly ObjectKey[] {
+  if (record.kind === 'drop-registers') return record.keys;
+  if (record.kind === 'purge') return record.entries.map((entry) => entry.key);
+  if (record.kind === 'stage' || record.kind === 'release-pin') return NO_KEYS;
+  return 'key' in record && record.key !== null ? [record.key] : NO_KEYS;
+}
+
 export function writeLogRecord(writer: BinaryWriter, record: LogRecord): void {
   FORMATS[record.kind][1].write(writer, record as never);
 }

@@ -23,6 +23,7 @@ import {
   makeSingleNodeLayout,
 } from '../../unit/storage/store-fixture.ts';
 import { createTestClock, createTestRandom, createTestDisk, tick } from '../../unit/storage/test-disk.ts';
+import { peek } from '../../support/peek.ts';
 
 const KEY_COUNT = 8;
 const CHUNK_BYTES = 300;
@@ -230,7 +231,7 @@ async function findDifference(store: LocalStore, model: Model): Promise<string |
   const expected = [...model.registers.keys()].map(makeKey).sort();
   if (actual.toSorted().join() !== expected.join()) return `registers ${actual.join()}, expected ${expected.join()}`;
   for (const [keyNumber, register] of model.registers) {
-    const entry = store.getSummary(makeKey(keyNumber));
+    const entry = peek(store).getSummary(makeKey(keyNumber));
     const body = register.accepted >= 1000 && !register.isTombstone ? register.accepted % 1000 : null;
     const accepted = body === null ? register.accepted : Math.floor(register.accepted / 1000);
     if (entry?.promised.hlc !== register.promised || entry.accepted.hlc !== accepted) {

@@ -10,6 +10,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { buildKeyAt } from '../../unit/storage/store-fixture.ts';
 import { createCrashTestBody, openCrashTestStore } from './kill-store.ts';
+import { peek } from '../../support/peek.ts';
 
 const ROUNDS = Number(process.env['KILL_ROUNDS'] ?? 8);
 const directory = mkdtempSync(path.join(tmpdir(), 'dht-kill-'));
@@ -50,7 +51,7 @@ test(
       const store = await openCrashTestStore(directory);
       if (store.maintenanceStats().checkpointBytes > 0) checkpoints++;
       for (const [keyIndex, writeNumber] of lastAckedWriteByKey) {
-        const summary = store.getSummary(buildKeyAt(keyIndex));
+        const summary = peek(store).getSummary(buildKeyAt(keyIndex));
         // The workload stores its write number in the ballot's `hlc` (hybrid logical clock) field.
         expect(summary?.accepted.hlc ?? 0).toBeGreaterThanOrEqual(writeNumber);
         if (summary?.bodyId === undefined || summary.bodyId === null) throw new Error('no body');

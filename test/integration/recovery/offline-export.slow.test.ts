@@ -33,6 +33,7 @@ import { RecordingLog } from '../../support/recording-log.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { BUCKET, buildPut, StoreFixture } from '../../support/store-fixture.ts';
 import { FakeAdapters, PROGRAM_OPTIONS } from '../../unit/cli/commands/fake-adapters.ts';
+import { peek } from '../../support/peek.ts';
 
 interface Line {
   readonly status?: string;
@@ -86,7 +87,7 @@ async function replicate(nodes: readonly number[], isIncluded = (_name: string):
   const copyTo = (store: LocalStore): Promise<void>[] =>
     entries.map(async ([name, { record, body }]) => {
       const key = objectKey(name, layout.keyBits);
-      if (record.kind === 'object' && body.length > 0 && !store.hasBody(key, record.body.bodyId)) {
+      if (record.kind === 'object' && body.length > 0 && !peek(store).hasBody(key, record.body.bodyId)) {
         const { bodyId, where, digest } = record.body;
         const writer = where === 'file' ? await store.openBody(key, bodyId, getDigestAlgorithm(digest)) : null;
         if (writer === null || writer === 'busy') await store.stage(key, bodyId, Buffer.from(body));

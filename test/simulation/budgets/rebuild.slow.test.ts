@@ -9,6 +9,7 @@ import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { watchDisk } from '../../support/disk-events.ts';
 import { KEY_BITS } from '../../support/scenario.ts';
 import type { SimNode } from '../harness/sim-node.ts';
+import { peek } from '../../support/peek.ts';
 
 interface Replacement {
   readonly scenario: CodedScenario;
@@ -103,7 +104,7 @@ test('neither a stuck download nor a failed sync holds up the rest of its batch'
     expect(node.disk.faultCount()).toBe(1);
     expect(batch.length).toBeGreaterThan(NODE_TUNING.downloads.downloadsMax);
     const { store } = scenario.getInstance(node);
-    const stored = batch.filter((id) => names.some((name) => store.hasBody(objectKey(name, KEY_BITS), id)));
+    const stored = batch.filter((id) => names.some((name) => peek(store).hasBody(objectKey(name, KEY_BITS), id)));
     expect(stored).toHaveLength(batch.length - 1);
     hold.release();
   }));

@@ -68,6 +68,7 @@ import type { SimNode } from './sim-node.ts';
 import { between, chance, pick, type SimRandom } from './sim-random.ts';
 import { codesSmallBodies, FAST_SWEEPERS, getInventoryLimits, SMALL_CACHES, toRingOptions } from './sim-tuning.ts';
 import { Simulation } from './simulation.ts';
+import { peek } from '../../support/peek.ts';
 
 const KEY_BITS = 48;
 const OBJECTS = 4;
@@ -546,7 +547,7 @@ class DamageRun {
       const actual = read.kind === 'found' ? String(read.body) : read.kind === 'absent' ? ABSENT : read.code;
       if (actual !== expected && !(actual === LOST && this.#records.mayBeLost(name)))
         this.#sim.fail(`reading "${name}" gave ${actual} instead of ${expected}`);
-      const hasRecord = this.#cluster.programs().some(({ store }) => store.getSummary(objectKey(name, KEY_BITS)));
+      const hasRecord = this.#cluster.programs().some(({ store }) => peek(store).getSummary(objectKey(name, KEY_BITS)));
       if (!hasRecord && this.#isMajorityRight) this.#sim.fail(`the tombstone of "${name}" was purged early`);
     }
     const request = { prefix: 'k', delimiter: null, limit: 100, cursor: null };
@@ -637,7 +638,7 @@ class DamageRun {
       const versions = new Set<string>();
       for (const node of this.#findReplicas(name)) {
         const store = node.instance()?.store;
-        const summary = store?.getSummary(key) ?? null;
+        const summary = peek(store)?.getSummary(key) ?? null;
         versions.add(summary?.bodyId ?? ABSENT);
         if (summary !== null && summary.kind !== 'none')
           await store?.load(key, summary).catch(() => problems.push(`the record of "${name}" on ${node.name}`));
@@ -710,8 +711,8 @@ function describeProblem(node: SimNode, { names, bodyId, restoredNodes }: Stored
   const store = node.instance()?.store;
   const missingName = names.find((name) => {
     const key = objectKey(name, KEY_BITS);
-    const storedId = store?.getSummary(key)?.bodyId ?? null;
-    return storedId === null || store?.hasBody(key, storedId) !== true;
+    const storedId = peek(store)?.getSummary(key)?.bodyId ?? null;
+    return storedId === null || peek(store)?.hasBody(key, storedId) !== true;
   });
   const paths = findBodyPaths(node, bodyId);
   const subject = `"${names[0]}" on ${node.name}`;

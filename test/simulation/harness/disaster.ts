@@ -29,6 +29,7 @@ import type { SimNode } from './sim-node.ts';
 import { pick } from './sim-random.ts';
 import type { Simulation } from './simulation.ts';
 import { getWriteId, type Workload } from './workload.ts';
+import { peek } from '../../support/peek.ts';
 
 export interface DisasterDeps {
   readonly sim: Simulation;
@@ -184,7 +185,7 @@ export class DisasterRun {
     const sourceNodes = survivors.some(isReplica) ? survivors.filter(isReplica) : survivors;
     const candidates = sourceNodes.flatMap((node) => {
       const store = node.instance()?.store;
-      const summary = store?.getSummary(key) ?? null;
+      const summary = peek(store)?.getSummary(key) ?? null;
       return store === undefined || summary === null || summary.kind === 'none' ? [] : [{ node, store, summary }];
     });
     const newest = candidates.reduce<(typeof candidates)[number] | null>(

@@ -48,6 +48,7 @@ import type { SimulationOptions, SimulationResult } from './simulation.ts';
 import { Simulation } from './simulation.ts';
 import type { WorkloadOptions } from './workload.ts';
 import { Workload } from './workload.ts';
+import { peek } from '../../support/peek.ts';
 
 export interface FullNodeRunOptions {
   readonly simulation: SimulationOptions;
@@ -413,9 +414,9 @@ export class FullNodeRun {
         {
           nodeId,
           store: {
-            getSummary: (key) => store.getSummary(key),
+            getSummary: (key) => peek(store).getSummary(key),
             watermark: (key) => store.watermark(key),
-            hasBody: (key, bodyId) => store.hasBody(key, bodyId) || node.mayHaveLostBody(bodyId),
+            hasBody: (key, bodyId) => peek(store).hasBody(key, bodyId) || node.mayHaveLostBody(bodyId),
           },
         } satisfies CheckedNode,
       ];

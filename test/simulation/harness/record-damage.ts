@@ -3,6 +3,7 @@ import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import { RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES } from '../../../src/storage/log/log-format.ts';
 import type { RecordLocation } from '../../../src/storage/store-state.ts';
 import type { SimNode } from './sim-node.ts';
+import { peek } from '../../support/peek.ts';
 
 /** The offset of the log position in a segment's header (log-format.ts). */
 const POSITION_OFFSET = 24;
@@ -15,7 +16,7 @@ const POSITION_OFFSET = 24;
 export function corruptRecord(node: SimNode, name: string): (() => void) | null {
   const instance = node.instance();
   const layout = instance?.layout() ?? null;
-  const summary = layout && instance?.store.getSummary(objectKey(name, layout.keyBits));
+  const summary = layout && peek(instance?.store)?.getSummary(objectKey(name, layout.keyBits));
   if (!summary || summary.kind === 'none') return null;
   const { position } = summary.recordLocation as RecordLocation;
   const [segment] = [...node.disk.snapshot()]

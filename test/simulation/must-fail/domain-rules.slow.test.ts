@@ -21,6 +21,7 @@ import {
 import { BUCKET, buildPut } from '../../support/store-fixture.ts';
 import type { ShardFile } from '../harness/shard-files.ts';
 import type { SimNode } from '../harness/sim-node.ts';
+import { peek } from '../../support/peek.ts';
 
 interface Shape {
   readonly code: string;
@@ -194,7 +195,7 @@ describe('with two copies on one host', () => {
       // It listens about a second after its start, and is not yet suspected.
       await scenario.sleep(650);
       await put(cast, 'small');
-      expect(last.instance()?.store.getSummary(objectKey('x', KEY_BITS))?.kind).toBe('object');
+      expect(peek(last.instance()?.store)?.getSummary(objectKey('x', KEY_BITS))?.kind).toBe('object');
     }));
 
   test('a stalled third replica delays only the first write', () =>

@@ -8,6 +8,7 @@ import { equalBallots, HLC_STEPS_PER_MS } from '../../../src/common/domain/regis
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import { KEY_BITS, Scenario } from '../../support/scenario.ts';
+import { peek } from '../../support/peek.ts';
 
 /** Far ahead of every clock in the run. */
 const FUTURE_OFFSET_MS = 3_600_000;
@@ -22,7 +23,7 @@ async function runWithFuturePromise(rules: Rules): Promise<readonly string[]> {
     await scenario.sleep(100);
     const key = objectKey('file', KEY_BITS);
     const { store } = scenario.getInstance(third);
-    const initialSummary = assertDefined(store.getSummary(key), 'the record');
+    const initialSummary = assertDefined(peek(store).getSummary(key), 'the record');
     await store.promise(
       key,
       'file',
@@ -32,7 +33,7 @@ async function runWithFuturePromise(rules: Rules): Promise<readonly string[]> {
     expect(await scenario.put(first, 'file', 'after')).toBe('stored');
     await scenario.sleep(20_000);
     const ballots = [first, third].map(
-      (node) => assertDefined(scenario.getInstance(node).store.getSummary(key), 'the record').accepted,
+      (node) => assertDefined(peek(scenario.getInstance(node).store).getSummary(key), 'the record').accepted,
     );
     if (!equalBallots(assertDefined(ballots[0], 'a ballot'), assertDefined(ballots[1], 'a ballot')))
       scenario.sim.fail('a replica still lacks the record');

@@ -11,6 +11,7 @@ import { hasher, objectKey } from '../../../src/common/domain/cluster/hasher.ts'
 import type { SimNode } from '../harness/sim-node.ts';
 import { KEY_BITS, Scenario, SYNC_MS, NETWORK_LATENCY_MS } from '../../support/scenario.ts';
 import type { PutOutcome } from '../../support/conditional-writes.ts';
+import { peek } from '../../support/peek.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 /** Time from the start of a put until its ACCEPT is sent: a PREPARE round trip and one fsync. */
@@ -173,7 +174,7 @@ const rangeLostAndRegained: Script = async (scenario) => {
     () => offlineNode.instance()?.layout()?.epoch === epoch,
     'the restarted node has the latest layout',
   );
-  const summary = scenario.getInstance(offlineNode).store.getSummary(objectKey(name, KEY_BITS));
+  const summary = peek(scenario.getInstance(offlineNode).store).getSummary(objectKey(name, KEY_BITS));
   if (summary !== null && summary.kind !== 'none')
     scenario.sim.fail(`${offlineNode.name} kept a record of epoch ${summary.accepted.epoch}`);
 };
@@ -201,7 +202,7 @@ const prematureCleanup: Script = async (scenario) => {
   );
   const other = scenario.getNode(replicas[0]);
   const isObjectMissing = (): boolean =>
-    scenario.getInstance(newReplica).store.getSummary(objectKey(name, KEY_BITS))?.kind !== 'object';
+    peek(scenario.getInstance(newReplica).store).getSummary(objectKey(name, KEY_BITS))?.kind !== 'object';
   for (const node of nodes) if (node !== newReplica) scenario.partition(newReplica, node);
   await scenario.getInstance(leavingNode).service.leave();
   await scenario.waitUntil(

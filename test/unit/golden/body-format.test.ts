@@ -13,6 +13,7 @@ import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { ballot, bodyId, DIRECTORY, buildKeyAt, buildLiveRecord, openStoreOrThrow } from '../storage/store-fixture.ts';
 import { convertToCurrentVersion } from './directory-version.ts';
 import { createTestDisk } from '../storage/test-disk.ts';
+import { peek } from '../../support/peek.ts';
 
 const GOLDEN_PATH = path.join(import.meta.dirname, 'body-v1.json');
 /** Maps relative file paths to hex contents. Trailing zeros of log files are omitted. */
@@ -50,9 +51,9 @@ describe('body file format version 1', () => {
       ).write(0, [Buffer.from(hex, 'hex'), name.startsWith('log/') ? Buffer.alloc(64) : Buffer.alloc(0)]);
     }
     const store = await openStoreOrThrow(disk, OPTIONS);
-    expect(store.hasBody(buildKeyAt(1), bodyId(0xabcd))).toBe(true);
+    expect(peek(store).hasBody(buildKeyAt(1), bodyId(0xabcd))).toBe(true);
     expect(await store.readBody(buildKeyAt(1), bodyId(0xabcd), 0, 100)).toEqual({ bytes: BODY, size: BODY.length });
-    const summary = store.getSummary(buildKeyAt(1));
+    const summary = peek(store).getSummary(buildKeyAt(1));
     expect(summary === null ? null : await store.load(buildKeyAt(1), summary)).toEqual({ name: 'käse.bin', record });
     const writer = await store.openBody(buildKeyAt(1), bodyId(0xef), 'SHA256');
     expect(writer).toMatchObject({ length: CHUNK_BYTES });

@@ -10,6 +10,7 @@ import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { assignSlot, getShard, putShard, SHARD_OPTIONS, SLOT, stageShard } from '../storage/shard-fixture.ts';
 import { bodyId, buildKeyAt, DIRECTORY, openStoreOrThrow } from '../storage/store-fixture.ts';
 import { createTestDisk, waitTicks } from '../storage/test-disk.ts';
+import { peek } from '../../support/peek.ts';
 
 const GOLDEN_PATH = path.join(import.meta.dirname, 'shard-store-v1.json');
 /** Maps relative file paths to hex contents. Trailing zeros of log segments are omitted. */
@@ -59,7 +60,7 @@ describe('shard storage format version 1', () => {
       const shard = { dataShards: 2, index: SLOT };
       expect(await store.readBody(key, bodyId(id), 0, 99)).toMatchObject({ bytes: getShard(), shard });
       // A read marks the file as corrupt if its footer contradicts the index.
-      expect(store.hasBody(key, bodyId(id))).toBe(true);
+      expect(peek(store).hasBody(key, bodyId(id))).toBe(true);
     }
   });
 });

@@ -26,6 +26,7 @@ import {
 } from '../storage/store-fixture.ts';
 import { convertToCurrentVersion } from './directory-version.ts';
 import { createTestDisk } from '../storage/test-disk.ts';
+import { peek } from '../../support/peek.ts';
 
 const GOLDEN = path.join(import.meta.dirname, 'store-v1.json');
 /** Maps relative file paths to hex contents, without trailing zeros. */
@@ -113,17 +114,17 @@ describe('storage format version 1', () => {
     expect(store.getPeerPosition(node(2))).toEqual({ bootCount: 4, position: 12_345 });
     expect(store.watermark(buildKeyAt(2 ** 32))).toEqual(ballot(9));
     expect(store.watermark(buildKeyAt(5))).toEqual(ballot(13));
-    expect(store.getSummary(buildKeyAt(5))).toBe(null);
+    expect(peek(store).getSummary(buildKeyAt(5))).toBe(null);
     expect(store.totals()).toMatchObject({ registers: 2, objects: 1, bodyBytes: 3 });
     for (const [key, name, record] of [
       [buildKeyAt(1), 'käse.txt', buildLiveRecord(ballot(10), bodyId(1), 3)],
       [buildKeyAt(2), 'gone', tombstone(ballot(11))],
     ] as const) {
-      const summary = store.getSummary(key);
+      const summary = peek(store).getSummary(key);
       expect(summary === null ? null : await store.load(key, summary)).toEqual({ name, record });
     }
     expect(await store.readBody(buildKeyAt(1), bodyId(1), 0, 10)).toEqual({ bytes: Buffer.from('one'), size: 3 });
-    expect(store.hasBody(buildKeyAt(3), bodyId(3))).toBe(true);
+    expect(peek(store).hasBody(buildKeyAt(3), bodyId(3))).toBe(true);
   });
 
   test('writes bytes identical to the golden files', async () => {

@@ -27,6 +27,7 @@ import {
   tombstone,
 } from '../storage/store-fixture.ts';
 import { createTestDisk } from '../storage/test-disk.ts';
+import { peek } from '../../support/peek.ts';
 
 const CHUNK_BYTES = 1024;
 const OPTIONS = {
@@ -213,13 +214,13 @@ async function assertMatchesModel(model: Model, { store }: SystemUnderTest): Pro
   for (let keyIndex = 0; keyIndex < KEY_COUNT; keyIndex++) {
     const key = toKey(keyIndex);
     const expected = model.registers.get(keyIndex) ?? null;
-    const indexEntry = store.getSummary(key);
+    const indexEntry = peek(store).getSummary(key);
     expect(compareBallots(indexEntry?.promised ?? ZERO_BALLOT, expected?.promised ?? ZERO_BALLOT)).toBe(0);
     expect(compareBallots(indexEntry?.accepted ?? ZERO_BALLOT, expected?.accepted ?? ZERO_BALLOT)).toBe(0);
     if (indexEntry !== null)
       expect((await store.load(key, indexEntry))?.record ?? null).toEqual(expected?.record ?? null);
     for (const [id, bytes] of model.bodies.get(keyIndex) ?? []) {
-      expect(store.hasBody(key, id)).toBe(true);
+      expect(peek(store).hasBody(key, id)).toBe(true);
       const read = await store.readBody(key, id, 0, 10_000);
       expect(read?.bytes.equals(bytes)).toBe(true);
     }
@@ -304,14 +305,14 @@ class CrashDuringChangeCommand implements StoreCommand {
     for (let i = 0; i < this.#ticks; i++) await nextTick();
     system.disk.crash();
     system.store = await openStoreOrThrow(system.disk.boot(), OPTIONS);
-    const indexEntry = system.store.getSummary(toKey(keyIndex));
+    const indexEntry = peek(system.store).getSummary(toKey(keyIndex));
     const sequence = model.count;
     if (
       compareBallots(indexEntry?.promised ?? ZERO_BALLOT, ballot(sequence)) === 0 ||
       compareBallots(system.store.watermark(toKey(0)), ballot(sequence)) === 0
     )
       change.apply(model);
-    else if (system.store.hasBody(toKey(keyIndex), bodyId(sequence))) {
+    else if (peek(system.store).hasBody(toKey(keyIndex), bodyId(sequence))) {
       // The body is staged, but no record references it yet.
       const read = await system.store.readBody(toKey(keyIndex), bodyId(sequence), 0, 10_000);
       getBodies(model, keyIndex).set(bodyId(sequence), read?.bytes ?? Buffer.alloc(0));

@@ -15,6 +15,7 @@ import {
   openStore,
 } from './store-fixture.ts';
 import { createTestClock, createTestDisk, type TestClock, waitTicks } from './test-disk.ts';
+import { peek } from '../../support/peek.ts';
 
 const SECTOR_BYTES = 512;
 /** Granularity at which recovery skips unreadable data. */
@@ -125,7 +126,7 @@ describe('unreadable sectors', () => {
     sectors.markBad(path, disk.snapshot().get(path)?.lastIndexOf(text) ?? 0);
     const key = buildKeyAt(1);
     const read =
-      text === 'name 1' ? store.load(key, store.getSummary(key) as never) : store.readBody(key, bodyId(1), 0, 1);
+      text === 'name 1' ? store.load(key, peek(store).getSummary(key) as never) : store.readBody(key, bodyId(1), 0, 1);
     await expect(read).rejects.toThrow();
     expect(reported).toEqual([key]);
     await store.close();
@@ -164,7 +165,7 @@ describe('unreadable sectors', () => {
     sectors.markBad(path, position + RECOVERY_SECTOR_BYTES);
     sectors.remainingErrors = errors;
     const reopened = await openWithClock(sectors.wrap(disk.boot()));
-    expect([1, 2, 3].map((n) => reopened.hasBody(buildKeyAt(n), bodyId(n)))).toEqual(expectedStored);
+    expect([1, 2, 3].map((n) => peek(reopened).hasBody(buildKeyAt(n), bodyId(n)))).toEqual(expectedStored);
     await reopened.close();
   });
 
@@ -219,7 +220,7 @@ describe('unreadable sectors', () => {
     sectors.markBad(path, position + SECTOR_BYTES / 2);
     sectors.remainingErrors = errors;
     expect(await store.verify(buildKeyAt(7), noDelay)).toMatchObject({ isIntact });
-    expect(store.hasBody(buildKeyAt(7), bodyId(7))).toBe(isIntact);
+    expect(peek(store).hasBody(buildKeyAt(7), bodyId(7))).toBe(isIntact);
     await store.close();
   });
 });

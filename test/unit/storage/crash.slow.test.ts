@@ -33,6 +33,7 @@ import {
 } from './store-fixture.ts';
 import { createTestDisk, createTestRandom } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
+import { peek } from '../../support/peek.ts';
 
 const SMALL_LOG_OPTIONS: Partial<LocalStoreOptions> = createSmallLogOptions(5000);
 
@@ -103,7 +104,7 @@ async function checkAgainstModel(store: LocalStore, model: Model): Promise<void>
   expect(store.bootCount).toBeGreaterThan(model.bootCount);
   model.bootCount = store.bootCount;
   for (const [key, expected] of model.registers) {
-    const summary = store.getSummary(key);
+    const summary = peek(store).getSummary(key);
     expect(compareBallots(summary?.promised ?? ZERO_BALLOT, expected.promised)).toBeGreaterThanOrEqual(0);
     expect(compareBallots(summary?.accepted ?? ZERO_BALLOT, expected.accepted)).toBeGreaterThanOrEqual(0);
     if (summary === null || summary.kind === 'none') continue;
@@ -264,8 +265,8 @@ describe('corruption', () => {
       const { disk } = await writeThreeBatches();
       disk.flipBit(LOG, position, 2);
       const store = await openStoreOrThrow(disk.boot());
-      expect([1, 2, 3].map((n) => store.hasBody(makeKey(n), bodyId(n)))).toEqual([false, true, true]);
-      expect(store.getSummary(makeKey(1))?.promised).toEqual(ballot(1));
+      expect([1, 2, 3].map((n) => peek(store).hasBody(makeKey(n), bodyId(n)))).toEqual([false, true, true]);
+      expect(peek(store).getSummary(makeKey(1))?.promised).toEqual(ballot(1));
       await store.close();
     }
   });
@@ -319,9 +320,9 @@ describe('corruption', () => {
     await store.accept(makeKey(1), 'n', ballot(1), buildLiveRecord(ballot(1), bodyId(1), bytes.length));
     disk.flipBit(LOG, bodyEnd - 5, 1);
     expect(await store.readBody(makeKey(1), bodyId(1), 0, 10)).toBeNull();
-    expect(store.hasBody(makeKey(1), bodyId(1))).toBe(false);
+    expect(peek(store).hasBody(makeKey(1), bodyId(1))).toBe(false);
     disk.flipBit(LOG, store.durablePosition() + SEGMENT_HEADER_BYTES - 5, 1);
-    const summary = store.getSummary(makeKey(1));
+    const summary = peek(store).getSummary(makeKey(1));
     await expect(summary === null ? null : store.load(makeKey(1), summary)).rejects.toMatchObject({
       code: 'DHT_ERR_DATA_DAMAGED',
     });

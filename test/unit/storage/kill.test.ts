@@ -8,6 +8,7 @@ import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { ballot, bodyId, buildKeyAt, buildLiveRecord, openStoreOrThrow } from './store-fixture.ts';
 import { createTestClock, createTestRandom } from './test-disk.ts';
+import { peek } from '../../support/peek.ts';
 
 const KEYS = [1, 2, 3, 4, 5, 6].map((n) => buildKeyAt(n * 1000));
 const SMALL_STORE_OPTIONS = { segmentBytes: 4096, recordCacheBytes: 0, bodyCacheBytes: 0 };
@@ -37,7 +38,10 @@ async function writeObjects(store: LocalStore): Promise<void> {
 /** Returns the recovered log position and each key's promised and accepted Paxos ballots. */
 const readState = (store: LocalStore): readonly number[] => [
   store.recoveredPosition,
-  ...KEYS.flatMap((key) => [store.getSummary(key)?.promised.hlc ?? 0, store.getSummary(key)?.accepted.hlc ?? 0]),
+  ...KEYS.flatMap((key) => [
+    peek(store).getSummary(key)?.promised.hlc ?? 0,
+    peek(store).getSummary(key)?.accepted.hlc ?? 0,
+  ]),
 ];
 
 describe('after a process kill', () => {

@@ -26,6 +26,7 @@ import { createTestClock, createTestRandom, createTestDisk } from './test-disk.t
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { buildInitialLayout, buildJoiningNode } from '../cluster/ring/ring-fixture.ts';
 import { buildMember } from '../../support/builders.ts';
+import { peek } from '../../support/peek.ts';
 
 const key = buildKeyAt(0x123456789abc, 7);
 const body = Buffer.from('the body of an object');
@@ -50,20 +51,20 @@ beforeEach(() => {
 describe('registers', () => {
   test('an unknown key has no index entry', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot());
-    expect(store.getSummary(key)).toBeNull();
+    expect(peek(store).getSummary(key)).toBeNull();
     expect(store.watermark(key)).toEqual(ZERO_BALLOT);
   });
 
   test('a change is visible before it is durable', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot());
     const done = store.promise(key, 'n', ballot(5), { bodyId: bodyId(1), bytes: body });
-    expect(store.getSummary(key)).toMatchObject({
+    expect(peek(store).getSummary(key)).toMatchObject({
       promised: ballot(5),
       accepted: ZERO_BALLOT,
       kind: 'none',
       bodyId: null,
     });
-    expect(store.hasBody(key, bodyId(1))).toBe(true);
+    expect(peek(store).hasBody(key, bodyId(1))).toBe(true);
     expect(store.durablePosition()).toBe(0);
     await done;
     expect(store.durablePosition()).toBeGreaterThan(0);
@@ -74,7 +75,7 @@ describe('registers', () => {
     await put(store);
     for (const isRestarted of [false, true]) {
       if (isRestarted) store = await restart(store, disk);
-      const indexEntry = store.getSummary(key);
+      const indexEntry = peek(store).getSummary(key);
       expect(indexEntry).toMatchObject({
         promised: ballot(1),
         accepted: ballot(1),
@@ -95,7 +96,7 @@ describe('registers', () => {
   test('reads from disk when caching is disabled', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot(), { recordCacheBytes: 0, bodyCacheBytes: 0 });
     await put(store);
-    const indexEntry = store.getSummary(key);
+    const indexEntry = peek(store).getSummary(key);
     expect(indexEntry === null ? null : (await store.load(key, indexEntry))?.name).toBe('name 1');
     expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
   });
@@ -103,7 +104,7 @@ describe('registers', () => {
   test('stores an empty body', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot(), { bodyCacheBytes: 0 });
     await put(store, key, 1, Buffer.alloc(0));
-    expect(store.hasBody(key, bodyId(1))).toBe(true);
+    expect(peek(store).hasBody(key, bodyId(1))).toBe(true);
     expect(await store.readBody(key, bodyId(1), 0, 10)).toEqual({ bytes: Buffer.alloc(0), size: 0 });
   });
 
@@ -113,8 +114,13 @@ describe('registers', () => {
     await store.promise(key, 'name 1', ballot(2), null);
     await store.accept(key, 'name 1', ballot(2), tombstone(ballot(2)));
     store = await restart(store, disk);
-    expect(store.getSummary(key)).toMatchObject({ kind: 'tombstone', accepted: ballot(2), bodyId: null, size: 0 });
-    expect(store.hasBody(key, bodyId(1))).toBe(false);
+    expect(peek(store).getSummary(key)).toMatchObject({
+      kind: 'tombstone',
+      accepted: ballot(2),
+      bodyId: null,
+      size: 0,
+    });
+    expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
     expect(await store.readBody(key, bodyId(1), 0, 10)).toBeNull();
     expect(store.totals()).toMatchObject({ registers: 1, objects: 0, bodyBytes: 0 });
   });
@@ -124,14 +130,14 @@ describe('registers', () => {
     await put(store);
     await store.accept(key, 'name 1', ballot(8), buildLiveRecord(ballot(1), bodyId(1), body.length));
     store = await restart(store, disk);
-    expect(store.getSummary(key)).toMatchObject({ accepted: ballot(8) });
+    expect(peek(store).getSummary(key)).toMatchObject({ accepted: ballot(8) });
     expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
   });
 
   test('a record accepted without its body reports the body as missing until it is staged', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot());
     await store.accept(key, 'n', ballot(1), buildLiveRecord(ballot(1), bodyId(1), body.length));
-    expect(store.hasBody(key, bodyId(1))).toBe(false);
+    expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
     await store.stage(key, bodyId(1), body);
     expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
   });
@@ -140,7 +146,7 @@ describe('registers', () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot());
     await store.promise(key, 'n', ballot(5), null);
     await store.promise(key, 'n', ballot(3), null);
-    expect(store.getSummary(key)?.promised).toEqual(ballot(5));
+    expect(peek(store).getSummary(key)?.promised).toEqual(ballot(5));
   });
 
   test('does not stage a second copy of the accepted body', async () => {
@@ -149,7 +155,7 @@ describe('registers', () => {
     await store.stage(key, bodyId(1), body);
     await store.promise(key, 'name 1', ballot(2), { bodyId: bodyId(1), bytes: body });
     expect(store.listUnreferenced(0)).toEqual([]);
-    expect(store.getSummary(key)?.promised).toEqual(ballot(2));
+    expect(peek(store).getSummary(key)?.promised).toEqual(ballot(2));
     expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
   });
 
@@ -160,15 +166,15 @@ describe('registers', () => {
     await store.close();
     store = await openStoreOrThrow(disk.boot(), {}, { clock });
     clock.advance(STAGING_TTL_MS - 1);
-    expect(store.hasBody(key, bodyId(1))).toBe(true);
+    expect(peek(store).hasBody(key, bodyId(1))).toBe(true);
     clock.advance(1);
-    expect(store.hasBody(key, bodyId(1))).toBe(false);
+    expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
   });
 
   test('evicts the oldest staged bodies above the limit', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot(), { stagedBodiesMax: 2 });
     for (const n of [1, 2, 3]) await store.stage(key, bodyId(n), body);
-    expect([1, 2, 3].map((n) => store.hasBody(key, bodyId(n)))).toEqual([false, true, true]);
+    expect([1, 2, 3].map((n) => peek(store).hasBody(key, bodyId(n)))).toEqual([false, true, true]);
   });
 
   test('`whenDurable` waits only for changes to its own key', async () => {
@@ -190,7 +196,7 @@ describe('registers', () => {
     await expect(store.stage(key, 'not hex' as never, body)).rejects.toThrow(RangeError);
     await first;
     store = await restart(store, disk);
-    expect(store.getSummary(key)?.promised).toEqual(ballot(1));
+    expect(peek(store).getSummary(key)?.promised).toEqual(ballot(1));
   });
 
   test('rejects writes that exceed the log batch limit with DHT_ERR_OVERLOADED, without side effects', async () => {
@@ -210,8 +216,8 @@ describe('registers', () => {
     for (const { reason } of rejected) expect(reason).toMatchObject({ name: 'DhtError', code: 'DHT_ERR_OVERLOADED' });
     await store.promise(buildKeyAt(5000), 'n', ballot(1), { bodyId: bodyId(5000), bytes });
     store = await restart(store, disk);
-    for (const { i } of rejected) expect(store.getSummary(buildKeyAt(i + 1))).toBe(null);
-    expect(store.getSummary(buildKeyAt(5000))?.promised).toEqual(ballot(1));
+    for (const { i } of rejected) expect(peek(store).getSummary(buildKeyAt(i + 1))).toBe(null);
+    expect(peek(store).getSummary(buildKeyAt(5000))?.promised).toEqual(ballot(1));
   });
 
   test('purges only matching tombstones and persists the highest purged ballot as the watermark', async () => {
@@ -231,7 +237,7 @@ describe('registers', () => {
     ]);
     expect(purgedCount).toBe(1);
     for (const _ of [1, 2]) {
-      expect([0, 1, 2, 3].map((i) => store.getSummary(buildKeyAt(i * 2 ** 32))?.kind)).toEqual([
+      expect([0, 1, 2, 3].map((i) => peek(store).getSummary(buildKeyAt(i * 2 ** 32))?.kind)).toEqual([
         undefined,
         'tombstone',
         'tombstone',
@@ -278,8 +284,8 @@ describe('registers', () => {
       { key: buildKeyAt(2), accepted: ballot(1) },
     ]);
     store = await restart(store, disk);
-    expect(store.getSummary(buildKeyAt(1))).toBeNull();
-    expect(store.getSummary(buildKeyAt(2))).not.toBeNull();
+    expect(peek(store).getSummary(buildKeyAt(1))).toBeNull();
+    expect(peek(store).getSummary(buildKeyAt(2))).not.toBeNull();
   });
 });
 
@@ -347,8 +353,8 @@ describe('token ranges', () => {
       tokenRange(0x00020fffffff, 0x00037fffffff),
     ]);
     store = await restart(store, disk);
-    expect(store.getSummary(inside)).toBeNull();
-    expect(store.getSummary(outside)).not.toBeNull();
+    expect(peek(store).getSummary(inside)).toBeNull();
+    expect(peek(store).getSummary(outside)).not.toBeNull();
     expect([0x0001, 0x0002, 0x0003].map((bucket) => store.watermark(buildKeyAt(bucket * 2 ** 32)).hlc)).toEqual([
       7, 0, 7,
     ]);
@@ -465,7 +471,7 @@ describe('opening a store', () => {
     expect(result.identity.hasLog).toBe(true);
     await writeIdentity(diskHandle, DIRECTORY, { ...result.identity, hasLog: false });
     const reopened = await openStoreOrThrow(disk.boot());
-    expect(reopened.getSummary(key)?.kind).toBe('object');
+    expect(peek(reopened).getSummary(key)?.kind).toBe('object');
     await reopened.close();
     expect(await readIdentity(disk.boot(), DIRECTORY)).toMatchObject({
       identity: { hasLog: true, nodeId: store.nodeId },
@@ -586,7 +592,7 @@ describe('disk failure', () => {
       await expect(store.waitForFlush()).rejects.toThrow('failed to persist a write');
       expect(failures).toMatchObject([{ code }]);
       expect(store.durablePosition()).toBe(position);
-      expect(store.getSummary(buildKeyAt(2))).toBeNull();
+      expect(peek(store).getSummary(buildKeyAt(2))).toBeNull();
     },
   );
 });

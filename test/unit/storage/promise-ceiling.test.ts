@@ -18,6 +18,7 @@ import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { createSingleRangeLayout } from '../../support/replica-cluster.ts';
 import { buildKeyAt, node, openStoreOrThrow, tombstone } from './store-fixture.ts';
 import { createTestClock, createTestDisk, type TestClock } from './test-disk.ts';
+import { peek } from '../../support/peek.ts';
 
 const KEY = buildKeyAt(1000);
 const OTHER_KEY = buildKeyAt(2 ** 47);
@@ -61,10 +62,10 @@ describe('a promise', () => {
   test('below the ceiling is acknowledged immediately and persisted with the next batch', async () => {
     const store = await openReplica();
     expect(await waitsForLog(store, KEY, ballotAt())).toBe(false);
-    expect(store.getSummary(KEY)?.promised).toEqual(ballotAt());
+    expect(peek(store).getSummary(KEY)?.promised).toEqual(ballotAt());
     await store.accept(OTHER_KEY, 'm', ballotAt(), tombstone(ballotAt()));
     disk.crash();
-    expect((await open()).getSummary(KEY)?.promised).toEqual(ballotAt());
+    expect(peek(await open()).getSummary(KEY)?.promised).toEqual(ballotAt());
   });
 
   test('waits for the log after an idle period, above the ceiling, in a new epoch, and on a non-member', async () => {
@@ -141,7 +142,7 @@ test('a clean shutdown persists all promises and leaves no ceiling to recover', 
   await store.promise(KEY, 'n', ballotAt(), null);
   await store.close();
   const reopenedStore = await open();
-  expect([reopenedStore.getSummary(KEY)?.promised, reopenedStore.recoveredPromiseCeiling]).toEqual([
+  expect([peek(reopenedStore).getSummary(KEY)?.promised, reopenedStore.recoveredPromiseCeiling]).toEqual([
     ballotAt(),
     ZERO_BALLOT,
   ]);

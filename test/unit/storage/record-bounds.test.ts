@@ -14,6 +14,7 @@ import { readRecord, writeRecord } from '../../../src/common/encoding/record-enc
 import { encodeMessage } from '../../../src/rpc/protocol/codec.ts';
 import { ballot, bodyId, buildKeyAt, buildLiveRecord, openStoreOrThrow } from './store-fixture.ts';
 import { createTestDisk } from './test-disk.ts';
+import { peek } from '../../support/peek.ts';
 
 const record: LiveRecord = buildLiveRecord(ballot(1), bodyId(1), 1);
 const recordWithLongType: LiveRecord = { ...record, contentType: '\u00e9'.repeat(MAX_CONTENT_TYPE_BYTES + 1) };
@@ -31,7 +32,7 @@ test.each([
     code: 'DHT_ERR_REQUEST_INVALID',
   });
   await store.close();
-  expect((await openStoreOrThrow(disk.boot())).getSummary(buildKeyAt(1))?.kind).toBe('none');
+  expect(peek(await openStoreOrThrow(disk.boot())).getSummary(buildKeyAt(1))?.kind).toBe('none');
 });
 
 test('the largest record survives a restart and fits in a frame', async () => {
@@ -48,7 +49,7 @@ test('the largest record survives a restart and fits in a frame', async () => {
   const disk = createTestDisk('1');
   await (await openStoreOrThrow(disk.boot())).accept(buildKeyAt(1), name, ballot(1), largest);
   const store = await openStoreOrThrow(disk.boot());
-  const summary = store.getSummary(buildKeyAt(1));
+  const summary = peek(store).getSummary(buildKeyAt(1));
   expect(summary && (await store.load(buildKeyAt(1), summary))).toEqual({ name, record: largest });
   const records = [{ key: buildKeyAt(1), name, ballot: ballot(1), record: largest, bodyOffset: 0, bodyLength: 0 }];
   const reply = { kind: 'records-reply', epoch: 1, coveredKeys: 1, records, body: null } as const;

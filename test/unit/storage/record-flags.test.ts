@@ -17,6 +17,7 @@ import {
   tombstone,
 } from './store-fixture.ts';
 import { createTestDisk, createTestRandom, tick } from './test-disk.ts';
+import { peek } from '../../support/peek.ts';
 
 const toKey = (name: string): ObjectKey => objectKey(name, 48);
 const listWork = (store: LocalStore): string[] => store.scanWork(null, Infinity).entries.map(({ name }) => name);
@@ -114,7 +115,7 @@ test('a hidden record is listed with its flag but is not counted as an object', 
   await put(store, 'b', 1);
   await put(store, 'b', 2, { isHidden: true });
   const position = parseInt(toKey('b').slice(0, 12), 16);
-  expect(store.getSummary(toKey('b'))).toMatchObject({ kind: 'object', isHidden: true, hasWork: false });
+  expect(peek(store).getSummary(toKey('b'))).toMatchObject({ kind: 'object', isHidden: true, hasWork: false });
   expect(store.scanNames('', null, 10).entries.map(({ isHidden }) => isHidden)).toEqual([false, true]);
   expect(store.totals()).toMatchObject({ registers: 2, objects: 1, tombstones: 0 });
   expect(store.countObjects([tokenRange(0, 0)])).toBe(1);
@@ -128,7 +129,10 @@ test('an empty body counts as stored without staging', async () => {
   expect(isBodyStored(first, toKey('a'), buildLiveRecord(ballot(1), bodyId(1), 1).body)).toBe(false);
   await put(first, 'a', 1);
   const store = await openStoreOrThrow(disk.boot());
-  expect([store.hasBody(toKey('a'), bodyId(1)), store.hasBody(toKey('a'), bodyId(2))]).toEqual([true, false]);
+  expect([peek(store).hasBody(toKey('a'), bodyId(1)), peek(store).hasBody(toKey('a'), bodyId(2))]).toEqual([
+    true,
+    false,
+  ]);
   expect(await store.readBody(toKey('a'), bodyId(1), 0, 10)).toEqual({ bytes: Buffer.alloc(0), size: 0 });
   expect(await store.verify(toKey('a'), () => Promise.resolve())).toMatchObject({ isIntact: true });
 });

@@ -16,6 +16,7 @@ import { exportCopy } from '../../harness/offline-copy.ts';
 import { SEGMENT_SUFFIX } from '../../harness/sim-disk.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import { runOnNodes, runOnThreeNodes } from '../run-scenario.ts';
+import { peek } from '../../../support/peek.ts';
 
 const NAMES = Array.from({ length: 12 }, (_, i) => `object ${String(i).padStart(2, '0')}`);
 const VICTIM = 'object 05';
@@ -44,7 +45,7 @@ async function writeObjects(scenario: Scenario, node: SimNode, names = NAMES): P
 }
 
 function getBodyId(node: SimNode, name: string) {
-  return assertDefined(node.instance()?.store.getSummary(objectKey(name, KEY_BITS))?.bodyId, 'a body');
+  return assertDefined(peek(node.instance()?.store)?.getSummary(objectKey(name, KEY_BITS))?.bodyId, 'a body');
 }
 
 /** Stops the node, and corrupts its log from the first mention of the victim to the last. */
@@ -106,6 +107,8 @@ test('a stale replica repairs the intact objects while other bodies are unavaila
     for (const node of [source, stale]) node.start();
     await scenario.sleep(30_000);
     const { store } = scenario.getInstance(stale);
-    expect(intact.filter((name) => !store.hasBody(objectKey(name, KEY_BITS), getBodyId(source, name)))).toEqual([]);
+    expect(intact.filter((name) => !peek(store).hasBody(objectKey(name, KEY_BITS), getBodyId(source, name)))).toEqual(
+      [],
+    );
   }, createScenario());
 });

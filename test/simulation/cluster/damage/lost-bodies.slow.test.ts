@@ -13,6 +13,7 @@ import { BUCKET, buildPut, LEGAL_HOLD, PLAIN_OBJECT } from '../../../support/sto
 import type { SimNode } from '../../harness/sim-node.ts';
 import { Fixture, toCode } from '../model-fixture.ts';
 import { runOnNodes } from '../run-scenario.ts';
+import { peek } from '../../../support/peek.ts';
 
 type Damage = 'corrupt file' | 'missing file' | 'truncated file' | 'corrupt inline body';
 
@@ -189,7 +190,7 @@ test('while a replica is down, bodies that are corrupt on the others block neith
     const fixture = await new Fixture(scenario, first).createBucket('off');
     const keys = Array.from({ length: NODE_TUNING.downloads.downloadsMax + 1 }, (_, i) => `damaged ${i}`);
     const { store } = scenario.getInstance(first);
-    const getBodyId = (key: ObjectKey): BodyId => assertDefined(store.getSummary(key)?.bodyId, 'a body');
+    const getBodyId = (key: ObjectKey): BodyId => assertDefined(peek(store).getSummary(key)?.bodyId, 'a body');
     const detect = async (key: string): Promise<void> => {
       const position = objectKey(`${BUCKET}/${key}`, KEY_BITS);
       await store.readBody(position, getBodyId(position), 0, LARGE.length);
@@ -204,7 +205,7 @@ test('while a replica is down, bodies that are corrupt on the others block neith
     for (const key of [...keys, 'repairable']) await detect(key);
     await scenario.sleep(DETECTION_MS);
     const key = objectKey(`${BUCKET}/repairable`, KEY_BITS);
-    expect(store.hasBody(key, getBodyId(key))).toBe(true);
+    expect(peek(store).hasBody(key, getBodyId(key))).toBe(true);
     for (const name of keys) await fixture.open(name, null, false);
     expect(fixture.countLost()).toEqual([0, 0]);
   });
@@ -282,8 +283,8 @@ describe.each(DAMAGES)('with a %s on every replica', (damage) => {
         const registerKey = objectKey(`${BUCKET}/${key}`, KEY_BITS);
         for (const name of scenario.findReplicas(`${BUCKET}/${key}`, first)) {
           const { store, lostItems } = scenario.getInstance(scenario.getNode(name));
-          const bodyId = assertDefined(store.getSummary(registerKey)?.bodyId, `${key} on ${name}`);
-          expect([store.hasBody(registerKey, bodyId), lostItems.get(registerKey) === null]).toEqual([
+          const bodyId = assertDefined(peek(store).getSummary(registerKey)?.bodyId, `${key} on ${name}`);
+          expect([peek(store).hasBody(registerKey, bodyId), lostItems.get(registerKey) === null]).toEqual([
             !isLost(key),
             !isLost(key),
           ]);

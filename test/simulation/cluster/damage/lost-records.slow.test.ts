@@ -11,6 +11,7 @@ import { exportCopy } from '../../harness/offline-copy.ts';
 import { corruptRecord } from '../../harness/record-damage.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import { runOnNodes, runOnThreeNodes } from '../run-scenario.ts';
+import { peek } from '../../../support/peek.ts';
 
 const LOST = 'DHT_ERR_DATA_LOST';
 /** Longer than a scrub pass and the first repair attempts. */
@@ -168,7 +169,11 @@ test('a lost record stays lost, and keeps its bytes and its body, when its only 
       expect(await Promise.all(names.map((name) => readOrFail(scenario, second, name)))).toEqual(['data', LOST, LOST]);
       expect([await listNames(scenario, second), await countLost(scenario, second)]).toEqual([names, 2]);
       const { store } = scenario.getInstance(second);
-      expect(names.map((name) => store.getSummary(objectKey(name, KEY_BITS))?.size)).toEqual([4, large.length, 4]);
+      expect(names.map((name) => peek(store).getSummary(objectKey(name, KEY_BITS))?.size)).toEqual([
+        4,
+        large.length,
+        4,
+      ]);
       await scenario.checkBodies(second);
       const setAside = [...first.disk.snapshot()].filter(([path]) => path.includes('/salvaged/'));
       expect(names.map((name) => setAside.filter(([, bytes]) => bytes.includes(name)).length)).toEqual([0, 1, 1]);

@@ -12,6 +12,7 @@ import { KEY_BITS, type Scenario } from '../../../support/scenario.ts';
 import { corruptRecord } from '../../harness/record-damage.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import { runOnNodes } from '../run-scenario.ts';
+import { peek } from '../../../support/peek.ts';
 
 const NAME = `${BUCKET_PREFIX}photos`;
 const VALUE = 'the settings that get damaged';
@@ -41,13 +42,13 @@ test('a single node repairs a corrupt system record from its copy, and keeps its
     const { store, service, lostItems } = scenario.getInstance(node);
     const key = objectKey(NAME, KEY_BITS);
     await service.objects.update({ name: NAME, opId: null, change: () => KEEP });
-    const { promised, accepted } = assertDefined(store.getSummary(key), 'a register');
+    const { promised, accepted } = assertDefined(peek(store).getSummary(key), 'a register');
     expect(promised).not.toEqual(accepted);
     corruptRecord(node, NAME);
     corruptText(node, VALUE, isLog);
     await readOrFail(scenario, node, NAME);
     await scenario.sleep(500);
-    expect(store.getSummary(key)).toMatchObject({ promised, accepted });
+    expect(peek(store).getSummary(key)).toMatchObject({ promised, accepted });
     await scenario.sleep(REFRESH_MS);
     await scenario.restartAll([node]);
     expect([(await open(scenario, node).read(NAME))?.value, lostItems.count]).toEqual([VALUE, 0]);

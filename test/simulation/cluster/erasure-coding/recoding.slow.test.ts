@@ -26,6 +26,7 @@ import { runS3Cluster } from '../../harness/s3/s3-cluster-run.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import { FAST_RECODER, FAST_SWEEPERS, SIM_BODIES } from '../../harness/sim-tuning.ts';
 import { runOnNodes } from '../run-scenario.ts';
+import { peek } from '../../../support/peek.ts';
 
 const toBody = (label: string): string => generateText(label, 140_001);
 
@@ -108,7 +109,9 @@ function countFiles(nodes: readonly SimNode[], key: string): number {
   const prefixes = nodes.flatMap((node) => {
     const store = assertDefined(node.instance(), 'a process').store;
     const entries = store.scanNames('', null, 1_000).entries.filter(({ name }) => name.includes(`${BUCKET}/${key}`));
-    const bodies = entries.filter(({ size }) => size > 0).flatMap((entry) => store.getSummary(entry.key)?.bodyId ?? []);
+    const bodies = entries
+      .filter(({ size }) => size > 0)
+      .flatMap((entry) => peek(store).getSummary(entry.key)?.bodyId ?? []);
     return bodies.map(getLinkPrefix);
   });
   return new Set(prefixes).size;

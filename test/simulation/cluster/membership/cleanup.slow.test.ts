@@ -8,6 +8,7 @@ import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import { KEY_BITS, Scenario, SYNC_MS, NETWORK_LATENCY_MS } from '../../../support/scenario.ts';
+import { peek } from '../../../support/peek.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
 /** Time from the start of a put until its Paxos ACCEPT is halfway to the other replicas. */
@@ -35,7 +36,7 @@ async function putOnLeavingNodeOnly({ scenario, leavingNode, others, name }: Fix
 /** Keeps the leaving node down during the rebalance, so that the new replicas cannot stream its record. */
 async function leaveWithoutCatchUp({ scenario, leavingNode, others: [other] }: Fixture): Promise<void> {
   const indexEntry = assertDefined(
-    scenario.getInstance(leavingNode).store.getSummary(objectKey('the name', KEY_BITS)),
+    peek(scenario.getInstance(leavingNode).store).getSummary(objectKey('the name', KEY_BITS)),
     'the record',
   );
   expect(indexEntry.kind).toBe('object');

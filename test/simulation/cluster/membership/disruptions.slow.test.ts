@@ -8,6 +8,7 @@ import { CodedScenario, generateText } from '../../../support/coded-scenario.ts'
 import { KEY_BITS } from '../../../support/scenario.ts';
 import type { MessageHold } from '../../harness/message-filter.ts';
 import { SimKubernetes, type SimPod } from './sim-kubernetes.ts';
+import { peek } from '../../../support/peek.ts';
 
 const NAMES = ['a', 'b', 'c', 'd', 'e', 'f'];
 const COPIES = ['h0', 'h1', 'h2'];
@@ -26,8 +27,8 @@ class Maintenance {
   hasAllData({ node }: SimPod): boolean {
     const store = node.instance()?.store;
     return NAMES.map((name) => objectKey(name, KEY_BITS)).every((key) => {
-      const bodyId = store?.getSummary(key)?.bodyId ?? null;
-      return bodyId !== null && store?.hasBody(key, bodyId) === true;
+      const bodyId = peek(store)?.getSummary(key)?.bodyId ?? null;
+      return bodyId !== null && peek(store)?.hasBody(key, bodyId) === true;
     });
   }
 

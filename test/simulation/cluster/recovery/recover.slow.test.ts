@@ -6,6 +6,7 @@ import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import type { Scenario } from '../../../support/scenario.ts';
 import { runOnNodes } from '../run-scenario.ts';
+import { peek } from '../../../support/peek.ts';
 
 /** Time for every node to declare a failed peer down. */
 const FAILURE_DETECTION_MS = 12_000;
@@ -18,7 +19,7 @@ function recover(scenario: Scenario, node: SimNode, acceptDataLoss = true): Prom
 function hasObject(scenario: Scenario, node: SimNode, name: string): boolean {
   const instance = scenario.getInstance(node);
   const { keyBits } = assertDefined(instance.layout(), 'a layout');
-  return instance.store.getSummary(objectKey(name, keyBits))?.kind === 'object';
+  return peek(instance.store).getSummary(objectKey(name, keyBits))?.kind === 'object';
 }
 
 describe('recovery after permanent quorum loss', () => {

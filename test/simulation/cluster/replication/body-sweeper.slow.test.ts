@@ -9,6 +9,7 @@ import { KEY_BITS, Scenario } from '../../../support/scenario.ts';
 import { buildLiveRecord } from '../../../unit/storage/store-fixture.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import { runOnNodes, runOnThreeNodes } from '../run-scenario.ts';
+import { peek } from '../../../support/peek.ts';
 
 const NAME = 'file';
 const BYTES = Buffer.alloc(140_000, 'x');
@@ -140,7 +141,7 @@ describe('the body sweeper', () => {
         const record = { ...buildLiveRecord(version, descriptor.bodyId, descriptor.size), body: descriptor };
         await store.accept(objectKey(NAME, KEY_BITS), NAME, version, record);
         await scenario.sleep(SWEEP_MS);
-        expect(scenario.getInstance(c).store.getSummary(objectKey(NAME, KEY_BITS))).toBeNull();
+        expect(peek(scenario.getInstance(c).store).getSummary(objectKey(NAME, KEY_BITS))).toBeNull();
         expect(countFiles([a, b, c])).toEqual([1, 1, 1]);
       },
       new Scenario(ALL_RULES, { antiEntropy: noRepair }),

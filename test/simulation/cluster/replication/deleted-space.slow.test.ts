@@ -11,6 +11,7 @@ import type { SimNode } from '../../harness/sim-node.ts';
 import { pick, SimRandom } from '../../harness/sim-random.ts';
 import { SMALL_CACHES } from '../../harness/sim-tuning.ts';
 import { runOnNodes, runOnThreeNodes } from '../run-scenario.ts';
+import { peek } from '../../../support/peek.ts';
 
 const BODY_BYTES = 8_000;
 const SEGMENT_BYTES = 2 ** 16;
@@ -85,7 +86,7 @@ test('tombstone GC purges 5,000 keys per second', () => {
       const stores = nodes.map((node) => scenario.getInstance(node).store);
       await scenario.put(nodes[0], 'file', 'x');
       await scenario.sleep(100);
-      const { accepted } = assertDefined(stores[0]?.getSummary(objectKey('file', KEY_BITS)), 'record');
+      const { accepted } = assertDefined(peek(stores[0])?.getSummary(objectKey('file', KEY_BITS)), 'record');
       // The register checker samples only the first keys, and would miss this one among the tombstones.
       await scenario.remove(nodes[0], 'file');
       await scenario.sleep(3_000);

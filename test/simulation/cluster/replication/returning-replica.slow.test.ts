@@ -5,6 +5,7 @@ import type { Position, TokenRange } from '../../../../src/common/domain/cluster
 import type { SimNode } from '../../harness/sim-node.ts';
 import type { Scenario } from '../../../support/scenario.ts';
 import { runOnThreeNodes } from '../run-scenario.ts';
+import { peek } from '../../../support/peek.ts';
 
 const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
 
@@ -16,7 +17,10 @@ function countDivergentKeys(scenario: Scenario, a: SimNode, b: SimNode): number 
   );
   return [...keys].filter(
     (key) =>
-      !equalBallots(storeA.getSummary(key)?.accepted ?? ZERO_BALLOT, storeB.getSummary(key)?.accepted ?? ZERO_BALLOT),
+      !equalBallots(
+        peek(storeA).getSummary(key)?.accepted ?? ZERO_BALLOT,
+        peek(storeB).getSummary(key)?.accepted ?? ZERO_BALLOT,
+      ),
   ).length;
 }
 

@@ -11,6 +11,7 @@ import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import { KEY_BITS, Scenario } from '../../../support/scenario.ts';
 import { runOnNodes, runOnThreeNodes, type ThreeNodeSteps } from '../run-scenario.ts';
+import { peek } from '../../../support/peek.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 const GRACE_PERIOD_MS = 2_000;
@@ -42,7 +43,7 @@ describe('a tombstone', () => {
       expect(countTombstones(scenario, nodes)).toEqual([1, 1, 1]);
       await scenario.waitUntil(arePurged(scenario, nodes), 'the tombstone is purged');
       for (const node of nodes) {
-        expect(scenario.getInstance(node).store.getSummary(KEY)).toBe(null);
+        expect(peek(scenario.getInstance(node).store).getSummary(KEY)).toBe(null);
         expect(await scenario.get(node, 'file')).toBe(null);
       }
       await scenario.put(nodes[2], 'file', 'again');
@@ -100,7 +101,7 @@ describe('a tombstone', () => {
       await scenario.put(a, 'file', 'x');
       await scenario.remove(a, 'file');
       await scenario.sleep(50);
-      const ballot = assertDefined(scenario.getInstance(a).store.getSummary(KEY), 'tombstone').accepted;
+      const ballot = assertDefined(peek(scenario.getInstance(a).store).getSummary(KEY), 'tombstone').accepted;
       // Simulate a lost purge message to the third replica.
       for (const node of [a, b])
         expect(await scenario.getInstance(node).store.purgeTombstones([{ key: KEY, ballot }])).toBe(1);
@@ -163,7 +164,7 @@ describe('after a clock that was two years ahead is corrected', () => {
       const { epoch } = assertDefined(scenario.getInstance(node).layout(), 'layout');
 
       await scenario.put(node, 'new', 'x');
-      const { version } = assertDefined(getStore().getSummary(objectKey('new', KEY_BITS)), 'record');
+      const { version } = assertDefined(peek(getStore()).getSummary(objectKey('new', KEY_BITS)), 'record');
       expect(getBallotWallMs(version)).toBeLessThan(scenario.sim.clock.wallNow() + 5_000);
 
       await scenario.remove(node, 'file');
@@ -187,11 +188,11 @@ describe('the promise of an empty register', () => {
       const listStores = () => nodes.map((node) => scenario.getInstance(node).store);
       await scenario.remove(nodes[0], 'file');
       await scenario.sleep(GRACE_PERIOD_MS - 100);
-      expect(listStores().map((store) => store.getSummary(KEY)?.kind)).toEqual(['none', 'none', 'none']);
-      const promises = listStores().map((store) => store.getSummary(KEY)?.promised);
+      expect(listStores().map((store) => peek(store).getSummary(KEY)?.kind)).toEqual(['none', 'none', 'none']);
+      const promises = listStores().map((store) => peek(store).getSummary(KEY)?.promised);
       await scenario.sleep(GRACE_PERIOD_MS);
       await scenario.restartAll(nodes);
-      expect(listStores().map((store) => store.getSummary(KEY))).toEqual([null, null, null]);
+      expect(listStores().map((store) => peek(store).getSummary(KEY))).toEqual([null, null, null]);
       expect(listStores().map((store) => store.watermark(KEY))).toEqual(promises);
       expect(await scenario.put(nodes[1], 'file', 'new')).toBe('stored');
     });
@@ -203,7 +204,7 @@ describe('the promise of an empty register', () => {
       await scenario.sleep(2 * GRACE_PERIOD_MS);
       const { store } = scenario.getInstance(nodes[2]);
       const templateKey = objectKey('template', KEY_BITS);
-      const summary = assertDefined(store.getSummary(templateKey), 'summary');
+      const summary = assertDefined(peek(store).getSummary(templateKey), 'summary');
       const { record } = assertDefined(await store.load(templateKey, summary), 'record');
       const { accepted } = summary;
       // Simulate a write whose ACCEPT reached only one replica.

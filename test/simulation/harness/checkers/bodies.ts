@@ -12,6 +12,7 @@ import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { matchesDigest } from '../../../../src/common/encoding/body-digest.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
+import { peek } from '../../../support/peek.ts';
 
 const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
 const PAGE_SIZE = 1000;
@@ -57,21 +58,21 @@ export async function checkBodies(
           hasFailed = true;
           return ignoreDiskError(error);
         });
-      const wasStored = store.hasBody(key, body.bodyId);
+      const wasStored = peek(store).hasBody(key, body.bodyId);
       let storedBody = await read();
       // A damaged body may have been repaired during the read.
-      if (storedBody === null && !wasStored && store.hasBody(key, body.bodyId)) storedBody = await read();
+      if (storedBody === null && !wasStored && peek(store).hasBody(key, body.bodyId)) storedBody = await read();
       if (hasFailed) continue;
-      if (mayBeLost(body.bodyId) && !store.hasBody(key, body.bodyId)) continue;
+      if (mayBeLost(body.bodyId) && !peek(store).hasBody(key, body.bodyId)) continue;
       const isIntact =
         storedBody !== null &&
         storedBody.size === storedBytes &&
         // shards.ts checks the bytes of a shard.
         (body.dataShards === undefined
           ? body.digest === UNKNOWN_DIGEST || matchesDigest(storedBody.bytes, body.digest)
-          : store.hasBody(key, body.bodyId));
+          : peek(store).hasBody(key, body.bodyId));
       // A concurrently replaced record no longer needs its body.
-      if (!isIntact && store.getSummary(key)?.bodyId === body.bodyId)
+      if (!isIntact && peek(store).getSummary(key)?.bodyId === body.bodyId)
         violations.push(
           `${nodeName} accepted "${stored.name}" without holding its body ${body.bodyId.slice(-8)} ` +
             `(${body.size} bytes)`,

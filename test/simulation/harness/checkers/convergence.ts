@@ -10,6 +10,7 @@ import { formatBallot, compareBallots, type Ballot } from '../../../../src/commo
 import { getNamePosition, objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { NodeInstance } from '../sim-node.ts';
+import { peek } from '../../../support/peek.ts';
 
 interface ReplicaState {
   readonly address: string;
@@ -37,7 +38,7 @@ export function checkConvergence(
     const states = nodes
       .filter((node) => replicas.includes(node.status().nodeId))
       .map(({ service, store }): ReplicaState => {
-        const summary = store.getSummary(key);
+        const summary = peek(store).getSummary(key);
         const { host, port } = service.view();
         return {
           address: `${host}:${port}`,

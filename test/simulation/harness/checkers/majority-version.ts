@@ -8,6 +8,7 @@ import { formatBallot, compareBallots, type Ballot } from '../../../../src/commo
 import { getNamePosition, objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { NodeInstance } from '../sim-node.ts';
+import { peek } from '../../../support/peek.ts';
 
 /**
  * @param nodes - All nodes of a quiescent cluster.
@@ -22,7 +23,7 @@ export async function checkMajorityVersion(name: string, nodes: readonly NodeIns
   for (const node of nodes) {
     const { store } = node;
     if (!replicas.includes(node.status().nodeId)) continue;
-    const summary = store.getSummary(key);
+    const summary = peek(store).getSummary(key);
     const loaded = summary === null ? null : await store.load(key, summary);
     const tombstone = summary?.kind === 'tombstone' ? summary.accepted : null;
     states.push({

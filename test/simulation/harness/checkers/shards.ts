@@ -26,6 +26,7 @@ import { computeReferenceShard } from '../../../support/reference-shards.ts';
 import { CodingCoverage } from '../coding-coverage.ts';
 import type { ShardFile } from '../shard-files.ts';
 import type { SimFile } from '../sim-file.ts';
+import { peek } from '../../../support/peek.ts';
 
 const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
 const MAX_KEYS = 1_000_000;
@@ -139,7 +140,7 @@ export class ShardChecker {
       if (entry.dataShards < (this.#layout?.code?.dataShards ?? 0)) this.coverage.count('bodies with a lowered k');
     }
     for (const { key, bodyId } of previous?.replacedPins ?? [])
-      if (store.getPin(bodyId) === null && !store.hasBody(key, bodyId)) this.coverage.count('shards swept');
+      if (store.getPin(bodyId) === null && !peek(store).hasBody(key, bodyId)) this.coverage.count('shards swept');
     const scan = { changeCount, entries, replacedPins: [...store.listPins()].filter((pin) => pin.wasAccepted) };
     this.#scans.set(store, scan);
     return scan;
@@ -173,7 +174,7 @@ export class ShardChecker {
       const slot = slots?.get(id) ?? -1;
       if (shard !== null) shards.set(id, shard);
       if (shard === null && (node === null || node.mayHaveLostBody(bodyId as BodyId))) lostSlots.add(slot);
-      else if (shard !== null && old.includes(id) && stores.get(id)?.getSummary(key)?.bodyId === bodyId)
+      else if (shard !== null && old.includes(id) && peek(stores.get(id))?.getSummary(key)?.bodyId === bodyId)
         lostSlots.delete(slot);
     }
     return shards;
@@ -210,7 +211,7 @@ export class ShardChecker {
     stores: ReadonlyMap<NodeId, RegisterStore>,
   ): void {
     const trusted = [...shards].flatMap(([id, shard]) =>
-      stores.get(id)?.hasBody(entry.key, shard.bodyId) === true ? [shard] : [],
+      peek(stores.get(id))?.hasBody(entry.key, shard.bodyId) === true ? [shard] : [],
     );
     for (const shard of trusted) {
       if (this.#verifiedFiles.has(shard.file)) continue;
@@ -268,7 +269,7 @@ function isAdoptable(entry: ScanEntry, sets: ReplicaSets, stores: ReadonlyMap<No
     const store = stores.get(id);
     return store === undefined
       ? 1
-      : compareBallots(store.getSummary(entry.key)?.accepted ?? ZERO_BALLOT, entry.accepted);
+      : compareBallots(peek(store).getSummary(entry.key)?.accepted ?? ZERO_BALLOT, entry.accepted);
   };
   return (
     sets.all.some((id) => compare(id) === 0) &&

@@ -22,6 +22,7 @@ import { HostOracle } from './host-oracle.ts';
 import { createHostPlan, describePlan, doesMinioSurviveHost, type HostFault, type HostPlan } from './host-plan.ts';
 import { HostWorkload } from './host-workload.ts';
 import { KeyPlacement } from './key-placement.ts';
+import { peek } from '../../../support/peek.ts';
 
 export interface HostRunOptions {
   readonly rules?: Partial<Rules>;
@@ -174,7 +175,7 @@ class HostRun {
     const name = 'with a slow drive';
     await this.#workload.put(name, FILLER_BYTES);
     await this.#sleep(3_000, 8_000);
-    const summary = drive.instance()?.store.getSummary(objectKey(name, KEY_BITS));
+    const summary = peek(drive.instance()?.store)?.getSummary(objectKey(name, KEY_BITS));
     if (isReported && summary?.kind === 'object' && summary.dataShards < this.#plan.code.dataShards)
       this.#sim.fail(`I36: the slow drive gets more than its share, a shard with k = ${summary.dataShards}`);
   }

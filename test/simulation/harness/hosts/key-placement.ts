@@ -11,6 +11,7 @@ import type { RegisterSummary } from '../../../../src/storage/register-store.ts'
 import type { SimNode } from '../sim-node.ts';
 import { BODIES, KEY_BITS, type HostCluster } from './host-cluster.ts';
 import type { KeyState } from './host-workload.ts';
+import { peek } from '../../../support/peek.ts';
 
 export class KeyPlacement {
   /** The old and the new replica set. A replica that is not running is null. */
@@ -35,7 +36,7 @@ export class KeyPlacement {
     const indexKey = objectKey(key.name, KEY_BITS);
     this.#records = [...new Set(this.#replicaSets.flat())]
       .flatMap((drive) => {
-        const summary = drive?.instance()?.store.getSummary(indexKey) ?? null;
+        const summary = peek(drive?.instance()?.store)?.getSummary(indexKey) ?? null;
         return drive === null || summary === null || summary.kind === 'none' ? [] : [{ drive, summary }];
       })
       .sort((a, b) => compareBallots(b.summary.accepted, a.summary.accepted));
@@ -88,7 +89,7 @@ export class KeyPlacement {
       const path = getBodyPath(disk.findNodeDirectory(), bodyId);
       if (!disk.isIntact(path) || !disk.open(path, 'read').isSynced) return [];
       if (dataShards > 1) return [drive.findShard(bodyId)?.index ?? []].flat();
-      return drive.instance()?.store.hasBody(objectKey(this.#key.name, KEY_BITS), bodyId) === true ? [0] : [];
+      return peek(drive.instance()?.store)?.hasBody(objectKey(this.#key.name, KEY_BITS), bodyId) === true ? [0] : [];
     };
     const shards = this.#shards.get(bodyId) ?? new Map(this.#members.map((drive) => [drive, find(drive)]));
     this.#shards.set(bodyId, shards);

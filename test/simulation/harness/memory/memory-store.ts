@@ -170,6 +170,19 @@ export class MemoryStore implements RepairStore {
     return this.isKeyDurable(key) ? Promise.resolve() : this.waitForFlush();
   }
 
+  /** Test only. */
+  get state(): StoreState {
+    return this.#state;
+  }
+
+  hold<T>(keys: ObjectKey | readonly ObjectKey[], run: () => T | Promise<T>): Promise<T> {
+    return this.#state.index.hold(keys, run);
+  }
+
+  readSummary(key: ObjectKey): Promise<RegisterSummary | null> {
+    return this.hold(key, () => this.getSummary(key));
+  }
+
   getSummary(key: ObjectKey): RegisterSummary | null {
     return this.#state.getSummary(key);
   }

@@ -26,6 +26,7 @@ import { drawCodedTuning, MemoryCoding } from './memory-coding.ts';
 import { MemoryNetwork } from './memory-network.ts';
 import { MemoryNode, type MemoryNodeDeps } from './memory-node.ts';
 import { MemoryLog } from './memory-store.ts';
+import { peek } from '../../../support/peek.ts';
 
 const OBJECT_KEYS = ['k0', 'k1', 'k2'];
 const CLIENT_COUNT = 5;
@@ -315,7 +316,8 @@ class RegisterRun {
       const replicas = findReplicaSets(this.#oracle.newestLayout, getNamePosition(name, KEY_BITS)).old;
       return this.#nodes.some(
         ({ process, log }) =>
-          replicas.includes(log.nodeId) && process?.store.getSummary(objectKey(name, KEY_BITS))?.kind === 'tombstone',
+          replicas.includes(log.nodeId) &&
+          peek(process?.store)?.getSummary(objectKey(name, KEY_BITS))?.kind === 'tombstone',
       );
     });
   }

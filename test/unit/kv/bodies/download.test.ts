@@ -4,6 +4,7 @@ import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { BodyDownloadTask } from '../../../../src/kv/bodies/download.ts';
 import { flushMicrotasks, type ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { generateBytes, KEY, createLargeBodyCluster, SMALL_BODY_LIMITS } from '../../../support/large-bodies.ts';
+import { peek } from '../../../support/peek.ts';
 
 const BYTES = generateBytes(500);
 
@@ -70,7 +71,7 @@ describe('a body download', () => {
     const corruptBytes = Buffer.from(BYTES).fill(0, 7, 9);
     for (const i of [0, 1]) cluster.node(i).store.corruptBody(task(1).body.bodyId, corruptBytes);
     expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('mismatch');
-    expect(cluster.node(3).store.hasBody(KEY, task(1).body.bodyId)).toBe(false);
+    expect(peek(cluster.node(3).store).hasBody(KEY, task(1).body.bodyId)).toBe(false);
     for (const i of [0, 1]) cluster.node(i).store.corruptBody(task(1).body.bodyId, BYTES);
     expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('stored');
   });

@@ -31,6 +31,7 @@ import {
 } from '../../storage/shard-fixture.ts';
 import { ballot, bodyId, node, openStoreOrThrow } from '../../storage/store-fixture.ts';
 import { createTestClock, createTestDisk } from '../../storage/test-disk.ts';
+import { peek } from '../../../support/peek.ts';
 
 const [NAME, ID] = ['x', bodyId(1)];
 const KEY = objectKey(NAME, 48);
@@ -91,7 +92,7 @@ test('a small shard is written again', async () => {
   const body = getShard().subarray(0, 10);
   await uploadSessions.storeShard({ kind: 'prepare-shard', ...ROUND, ...SHARD, size: 2 * body.length, body });
   expect(store.confirmBody(KEY, ID)).toBeNull();
-  expect(store.hasBody(KEY, ID)).toBe(true);
+  expect(peek(store).hasBody(KEY, ID)).toBe(true);
 });
 
 test('a retried upload is written again', async () => {

@@ -10,6 +10,7 @@ import { flushMicrotasks, createSingleRangeLayout, ReplicaCluster } from '../../
 import { silentLog } from '../../../support/silent-log.ts';
 import { buildPut } from '../../../support/builders.ts';
 import { buildSyncDeps, createSyncSource } from './repair-fixture.ts';
+import { peek } from '../../../support/peek.ts';
 
 interface Fixture {
   readonly cluster: ReplicaCluster;
@@ -126,7 +127,9 @@ describe('anti-entropy after an outage', () => {
     await runToCompletion(fixture);
     expect(store.digests([], null)).toEqual(fixture.cluster.node(0).store.digests([], null));
     const repairedEntries = store.scan({ from: 0 as Position, to: 0 as Position }, null, 10).entries;
-    expect(repairedEntries.map(({ key, bodyId }) => bodyId !== null && store.hasBody(key, bodyId))).toEqual([true]);
+    expect(repairedEntries.map(({ key, bodyId }) => bodyId !== null && peek(store).hasBody(key, bodyId))).toEqual([
+      true,
+    ]);
     fixture.antiEntropy.stop();
   });
 
@@ -143,7 +146,7 @@ describe('anti-entropy after an outage', () => {
     const fullRing = { from: 0 as Position, to: 0 as Position };
     const [localEntry] = laggingNode.store.scan(fullRing, null, 100).entries;
     expect(laggingNode.store.scan(fullRing, null, 100).entries).toHaveLength(1);
-    expect(localEntry?.accepted).toEqual(sourceStore.getSummary(localEntry?.key ?? ('' as never))?.accepted);
+    expect(localEntry?.accepted).toEqual(peek(sourceStore).getSummary(localEntry?.key ?? ('' as never))?.accepted);
     expect([fixture.antiEntropy.progress(), fixture.passes]).toEqual([{ peersLeft: 2 }, 0]);
     laggingNode.store.isIndexFull = false;
     await runToCompletion(fixture);

@@ -16,6 +16,7 @@ import {
 } from '../../../support/large-bodies.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { buildSyncDeps, createSyncSource } from './repair-fixture.ts';
+import { peek } from '../../../support/peek.ts';
 
 const BYTES = generateBytes(330);
 
@@ -69,7 +70,7 @@ async function createClusterWithStaleReplica(): Promise<ReplicaCluster> {
     to === cluster.node(2).id && request.kind !== 'read' ? 'lose-request' : undefined;
   expect((await putBytes(cluster, cluster.node(0), BYTES)).kind).toBe('stored');
   await flushMicrotasks();
-  expect(cluster.node(2).store.getSummary(KEY)).toBe(null);
+  expect(peek(cluster.node(2).store).getSummary(KEY)).toBe(null);
   return cluster;
 }
 
@@ -79,7 +80,9 @@ describe('key repair', () => {
     const repair = createKeyRepair(cluster);
     repair.add(KEY, 'body');
     await advanceUntil(cluster, () => repair.queue.size === 0);
-    expect(cluster.node(2).store.getSummary(KEY)?.accepted).toEqual(cluster.node(0).store.getSummary(KEY)?.accepted);
+    expect(peek(cluster.node(2).store).getSummary(KEY)?.accepted).toEqual(
+      peek(cluster.node(0).store).getSummary(KEY)?.accepted,
+    );
     expect((await cluster.node(2).store.readBody(KEY, getBodyId(cluster.node(0)), 0, 400))?.bytes.equals(BYTES)).toBe(
       true,
     );
@@ -102,7 +105,7 @@ describe('key repair', () => {
     expect(repair.queue.size).toBe(1);
     setPartitioned(false);
     await advanceUntil(cluster, () => repair.queue.size === 0);
-    expect(cluster.node(2).store.getSummary(KEY)?.kind).toBe('object');
+    expect(peek(cluster.node(2).store).getSummary(KEY)?.kind).toBe('object');
   });
 
   test('empties a short queue soon after a long outage', async () => {
@@ -122,22 +125,22 @@ describe('key repair', () => {
     hasSpace = false;
     repair.add(KEY, 'body');
     await advanceUntil(cluster, () => cluster.clock.nowMs > 20_000);
-    expect(cluster.node(2).store.getSummary(KEY)).toBe(null);
+    expect(peek(cluster.node(2).store).getSummary(KEY)).toBe(null);
     hasSpace = true;
     await advanceUntil(cluster, () => repair.queue.size === 0);
-    expect(cluster.node(2).store.getSummary(KEY)?.kind).toBe('object');
+    expect(peek(cluster.node(2).store).getSummary(KEY)?.kind).toBe('object');
   });
 
   test('re-proposes the value (write-back) if a higher Paxos promise prevents copying the record', async () => {
     const cluster = await createClusterWithStaleReplica();
     const repair = createKeyRepair(cluster);
-    const accepted = cluster.node(0).store.getSummary(KEY)?.accepted;
+    const accepted = peek(cluster.node(0).store).getSummary(KEY)?.accepted;
     if (accepted === undefined) throw new Error('nothing accepted');
     await cluster.node(2).store.promise(KEY, 'n', { ...accepted, hlc: accepted.hlc + 1 }, null);
     repair.add(KEY, 'body');
     await advanceUntil(cluster, () => repair.queue.size === 0);
-    await advanceUntil(cluster, () => cluster.node(2).store.getSummary(KEY)?.kind === 'object');
-    expect(cluster.node(2).store.hasBody(KEY, getBodyId(cluster.node(0)))).toBe(true);
+    await advanceUntil(cluster, () => peek(cluster.node(2).store).getSummary(KEY)?.kind === 'object');
+    expect(peek(cluster.node(2).store).hasBody(KEY, getBodyId(cluster.node(0)))).toBe(true);
   });
 
   test('retries a key that the store cannot read', async () => {
@@ -147,7 +150,7 @@ describe('key repair', () => {
     let failures = 0;
     const repair = createKeyRepair(cluster);
     repair.add(KEY, 'body');
-    await advanceUntil(cluster, () => node.store.getSummary(KEY)?.kind === 'object' && repair.queue.size === 0);
+    await advanceUntil(cluster, () => peek(node.store).getSummary(KEY)?.kind === 'object' && repair.queue.size === 0);
     node.store.load = () => Promise.reject(new DhtError('DHT_ERR_DATA_DAMAGED', `failure ${++failures}`));
     const originalHasBody = node.store.hasBody;
     node.store.hasBody = () => false;
@@ -164,13 +167,14 @@ describe('key repair', () => {
     const { injectFault } = cluster;
     const [source, target] = [cluster.node(0), cluster.node(2)];
     const repair = createKeyRepair(cluster);
-    const getBallot = ({ store }: typeof source): Ballot => store.getSummary(KEY)?.accepted ?? ZERO_BALLOT;
+    const getBallot = ({ store }: typeof source): Ballot => peek(store).getSummary(KEY)?.accepted ?? ZERO_BALLOT;
     const hint = (): unknown =>
       repair.handleHints({ kind: 'missed', cause: 'write', entries: [{ key: KEY, accepted: getBallot(source) }] });
     const flushed = Promise.withResolvers<undefined>();
-    target.store.waitForFlush = () => (target.store.getSummary(KEY) === null ? Promise.resolve() : flushed.promise);
+    target.store.waitForFlush = () =>
+      peek(target.store).getSummary(KEY) === null ? Promise.resolve() : flushed.promise;
     hint();
-    await advanceUntil(cluster, () => target.store.getSummary(KEY) !== null);
+    await advanceUntil(cluster, () => peek(target.store).getSummary(KEY) !== null);
     cluster.injectFault = injectFault;
     expect((await putBytes(cluster, source, BYTES)).kind).toBe('stored');
     await flushMicrotasks();

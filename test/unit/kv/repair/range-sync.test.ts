@@ -11,6 +11,7 @@ import { ballot, createTombstone } from '../../../support/register-replica.ts';
 import type { ReplicaCluster, ReplicaNode } from '../../../support/replica-cluster.ts';
 import { bodyId, buildLiveRecord } from '../../storage/store-fixture.ts';
 import { buildSyncDeps, createRebalancingRing, createSyncSource } from './repair-fixture.ts';
+import { peek } from '../../../support/peek.ts';
 
 const KEY = 'ab'.repeat(20) as ObjectKey;
 
@@ -79,7 +80,7 @@ test('copies a record if no source promised a higher ballot', async () => {
     for (const node of [a, b]) await node?.store.accept(KEY, 'n', ballot(5), createTombstone(ballot(5)));
   });
   expect([outcome, writeBacks]).toEqual(['done', []]);
-  expect(cluster.node(3).store.getSummary(KEY)?.accepted).toEqual(ballot(5));
+  expect(peek(cluster.node(3).store).getSummary(KEY)?.accepted).toEqual(ballot(5));
 });
 
 test('continues past a key whose body is unavailable', async () => {
@@ -95,7 +96,7 @@ test('continues past a key whose body is unavailable', async () => {
       }
   });
   expect(outcome).toBe('partial');
-  expect(keys.filter((key) => cluster.node(3).store.getSummary(key) === null)).toEqual([keys[0]]);
+  expect(keys.filter((key) => peek(cluster.node(3).store).getSummary(key) === null)).toEqual([keys[0]]);
 });
 
 test('syncs one key without paging through the other keys at its position', async () => {
@@ -107,7 +108,7 @@ test('syncs one key without paging through the other keys at its position', asyn
   };
   const { cluster, outcome, requests } = await syncNewReplica(populateStores, { onlyKey });
   expect([outcome, requests]).toEqual(['done', ['page', 'page', 'records']]);
-  expect(keys.filter((key) => cluster.node(3).store.getSummary(key) !== null)).toEqual([onlyKey]);
+  expect(keys.filter((key) => peek(cluster.node(3).store).getSummary(key) !== null)).toEqual([onlyKey]);
 });
 
 test('re-proposes a record instead of copying it if another source promised a higher ballot', async () => {
@@ -117,7 +118,7 @@ test('re-proposes a record instead of copying it if another source promised a hi
     await b?.store.promise(KEY, 'n', ballot(6), null);
   });
   expect([outcome, writeBacks]).toEqual(['done', [{ name: 'n', above: ballot(6) }]]);
-  expect(cluster.node(3).store.getSummary(KEY)).toBe(null);
+  expect(peek(cluster.node(3).store).getSummary(KEY)).toBe(null);
 });
 
 test('copies a promise if no source has a record', async () => {
@@ -125,7 +126,7 @@ test('copies a promise if no source has a record', async () => {
     await a?.store.promise(KEY, 'n', ballot(6), null);
   });
   expect([outcome, writeBacks]).toEqual(['done', []]);
-  expect(cluster.node(3).store.getSummary(KEY)).toMatchObject({ promised: ballot(6), accepted: ZERO_BALLOT });
+  expect(peek(cluster.node(3).store).getSummary(KEY)).toMatchObject({ promised: ballot(6), accepted: ZERO_BALLOT });
 });
 
 test('updates existing keys and reports a partial sync if the index is full', async () => {
@@ -137,8 +138,8 @@ test('updates existing keys and reports a partial sync if the index is full', as
     if (d !== undefined) d.store.isIndexFull = true;
   });
   expect(outcome).toBe('partial');
-  expect(cluster.node(3).store.getSummary(KEY)).toBe(null);
-  expect(cluster.node(3).store.getSummary(existingKey)?.accepted).toEqual(ballot(5));
+  expect(peek(cluster.node(3).store).getSummary(KEY)).toBe(null);
+  expect(peek(cluster.node(3).store).getSummary(existingKey)?.accepted).toEqual(ballot(5));
 });
 
 test('batches small records and reads them concurrently on the source', async () => {
@@ -162,7 +163,7 @@ test('batches small records and reads them concurrently on the source', async ()
     { pageEntriesMax: 100, recordKeysMax: 50 },
   );
   expect(outcome).toBe('done');
-  expect(keys.every((key) => cluster.node(3).store.getSummary(key) !== null)).toBe(true);
+  expect(keys.every((key) => peek(cluster.node(3).store).getSummary(key) !== null)).toBe(true);
   expect(requests).toEqual(['page', 'page', 'records', 'records']);
   expect(peakReads).toBeGreaterThan(10);
 });
@@ -210,7 +211,7 @@ describe('with a source that may have lost promises in a crash', () => {
       for (const node of [a, b]) await accept(node, 5);
     });
     expect(writeBacks).toEqual([]);
-    expect(cluster.node(3).store.getSummary(KEY)?.accepted).toEqual(ballot(5));
+    expect(peek(cluster.node(3).store).getSummary(KEY)?.accepted).toEqual(ballot(5));
   });
 
   test('re-proposes a record that only the local replica stores', async () => {

@@ -19,6 +19,7 @@ import {
   type ReplicaNode,
 } from '../../../support/replica-cluster.ts';
 import { createSyncSource } from './repair-fixture.ts';
+import { peek } from '../../../support/peek.ts';
 
 const NAME = 'n';
 const KEY = objectKey(NAME, 48);
@@ -90,7 +91,7 @@ class Fixture {
   async runPass(layout: Layout = this.previousReplica.views.view.layout): Promise<'kept' | 'deleted'> {
     this.cleanup.onLayout(layout);
     await flushMicrotasks();
-    return this.previousReplica.store.getSummary(KEY) === null ? 'deleted' : 'kept';
+    return peek(this.previousReplica.store).getSummary(KEY) === null ? 'deleted' : 'kept';
   }
 }
 
@@ -144,7 +145,7 @@ describe('cleanup on a previous replica', () => {
     fixture.storeRecord(replica, 'object');
     fixture.cluster.clock.step();
     await flushMicrotasks();
-    expect(fixture.previousReplica.store.getSummary(KEY)).toBeNull();
+    expect(peek(fixture.previousReplica.store).getSummary(KEY)).toBeNull();
   });
 
   test('keeps a tombstone that every current replica lacks', async () => {
@@ -194,7 +195,7 @@ describe('cleanup on a previous replica', () => {
     await fixture.previousReplica.store.dropRegisters([{ key: KEY }]);
     await fixture.previousReplica.store.promise(KEY, NAME, fixture.ballot, null);
     for (const { store } of fixture.replicas) await store.dropRegisters([{ key: KEY }]);
-    expect(fixture.previousReplica.store.getSummary(KEY)?.accepted).toEqual(ZERO_BALLOT);
+    expect(peek(fixture.previousReplica.store).getSummary(KEY)?.accepted).toEqual(ZERO_BALLOT);
     expect(await fixture.runPass()).toBe('deleted');
   });
 });

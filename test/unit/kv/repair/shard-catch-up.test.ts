@@ -20,6 +20,7 @@ import {
 } from '../../storage/shard-fixture.ts';
 import { ballot, bodyId, node, openStoreOrThrow } from '../../storage/store-fixture.ts';
 import { createTestDisk } from '../../storage/test-disk.ts';
+import { peek } from '../../../support/peek.ts';
 
 const [NAME, ID, EPOCH] = ['x', bodyId(1), 2];
 const KEY = objectKey(NAME, 48);
@@ -143,6 +144,6 @@ describe('a write-back', () => {
     expect(await catchUp.writeBack(NAME, ZERO_BALLOT)).toBe(false);
     await stageShard(store, KEY, chosenId);
     expect(await catchUp.writeBack(NAME, ZERO_BALLOT)).toBe(true);
-    expect([store.getPin(chosenId)?.name, store.getSummary(KEY)?.promised]).toEqual([NAME, CHOSEN.ballot]);
+    expect([store.getPin(chosenId)?.name, peek(store).getSummary(KEY)?.promised]).toEqual([NAME, CHOSEN.ballot]);
   });
 });

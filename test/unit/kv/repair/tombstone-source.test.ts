@@ -7,6 +7,7 @@ import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import { createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { bodyId, buildLiveRecord, tombstone } from '../../storage/store-fixture.ts';
+import { peek } from '../../../support/peek.ts';
 
 const KEY = objectKey('n', 48);
 const EPOCH = 5;
@@ -25,7 +26,7 @@ async function getRecordKindAfterPurge(rules: Rules): Promise<string | null> {
   );
   // 'erase' is the wire name of the purge request.
   await source.purge({ kind: 'erase', epoch: EPOCH, entries: [{ key: KEY, ballot: ballotAt(7) }] });
-  return store.getSummary(KEY)?.kind ?? null;
+  return peek(store).getSummary(KEY)?.kind ?? null;
 }
 
 test('a purge preserves a newer write unless the recheck is disabled', async () => {

@@ -16,6 +16,7 @@ import {
 import { opId } from '../../../support/register-replica.ts';
 import { buildPut } from '../../../support/builders.ts';
 import type { PutOutcome, WriteCondition } from '../../../support/conditional-writes.ts';
+import { peek } from '../../../support/peek.ts';
 
 const createCluster = (): ReplicaCluster =>
   new ReplicaCluster(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)));
@@ -94,7 +95,7 @@ describe('put and get', () => {
     await put(cluster, cluster.node(0), 'hello');
     await flushMicrotasks();
     for (const node of cluster.nodes.slice(0, 3))
-      expect(node.store.getSummary(objectKey('n', 48))?.kind).toBe('object');
+      expect(peek(node.store).getSummary(objectKey('n', 48))?.kind).toBe('object');
   });
   test('a write without a quorum is reported as not applied', async () => {
     cluster.injectFault = isolate(cluster.node(1).id, cluster.node(2).id);
@@ -408,7 +409,7 @@ describe('reads', () => {
   test('skip a replica with a corrupt body', async () => {
     await put(cluster, cluster.node(0), 'good');
     await flushMicrotasks();
-    const summary = cluster.node(0).store.getSummary(objectKey('n', 48));
+    const summary = peek(cluster.node(0).store).getSummary(objectKey('n', 48));
     if (summary === null || summary.bodyId === null) throw new Error('no body');
     cluster.node(0).store.corruptBody(summary.bodyId, Buffer.from('evil'));
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('good');
@@ -455,7 +456,7 @@ describe('epochs', () => {
     for (const node of cluster.nodes.slice(1)) await node.views.adopt(newer);
     expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'stored' });
     expect(cluster.node(0).views.view.layout.epoch).toBe(2);
-    expect(cluster.node(0).store.getSummary(objectKey('n', 48))?.kind).toBe('none');
+    expect(peek(cluster.node(0).store).getSummary(objectKey('n', 48))?.kind).toBe('none');
   });
   test('replicas with a stale layout receive the newer one', async () => {
     const ids = cluster.nodes.map((node) => node.id);

@@ -14,6 +14,7 @@ import {
   readAll,
   SMALL_BODY_LIMITS,
 } from '../../../support/large-bodies.ts';
+import { peek } from '../../../support/peek.ts';
 
 const BYTES = generateBytes(330);
 const FULL_RANGE = { offset: 0, length: 330 };
@@ -389,7 +390,7 @@ test('a replica that cannot fetch a large body rejects the Paxos ACCEPT and queu
   };
   const reply = await cluster.clock.runUntilSettled(cluster.node(2).replica.accept(request, 2_000));
   expect(reply).toMatchObject({ kind: 'accept-reply', state: 'body-missing' });
-  expect(cluster.node(2).store.getSummary(KEY)?.accepted).toEqual(acceptRequest.ballot);
+  expect(peek(cluster.node(2).store).getSummary(KEY)?.accepted).toEqual(acceptRequest.ballot);
   await flushMicrotasks();
   expect(cluster.node(2).queuedRepairs).toEqual([KEY]);
 });

@@ -24,19 +24,20 @@ import {
   advanceUntil,
 } from '../../../support/large-bodies.ts';
 import { buildPut } from '../../../support/builders.ts';
+import { peek } from '../../../support/peek.ts';
 
 const BYTES = generateBytes(330);
 const CHUNK_COUNT = Math.ceil(330 / SMALL_BODY_LIMITS.chunkBytes);
 
 /** Returns whether the node stores the object with a body equal to `bytes`. */
 async function hasObject(node: ReplicaNode, bytes: Buffer): Promise<boolean> {
-  if (node.store.getSummary(KEY)?.kind !== 'object') return false;
+  if (peek(node.store).getSummary(KEY)?.kind !== 'object') return false;
   const body = await node.store.readBody(KEY, getBodyId(node), 0, bytes.length + 1);
   return body?.bytes.equals(bytes) === true;
 }
 
 async function expectReplicated(cluster: ReplicaCluster, nodes: readonly ReplicaNode[], bytes: Buffer): Promise<void> {
-  await advanceUntil(cluster, () => nodes.every((node) => node.store.getSummary(KEY)?.kind === 'object'));
+  await advanceUntil(cluster, () => nodes.every((node) => peek(node.store).getSummary(KEY)?.kind === 'object'));
   for (const node of nodes) expect(await hasObject(node, bytes)).toBe(true);
 }
 
@@ -68,7 +69,7 @@ describe('a large put', () => {
         cluster.countSent('accept'),
       ]).toEqual([3 * CHUNK_COUNT, 3, 3, 3]);
       expect(cluster.calls.every(({ request }) => request.kind !== 'prepare' || request.body === null)).toBe(true);
-      expect(cluster.node(3).store.getSummary(KEY)).toBe(null);
+      expect(peek(cluster.node(3).store).getSummary(KEY)).toBe(null);
     },
   );
 

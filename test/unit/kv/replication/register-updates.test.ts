@@ -21,6 +21,7 @@ import { generateBytes, readAll, TestSource } from '../../../support/large-bodie
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { ballot, opId } from '../../../support/register-replica.ts';
 import { createSingleRangeLayout, flushMicrotasks, OPTIONS, ReplicaCluster } from '../../../support/replica-cluster.ts';
+import { peek } from '../../../support/peek.ts';
 
 const HEAD = 'n';
 const ROW = `${ROW_PREFIX}v${HEAD}${PARTITION_KEY_END}1`;
@@ -98,7 +99,7 @@ async function buildCopy(fields: Partial<CopyBodyRequest> = {}): Promise<CopyBod
 }
 
 function countHolders({ name, descriptor }: StagedBody): number {
-  return cluster.nodes.filter((node) => node.store.hasBody(objectKey(name, 48), descriptor.bodyId)).length;
+  return cluster.nodes.filter((node) => peek(node.store).hasBody(objectKey(name, 48), descriptor.bodyId)).length;
 }
 
 describe.each(['the coordinator', 'the in-memory fake'])('%s', (implementation) => {

@@ -9,6 +9,7 @@ import { objectKey } from '../../../../src/common/domain/cluster/hasher.ts';
 import { buildChunkFetch } from '../../../../src/rpc/peer/chunk-fetches.ts';
 import { flushMicrotasks, createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { ballot, createLiveRecord } from '../../../support/register-replica.ts';
+import { peek } from '../../../support/peek.ts';
 
 const KEY = objectKey('n', 48);
 const BODY = Buffer.from('hello');
@@ -146,7 +147,7 @@ describe('layout epoch check', () => {
       views.pendingBarrier = null;
       releaseBarrier();
       expect((await reply).kind === 'fault').toBe(isExpired);
-      if (isExpired) expect(store.getSummary(KEY)).toMatchObject({ promised: ballot(4, 2) });
+      if (isExpired) expect(peek(store).getSummary(KEY)).toMatchObject({ promised: ballot(4, 2) });
     }
   });
   test('keeps waiting if a second layout arrives right after the first is persisted', async () => {
@@ -179,7 +180,7 @@ describe('bodies', () => {
   test('ACCEPT fetches a missing body before accepting the record', async () => {
     await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
     expect(await cluster.node(0).replica.accept(buildAccept(cluster, 5), 1_000)).toMatchObject({ state: 'accepted' });
-    expect(cluster.node(0).store.hasBody(KEY, BODY_ID)).toBe(true);
+    expect(peek(cluster.node(0).store).hasBody(KEY, BODY_ID)).toBe(true);
   });
   test('a repeated ACCEPT refetches a corrupt body before succeeding', async () => {
     const { replica, store } = cluster.node(0);
@@ -191,13 +192,13 @@ describe('bodies', () => {
     cluster.injectFault = () => undefined;
     await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
     expect(await replica.accept(buildAccept(cluster, 5), 1_000)).toMatchObject({ state: 'accepted' });
-    expect(store.hasBody(KEY, BODY_ID)).toBe(true);
+    expect(peek(store).hasBody(KEY, BODY_ID)).toBe(true);
   });
   test('ACCEPT fails and changes nothing if no replica has the body', async () => {
     expect(await cluster.node(0).replica.accept(buildAccept(cluster, 5), 1_000)).toMatchObject({
       state: 'body-missing',
     });
-    expect(cluster.node(0).store.getSummary(KEY)).toBeNull();
+    expect(peek(cluster.node(0).store).getSummary(KEY)).toBeNull();
   });
   test('a fetched body with the wrong digest is rejected', async () => {
     await cluster.node(1).store.stage(KEY, BODY_ID, Buffer.from('jello'));
@@ -220,7 +221,7 @@ describe('bodies', () => {
     const { replica, store } = createCluster().node(0);
     await replica.prepare(buildPrepare(9, 2, null), 1_000);
     expect(await replica.prepare(buildPrepare(5), 1_000)).toMatchObject({ state: 'rejected', isStaged: true });
-    expect(store.hasBody(KEY, BODY_ID)).toBe(true);
+    expect(peek(store).hasBody(KEY, BODY_ID)).toBe(true);
   });
   test('bodies are served in any epoch', async () => {
     const { replica, store } = createCluster().node(3);

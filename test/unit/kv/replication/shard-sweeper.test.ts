@@ -29,6 +29,7 @@ import {
   tombstone,
 } from '../../storage/store-fixture.ts';
 import { createTestClock, createTestDisk, tick } from '../../storage/test-disk.ts';
+import { peek } from '../../../support/peek.ts';
 
 const OPTIONS = { intervalMs: 1_000, ageMinMs: 2_000, retentionMs: 20_000, retryMaxMs: 8_000 };
 const [KEY, OTHER_KEY] = [buildKeyAt(1), buildKeyAt(2)];
@@ -83,7 +84,9 @@ class Fixture {
           },
           acceptedBallots: {
             query: ({ nodeId }, _epoch, key, done) =>
-              queueMicrotask(() => done(nodeId === self ? (store.getSummary(key)?.accepted ?? null) : this.peerBallot)),
+              queueMicrotask(() =>
+                done(nodeId === self ? (peek(store).getSummary(key)?.accepted ?? null) : this.peerBallot),
+              ),
           },
         },
         views: { current, layoutBarrier: () => this.barrier, adopt: () => Promise.resolve() },
@@ -103,7 +106,7 @@ class Fixture {
   }
 
   async prepare(key: ObjectKey, hlc: number, id = ID): Promise<void> {
-    if (!this.store.hasBody(key, id)) await stageShard(this.store, key, id);
+    if (!peek(this.store).hasBody(key, id)) await stageShard(this.store, key, id);
     await Promise.all([this.store.promise(key, key, ballot(hlc), null), this.store.pinShard(key, key, id)]);
   }
 
@@ -114,7 +117,7 @@ class Fixture {
       await tick();
     }
     if (this.store.getPin(id) !== null) return 'pinned';
-    return this.store.hasBody(key, id) ? 'stored' : 'deleted';
+    return peek(this.store).hasBody(key, id) ? 'stored' : 'deleted';
   }
 }
 

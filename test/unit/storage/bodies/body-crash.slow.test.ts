@@ -23,6 +23,7 @@ import {
   tombstone,
 } from '../store-fixture.ts';
 import { createTestRandom, createTestDisk, tick } from '../test-disk.ts';
+import { peek } from '../../../support/peek.ts';
 
 const CHUNK_BYTES = 300;
 const OPTIONS: Partial<LocalStoreOptions> = {
@@ -79,7 +80,7 @@ async function runStep(store: LocalStore, model: Model, n: number, random: Rando
   }
   await stage(store, key, n);
   model.staged.set(n, key);
-  expect(store.hasBody(key, bodyId(n))).toBe(true);
+  expect(peek(store).hasBody(key, bodyId(n))).toBe(true);
   if (random.intBelow(4) === 0) return;
   const acceptPromise = store.accept(key, `key ${key}`, ballot(n), makeRecord(n));
   model.staged.delete(n);
@@ -89,10 +90,10 @@ async function runStep(store: LocalStore, model: Model, n: number, random: Rando
 
 async function verifyStore(store: LocalStore, model: Model): Promise<void> {
   for (const [key, expected] of model.accepted) {
-    const summary = store.getSummary(key);
+    const summary = peek(store).getSummary(key);
     expect(compareBallots(summary?.accepted ?? ballot(0), ballot(expected.n))).toBeGreaterThanOrEqual(0);
     if (summary?.bodyId === null || summary === null) continue;
-    expect(store.hasBody(key, summary.bodyId)).toBe(true);
+    expect(peek(store).hasBody(key, summary.bodyId)).toBe(true);
     const n = Number(`0x${summary.bodyId}`);
     expect((await store.readBody(key, summary.bodyId, 0, 1e6))?.bytes.equals(makeBody(n))).toBe(true);
   }
@@ -105,7 +106,7 @@ async function verifyStore(store: LocalStore, model: Model): Promise<void> {
     .sort();
   const accepted = [0, 1, 2]
     .map(makeKey)
-    .filter((key) => store.getSummary(key) !== null && store.getSummary(key)?.kind !== 'none');
+    .filter((key) => peek(store).getSummary(key) !== null && peek(store).getSummary(key)?.kind !== 'none');
   expect(names).toEqual(accepted.sort());
 }
 
@@ -217,7 +218,8 @@ describe('crashes with large bodies', () => {
       void store.accept(makeKey(1), 'n', ballot(2), tombstone(ballot(2)));
       await tick();
       const reopened = await openStoreOrThrow(disk.boot(), OPTIONS);
-      if (reopened.getSummary(makeKey(1))?.kind === 'object' && !reopened.hasBody(makeKey(1), bodyId(1))) lostCount++;
+      if (peek(reopened).getSummary(makeKey(1))?.kind === 'object' && !peek(reopened).hasBody(makeKey(1), bodyId(1)))
+        lostCount++;
     }
     expect(lostCount).toBeGreaterThan(0);
   });

@@ -24,6 +24,7 @@ import {
 import { type TestClock, createTestClock, createTestDisk } from '../test-disk.ts';
 import { restoreSnapshot } from '../../../support/disk-snapshot.ts';
 import type { SimDisk } from '../../../simulation/harness/sim-disk.ts';
+import { peek } from '../../../support/peek.ts';
 
 const CHUNK_BYTES = 1024;
 const bodyLimits = { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK_BYTES, lagBytesMax: 4096 };
@@ -163,7 +164,7 @@ describe('a large body', () => {
       const writer = await openWriter(store, 1);
       expect(writer.length).toBe(0);
       await appendFrom(writer, bytes);
-      expect(store.hasBody(key, bodyId(1))).toBe(false);
+      expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
       expect(await store.readBody(key, bodyId(1), 0, size)).toBeNull();
       expect(await writer.finish({ size, digest: sha256(bytes) })).toBe('stored');
       for (const isAccepted of [false, true]) {
@@ -173,7 +174,7 @@ describe('a large body', () => {
             await store.close();
             store = await openStoreOrThrow(disk.boot(), OPTIONS);
           }
-          expect(store.hasBody(key, bodyId(1))).toBe(true);
+          expect(peek(store).hasBody(key, bodyId(1))).toBe(true);
           expect(await store.readBody(key, bodyId(1), 0, size + 10)).toEqual({ bytes, size });
         }
       }
@@ -226,7 +227,7 @@ describe('a body writer', () => {
       const writer = await openWriter(store, 1);
       await appendFrom(writer, makeBody(1, 3000));
       expect(await writer.finish(expected)).toBe('mismatch');
-      expect(store.hasBody(key, bodyId(1))).toBe(false);
+      expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
       expect([...listFiles(disk, 'staging'), ...listFiles(disk, 'bodies')]).toEqual([]);
       await stageFile(store, 1, makeBody(1, 3000));
     }
@@ -260,7 +261,7 @@ describe('a body writer', () => {
     await store.close();
     disk = await copyAfterKill(disk);
     store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect(store.hasBody(key, bodyId(1))).toBe(false);
+    expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
     const last = await openWriter(store, 1);
     expect(last.length).toBe(8 * CHUNK_BYTES);
     await appendFrom(last, bytes);
@@ -401,7 +402,7 @@ describe('a body writer', () => {
       disk.failNext(operation, 'EIO');
       await expect(stageFile(store, 1, makeBody(1, 3000))).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
       expect(failures).toEqual([]);
-      expect(store.hasBody(key, bodyId(1))).toBe(false);
+      expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
       await putFile(store, 2, makeBody(2, 3000));
       expect((await store.readBody(key, bodyId(2), 0, 3000))?.bytes).toEqual(makeBody(2, 3000));
     },
@@ -419,7 +420,7 @@ describe('a body writer', () => {
           code: code === 'EIO' ? 'DHT_ERR_DISK_FAILED' : 'DHT_ERR_DISK_FULL',
         });
         expect(failures.length).toBe(code === 'EIO' ? 1 : 0);
-        expect(store.hasBody(key, bodyId(1))).toBe(false);
+        expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
       }
     },
   );
@@ -451,16 +452,16 @@ describe('a body file', () => {
         return store.dropRegisters([{ key, accepted: ballot(1) }]);
       };
       const done = replace();
-      expect(store.hasBody(key, bodyId(1))).toBe(false);
+      expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
       expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(true);
       expect(await store.openBody(key, bodyId(1), 'SHA256')).toBe('busy');
       await done;
       await waitForBackgroundWork();
       expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(false);
       expect(await store.readBody(key, bodyId(1), 0, 10)).toBeNull();
-      expect(store.hasBody(key, bodyId(2))).toBe(true);
+      expect(peek(store).hasBody(key, bodyId(2))).toBe(true);
       await stageFile(store, 1, bytes);
-      expect(store.hasBody(key, bodyId(1))).toBe(true);
+      expect(peek(store).hasBody(key, bodyId(1))).toBe(true);
     },
   );
 
@@ -473,8 +474,8 @@ describe('a body file', () => {
     const layout = { ...makeSingleNodeLayout(3), ranges: [] };
     await store.adoptLayout(layout, [tokenRange(0, 0)]);
     await waitForBackgroundWork();
-    expect(store.getSummary(key)).toBeNull();
-    expect(store.hasBody(key, bodyId(1))).toBe(true);
+    expect(peek(store).getSummary(key)).toBeNull();
+    expect(peek(store).hasBody(key, bodyId(1))).toBe(true);
     await store.accept(key, 'n', ballot(9), buildLargeRecord(1, bytes));
     expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
   });
@@ -556,7 +557,7 @@ describe('a body file', () => {
     expect(await store.readBody(key, bodyId(1), 0, 1000)).not.toBeNull();
     await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
     await waitForBackgroundWork();
-    expect(store.hasBody(key, bodyId(1))).toBe(false);
+    expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
     expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(false);
     for (let at = 1000; at < 5000; at += 1000) {
       clock.advance(bodyLimits.lingerMs - 1);
@@ -608,7 +609,7 @@ describe('a body file', () => {
     await store.readBody(key, bodyId(1), 0, bytes.length);
     await disk.remove(getBodyPath(bodyId(1)));
     await store.verify(key, () => Promise.resolve());
-    expect(store.hasBody(key, bodyId(1))).toBe(false);
+    expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
   });
 
   test('is reopened after its handle is evicted', async () => {
@@ -627,9 +628,9 @@ describe('a body file', () => {
     const { disk, clock, store } = await createStore();
     await stageFile(store, 1, bytes);
     clock.advance(bodyLimits.stagingTtlMs - 1);
-    expect(store.hasBody(key, bodyId(1))).toBe(true);
+    expect(peek(store).hasBody(key, bodyId(1))).toBe(true);
     clock.advance(bodyLimits.stagingTtlMs);
-    expect(store.hasBody(key, bodyId(1))).toBe(false);
+    expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
     await waitForBackgroundWork();
     expect(listFiles(disk, 'bodies')).toEqual([]);
   });
@@ -638,7 +639,7 @@ describe('a body file', () => {
     const store = await openStoreOrThrow(disk.boot(), { ...OPTIONS, stagedBodiesMax: 2 });
     for (const n of [1, 2, 3]) await stageFile(store, n, bytes);
     await waitForBackgroundWork();
-    expect([1, 2, 3].map((n) => store.hasBody(key, bodyId(n)))).toEqual([false, true, true]);
+    expect([1, 2, 3].map((n) => peek(store).hasBody(key, bodyId(n)))).toEqual([false, true, true]);
     expect(listFiles(disk, 'bodies').length).toBe(2);
   });
 });
@@ -668,7 +669,7 @@ describe('orphaned and missing body files', () => {
     clock.advance(bodyLimits.stagingTtlMs - 1);
     await waitForBackgroundWork();
     expect(orphans.every((path) => disk.snapshot().has(path))).toBe(true);
-    expect(store.hasBody(key, bodyId(7))).toBe(false);
+    expect(peek(store).hasBody(key, bodyId(7))).toBe(false);
     clock.advance(1);
     await waitForBackgroundWork();
     expect(orphans.some((path) => disk.snapshot().has(path))).toBe(false);
@@ -738,8 +739,8 @@ describe('orphaned and missing body files', () => {
       const result = await openStoreAndRecordCorruptions(disk);
       store = result.store;
       expect(result.corruptions).toEqual([`the file of body ${bodyId(1)} is missing`]);
-      expect(store.getSummary(key)).toMatchObject({ kind: 'object', bodyId: bodyId(1), accepted: ballot(1) });
-      expect([1, 2].map((n) => store.hasBody(key, bodyId(n)))).toEqual([false, false]);
+      expect(peek(store).getSummary(key)).toMatchObject({ kind: 'object', bodyId: bodyId(1), accepted: ballot(1) });
+      expect([1, 2].map((n) => peek(store).hasBody(key, bodyId(n)))).toEqual([false, false]);
       expect(await store.readBody(key, bodyId(1), 0, 10)).toBeNull();
       if (restart === 0) await store.close();
     }
@@ -748,7 +749,7 @@ describe('orphaned and missing body files', () => {
     await store.close();
     const { store: last, corruptions } = await openStoreAndRecordCorruptions(disk);
     expect(corruptions).toEqual([]);
-    expect(last.hasBody(key, bodyId(1))).toBe(true);
+    expect(peek(last).hasBody(key, bodyId(1))).toBe(true);
   });
 
   test.each([
@@ -810,7 +811,7 @@ describe('closing a store while the log is blocked on disk space', () => {
     expect(new Set(await Promise.all(outcomes))).toEqual(new Set(['rejected']));
     disk.setUsedFraction(null);
     const reopened = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
-    expect(reopened.getSummary(key)?.kind).toBe('object');
+    expect(peek(reopened).getSummary(key)?.kind).toBe('object');
     expect((await reopened.readBody(key, bodyId(1), 0, 3000))?.bytes).toEqual(makeBody(1, 3000));
     await reopened.close();
   });
@@ -831,10 +832,10 @@ describe('corruption', () => {
     disk.flipBit(getBodyPath(bodyId(1)), position, 1);
     const result = await openStoreAndRecordCorruptions(disk);
     store = result.store;
-    expect(store.hasBody(key, bodyId(1))).toBe(true);
+    expect(peek(store).hasBody(key, bodyId(1))).toBe(true);
     expect(await store.readBody(key, bodyId(1), offset, 10)).toBeNull();
     expect(result.corruptions).toEqual([`the file of body ${bodyId(1)} is corrupt`]);
-    expect(store.hasBody(key, bodyId(1))).toBe(false);
+    expect(peek(store).hasBody(key, bodyId(1))).toBe(false);
     await stageFile(store, 1, bytes);
     expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
   });
@@ -851,7 +852,10 @@ describe('corruption', () => {
     await putFile(store, 1, bytes);
     disk.flipBit(getBodyPath(bodyId(1)), checksumTableOffset + 24 + position, 1);
     expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
-    expect([corruptions, store.hasBody(key, bodyId(1))]).toEqual([[`the file of body ${bodyId(1)} is corrupt`], false]);
+    expect([corruptions, peek(store).hasBody(key, bodyId(1))]).toEqual([
+      [`the file of body ${bodyId(1)} is corrupt`],
+      false,
+    ]);
   });
 
   test('after the footer is found when the file is reopened for a check', async () => {

@@ -22,6 +22,7 @@ import {
   tombstone,
 } from '../store-fixture.ts';
 import { createTestClock, createTestDisk, tick } from '../test-disk.ts';
+import { peek } from '../../../support/peek.ts';
 
 const ROOT = `${DIRECTORY}/bodies`;
 const CONTENT = { size: 100, digest: '0'.repeat(64) };
@@ -90,7 +91,7 @@ class Fixture {
   }
 
   has(n: number): boolean {
-    return this.store.hasBody(key(n), id(n));
+    return peek(this.store).hasBody(key(n), id(n));
   }
 
   listOrphans(): BodyId[] {

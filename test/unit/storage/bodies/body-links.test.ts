@@ -20,6 +20,7 @@ import {
   tombstone,
 } from '../store-fixture.ts';
 import { createTestClock, createTestDisk, createTestRandom, tick } from '../test-disk.ts';
+import { peek } from '../../../support/peek.ts';
 
 const CHUNK_BYTES = 1024;
 const OPTIONS = { bodies: { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK_BYTES } };
@@ -101,7 +102,7 @@ describe('linkBody', () => {
     expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('missing');
     await remove(store, HEAD);
     expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('missing');
-    expect(store.hasBody(ROW, LINK)).toBe(false);
+    expect(peek(store).hasBody(ROW, LINK)).toBe(false);
   });
 
   test.each(['EMLINK', 'EPERM'])('copies the data if the link fails with %s', async (code) => {
@@ -129,9 +130,9 @@ describe('linkBody', () => {
     expect(await isIntact(HEAD)).toBe(false);
     expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('stored');
     await accept(store, ROW, LINK);
-    expect([store.hasBody(HEAD, SOURCE), store.hasBody(ROW, LINK)]).toEqual([false, false]);
+    expect([peek(store).hasBody(HEAD, SOURCE), peek(store).hasBody(ROW, LINK)]).toEqual([false, false]);
     await putFile(store, HEAD, SOURCE);
-    expect([store.hasBody(ROW, LINK), await isIntact(HEAD), await isIntact(ROW)]).toEqual([true, true, true]);
+    expect([peek(store).hasBody(ROW, LINK), await isIntact(HEAD), await isIntact(ROW)]).toEqual([true, true, true]);
     expect([isShared(disk), sumFileBytes(store)]).toEqual([true, DATA.length]);
   });
 
@@ -169,7 +170,7 @@ describe('a partial copy', () => {
     await putFile(store, HEAD, SOURCE);
     for (const length of [1024, 1024, 952]) await writer.append(Buffer.alloc(length), { checksum: 0 });
     await writer.finish({ size: DATA.length, digest: SHA256 });
-    expect([store.hasBody(HEAD, SOURCE), await canRead(store, HEAD, SOURCE)]).toEqual([true, true]);
+    expect([peek(store).hasBody(HEAD, SOURCE), await canRead(store, HEAD, SOURCE)]).toEqual([true, true]);
   });
 });
 
@@ -279,9 +280,13 @@ describe('linkIdenticalBody', () => {
     await putFile(store, ROW, LINK);
     disk.flipBit(getBodyPath(DIRECTORY, LINK), 2000, 0);
     expect(await store.readBody(ROW, LINK, 2000, 1)).toMatchObject({ isMisplaced: true });
-    expect(store.hasBody(ROW, LINK)).toBe(false);
+    expect(peek(store).hasBody(ROW, LINK)).toBe(false);
     expect(await store.linkIdenticalBody(ROW, BODY)).toBe(true);
-    expect([await canRead(store, ROW, LINK), store.hasBody(ROW, LINK), isShared(disk)]).toEqual([true, true, true]);
+    expect([await canRead(store, ROW, LINK), peek(store).hasBody(ROW, LINK), isShared(disk)]).toEqual([
+      true,
+      true,
+      true,
+    ]);
   });
 });
 
@@ -294,10 +299,10 @@ describe('a corrupt file', () => {
     await store.close();
     const reported: (ObjectKey | null)[] = [];
     store = await openStoreOrThrow(disk.boot(), OPTIONS, { onCorruption: (_detail, key) => reported.push(key) });
-    expect([reported, store.hasBody(HEAD, SOURCE)]).toEqual([[HEAD], false]);
+    expect([reported, peek(store).hasBody(HEAD, SOURCE)]).toEqual([[HEAD], false]);
     expect((await store.readBody(HEAD, SOURCE, 2048, 1000))?.bytes).toEqual(DATA.subarray(2048));
     disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
-    expect([(await store.verify(HEAD, tick)).isIntact, store.hasBody(HEAD, SOURCE)]).toEqual([true, true]);
+    expect([(await store.verify(HEAD, tick)).isIntact, peek(store).hasBody(HEAD, SOURCE)]).toEqual([true, true]);
   });
 
   test('is reported when the retry of a read also fails with EIO', async () => {
@@ -306,7 +311,7 @@ describe('a corrupt file', () => {
     disk.addBadSector(getBodyPath(DIRECTORY, SOURCE), 10);
     for (const isStored of [true, false]) {
       await expect(store.readBody(HEAD, SOURCE, 0, 100)).rejects.toThrow();
-      expect(store.hasBody(HEAD, SOURCE)).toBe(isStored);
+      expect(peek(store).hasBody(HEAD, SOURCE)).toBe(isStored);
     }
     expect((await store.readBody(HEAD, SOURCE, 1024, 2000))?.bytes).toEqual(DATA.subarray(1024));
   });
@@ -317,7 +322,7 @@ describe('a corrupt file', () => {
     for (let i = 0; i < 20; i++) disk.failNext('open', code, 0, SOURCE);
     disk.failNext('link', code);
     expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('missing');
-    expect(store.hasBody(HEAD, SOURCE)).toBe(false);
+    expect(peek(store).hasBody(HEAD, SOURCE)).toBe(false);
     expect(await store.readDamagedChunk(HEAD, SOURCE, 0, 100)).toEqual({
       bytes: Buffer.alloc(0),
       checksum: null,
@@ -330,7 +335,7 @@ describe('a corrupt file', () => {
     await (await createStore(disk)).close();
     for (let i = 0; i < 2; i++) disk.failNext('list', 'EIO', 0, path);
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect([store.hasBody(HEAD, SOURCE), await canRead(store, HEAD, SOURCE)]).toEqual([true, true]);
+    expect([peek(store).hasBody(HEAD, SOURCE), await canRead(store, HEAD, SOURCE)]).toEqual([true, true]);
   });
 
   test('serves its intact chunks after release 0.3.0 has quarantined it', async () => {
@@ -341,7 +346,7 @@ describe('a corrupt file', () => {
     disk.rename(getBodyPath(DIRECTORY, SOURCE), getQuarantinePath(DIRECTORY, SOURCE));
     disk.kill();
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect([store.hasBody(HEAD, SOURCE), await store.readBody(HEAD, SOURCE, 0, 100)]).toEqual([false, null]);
+    expect([peek(store).hasBody(HEAD, SOURCE), await store.readBody(HEAD, SOURCE, 0, 100)]).toEqual([false, null]);
     expect((await store.readBody(HEAD, SOURCE, 1024, 2000))?.bytes).toEqual(DATA.subarray(1024));
   });
 
@@ -387,7 +392,7 @@ describe('discardBody', () => {
     await store.discardBody(ROW, bodyId(2));
     for (const key of [HEAD, ROW]) await store.discardBody(key, SOURCE);
     store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect([store.hasBody(ROW, bodyId(1)), store.hasBody(ROW, bodyId(2))]).toEqual([false, true]);
+    expect([peek(store).hasBody(ROW, bodyId(1)), peek(store).hasBody(ROW, bodyId(2))]).toEqual([false, true]);
     expect(await canRead(store, HEAD, SOURCE)).toBe(true);
   });
 
@@ -396,7 +401,7 @@ describe('discardBody', () => {
     const store = await createStore(disk);
     await Promise.all([store.linkBody(ROW, HEAD, SOURCE, LINK), store.discardBody(ROW, LINK)]);
     await tick();
-    expect([store.hasBody(ROW, LINK), listFiles(disk)]).toEqual([false, [SOURCE]]);
+    expect([peek(store).hasBody(ROW, LINK), listFiles(disk)]).toEqual([false, [SOURCE]]);
   });
 });
 
@@ -427,7 +432,7 @@ test('a crash at any step of link, discard, delete and checkpoint loses no body 
     const corruptions: string[] = [];
     const store = await openStoreOrThrow(disk.boot(), OPTIONS, { onCorruption: (detail) => corruptions.push(detail) });
     await tick();
-    const isSourceLive = store.getSummary(HEAD)?.kind === 'object';
+    const isSourceLive = peek(store).getSummary(HEAD)?.kind === 'object';
     expect([await canRead(store, HEAD, SOURCE), listFiles(disk).includes(SOURCE)]).toEqual([
       isSourceLive,
       isSourceLive,

@@ -19,6 +19,7 @@ import {
   tombstone,
 } from '../store-fixture.ts';
 import { createTestClock, createTestDisk, tick, type TestClock } from '../test-disk.ts';
+import { peek } from '../../../support/peek.ts';
 
 const CHUNK_BYTES = 100;
 const bodies = { ...BODY_LIMITS, inlineBytesMax: 50, chunkBytes: CHUNK_BYTES, lagBytesMax: 400 };
@@ -91,7 +92,7 @@ describe('a crash during concurrent uploads', () => {
     const violations: string[] = [];
     const reopened = await openStoreOrThrow(disk.boot(), OPTIONS, { clock, onCorruption: () => undefined });
     for (const [n, size] of SIZES.entries()) {
-      if (!reopened.hasBody(key, bodyId(n))) {
+      if (!peek(reopened).hasBody(key, bodyId(n))) {
         if (acknowledged.has(n)) violations.push('lost');
       } else if ((await read(reopened, n))?.equals(makeBody(n, size)) !== true) violations.push('partial');
     }
@@ -173,7 +174,7 @@ describe('an upload', () => {
     expect([await countSyncs(1), await countSyncs(2)]).toEqual([2, 1]);
     await accept(store, 2);
     disk.crash();
-    expect((await openStoreOrThrow(disk.boot(), OPTIONS)).hasBody(key, bodyId(2))).toBe(true);
+    expect(peek(await openStoreOrThrow(disk.boot(), OPTIONS)).hasBody(key, bodyId(2))).toBe(true);
   });
 
   test('resumes after an interruption, and leaves no file after an abort', async () => {
@@ -221,7 +222,7 @@ describe('an upload', () => {
       await startUpload(store, 1, 100);
       expect(listBodyFiles(disk)).not.toContain(getPath(1));
       disk.kill();
-      expect((await openStoreOrThrow(disk.boot(), OPTIONS, deps)).hasBody(key, bodyId(1))).toBe(false);
+      expect(peek(await openStoreOrThrow(disk.boot(), OPTIONS, deps)).hasBody(key, bodyId(1))).toBe(false);
     },
   );
 
@@ -266,7 +267,7 @@ describe('an upload', () => {
     const store = await openStoreOrThrow(disk.boot(), OPTIONS, { onFailure: (error) => failures.push(error) });
     disk.failNext(operation, 'EIO', 0, '/bodies/');
     await expect(upload(store, 1)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
-    expect([failures.length, store.hasBody(key, bodyId(1))]).toEqual([1, false]);
+    expect([failures.length, peek(store).hasBody(key, bodyId(1))]).toEqual([1, false]);
   });
 
   test.each(['sync', 'sync-directory'] as const)(
@@ -277,7 +278,7 @@ describe('an upload', () => {
       const store = await openStoreOrThrow(disk.boot(), OPTIONS, { onFailure: (error) => failures.push(error) });
       disk.failNext(operation, 'EIO', 0, '/bodies/');
       await expect(uploadSingleChunk(store, 1)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
-      expect([failures.length, store.hasBody(key, bodyId(1))]).toEqual([1, false]);
+      expect([failures.length, peek(store).hasBody(key, bodyId(1))]).toEqual([1, false]);
     },
   );
 
@@ -312,7 +313,7 @@ describe('an accept that joins the next commit', () => {
       expect(await getState()).toBe('acknowledged');
     }
     disk.crash();
-    expect((await openStoreOrThrow(disk.boot(), OPTIONS)).getSummary(key)?.accepted).toEqual(ballot(2));
+    expect(peek(await openStoreOrThrow(disk.boot(), OPTIONS)).getSummary(key)?.accepted).toEqual(ballot(2));
   });
 });
 

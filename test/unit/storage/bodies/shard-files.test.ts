@@ -37,6 +37,7 @@ import {
   tombstone,
 } from '../store-fixture.ts';
 import { createTestClock, createTestDisk, waitTicks } from '../test-disk.ts';
+import { peek } from '../../../support/peek.ts';
 
 const [KEY, OTHER_KEY] = [buildKeyAt(1, 1), buildKeyAt(1, 2)];
 const ID = 'ab'.repeat(16) as BodyId;
@@ -88,7 +89,7 @@ describe('a shard file', () => {
     await putShard(store, KEY, ID, 1);
     expect(await read(store)).toEqual(INTACT);
     expect(await store.describeBody(KEY, ID)).toEqual(buildCodedRecord(1, ID).body);
-    expect(store.getSummary(KEY)).toMatchObject({ size: BODY.length, dataShards: 2 });
+    expect(peek(store).getSummary(KEY)).toMatchObject({ size: BODY.length, dataShards: 2 });
     expect(await verify(store)).toBe(true);
     expect(store.totals()).toMatchObject({ bodyBytes: SHARD_BYTES, missingShards: 0 });
     expect(store.totals().fileBodies[2]).toEqual({ count: 1, bytes: BODY.length });
@@ -135,12 +136,12 @@ describe('a shard file', () => {
     for (const id of [ID, bodyId(2)]) destroyFooter(disk, getBodyPath(DIRECTORY, id));
     expect([await read(store), await read(store, OTHER_KEY, bodyId(2))]).toEqual([INTACT, INTACT]);
     expect((await store.readDamagedChunk(KEY, ID, 0, CHUNK_BYTES))?.shard).toEqual(SHARD);
-    expect([store.hasBody(KEY, ID), store.pinShard(KEY, KEY, ID), store.totals().missingShards]).toEqual([
+    expect([peek(store).hasBody(KEY, ID), store.pinShard(KEY, KEY, ID), store.totals().missingShards]).toEqual([
       false,
       null,
       1,
     ]);
-    const summary = store.getSummary(KEY);
+    const summary = peek(store).getSummary(KEY);
     expect(summary && (await describeCorruptRecord(store, KEY, summary))).toMatchObject({
       body: { size: BODY.length, dataShards: 2 },
     });
@@ -182,7 +183,7 @@ describe('a shard file', () => {
     const { disk, store } = await createStore();
     await putShard(store, KEY, ID, 1);
     disk.write(disk.open(PATH, 'update'), 0, other.disk.snapshot().get(PATH) ?? Buffer.alloc(0));
-    expect([await verify(store), store.hasBody(KEY, ID)]).toEqual([false, false]);
+    expect([await verify(store), peek(store).hasBody(KEY, ID)]).toEqual([false, false]);
     expect(await read(store)).toEqual({ ...INTACT, bytes: getShard(0), shard: { dataShards: 2, index: 0 } });
   });
 
@@ -190,9 +191,13 @@ describe('a shard file', () => {
     const { store } = await createStore();
     await putShard(store, KEY, ID, 1);
     await assignSlot(store, 0, [tokenRange(0, 0)]);
-    expect([store.hasBody(KEY, ID), store.pinShard(KEY, KEY, ID), await read(store)]).toEqual([false, null, INTACT]);
+    expect([peek(store).hasBody(KEY, ID), store.pinShard(KEY, KEY, ID), await read(store)]).toEqual([
+      false,
+      null,
+      INTACT,
+    ]);
     await stageShard(store, KEY, ID, 0, 'shard');
-    expect([store.hasBody(KEY, ID), (await read(store))?.bytes]).toEqual([true, getShard(0)]);
+    expect([peek(store).hasBody(KEY, ID), (await read(store))?.bytes]).toEqual([true, getShard(0)]);
   });
 
   test.each(['a hard link', 'a copy'])('is linked as %s', async (kind) => {
@@ -507,9 +512,9 @@ describe('a pinned shard', () => {
       const store = await openStoreOrThrow(disk.boot(), options);
       for (const id of required) {
         await store.discardBody(KEY, id);
-        expect([store.hasBody(KEY, id), await read(store, KEY, id)]).toEqual([true, INTACT]);
+        expect([peek(store).hasBody(KEY, id), await read(store, KEY, id)]).toEqual([true, INTACT]);
       }
-      expect(store.getSummary(KEY)?.promised.hlc ?? 0).toBeGreaterThanOrEqual(promised);
+      expect(peek(store).getSummary(KEY)?.promised.hlc ?? 0).toBeGreaterThanOrEqual(promised);
     }
   });
 });

@@ -29,6 +29,7 @@ import {
 import { createTestClock, createTestRandom, createTestDisk, waitTicks, tick } from '../test-disk.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { IS_LONG_RUN } from '../../../support/long-run.ts';
+import { peek } from '../../../support/peek.ts';
 
 const LOG_DIRECTORY = `${DIRECTORY}/log`;
 const NO_CHECKPOINTS = createSmallLogOptions(Infinity);
@@ -65,7 +66,7 @@ async function applyRandomChanges(
         void store.raiseWatermark(tokenRange(random.intBelow(2 ** 47), 2 ** 47 + random.intBelow(2 ** 46)), ballot(n));
         break;
       case 4: {
-        const summary = store.getSummary(key);
+        const summary = peek(store).getSummary(key);
         if (summary !== null) void store.dropRegisters([{ key, accepted: summary.accepted }]);
         break;
       }
@@ -225,7 +226,7 @@ describe('checkpoints', () => {
     const reopened = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS, { clock: createTestClock() });
     expect(await dumpStore(reopened)).toEqual(dump);
     for (let n = 1; n <= 40; n++)
-      expect(reopened.hasBody(makeKey(n), bodyId(n))).toBe(
+      expect(peek(reopened).hasBody(makeKey(n), bodyId(n))).toBe(
         (await reopened.readBody(makeKey(n), bodyId(n), 0, 300)) !== null,
       );
     await reopened.close();

@@ -20,6 +20,7 @@ import {
   tombstone,
 } from '../store-fixture.ts';
 import { createTestRandom, createTestDisk, waitTicks } from '../test-disk.ts';
+import { peek } from '../../../support/peek.ts';
 
 const BODY_BYTES = 300;
 const OPTIONS: Partial<LocalStoreOptions> = createSmallLogOptions(10_000);
@@ -76,8 +77,8 @@ async function putLarge(store: LocalStore, key: ObjectKey, n: number): Promise<v
 
 /** Flips a bit in every on-disk copy of the body, then reads it so that the store detects the corruption. */
 async function corruptBody(disk: SimDisk, store: LocalStore, key: ObjectKey): Promise<void> {
-  const summary = store.getSummary(key);
-  if (summary?.kind !== 'object' || summary.bodyId === null || !store.hasBody(key, summary.bodyId)) return;
+  const summary = peek(store).getSummary(key);
+  if (summary?.kind !== 'object' || summary.bodyId === null || !peek(store).hasBody(key, summary.bodyId)) return;
   for (const [path, content] of disk.snapshot()) {
     const offset = content.indexOf(makeBody(parseInt(summary.bodyId, 16)));
     if (offset >= 0) disk.flipBit(path, offset + 17, 1);
@@ -91,7 +92,7 @@ async function applyRandomChange(disk: SimDisk, store: LocalStore, random: Rando
     case 0:
       return store.accept(key, `name of ${key}`, ballot(n), tombstone(ballot(n)));
     case 1:
-      return store.dropRegisters([{ key, accepted: store.getSummary(key)?.accepted ?? ballot(n) }]);
+      return store.dropRegisters([{ key, accepted: peek(store).getSummary(key)?.accepted ?? ballot(n) }]);
     case 2:
       return store.promise(key, `name of ${key}`, ballot(n), null);
     case 3:
@@ -176,7 +177,7 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
       onCorruption: (detail) => corruptions.push(detail),
     });
     expect(await dumpStore(reopened)).toEqual(await dumpStore(store));
-    expect(reopened.hasBody(KEY, bodyId(1))).toBe(false);
+    expect(peek(reopened).hasBody(KEY, bodyId(1))).toBe(false);
     expect(corruptions).toEqual([]);
     await Promise.all([reopened.close(), store.close()]);
   });

@@ -3,6 +3,7 @@ import { describe, expect, test } from '@jest/globals';
 import type { LocalStore } from '../../../../src/storage/local-store.ts';
 import { ballot, bodyId, buildKeyAt, buildLiveRecord, openStoreOrThrow, tombstone } from '../store-fixture.ts';
 import { createTestDisk } from '../test-disk.ts';
+import { peek } from '../../../support/peek.ts';
 
 const BUDGET = { indexBytesMax: 100_000 };
 const buildLongName = (n: number): string => `${n}`.padStart(6, '0').padEnd(500, 'x');
@@ -58,7 +59,7 @@ describe('the index memory budget', () => {
       indexFull,
     );
     await expect(store.stage(buildKeyAt(count), bodyId(1000), Buffer.alloc(1))).rejects.toMatchObject(indexFull);
-    expect(store.getSummary(buildKeyAt(count))).toBeNull();
+    expect(peek(store).getSummary(buildKeyAt(count))).toBeNull();
     await put(store, 0, 1001);
     await store.accept(buildKeyAt(1), buildLongName(1), ballot(1002), tombstone(ballot(1002)));
     await store.close();

@@ -15,6 +15,7 @@ import { StoreState } from '../../../../src/storage/store-state.ts';
 import { assignSlot, putShard, SHARD_OPTIONS } from '../shard-fixture.ts';
 import { ballot, bodyId, buildKeyAt, buildLiveRecord, node, openStoreOrThrow, storeOptions } from '../store-fixture.ts';
 import { createTestClock, createTestDisk } from '../test-disk.ts';
+import { peek } from '../../../support/peek.ts';
 
 const SEGMENT_BYTES = 1_000_000;
 const ENTRY_LOG_BYTES = 100;
@@ -136,7 +137,7 @@ describe('a large index', () => {
     await assignSlot(store);
     await putShard(store, key, bodyId(3), 3);
     await assignSlot(store, 0);
-    expect([store.hasBody(key, bodyId(3)), store.mayLackBodies()]).toEqual([false, true]);
+    expect([peek(store).hasBody(key, bodyId(3)), store.mayLackBodies()]).toEqual([false, true]);
     await store.close();
   });
 });

@@ -20,6 +20,7 @@ import {
   openStoreOrThrow,
 } from '../store-fixture.ts';
 import { createTestRandom, createTestDisk, waitTicks, tick } from '../test-disk.ts';
+import { peek } from '../../../support/peek.ts';
 
 const CHECKPOINT_BYTES = 20_000;
 const OPTIONS: Partial<LocalStoreOptions> = createSmallLogOptions(CHECKPOINT_BYTES, 8192);
@@ -113,7 +114,7 @@ describe('compaction', () => {
           promised.set(key, n);
         } else if (roll === 2) {
           void store.dropRegisters([{ key, accepted: ballot(accepted.get(key) ?? 0) }]);
-          const isRemoved = store.getSummary(key) === null;
+          const isRemoved = peek(store).getSummary(key) === null;
           if (isRemoved) {
             promised.delete(key);
             accepted.delete(key);
@@ -130,7 +131,7 @@ describe('compaction', () => {
       expect(store.maintenanceStats().compactedSegments).toBeGreaterThan(0);
       const check = (candidate: LocalStore): void => {
         for (let k = 0; k < KEY_COUNT; k++) {
-          const indexEntry = candidate.getSummary(makeKey(k));
+          const indexEntry = peek(candidate).getSummary(makeKey(k));
           expect([indexEntry?.promised.hlc ?? 0, indexEntry?.accepted.hlc ?? 0]).toEqual([
             promised.get(makeKey(k)) ?? 0,
             accepted.get(makeKey(k)) ?? 0,
@@ -150,8 +151,8 @@ describe('compaction', () => {
     const disk = createTestDisk('readers');
     const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     for (let n = 0; n < KEY_COUNT; n++) await put(store, makeKey(n), n + 1);
-    const unchangedEntry = store.getSummary(makeKey(1));
-    const overwrittenEntry = store.getSummary(makeKey(2));
+    const unchangedEntry = peek(store).getSummary(makeKey(1));
+    const overwrittenEntry = peek(store).getSummary(makeKey(2));
     for (let n = KEY_COUNT; n < 12 * KEY_COUNT; n++) await put(store, makeKey(2 + (n % (KEY_COUNT - 2))), n + 1);
     await waitTicks(20);
     if (unchangedEntry === null || overwrittenEntry === null) throw new Error('no index entry');
@@ -169,7 +170,7 @@ describe('compaction', () => {
     const stored = disk.snapshot().get(firstSegment) ?? Buffer.alloc(0);
     // Corrupt the body of the first object and the record of the second.
     disk.flipBit(firstSegment, stored.indexOf(makeBody(1)) + 5, 1);
-    const recordOffset = (store.getSummary(makeKey(1001))?.recordLocation as { position: number }).position;
+    const recordOffset = (peek(store).getSummary(makeKey(1001))?.recordLocation as { position: number }).position;
     disk.flipBit(firstSegment, SEGMENT_HEADER_BYTES + recordOffset + 40, 1);
     for (let n = 10; n < 10 * KEY_COUNT; n++) await put(store, makeKey(n % KEY_COUNT), n + 1);
     await waitTicks(20);
@@ -177,9 +178,9 @@ describe('compaction', () => {
     expect(new Set(corruptKeys)).toEqual(new Set([makeKey(1000), makeKey(1001)]));
     expect(corruptKeys).toHaveLength(2);
     await store.verify(makeKey(1000), () => Promise.resolve());
-    expect(store.hasPartialBody(makeKey(1000), bodyId(1))).toBe(true);
+    expect(peek(store).hasPartialBody(makeKey(1000), bodyId(1))).toBe(true);
     expect(listSegments(disk)[0]).toBe(firstSegment);
-    const indexEntry = store.getSummary(makeKey(1001));
+    const indexEntry = peek(store).getSummary(makeKey(1001));
     if (indexEntry === null) throw new Error('no index entry');
     await expect(store.load(makeKey(1001), indexEntry)).rejects.toThrow();
     expect((await store.readBody(makeKey(1002), bodyId(3), 0, BODY_BYTES))?.bytes).toEqual(makeBody(3));

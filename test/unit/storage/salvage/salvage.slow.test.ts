@@ -25,6 +25,7 @@ import {
 } from '../store-fixture.ts';
 import { createTestClock, createTestDisk, createTestRandom, tick } from '../test-disk.ts';
 import { IS_LONG_RUN } from '../../../support/long-run.ts';
+import { peek } from '../../../support/peek.ts';
 
 type Files = ReadonlyMap<string, Buffer>;
 
@@ -135,7 +136,7 @@ async function readAll(disk: SimDisk, names = Object.keys(EXPECTED)): Promise<Re
   const store = await openStoreOrThrow(disk.boot());
   const values: Record<string, string | null> = {};
   for (const name of names) {
-    const summary = store.getSummary(toKey(name));
+    const summary = peek(store).getSummary(toKey(name));
     if (summary?.kind !== 'object' || summary.bodyId === null) values[name] = null;
     else if ((await store.load(toKey(name), summary).catch(() => null)) === null) values[name] = 'lost';
     else values[name] = (await store.readBody(toKey(name), summary.bodyId, 0, 1e6))?.bytes.toString() ?? 'lost';

@@ -19,6 +19,7 @@ import {
   tombstone,
 } from '../store-fixture.ts';
 import { createTestClock, createTestRandom } from '../test-disk.ts';
+import { peek } from '../../../support/peek.ts';
 
 const NO_LATENCY = { minMs: 0, maxMs: 0 };
 const RETRY_MS = storeOptions.space.retryMs;
@@ -55,7 +56,8 @@ function put(store: LocalStore, n: number, bytes: number): Promise<void> {
 }
 
 const isStored = (store: LocalStore, n: number): boolean =>
-  store.getSummary(buildKeyAt(n * 1000))?.kind === 'object' && store.hasBody(buildKeyAt(n * 1000), bodyId(n));
+  peek(store).getSummary(buildKeyAt(n * 1000))?.kind === 'object' &&
+  peek(store).hasBody(buildKeyAt(n * 1000), bodyId(n));
 
 test('the first write to an idle volume restores the normal interval of the space samples', async () => {
   const clock = createTestClock();
@@ -176,7 +178,7 @@ describe('a full volume', () => {
     await flushMicrotasks();
     expect(store.spaceView().level).toBe('read-only');
     await expect(put(store, 2, 1000)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
-    expect(store.getSummary(buildKeyAt(2000))).toBeNull();
+    expect(peek(store).getSummary(buildKeyAt(2000))).toBeNull();
     await expect(store.openBody(buildKeyAt(2000), bodyId(2), 'SHA256')).rejects.toMatchObject({
       code: 'DHT_ERR_DISK_FULL',
     });
@@ -237,7 +239,7 @@ describe('a full volume', () => {
     expect(isStored(reopened, 1)).toBe(true);
     await reopened.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     await reopened.close();
-    expect((await openStoreOrThrow(disk.boot(), { space }, { clock })).getSummary(buildKeyAt(1000))?.kind).toBe(
+    expect(peek(await openStoreOrThrow(disk.boot(), { space }, { clock })).getSummary(buildKeyAt(1000))?.kind).toBe(
       'tombstone',
     );
   });
@@ -260,7 +262,7 @@ describe('a full volume', () => {
       await store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(20 + n), tombstone(ballot(20 + n)));
       await expect(put(store, 9, 1000)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     }
-    expect([1, 2, 3].map((n) => store.getSummary(buildKeyAt(n * 1000))?.kind)).toEqual([
+    expect([1, 2, 3].map((n) => peek(store).getSummary(buildKeyAt(n * 1000))?.kind)).toEqual([
       'tombstone',
       'tombstone',
       'tombstone',
@@ -333,7 +335,8 @@ describe('a full volume', () => {
     await flushMicrotasks();
     expect(isDone).toBe(false);
     expect(
-      (await store.load(buildKeyAt(1000), assertDefined(store.getSummary(buildKeyAt(1000)), 'the register')))?.name,
+      (await store.load(buildKeyAt(1000), assertDefined(peek(store).getSummary(buildKeyAt(1000)), 'the register')))
+        ?.name,
     ).toBe('file 1');
     disk.setCapacity(4 * MIB);
     clock.advance(RETRY_MS);
@@ -343,7 +346,7 @@ describe('a full volume', () => {
     await store.promise(buildKeyAt(77), 'n', ballot(51), null);
     await store.close();
     const reopened = await openStoreOrThrow(disk.boot(), {}, { clock });
-    expect(reopened.getSummary(buildKeyAt(39))?.promised).toEqual(ballot(50));
+    expect(peek(reopened).getSummary(buildKeyAt(39))?.promised).toEqual(ballot(50));
     await reopened.close();
   });
 
