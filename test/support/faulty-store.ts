@@ -7,6 +7,7 @@ import { computeBodyDigest } from '../../src/common/encoding/body-digest.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
 import type { BodyCheck, BodyWriter, WriteOrigin } from '../../src/storage/register-store.ts';
 import { MemoryLog, MemoryStore } from '../simulation/harness/memory/memory-store.ts';
+import { peek } from './peek.ts';
 
 /**
  * The simulator's in-memory store with fault injection and resumable uploads, for unit tests. Syncs complete without
@@ -69,7 +70,7 @@ export class FaultyStore extends MemoryStore {
   }
 
   override checkCapacity(key: ObjectKey, origin?: WriteOrigin): DhtError | null {
-    return this.isIndexFull && origin !== 'frees-space' && this.getSummary(key) === null
+    return this.isIndexFull && origin !== 'frees-space' && peek(this).getSummary(key) === null
       ? new DhtError('DHT_ERR_INDEX_FULL', 'Index is full.')
       : null;
   }
@@ -84,7 +85,7 @@ export class FaultyStore extends MemoryStore {
     return super.dropRegisters(
       entries.map(({ key, accepted }) => ({
         key,
-        accepted: accepted ?? this.getSummary(key)?.accepted ?? ZERO_BALLOT,
+        accepted: accepted ?? peek(this).getSummary(key)?.accepted ?? ZERO_BALLOT,
       })),
     );
   }
@@ -112,7 +113,7 @@ export class FaultyStore extends MemoryStore {
   ): Promise<BodyWriter | 'busy'> {
     if (this.isFull && origin !== 'frees-space')
       return Promise.reject(new DhtError('DHT_ERR_DISK_FULL', 'Disk is full.'));
-    if (this.#writers.has(bodyId) || this.hasBody(key, bodyId)) return Promise.resolve('busy');
+    if (this.#writers.has(bodyId) || peek(this).hasBody(key, bodyId)) return Promise.resolve('busy');
     const chunks = this.staging.get(bodyId) ?? [];
     this.staging.set(bodyId, chunks);
     this.#writers.add(bodyId);

@@ -82,6 +82,10 @@ export interface MemoryStoreOptions {
   readonly rules?: PinRules;
 }
 
+function listKeys(entries: readonly { readonly key: ObjectKey }[]): ObjectKey[] {
+  return entries.map(({ key }) => key);
+}
+
 export class MemoryStore implements RepairStore {
   readonly #log: MemoryLog;
   readonly #clock: Clock;
@@ -104,9 +108,13 @@ export class MemoryStore implements RepairStore {
     this.#options = options;
     this.#state = new StoreState({ ...options, stagedBodiesMax: 1000 });
     log.records.forEach((_, i) => {
-      this.#apply(i);
+      this.#state.index.peek(() => {
+        this.#apply(i);
+      });
     });
-    this.#state.finishLoading();
+    this.#state.index.peek(() => {
+      this.#state.finishLoading();
+    });
     this.#promiseCeiling = new PromiseCeiling(this.#state.node, log.nodeId);
     this.bootCount = ++log.bootCount;
     this.recoveredPosition = log.durableCount;
@@ -211,15 +219,19 @@ export class MemoryStore implements RepairStore {
     ballot: Ballot,
     staged: { readonly bodyId: BodyId; readonly bytes: Buffer } | null,
   ): Promise<void> {
-    const record = { kind: 'promise', key, name, ballot, staged: staged?.bodyId ?? null } as const;
-    if (!this.#promiseCeiling.covers(ballot)) return this.#appendAndSync(record, staged?.bytes);
-    this.#append(record, staged?.bytes ?? null);
-    return this.whenDurable(key);
+    return this.hold(key, () => {
+      const record = { kind: 'promise', key, name, ballot, staged: staged?.bodyId ?? null } as const;
+      if (!this.#promiseCeiling.covers(ballot)) return this.#appendAndSync(record, staged?.bytes);
+      this.#append(record, staged?.bytes ?? null);
+      return this.whenDurable(key);
+    });
   }
 
   accept(key: ObjectKey, name: string, ballot: Ballot, record: ObjectRecord): Promise<void> {
-    const { at: bodyAt = 0, shard } = (record.kind === 'object' ? this.#locate(key, record.body.bodyId) : null) ?? {};
-    return this.#appendAndSync({ kind: 'accept', key, name, ballot, bodyAt, shard, record });
+    return this.hold(key, () => {
+      const { at: bodyAt = 0, shard } = (record.kind === 'object' ? this.#locate(key, record.body.bodyId) : null) ?? {};
+      return this.#appendAndSync({ kind: 'accept', key, name, ballot, bodyAt, shard, record });
+    });
   }
 
   pinShard(key: ObjectKey, name: string, bodyId: BodyId): Promise<void> | null {
@@ -227,8 +239,10 @@ export class MemoryStore implements RepairStore {
     return pin && this.#appendAndSync(pin);
   }
 
-  async releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void> {
-    if (this.getPin(bodyId)?.key === key) await this.#appendAndSync({ kind: 'release-pin', key, bodyId, release });
+  releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void> {
+    return this.hold(key, async () => {
+      if (this.getPin(bodyId)?.key === key) await this.#appendAndSync({ kind: 'release-pin', key, bodyId, release });
+    });
   }
 
   listPins(): Iterable<ShardPin> {
@@ -265,7 +279,7 @@ export class MemoryStore implements RepairStore {
   }
 
   stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer): Promise<void> {
-    return this.#appendAndSync({ kind: 'stage', key, bodyId }, bytes);
+    return this.hold(key, () => this.#appendAndSync({ kind: 'stage', key, bodyId }, bytes));
   }
 
   linkIdenticalBody(): Promise<boolean> {
@@ -276,11 +290,13 @@ export class MemoryStore implements RepairStore {
     return Promise.resolve();
   }
 
-  isBodyCached(): boolean {
+  isBodyCached(key: ObjectKey): boolean {
+    this.#state.index.assertHeld(key);
     return false;
   }
 
-  hasPartialBody(): boolean {
+  hasPartialBody(key: ObjectKey): boolean {
+    this.#state.index.assertHeld(key);
     return false;
   }
 
@@ -304,8 +320,8 @@ export class MemoryStore implements RepairStore {
     return Promise.resolve(null);
   }
 
-  invalidateBodyHandle(): void {
-    // The in-memory store has no files.
+  invalidateBodyHandle(key: ObjectKey): void {
+    this.#state.index.assertHeld(key);
   }
 
   markWrongShard(): void {
@@ -316,16 +332,20 @@ export class MemoryStore implements RepairStore {
     return Promise.resolve(null);
   }
 
-  async linkBody(key: ObjectKey, sourceKey: ObjectKey, sourceBodyId: BodyId, newBodyId: BodyId): Promise<LinkOutcome> {
-    const bytes = this.#findBody(sourceKey, sourceBodyId);
-    if (this.hasBody(key, newBodyId)) await this.whenDurable(key);
-    else if (bytes === null) return 'missing';
-    else await this.#store(key, newBodyId, bytes, this.#log.files.get(sourceBodyId));
-    return 'stored';
+  linkBody(key: ObjectKey, sourceKey: ObjectKey, sourceBodyId: BodyId, newBodyId: BodyId): Promise<LinkOutcome> {
+    return this.hold([key, sourceKey], async () => {
+      const bytes = this.#findBody(sourceKey, sourceBodyId);
+      if (this.hasBody(key, newBodyId)) await this.whenDurable(key);
+      else if (bytes === null) return 'missing';
+      else await this.#store(key, newBodyId, bytes, this.#log.files.get(sourceBodyId));
+      return 'stored';
+    });
   }
 
-  async discardBody(key: ObjectKey, bodyId: BodyId): Promise<void> {
-    if (this.#state.isDiscardable(key, bodyId)) await this.#appendAndSync({ kind: 'discard-body', key, bodyId });
+  discardBody(key: ObjectKey, bodyId: BodyId): Promise<void> {
+    return this.hold(key, async () => {
+      if (this.#state.isDiscardable(key, bodyId)) await this.#appendAndSync({ kind: 'discard-body', key, bodyId });
+    });
   }
 
   openBody(key: ObjectKey, bodyId: BodyId): Promise<BodyWriter | 'busy'> {
@@ -341,7 +361,7 @@ export class MemoryStore implements RepairStore {
         const bytes = Buffer.concat(chunks);
         if (bytes.length !== getShardSize(size, shard?.dataShards)) return 'mismatch';
         if (shard === undefined && !matchesDigest(bytes, digest)) return 'mismatch';
-        await this.#store(key, bodyId, bytes, content);
+        await this.hold(key, () => this.#store(key, bodyId, bytes, content));
         return 'stored';
       },
       abort: () => Promise.resolve(),
@@ -361,7 +381,7 @@ export class MemoryStore implements RepairStore {
 
   findShard(bodyId: BodyId, key: ObjectKey): StoredShard | null {
     const file = this.#log.files.get(bodyId);
-    if (file?.shard === undefined || this.#findBody(key, bodyId) === null) return null;
+    if (file?.shard === undefined || this.#state.index.peek(() => this.#findBody(key, bodyId)) === null) return null;
     const { chunkBytes } = this.#options.bodies;
     return { ...file.shard, bodyId, file, digest: file.digest, length: file.bytes.length, chunkBytes };
   }
@@ -376,22 +396,24 @@ export class MemoryStore implements RepairStore {
     return { bodyId, size: stored.size, digest: hash('sha256', stored.bytes, 'hex'), where, chunkCrcs: [] };
   }
 
-  confirmBody(): Promise<void> | null {
+  confirmBody(key: ObjectKey): Promise<void> | null {
+    this.#state.index.assertHeld(key);
     return null;
   }
 
   hasBody(key: ObjectKey, bodyId: BodyId): boolean {
+    this.#state.index.assertHeld(key);
     const isForeign = this.#state.isForeignShard(this.nodeId, key, this.#locate(key, bodyId)?.shard);
     return !isForeign && this.#findBody(key, bodyId) !== null;
   }
 
   readBody(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
-    const bytes = this.#findBody(key, bodyId);
-    const shard = this.#locate(key, bodyId)?.shard;
-    // The reader frees the chunks of a file.
-    return Promise.resolve(
-      bytes && { bytes: Buffer.from(bytes.subarray(offset, offset + length)), size: bytes.length, shard },
-    );
+    return this.hold(key, () => {
+      const bytes = this.#findBody(key, bodyId);
+      const shard = this.#locate(key, bodyId)?.shard;
+      // The reader frees the chunks of a file.
+      return bytes && { bytes: Buffer.from(bytes.subarray(offset, offset + length)), size: bytes.length, shard };
+    });
   }
 
   scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
@@ -427,14 +449,18 @@ export class MemoryStore implements RepairStore {
   }
 
   dropRegisters(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
-    const keys = entries.filter(({ key, accepted }) => this.#state.isAcceptedAt(key, accepted)).map(({ key }) => key);
-    return keys.length === 0 ? Promise.resolve() : this.#appendAndSync({ kind: 'drop-registers', keys });
+    return this.hold(listKeys(entries), () => {
+      const keys = entries.filter(({ key, accepted }) => this.#state.isAcceptedAt(key, accepted)).map(({ key }) => key);
+      return keys.length === 0 ? Promise.resolve() : this.#appendAndSync({ kind: 'drop-registers', keys });
+    });
   }
 
-  async purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
-    const purged = entries.filter(({ key, ballot }) => this.#state.isPurgeableAt(key, ballot));
-    if (purged.length > 0) await this.#appendAndSync({ kind: 'purge', entries: purged });
-    return purged.length;
+  purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
+    return this.hold(listKeys(entries), async () => {
+      const purged = entries.filter(({ key, ballot }) => this.#state.isPurgeableAt(key, ballot));
+      if (purged.length > 0) await this.#appendAndSync({ kind: 'purge', entries: purged });
+      return purged.length;
+    });
   }
 
   digests(ranges: readonly TokenRange[], page: number | null): Uint32Array {
