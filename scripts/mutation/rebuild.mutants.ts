@@ -34,7 +34,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/storage/bodies/body-files.ts',
     ['test/unit/storage/bodies/body-files.test.ts'],
-    [['a file that was put back is collected', 'this.#orphans.get(bodyId)?.isNeeded?.() === true', 'false']],
+    [['a file that was put back is collected', 'key !== null && !state.isReplaced(key, bodyId)', 'false']],
   ),
   ...createMutants('src/kv/bodies/shard-commits.ts', BATCHES, [
     ['a batch is logged before it is synced', 'const sync = shard.sync();', 'const sync = Promise.resolve();'],

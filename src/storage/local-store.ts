@@ -439,6 +439,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#state.index.hold(keys, run);
   }
 
+  /** A method that reads the index only in its first step can rely on its caller's hold, which saves a promise. */
+  #isHeld(key: ObjectKey): boolean {
+    return this.#state.index.isHeld(key);
+  }
+
   readSummary(key: ObjectKey): Promise<RegisterSummary | null> {
     return this.hold(key, () => this.getSummary(key));
   }
@@ -457,6 +462,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   async load(key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null> {
     if (summary.kind === 'none') return null;
+    if (!this.#isHeld(key)) return this.hold(key, () => this.load(key, summary));
     const { position, bytes } = this.#locateRecord(key, summary);
     const cached = this.#recordCache.view(position);
     const cachedRecord = cached === null ? null : parseAcceptedRecord(cached, bytes);
@@ -486,7 +492,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   /** Verifies the register's record and body on disk, bypassing the caches. Reports any corruption. */
-  async verify(key: ObjectKey, throttle: ScrubThrottle): Promise<VerifyResult> {
+  verify(key: ObjectKey, throttle: ScrubThrottle): Promise<VerifyResult> {
+    return this.hold(key, () => this.#verify(key, throttle));
+  }
+
+  async #verify(key: ObjectKey, throttle: ScrubThrottle): Promise<VerifyResult> {
     const entry = this.#state.index.find(key);
     if (entry === null || entry.kind === 'none') return { bytes: 0, isIntact: true };
     const { recordAt, recordBytes, bodyId } = entry;
@@ -512,6 +522,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   async setAsideIfCorrupt(key: ObjectKey): Promise<boolean> {
+    if (!this.#isHeld(key)) return this.hold(key, () => this.setAsideIfCorrupt(key)).catch(() => false);
     const entry = this.#state.index.find(key);
     if (entry?.kind !== 'object') return true;
     const { recordAt, recordBytes } = entry;
@@ -530,6 +541,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   /** Returns the object name of an accepted register, even if its record is unreadable. */
   async findName(key: ObjectKey): Promise<string | null> {
+    if (!this.#isHeld(key)) return this.hold(key, () => this.findName(key));
     const summary = this.getSummary(key);
     if (summary === null || summary.kind === 'none') return null;
     const loaded = await this.load(key, summary).catch(() => null);
@@ -538,7 +550,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   describeBody(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null> {
-    return this.#bodies.describe(key, bodyId).catch(throwReadError);
+    return this.hold(key, () => this.#bodies.describe(key, bodyId)).catch(throwReadError);
   }
 
   whenDurable(key: ObjectKey): Promise<void> {
@@ -559,7 +571,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   confirmBody(key: ObjectKey, bodyId: BodyId): Promise<void> | null {
     if (!this.#isUnconfirmed({ key, bodyId })) return null;
-    return this.#bodies.inventory.confirm(key, bodyId).catch(throwReadError);
+    return this.hold(key, () => this.#bodies.inventory.confirm(key, bodyId)).catch(throwReadError);
   }
 
   #isUnconfirmed({ key, bodyId }: BodyReference): boolean {
@@ -576,7 +588,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   readBody(key: ObjectKey, bodyId: BodyId, offset: number, length: number, size?: number): Promise<BodyBytes | null> {
-    return this.#bodies.readAnyLink(key, bodyId, offset, length, size).catch(throwReadError);
+    return this.hold(key, () => this.#bodies.readAnyLink(key, bodyId, offset, length, size)).catch(throwReadError);
   }
 
   isBodyCached(key: ObjectKey, bodyId: BodyId): boolean {
@@ -619,7 +631,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
    * @returns False if `source` is only another name of the link's file, so that deleting it loses nothing.
    */
   shareRemains(source: UnreferencedBody, link: BodyReference): Promise<boolean> {
-    return this.#bodies.shareRemains({ key: source.key ?? link.key, bodyId: source.bodyId }, link);
+    const key = source.key ?? link.key;
+    return this.hold([key, link.key], () => this.#bodies.shareRemains({ key, bodyId: source.bodyId }, link));
   }
 
   listDisplacedShards(bodyId: BodyId): readonly number[] {
@@ -657,7 +670,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   readDamagedChunk(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null> {
-    return this.#bodies.readDamaged(key, bodyId, offset, length).catch(throwReadError);
+    return this.hold(key, () => this.#bodies.readDamaged(key, bodyId, offset, length)).catch(throwReadError);
   }
 
   scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
@@ -762,6 +775,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     body: { readonly bodyId: BodyId; readonly bytes: Buffer } | null,
     origin: WriteOrigin = 'replica',
   ): Promise<void> {
+    if (!this.#isHeld(key)) return this.hold(key, () => this.promise(key, name, ballot, body, origin));
     const staged = body !== null && this.#state.hasAcceptedBody(key, body.bodyId) ? null : body;
     const record = { kind: 'promise', key, name, ballot, staged: staged?.bodyId ?? null } as const;
     if (!this.#promiseCeiling.covers(ballot)) return this.#commitChange(record, staged?.bytes ?? null, key, origin);
@@ -783,6 +797,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     origin: WriteOrigin = 'replica',
     joinsNextCommit = false,
   ): Promise<void> {
+    if (!this.#isHeld(key))
+      return this.hold(key, () => this.accept(key, name, ballot, record, origin, joinsNextCommit));
     const location = record.kind === 'object' ? this.#bodies.locate(key, record.body.bodyId) : null;
     const bodyAt = location?.at ?? 0;
     if (record.kind === 'object' && record.body.dataShards !== undefined)
@@ -805,12 +821,18 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer, origin: WriteOrigin = 'replica'): Promise<void> {
+    if (!this.#isHeld(key)) return this.hold(key, () => this.stage(key, bodyId, bytes, origin));
     // A PREPARE can arrive after repair has copied its record. The sweeper could not remove a second copy.
     if (this.#state.hasAcceptedBody(key, bodyId) && this.hasBody(key, bodyId)) return this.whenDurable(key);
     return this.#commitChange({ kind: 'stage', key, bodyId }, bytes, key, origin);
   }
 
-  async linkBody(
+  linkBody(...args: Parameters<RegisterStore['linkBody']>): Promise<LinkOutcome> {
+    const [key, sourceKey, , newBodyId] = args;
+    return this.#bodies.links.share(newBodyId, () => this.hold([key, sourceKey], () => this.#linkBody(...args)));
+  }
+
+  async #linkBody(
     key: ObjectKey,
     sourceKey: ObjectKey,
     sourceBodyId: BodyId,
@@ -841,14 +863,14 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     const failure = body.dataShards === undefined ? false : 'busy';
     if ((this.#log.failure ?? this.#checkAdmission(key, true, origin)) !== null) return failure;
     // A retry cannot get past a bad sector.
-    return this.#bodies.links
-      .linkIdentical(key, body)
-      .catch((error: unknown) => (isUnreadable(error) ? false : failure));
+    return this.hold(key, () => this.#bodies.links.linkIdentical(key, body)).catch((error: unknown) =>
+      isUnreadable(error) ? false : failure,
+    );
   }
 
   async linkPartialBody(key: ObjectKey, body: BodyIdentity, origin: WriteOrigin = 'replica'): Promise<void> {
     if ((this.#log.failure ?? this.#checkAdmission(key, true, origin)) === null)
-      await this.#bodies.links.linkPartial(key, body).catch(() => undefined);
+      await this.hold(key, () => this.#bodies.links.linkPartial(key, body)).catch(() => undefined);
   }
 
   /** Runs a file operation. If it is out of space but helps to free some, releases ballast and runs it again. */
@@ -864,10 +886,12 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   async discardBody(key: ObjectKey, bodyId: BodyId): Promise<void> {
     // The coordinator needs only a quorum of links, so its discard can overtake the link on a slow replica.
     await this.#bodies.links.waitForLink(bodyId);
-    const pin = this.getPin(bodyId);
-    if (pin?.key === key) this.#discardedPins.add(pin);
-    if (this.#state.isDiscardable(key, bodyId))
-      await this.#commitChange({ kind: 'discard-body', key, bodyId }, null, key);
+    await this.hold(key, async () => {
+      const pin = this.getPin(bodyId);
+      if (pin?.key === key) this.#discardedPins.add(pin);
+      if (this.#state.isDiscardable(key, bodyId))
+        await this.#commitChange({ kind: 'discard-body', key, bodyId }, null, key);
+    });
   }
 
   pinShard(key: ObjectKey, name: string, bodyId: BodyId): Promise<void> | null {
@@ -879,6 +903,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void> {
     const pin = this.getPin(bodyId);
     if (pin?.key !== key) return Promise.resolve();
+    if (!this.#isHeld(key)) return this.hold(key, () => this.releasePin(key, bodyId, release));
     // Only a shard can outlive its pin.
     if (pin.shard === undefined) return this.#commitChange({ kind: 'discard-body', key, bodyId }, null, 'none');
     const isDiscarded = release === 'unpin' && this.#discardedPins.has(pin);
@@ -941,10 +966,19 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     const discards = this.#state
       .listStaged(minAgeMs, this.#deps.clock.monotonicNow())
       .filter(({ bodyId }) => bodyIds.has(bodyId))
-      .map(({ bodyId, key }) => this.#commitChange({ kind: 'discard-body', key: key ?? NO_KEY, bodyId }, null, 'none'));
+      .map(({ bodyId, key }) => this.#discardStaged(key ?? NO_KEY, bodyId));
     const { displaced } = this.#bodies;
     const drops = [...bodyIds].filter((id) => displaced.listIndexes(id).length > 0).map((id) => displaced.drop(id));
     await Promise.all([...discards, ...drops, this.#bodies.removeOrphans([...bodyIds], minAgeMs)]);
+  }
+
+  /** Keeps the body if it is staged again, pinned or accepted while the key's entry loads. */
+  #discardStaged(key: ObjectKey, bodyId: BodyId): Promise<void> {
+    const staged = this.#state.findStaged(bodyId);
+    return this.hold(key, async () => {
+      if (this.#state.findStaged(bodyId) === staged)
+        await this.#commitChange({ kind: 'discard-body', key, bodyId }, null, 'none');
+    });
   }
 
   /** Returns the size of the staged bodies, orphans and displaced shards, and of the files kept for the operator. */
@@ -968,7 +1002,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   ): Promise<readonly BodyReference[]> {
     if (links === 'any' || this.isTakingInventory) {
       const references = await findReferences(this.#state.index, bodies, this.#deps.clock, 'all');
-      for (const { key, bodyId } of references) await this.confirmBody(key, bodyId);
+      for (const { key, bodyId } of references) await this.hold(key, async () => this.confirmBody(key, bodyId));
       if (links === 'any') return references;
     }
     const isWanted = this.#mayNeedRemains() ? (link: BodyReference): boolean => this.#needsRemains(link) : undefined;
@@ -992,15 +1026,26 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   dropRegisters(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
-    const keys = entries.filter(({ key, accepted }) => this.#state.isAcceptedAt(key, accepted)).map(({ key }) => key);
-    return keys.length === 0 ? Promise.resolve() : this.#commitChange({ kind: 'drop-registers', keys }, null, 'all');
+    return this.hold(
+      entries.map(({ key }) => key),
+      async () => {
+        const keys = entries
+          .filter(({ key, accepted }) => this.#state.isAcceptedAt(key, accepted))
+          .map(({ key }) => key);
+        if (keys.length > 0) await this.#commitChange({ kind: 'drop-registers', keys }, null, 'all');
+      },
+    );
   }
 
-  async purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
-    const purgeableEntries = entries.filter(({ key, ballot }) => this.#state.isPurgeableAt(key, ballot));
-    if (purgeableEntries.length > 0)
-      await this.#commitChange({ kind: 'purge', entries: purgeableEntries }, null, 'all');
-    return purgeableEntries.length;
+  purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
+    return this.hold(
+      entries.map(({ key }) => key),
+      async () => {
+        const purgeable = entries.filter(({ key, ballot }) => this.#state.isPurgeableAt(key, ballot));
+        if (purgeable.length > 0) await this.#commitChange({ kind: 'purge', entries: purgeable }, null, 'all');
+        return purgeable.length;
+      },
+    );
   }
 
   get nodeId(): NodeId {
@@ -1074,7 +1119,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#formatUpdate === null ? commit() : this.#formatUpdate.done.then(commit);
   }
 
-  /** Appends, applies and commits a record. If it cannot be stored, rejects without side effects. */
+  /**
+   * Appends, applies and commits a record. If it cannot be stored, rejects without side effects. The caller must hold
+   * the record's keys, so that the change applies in the step that has decided on it.
+   */
   #commitChange(
     record: LogRecord,
     body: Buffer | null,

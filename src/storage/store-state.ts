@@ -319,6 +319,11 @@ export class StoreState {
     return this.#stagedBodies.snapshot();
   }
 
+  /** Returns a staged or pinned body, even if it has expired. Every change to it replaces the object. */
+  findStaged(bodyId: BodyId): BodyLocation | null {
+    return this.#stagedBodies.peek(bodyId);
+  }
+
   listStaged(minAgeMs: number, now: MonotonicMs): UnreferencedBody[] {
     return this.#stagedBodies.listOlderThan(minAgeMs, now);
   }

@@ -49,11 +49,13 @@ import { BodyDirectories } from './body-directories.ts';
 import { BodyHandles, type BodyRead } from './body-handles.ts';
 import { BodyFileWriter, SYNC_INTERVAL_CHUNKS } from './body-writer.ts';
 import type { BodyCheck, BodyContent, BodyWriter, LinkOutcome } from '../register-store.ts';
+import type { StoreState } from '../store-state.ts';
 
 export interface BodyFilesDeps {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly log: Log;
+  readonly state: Pick<StoreState, 'index' | 'isReplaced'>;
   /** Called when an fsync fails. The process must exit. */
   readonly onFailure: (error: unknown) => void;
   /** Called when a body is rejected for lack of space. */
@@ -83,8 +85,8 @@ export interface BodyWriteRequest {
   readonly onCommit: (content: BodyContent) => Promise<void>;
   /** Returns whether the state currently references the body. */
   readonly isReferenced: () => boolean;
-  /** Returns whether an accepted record needs the body, even if it is missing. */
-  readonly isNeeded: () => boolean;
+  /** Called when the writer has finished or aborted. The key must be held until then. */
+  readonly onReleased: () => void;
   /** Returns whether a restart or a link in flight could count any file at the body's final path as stored. */
   readonly mayBeLogged: () => boolean;
   /** See `BodyInventory.hasLeftover`. */
@@ -109,7 +111,8 @@ export interface BodyRelinkRequest extends LinkTarget {
 
 interface Orphan {
   readonly detectedAt: MonotonicMs;
-  readonly isNeeded: (() => boolean) | undefined;
+  /** The orphan is kept while this key's record references the body. */
+  readonly key: ObjectKey | null;
 }
 
 /** Maximum concurrent writers, each using two file descriptors. Additional writers get `busy`. */
@@ -183,7 +186,7 @@ export class BodyFiles {
 
   async #openWriter(
     bodyId: BodyId,
-    { key, check, onCommit, isReferenced, isNeeded, mayBeLogged, hasLeftover, minFreeBytes }: BodyWriteRequest,
+    { key, check, onCommit, onReleased, isReferenced, mayBeLogged, hasLeftover, minFreeBytes }: BodyWriteRequest,
   ): Promise<BodyWriter> {
     let writer: BodyFileWriter | null = null;
     // An orphan may exist at the final path as well as at the staging path. Both files must be garbage collected.
@@ -212,10 +215,11 @@ export class BodyFiles {
             if (isReferenced()) {
               if (hasLeftoverFile) this.removeStaged(bodyId);
             } else {
-              if (hasLeftoverFile || wasOrphan) this.addOrphan(bodyId, isNeeded);
-              if (!isNeeded()) this.#scheduleDirectoryRemoval(getDirectoryPrefix(bodyId));
+              if (hasLeftoverFile || wasOrphan) this.addOrphan(bodyId, key);
+              if (this.#deps.state.isReplaced(key, bodyId)) this.#scheduleDirectoryRemoval(getDirectoryPrefix(bodyId));
             }
             this.#resumeUnlink(bodyId);
+            onReleased();
           },
         },
         { directory, bodyId, chunkBytes: bodies.chunkBytes, check, mayWriteInPlace },
@@ -450,11 +454,11 @@ export class BodyFiles {
     this.#runInBackground(this.#removeOrphans(0, [bodyId]));
   }
 
-  /** @param isNeeded - The orphan is not removed while this returns true. */
-  addOrphan(bodyId: BodyId, isNeeded?: () => boolean): void {
+  /** @param key - See `Orphan`. */
+  addOrphan(bodyId: BodyId, key?: ObjectKey): void {
     const previous = this.#orphans.get(bodyId);
     const detectedAt = previous?.detectedAt ?? this.#deps.clock.monotonicNow();
-    this.#orphans.set(bodyId, { detectedAt, isNeeded: isNeeded ?? previous?.isNeeded });
+    this.#orphans.set(bodyId, { detectedAt, key: key ?? previous?.key ?? null });
   }
 
   /**
@@ -462,7 +466,7 @@ export class BodyFiles {
    * log was rebuilt, the files that it does not explain may have the last intact chunks.
    */
   keepUnderPressure(bodyId: BodyId): void {
-    if (this.#orphans.get(bodyId)?.isNeeded === undefined) this.#keptUnderPressure.add(bodyId);
+    if (this.#orphans.get(bodyId)?.key === null) this.#keptUnderPressure.add(bodyId);
   }
 
   /** Runs `change` while writers of these bodies, which must not be in use, get `busy`. */
@@ -570,23 +574,32 @@ export class BodyFiles {
   }
 
   async #removeOrphans(minAgeMs: number, bodyIds: readonly BodyId[]): Promise<void> {
-    const { log } = this.#deps;
     for (const bodyId of bodyIds) {
-      // A link or a resumed transfer may have committed the body while earlier orphans were being removed.
-      if (this.#isClosed || !this.#isIdleOrphan(bodyId, minAgeMs)) continue;
-      if (this.#orphans.get(bodyId)?.isNeeded?.() === true) continue;
-      this.#orphans.delete(bodyId);
-      this.#keptUnderPressure.delete(bodyId);
-      this.#unlinksInFlight.add(bodyId);
-      try {
-        await this.#removeFiles(bodyId);
-        this.#scheduleDirectoryRemoval(getDirectoryPrefix(bodyId));
-      } catch (error) {
-        log.warn('Failed to remove a body file', { bodyId, error: String(error) });
-        this.addOrphan(bodyId);
-      } finally {
-        this.#unlinksInFlight.delete(bodyId);
-      }
+      if (this.#isClosed) return;
+      const key = this.#orphans.get(bodyId)?.key ?? null;
+      // An entry that cannot be read may reference the body.
+      await this.#deps.state.index
+        .hold(key ?? [], () => this.#removeOrphan(key, bodyId, minAgeMs))
+        .catch(() => undefined);
+    }
+  }
+
+  async #removeOrphan(key: ObjectKey | null, bodyId: BodyId, minAgeMs: number): Promise<void> {
+    const { log, state } = this.#deps;
+    // A link or a resumed transfer may have committed the body while earlier orphans were being removed.
+    if (!this.#isIdleOrphan(bodyId, minAgeMs) || this.#orphans.get(bodyId)?.key !== key) return;
+    if (key !== null && !state.isReplaced(key, bodyId)) return;
+    this.#orphans.delete(bodyId);
+    this.#keptUnderPressure.delete(bodyId);
+    this.#unlinksInFlight.add(bodyId);
+    try {
+      await this.#removeFiles(bodyId);
+      this.#scheduleDirectoryRemoval(getDirectoryPrefix(bodyId));
+    } catch (error) {
+      log.warn('Failed to remove a body file', { bodyId, error: String(error) });
+      this.addOrphan(bodyId);
+    } finally {
+      this.#unlinksInFlight.delete(bodyId);
     }
   }
 

@@ -367,8 +367,7 @@ export class BodyInventory {
   #addOrphan(key: ObjectKey | null, bodyId: BodyId, isReplaced: boolean): void {
     const { files, sharedFiles, state } = this.#deps;
     sharedFiles.remove(bodyId);
-    if (key !== null && state.isBodyAt(key, bodyId, 0))
-      return files.addOrphan(bodyId, () => !state.isReplaced(key, bodyId));
+    if (key !== null && state.isBodyAt(key, bodyId, 0)) return files.addOrphan(bodyId, key);
     if (isReplaced) files.unlink([bodyId], Promise.resolve());
     // A replaced body may also have a staged file, if a delayed sender restarted the transfer.
     files.addOrphan(bodyId);

@@ -1,5 +1,6 @@
 /**
- * Makes and repairs the hard links through which the versions and copies of an object share one body file.
+ * Makes and repairs the hard links through which the versions and copies of an object share one body file. The
+ * caller must hold the keys that it passes until the call settles.
  *
  * Source: protocol#body-files, protocol#corruption.
  */
@@ -208,14 +209,11 @@ export class BodyLinks {
     return this.#linksInFlight.keys().some((linkId) => linkId !== bodyId && linkId.startsWith(getLinkPrefix(bodyId)));
   }
 
-  /**
-   * Stages a body that is not stored yet as a hard link, or as a copy if linking is impossible. Concurrent calls for
-   * one body share the result. Disk errors propagate.
-   */
-  link(key: ObjectKey, sourceKey: ObjectKey, sourceId: BodyId, bodyId: BodyId): Promise<LinkOutcome> {
+  /** Runs a request for a link. Concurrent requests for one body share the result. */
+  share(bodyId: BodyId, request: () => Promise<LinkOutcome>): Promise<LinkOutcome> {
     let linking = this.#linksInFlight.get(bodyId);
     if (linking === undefined) {
-      linking = this.#link(key, sourceKey, sourceId, bodyId).finally(() => this.#linksInFlight.delete(bodyId));
+      linking = request().finally(() => this.#linksInFlight.delete(bodyId));
       this.#linksInFlight.set(bodyId, linking);
     }
     return linking;
@@ -226,7 +224,8 @@ export class BodyLinks {
     await this.#linksInFlight.get(bodyId)?.catch(() => undefined);
   }
 
-  async #link(key: ObjectKey, sourceKey: ObjectKey, sourceId: BodyId, bodyId: BodyId): Promise<LinkOutcome> {
+  /** Stages a body that is not stored yet as a hard link, or else as a copy. Disk errors propagate. */
+  async link(key: ObjectKey, sourceKey: ObjectKey, sourceId: BodyId, bodyId: BodyId): Promise<LinkOutcome> {
     assert(getLinkPrefix(bodyId) === getLinkPrefix(sourceId), 'the ID of a link must be derived from its source');
     const isSourceStored = (): boolean => this.#deps.bodies.locate(sourceKey, sourceId)?.at === BODY_IN_FILE;
     const location = this.#deps.bodies.locate(sourceKey, sourceId);

@@ -6,6 +6,8 @@
  * node keeps running. A corrupt body stays in place and serves its intact chunks, which may be the last ones, until a
  * rebuilt one replaces it or its record is replaced. The rebuilt file also replaces the corrupt file's other links.
  *
+ * Unless stated otherwise, the caller must hold the keys that it passes until the call settles.
+ *
  * Source: protocol#reads, protocol#body-files, R6, R7.
  */
 import { LRUCache } from 'lru-cache';
@@ -19,7 +21,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { LogCache } from '../log/log-cache.ts';
-import { BodyFiles } from './body-files.ts';
+import { BodyFiles, type BodyWriteRequest } from './body-files.ts';
 import { getWholeSize, listLinkIds } from './body-format.ts';
 import type { BodyRead } from './body-handles.ts';
 import { BodyInventory, type BodyInventoryDeps, type BodyInventoryOptions } from './body-inventory.ts';
@@ -277,7 +279,7 @@ export class LocalBodies {
     let reading = this.read(...args);
     for (const { key, bodyId } of sources ?? [])
       reading = reading.then(async (found) => {
-        const stored = found ?? (await this.read(key, bodyId, ...range));
+        const stored = found ?? (await this.#deps.state.index.hold(key, () => this.read(key, bodyId, ...range)));
         return stored?.shard === undefined ? stored : found;
       });
     return reading;
@@ -373,19 +375,34 @@ export class LocalBodies {
     };
   }
 
-  async openWriter(
+  /** Holds the key by itself, until the writer has finished or aborted. */
+  openWriter(
     key: ObjectKey,
     bodyId: BodyId,
     check: BodyCheck,
     minFreeBytes = MIN_RESERVE_BYTES,
   ): Promise<BodyWriter | 'busy'> {
+    return new Promise((resolve, reject) => {
+      const write = async (): Promise<void> => {
+        const released = Promise.withResolvers<void>();
+        const writer = await this.#openWriter(bodyId, { key, check, minFreeBytes, onReleased: released.resolve });
+        resolve(writer);
+        if (writer !== 'busy') await released.promise;
+      };
+      this.#deps.state.index.hold(key, write).catch(reject);
+    });
+  }
+
+  async #openWriter(
+    bodyId: BodyId,
+    request: Pick<BodyWriteRequest, 'key' | 'check' | 'minFreeBytes' | 'onReleased'>,
+  ): Promise<BodyWriter | 'busy'> {
+    const { key, check } = request;
     // The scrub may have just cleared the mark, and the links must still follow the new file.
     const isReplacement = this.#marks.get(bodyId) !== undefined || this.locate(key, bodyId) !== null;
     const corruptFileId = isReplacement ? await this.#files.getFileId(bodyId) : null;
     return this.#files.openWriter(bodyId, {
-      key,
-      check,
-      minFreeBytes,
+      ...request,
       onCommit: async (content) => {
         const { shard } = content;
         // The index entries of the other links keep their shard number.
@@ -401,7 +418,6 @@ export class LocalBodies {
         if (corruptFileId !== null && mayReplaceLinks) await this.links.replaceLinks(corruptFileId, bodyId, content);
       },
       isReferenced: () => this.locate(key, bodyId) !== null,
-      isNeeded: () => !this.#deps.state.isReplaced(key, bodyId),
       mayBeLogged: () => this.#deps.state.mayLogNameBodyFile(key, bodyId) || this.links.mayBeSource(bodyId),
       hasLeftover: this.inventory.hasLeftover(bodyId),
     });

@@ -5,6 +5,7 @@ import { deriveLinkId } from '../../../../src/common/domain/ids.ts';
 import { MIN_RESERVE_BYTES } from '../../../../src/common/domain/drives/space-level.ts';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { BodyFiles } from '../../../../src/storage/bodies/body-files.ts';
+import { StoreState } from '../../../../src/storage/store-state.ts';
 import { getBodyPath } from '../../../../src/storage/bodies/body-format.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { ballot, bodyId, buildKeyAt, DIRECTORY, openStoreOrThrow, storeOptions, tombstone } from '../store-fixture.ts';
@@ -46,6 +47,7 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
       log: silentLog,
       onFailure: ignore,
       onOutOfSpace: ignore,
+      state: new StoreState({ keyBits: 48, stagedBodiesMax: 1, bodies: BODY_LIMITS }),
       dropExpired: () => [],
       mayHaveShards: () => false,
       mayBeUnknownOrphan: () => false,
@@ -61,7 +63,7 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
     check: 'size',
     onCommit: succeed,
     isReferenced: () => false,
-    isNeeded: () => false,
+    onReleased: () => undefined,
     mayBeLogged: () => false,
     hasLeftover: false,
   });
