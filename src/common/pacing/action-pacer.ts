@@ -49,7 +49,7 @@ interface Traffic {
 
 export class ActionPacer {
   readonly #deps: ActionPacerDeps;
-  readonly #waiters: { readonly operations: number; readonly start: () => void }[] = [];
+  readonly #waiters: { readonly operations: number; readonly slots: number; readonly start: () => void }[] = [];
   readonly #roomWaiters: (() => void)[] = [];
   /** Of the actions that started at the minimum concurrency, and above it. */
   readonly #baseLatency = new GeometricMean();
@@ -57,7 +57,7 @@ export class ActionPacer {
   #baseMs: number | null = null;
   #minLimit = 1;
   #limit = 1;
-  #running = 0;
+  #usedSlots = 0;
   #operations = 0;
   #waitingOperations = 0;
   #phase: Phase = 'open';
@@ -75,17 +75,19 @@ export class ActionPacer {
    * Runs the action when a slot is free, in FIFO order. The caller must bound the number of waiting actions.
    *
    * @param operations - How many register operations the action may have in flight at once.
+   * @param slots - How many ordinary actions cause the same load. It may exceed the limit.
    * @throws Whatever the action throws, or Error if the scope stops before it starts.
    */
-  async run<T>(action: () => Promise<T>, operations = 1): Promise<T> {
+  async run<T>(action: () => Promise<T>, operations = 1, slots = 1): Promise<T> {
     const { clock, scope } = this.#deps;
     if (!this.#isControlling) scope.run('action-pacing', () => this.#control());
     await new Promise<void>((start) => {
-      this.#waiters.push({ operations, start });
+      this.#waiters.push({ operations, slots, start });
       this.#waitingOperations += operations;
       this.#dispatch();
     });
-    const latency = this.#getLimit() > this.#minLimit ? this.#latency : this.#baseLatency;
+    const initialLimit = this.#getLimit();
+    const latency = initialLimit > this.#minLimit ? this.#latency : this.#baseLatency;
     const isMeasured = this.#phase !== 'drain';
     const startedAt = clock.monotonicNow();
     try {
@@ -93,8 +95,12 @@ export class ActionPacer {
       return await action();
     } finally {
       this.#activeAt = clock.monotonicNow();
-      if (isMeasured) latency.add(this.#activeAt - startedAt);
-      this.#running--;
+      const durationMs = this.#activeAt - startedAt;
+      if (isMeasured) latency.add(durationMs);
+      // An action that exceeds the limit by itself keeps its slots until it has met the limit on average.
+      const pauseMs = durationMs * (slots / Math.max(initialLimit, this.#getLimit()) - 1);
+      if (pauseMs >= 1) await scope.wait(Math.min(PERIOD_MS, Math.round(pauseMs)));
+      this.#usedSlots -= slots;
       this.#operations -= operations;
       this.#dispatch();
     }
@@ -120,10 +126,11 @@ export class ActionPacer {
   }
 
   #dispatch(): void {
-    while (this.#running < this.#getLimit() && this.#operations < MAX_OPERATIONS) {
-      const waiter = this.#waiters.shift();
-      if (waiter === undefined) break;
-      this.#running++;
+    while (this.#operations < MAX_OPERATIONS) {
+      const waiter = this.#waiters[0];
+      if (waiter === undefined || (this.#usedSlots > 0 && this.#usedSlots + waiter.slots > this.#getLimit())) break;
+      this.#waiters.shift();
+      this.#usedSlots += waiter.slots;
       this.#operations += waiter.operations;
       this.#waitingOperations -= waiter.operations;
       waiter.start();
@@ -135,7 +142,7 @@ export class ActionPacer {
   /** Ends with the actions, so that an idle node has no timer. */
   async #control(): Promise<void> {
     const { clock, scope, getMinConcurrency } = this.#deps;
-    const getIdleMs = (): number => (this.#running > 0 ? 0 : clock.monotonicNow() - this.#activeAt);
+    const getIdleMs = (): number => (this.#usedSlots > 0 ? 0 : clock.monotonicNow() - this.#activeAt);
     const getRestMs = (): number => PERIOD_MS - (clock.wallNow() % PERIOD_MS);
     this.#isControlling = true;
     this.#minLimit = getMinConcurrency();

@@ -23,6 +23,8 @@ export interface KeyExpiration extends ScannedKey {
 }
 
 export const MAX_CANDIDATES = 256;
+/** The versions of a batch share the reads and writes of their head, so each causes less load than an action. */
+const VERSIONS_PER_SLOT = 4;
 
 /** The methods that start an action resolve when there is room for another. They record failures, and never reject. */
 export class ScanActions {
@@ -114,7 +116,8 @@ export class ScanActions {
   /** Returns false if the transaction rejected the batch. */
   async #expireBatch(expiration: KeyExpiration, batch: Batch): Promise<boolean> {
     const { pacer, lifecycle, metrics } = this.#deps;
-    const commit = await pacer.run(() => lifecycle.expire(expiration, batch), batch.length);
+    const slots = Math.ceil(batch.length / VERSIONS_PER_SLOT);
+    const commit = await pacer.run(() => lifecycle.expire(expiration, batch), batch.length, slots);
     if (commit !== null || batch.length === 1) metrics.recordSuccess('lifecycle', batch.length);
     if (commit === null) return false;
     this.#report.deleted += batch.length;

@@ -28,11 +28,12 @@ class Host {
     return new ActionPacer({ ...deps, getMinConcurrency: () => minConcurrency });
   }
 
-  startBacklog(nodeCount: number): void {
+  startBacklog(nodeCount: number, batchSize = 1): void {
     for (let i = 0; i < nodeCount; i++) {
       const pacer = this.createPacer(8 / nodeCount);
       this.#repeat(() => {
-        void pacer.run(() => this.#operate(ACTION_CPU_MS)).then(() => this.#actions++);
+        const action = (): Promise<void> => this.#operate(batchSize * ACTION_CPU_MS);
+        void pacer.run(action, batchSize, batchSize).then(() => (this.#actions += batchSize));
         return pacer.waitForRoom();
       });
     }
@@ -84,6 +85,15 @@ describe.each([1, 4])('on %i nodes', (nodeCount) => {
     expect(half.actions).toBeGreaterThan(0.6 * highest);
     expect(full.requests).toBeGreaterThan(0.8 * highest);
     expect(full.actions).toBeGreaterThan(0.05 * highest);
+  });
+
+  test.each([2, 50])('with an fsync of %i ms, batches yield at full load and outrun half load', async (syncMs) => {
+    const host = new Host(syncMs);
+    const highest = 1000 / PUT_CPU_MS;
+    host.startClients();
+    host.startBacklog(nodeCount, 8);
+    expect((await host.measure(Infinity)).requests).toBeGreaterThan(0.7 * highest);
+    expect((await host.measure(highest / 2)).actions).toBeGreaterThan(0.6 * highest);
   });
 
   test('without clients, actions use the whole CPU but keep its queue short', async () => {

@@ -65,6 +65,23 @@ describe('current objects', () => {
   });
 });
 
+test('a full batch of noncurrent versions uses up the minimum concurrency', async () => {
+  const lifecycle = [buildLifecycleRule({ noncurrent: { days: 1, kept: 0 } })];
+  const fixture = await StoreFixture.create({ versioning: 'enabled', lifecycle });
+  for (let i = 0; i < 4 * 33; i++) await fixture.put('x', {}, String(i % 4));
+  await fixture.advance(2 * DAY_MS);
+  const writes = { running: 0, peak: 0 };
+  fixture.registers.beforeOperation = async (operation) => {
+    if (operation !== 'update') return;
+    writes.peak = Math.max(writes.peak, ++writes.running);
+    await sleep(fixture.clock, 1);
+    writes.running--;
+  };
+  await fixture.run(fixture.node.jobs.runScan());
+  expect(countRows(fixture, 'version')).toBe(0);
+  expect(writes.peak).toBeLessThan(2 * 32);
+});
+
 describe('with notifications', () => {
   test('a bucket delivers more than one lane of events per sweep interval', async () => {
     const fixture = await createKeys(3_000, SUBSCRIBED);
