@@ -674,7 +674,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
-    return this.#state.scan(range, after, limit);
+    return Promise.resolve(this.#state.scan(range, after, limit));
   }
 
   get revision(): number {
@@ -701,8 +701,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#state.getRangeWatermark(range);
   }
 
-  digests(ranges: readonly TokenRange[], page: number | null): Uint32Array {
-    return this.#state.digests(ranges, page);
+  digests(ranges: readonly TokenRange[], page: number | null): Promise<Uint32Array> {
+    return Promise.resolve(this.#state.digests(ranges, page));
   }
 
   countObjects(ranges: readonly TokenRange[]): number {
@@ -735,7 +735,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     after: ObjectKey | null,
     maxScanned: number,
   ): ReturnType<RegisterStore['scanTombstones']> {
-    return this.#state.scanTombstones(range, after, maxScanned);
+    return Promise.resolve(this.#state.scanTombstones(range, after, maxScanned));
   }
 
   /** Returns the disk usage of the store, excluding bodies that are still being received. */

@@ -50,6 +50,11 @@ export interface ScanEntry extends RegisterSummary {
   readonly key: ObjectKey;
 }
 
+export interface ScanPage {
+  readonly entries: readonly ScanEntry[];
+  readonly isLast: boolean;
+}
+
 export interface LoadedRecord {
   readonly name: string;
   readonly record: ObjectRecord;
@@ -170,6 +175,12 @@ export interface TombstoneEntry {
 export interface KeyBallot {
   readonly key: ObjectKey;
   readonly ballot: Ballot;
+}
+
+export interface TombstonePage {
+  readonly entries: readonly TombstoneEntry[];
+  readonly promises: readonly KeyBallot[];
+  readonly next: ObjectKey | null;
 }
 
 export interface StoreTotals {
@@ -427,12 +438,13 @@ export interface RegisterStore {
   /** Reads one chunk without verifying it. Returns null if this node has no copy of the body. */
   readDamagedChunk(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null>;
 
-  /** Returns up to `limit` registers of the token range after the cursor, clockwise from `range.from`. */
-  scan(
-    range: TokenRange,
-    after: ObjectKey | null,
-    limit: number,
-  ): { readonly entries: readonly ScanEntry[]; readonly isLast: boolean };
+  /**
+   * Returns up to `limit` registers of the token range after the cursor, clockwise from `range.from`. A page is not a
+   * snapshot: each entry was current at some time during the call, and no key that existed throughout is missed.
+   *
+   * @throws DhtError if the index cannot be read.
+   */
+  scan(range: TokenRange, after: ObjectKey | null, limit: number): Promise<ScanPage>;
   /**
    * Returns up to `limit` accepted registers whose names start with `prefix`, in UTF-8 byte order, beginning at `from`.
    * Served from memory. Includes hidden records.
@@ -457,15 +469,7 @@ export interface RegisterStore {
    * Returns the tombstones and the promises of empty registers among the next `maxScanned` registers of the token
    * range. `next` is the cursor for the following call, or null at the end.
    */
-  scanTombstones(
-    range: TokenRange,
-    after: ObjectKey | null,
-    maxScanned: number,
-  ): {
-    readonly entries: readonly TombstoneEntry[];
-    readonly promises: readonly KeyBallot[];
-    readonly next: ObjectKey | null;
-  };
+  scanTombstones(range: TokenRange, after: ObjectKey | null, maxScanned: number): Promise<TombstonePage>;
   /**
    * Purges each tombstone whose promised and accepted ballots both still equal the given ballot, and atomically raises
    * its bucket's watermark to that ballot (R13). Does the same for an empty register without pins whose promise still
@@ -492,8 +496,9 @@ export interface RegisterStore {
    * Returns hash tree digests (hash-tree.ts) of non-overlapping token ranges. A page is an inner tree node that covers
    * a group of buckets. If `page` is null, there is one digest per page; otherwise there is one per bucket of that
    * page. Each digest is DIGEST_WORDS words long. Equal digests imply equal accepted ballots.
+   * A bucket that the ranges cover only partly is read like a `scan`.
    */
-  digests(ranges: readonly TokenRange[], page: number | null): Uint32Array;
+  digests(ranges: readonly TokenRange[], page: number | null): Promise<Uint32Array>;
   /** Excludes tombstones and hidden records. */
   countObjects(ranges: readonly TokenRange[]): number;
 
@@ -550,11 +555,13 @@ export interface NodeStateStore {
 
 /** Confirms the bodies of the keys' accepted records, one at a time. See `RegisterStore.confirmBody`. */
 export async function confirmAcceptedBodies(
-  store: Pick<RegisterStore, 'getSummary' | 'confirmBody'>,
+  store: Pick<RegisterStore, 'hold' | 'getSummary' | 'confirmBody'>,
   entries: readonly { readonly key: ObjectKey }[],
 ): Promise<void> {
   for (const { key } of entries) {
-    const bodyId = store.getSummary(key)?.bodyId ?? null;
-    if (bodyId !== null) await store.confirmBody(key, bodyId);
+    await store.hold(key, async () => {
+      const bodyId = store.getSummary(key)?.bodyId ?? null;
+      if (bodyId !== null) await store.confirmBody(key, bodyId);
+    });
   }
 }

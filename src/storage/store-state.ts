@@ -507,7 +507,7 @@ export class StoreState {
       .reduce(maxBallot);
   }
 
-  scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
+  scan(range: TokenRange, after: ObjectKey | null, limit: number): Awaited<ReturnType<RegisterStore['scan']>> {
     const entries: ScanEntry[] = [];
     const result = this.visitRange(range, after, (key, entry) => {
       if (entries.length === limit) return 'stop';
@@ -553,7 +553,7 @@ export class StoreState {
     range: TokenRange,
     after: ObjectKey | null,
     maxScanned: number,
-  ): ReturnType<RegisterStore['scanTombstones']> {
+  ): Awaited<ReturnType<RegisterStore['scanTombstones']>> {
     const entries: TombstoneEntry[] = [];
     const promises: KeyBallot[] = [];
     let remaining = maxScanned;

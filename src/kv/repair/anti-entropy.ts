@@ -13,7 +13,7 @@
  * Cost: about 100 bytes per identical peer; otherwise 2 KiB, plus 2 KiB per differing page and 1.5 KiB per differing
  * hash bucket. Source: [Dynamo07] "Handling permanent failures: Replica synchronization"; protocol#anti-entropy, R12.
  */
-import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { DhtError, ignoreDhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
@@ -176,7 +176,7 @@ export class AntiEntropy {
       const peer = candidates[random.intBelow(candidates.length)] as NodeId;
       remainingPeers.delete(peer);
       const startedAt = clock.monotonicNow();
-      const outcome = await this.#compare(peer);
+      const outcome = (await this.#compare(peer).catch(ignoreDhtError)) ?? 'failed';
       if (passId !== this.#passId) return;
       // After `partial`, the peer has a record that this node cannot store, so that reads may fail to write it back.
       isPartial ||= outcome === 'partial' || outcome === 'superseded';
@@ -229,10 +229,7 @@ export class AntiEntropy {
         requiredReplies: majoritySize(old.length) - 1,
       })),
     );
-    return await this.#syncRanges(tasks).catch((error: unknown) => {
-      if (!(error instanceof DhtError)) throw error;
-      return 'failed';
-    });
+    return await this.#syncRanges(tasks);
   }
 
   #retryPendingPeers(): void {
@@ -251,7 +248,8 @@ export class AntiEntropy {
     const ranges = findSharedRanges(layout, self, peer);
     if (member === undefined || ranges.length === 0) return 'done';
     const target = { nodeId: peer, advertise: member.advertise };
-    const localDigests = store.digests(ranges, null);
+    const localDigests = await store.digests(ranges, null);
+    if (!this.#isCurrent(layout.epoch)) return 'superseded';
     const reply = await this.#fetchDigests(target, layout.epoch, computeRootDigest(localDigests), null);
     if (reply === 'equal') return 'done';
     const pages = reply === null ? null : findDifferingDigests([localDigests], reply);
@@ -260,14 +258,10 @@ export class AntiEntropy {
     for (let offset = 0; offset < pages.length; offset += MAX_DIGEST_PAGES) {
       const pageBatch = pages.slice(offset, offset + MAX_DIGEST_PAGES);
       const remoteDigests = await this.#fetchDigests(target, layout.epoch, computeRootDigest(localDigests), pageBatch);
+      const localPages = await Promise.all(pageBatch.map((page) => store.digests(ranges, page)));
       if (!this.#isCurrent(layout.epoch)) return 'superseded';
       const differingChildren =
-        remoteDigests === null || remoteDigests === 'equal'
-          ? null
-          : findDifferingDigests(
-              pageBatch.map((page) => store.digests(ranges, page)),
-              remoteDigests,
-            );
+        remoteDigests === null || remoteDigests === 'equal' ? null : findDifferingDigests(localPages, remoteDigests);
       if (differingChildren === null) return 'failed';
       for (const child of differingChildren)
         buckets.push(
@@ -302,7 +296,7 @@ export class AntiEntropy {
     const outcomes: SyncOutcome[] = [];
     const worker = async (): Promise<void> => {
       for (let task = queue.shift(); task !== undefined; task = queue.shift()) {
-        const outcome = await new RangeSync(this.#deps, this.#options, task).run();
+        const outcome = (await new RangeSync(this.#deps, this.#options, task).run().catch(ignoreDhtError)) ?? 'partial';
         outcomes.push(outcome);
         if (outcome === 'failed' || outcome === 'superseded') return;
       }

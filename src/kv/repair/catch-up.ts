@@ -238,9 +238,17 @@ export class CatchUp {
     if (runId !== this.#currentRunId) return;
     const queue = [...this.#pendingRanges.values()];
     const limits = { rangesMax: this.#batchRangesMax, keysMax: this.#options.pageEntriesMax };
+    const { store } = this.#deps;
+    // The generator serializes the workers' calls.
+    const batches = (async function* (): AsyncGenerator<RangeBatch, void> {
+      while (queue.length > 0) yield await takeBatch(queue, view, store, limits);
+    })();
     const worker = async (): Promise<void> => {
-      while (queue.length > 0 && runId === this.#currentRunId)
-        await this.#syncBatch(view, takeBatch(queue, view, this.#deps.store, limits), runId);
+      while (runId === this.#currentRunId) {
+        const next = await batches.next();
+        if (next.done === true || runId !== this.#currentRunId) return;
+        await this.#syncBatch(view, next.value, runId);
+      }
     };
     await Promise.all(Array.from({ length: Math.min(this.#options.rangeConcurrency, queue.length) }, worker));
     if (runId !== this.#currentRunId) return;

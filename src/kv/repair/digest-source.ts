@@ -1,7 +1,7 @@
 /**
  * Serves the Merkle tree digests that anti-entropy compares, for the token ranges that this node shares with the
- * requester. Digests come from memory, but the reply waits until all earlier changes are durable (R1). Otherwise a peer
- * could rely on a record that this node then loses in a crash. Source: protocol#anti-entropy, R1, R3, R12.
+ * requester. The reply waits until all earlier changes are durable (R1). Otherwise a peer could rely on a record that
+ * this node then loses in a crash. Source: protocol#anti-entropy, R1, R3, R12.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -34,10 +34,10 @@ export class DigestSource {
     if (staleEpochReply !== null || view === null)
       return staleEpochReply ?? { kind: 'stale-epoch', epoch: 0, layout: null };
     const ranges = findSharedRanges(view.layout, view.self, from);
-    const digests =
-      pages === null
-        ? [store.digests(ranges, null)]
-        : pages.slice(0, MAX_DIGEST_PAGES).map((page) => store.digests(ranges, page));
+    const requested = pages?.slice(0, MAX_DIGEST_PAGES) ?? [null];
+    const digests = await Promise.all(requested.map((page) => store.digests(ranges, page)));
+    const staleAfterScan = checkEpochMismatch(views, epoch, rules);
+    if (staleAfterScan !== null) return staleAfterScan;
     const isEqual = pages === null && digests.every((part) => computeRootDigest(part) === root);
     await store.waitForFlush();
     return { kind: 'digests-reply', epoch, isEqual, body: isEqual ? null : encodeDigests(digests) };

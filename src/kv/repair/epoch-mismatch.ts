@@ -2,8 +2,8 @@
  * Rejects a repair request whose epoch (layout version) differs from the local one.
  *
  * The layout can change during any await. Callers must first await `views.layoutBarrier()`, which is pending while a
- * new layout is being persisted. They must then call this function and read the store with no await in between. Source:
- * protocol R3, R14.
+ * new layout is being persisted. They must then call this function and read the store with no await in between. A scan
+ * needs a second call when it ends, because a new layout may have discarded its keys. Source: protocol R3, R14.
  *
  * @returns Null if the epochs match. Otherwise a `stale-epoch` reply, which includes the local layout if it is newer.
  */

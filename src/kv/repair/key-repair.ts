@@ -10,6 +10,7 @@
  *
  * Source: protocol#large-bodies, protocol#hints, protocol#anti-entropy, R10, R12.
  */
+import { ignoreDhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Ballot } from '../../common/domain/registers/ballot.ts';
 import { compareBallots, ZERO_BALLOT } from '../../common/domain/registers/ballot.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
@@ -28,6 +29,7 @@ import { majoritySize } from '../../common/domain/cluster/quorum.ts';
 import { findReplicaSets, findReplicasOf, toTarget } from '../../cluster/ring/placement.ts';
 import { RetryQueue, type RetryQueueOptions } from '../../common/pacing/retry-queue.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import type { ScanEntry } from '../../storage/register-store.ts';
 import { RangeSync, type RangeSyncDeps, type RangeSyncOptions, type SyncOutcome } from './range-sync.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 
@@ -67,12 +69,13 @@ export class KeyRepair {
       {
         scope: deps.scope,
         jitter: deps.random,
-        attempt: async (key) => {
-          const isDone = (await this.#repair(key)) === 'done';
-          if (isDone || !this.#lacksBody(key)) this.#bodiless.delete(key);
-          else this.#bodiless.add(key);
-          return isDone;
-        },
+        attempt: (key) =>
+          deps.store.hold(key, async () => {
+            const isDone = (await this.#repair(key)) === 'done';
+            if (isDone || !this.#lacksBody(key)) this.#bodiless.delete(key);
+            else this.#bodiless.add(key);
+            return isDone;
+          }),
         onAttempt: (isDone, cause) => deps.onAttempt(cause, isDone ? 'ok' : 'failed'),
       },
       options,
@@ -97,15 +100,22 @@ export class KeyRepair {
   add(key: ObjectKey, cause: RepairCause, delayMs?: number): boolean {
     const isQueued = this.#queue.add(key, cause, delayMs);
     if (!isQueued) this.#overflowedAt = this.#deps.scope.clock.monotonicNow();
-    else if (cause === 'body' && this.#lacksBody(key)) this.#bodiless.add(key);
+    else if (cause === 'body') this.#trackIfBodiless(key).catch(ignoreDhtError);
     return isQueued;
   }
 
+  #trackIfBodiless(key: ObjectKey): Promise<void> {
+    return this.#deps.store.hold(key, () => {
+      if (this.#queue.has(key) && this.#lacksBody(key)) this.#bodiless.add(key);
+    });
+  }
+
   /** Queues the keys of a hinted handoff until the queue is full. Replies with the number of hints consumed. */
-  handleHints({ cause, entries }: HintsRequest): HintsReply {
+  async handleHints({ cause, entries }: HintsRequest): Promise<HintsReply> {
+    const isStale = await Promise.all(entries.map(({ key, accepted }) => this.#isStale(key, accepted)));
     let consumedCount = 0;
-    for (const { key, accepted } of entries) {
-      if (this.#isStale(key, accepted) && !this.add(key, cause, 0)) break;
+    for (const { key } of entries) {
+      if (isStale[consumedCount] === true && !this.add(key, cause, 0)) break;
       consumedCount++;
     }
     return { kind: 'missed-reply', queued: consumedCount };
@@ -113,20 +123,29 @@ export class KeyRepair {
 
   /** Queues every accepted record whose body is missing locally, and not known to be lost. May scan the index. */
   async scanBodies(): Promise<void> {
-    const { store, scope, lostItems } = this.#deps;
-    if (this.#isScanning || !store.mayLackBodies()) return;
+    if (this.#isScanning || !this.#deps.store.mayLackBodies()) return;
     this.#isScanning = true;
+    await this.#scanIndex().catch(ignoreDhtError);
+    this.#isScanning = false;
+  }
+
+  async #scanIndex(): Promise<void> {
+    const { store, scope } = this.#deps;
     for (let after: ObjectKey | null = null, isLast = false; !isLast && !scope.isStopped;) {
-      const page = store.scan(WHOLE_RING, after, this.#options.scanEntries);
-      for (const { key, kind, bodyId } of page.entries) {
-        if (kind !== 'object' || bodyId === null || this.#isIntact(key, bodyId)) continue;
-        if (lostItems.get(key) === null) this.add(key, 'body', 0);
-      }
+      const page = await store.scan(WHOLE_RING, after, this.#options.scanEntries);
+      await this.#queueBodiless(page.entries);
       after = page.entries.at(-1)?.key ?? after;
       isLast = page.isLast;
       if (!isLast) await scope.wait(1);
     }
-    this.#isScanning = false;
+  }
+
+  #queueBodiless(entries: readonly ScanEntry[]): Promise<void> {
+    const { store, lostItems } = this.#deps;
+    const keys = entries.filter(({ kind }) => kind === 'object').map(({ key }) => key);
+    return store.hold(keys, () => {
+      for (const key of keys) if (this.#lacksBody(key) && lostItems.get(key) === null) this.add(key, 'body', 0);
+    });
   }
 
   /** Retries all queued keys without waiting for their backoff. */
@@ -144,10 +163,12 @@ export class KeyRepair {
     return this.#deps.store.hasBody(key, bodyId) && !this.#deps.lostBodies.isLost(key, bodyId);
   }
 
-  #isStale(key: ObjectKey, accepted: Ballot): boolean {
+  /** A key whose entry is unreadable counts as stale, so that the queue retries it. */
+  async #isStale(key: ObjectKey, accepted: Ballot): Promise<boolean> {
     const { views, store } = this.#deps;
+    const summary = await store.readSummary(key).catch(ignoreDhtError);
     const view = views.current();
-    if (view === null || compareBallots(store.getSummary(key)?.accepted ?? ZERO_BALLOT, accepted) >= 0) return false;
+    if (view === null || compareBallots(summary?.accepted ?? ZERO_BALLOT, accepted) >= 0) return false;
     return findReplicasOf(view.layout, key).all.includes(view.self);
   }
 

@@ -53,7 +53,7 @@ export class LostBodyRecheck {
     const item = lostItems.get(key);
     if (item?.part !== 'body') return true;
     await scope.wait(DELAY_MS_PER_BODY);
-    if (!scope.isStopped) await this.#check(item);
+    if (!scope.isStopped) await this.#deps.store.hold(key, () => this.#check(item));
     return lostItems.get(key)?.part !== 'body';
   }
 

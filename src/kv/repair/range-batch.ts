@@ -5,6 +5,7 @@
  * Its sources are the old replicas that all its ranges share. The old sets have the same size, so a majority of one
  * that consists of such replicas is a majority of each. Source: protocol#catch-up.
  */
+import { ignoreDhtError } from '../../common/domain/errors/error-catalog.ts';
 import { assertDefined } from '../../common/domain/errors/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { SYSTEM_POSITION } from '../../common/domain/registers/partition.ts';
@@ -44,18 +45,20 @@ export function holdsSystemRecords({ from, end }: ReplicaSets): boolean {
  * Removes the next batch from the queue. A range that is new to this node is a batch of its own, because its size is
  * unknown.
  *
- * @param queue - In ring order, and not empty.
+ * @param queue - In ring order, and not empty. Calls for one queue must not overlap.
  */
-export function takeBatch(
+export async function takeBatch(
   queue: RangeTask[],
   view: ClusterView,
   store: Pick<RegisterStore, 'scan'>,
   { rangesMax, keysMax }: BatchLimits,
-): RangeBatch {
+): Promise<RangeBatch> {
   const first = assertDefined(queue.shift(), 'a pending range');
   const tasks: [RangeTask, ...RangeTask[]] = [first];
-  const countKeys = ({ sets }: RangeTask): number =>
-    store.scan({ from: sets.from, to: sets.end }, null, keysMax + 1).entries.length;
+  const countKeys = async ({ sets }: RangeTask): Promise<number> => {
+    const page = await store.scan({ from: sets.from, to: sets.end }, null, keysMax + 1).catch(ignoreDhtError);
+    return page?.entries.length ?? Infinity;
+  };
   let { old: replicas, end } = first.sets;
   let keyCount: number | null = null;
   while (tasks.length < rangesMax) {
@@ -63,7 +66,7 @@ export function takeBatch(
     if (next?.sets.from !== end || !isSameKind(first, next, view.self)) break;
     const shared = replicas.filter((nodeId) => next.sets.old.includes(nodeId));
     if (shared.length < first.sets.old.length && !hasSpareSources(view, shared, first.sets)) break;
-    keyCount = (keyCount ?? countKeys(first)) + countKeys(next);
+    keyCount = (keyCount ?? (await countKeys(first))) + (await countKeys(next));
     if (keyCount > keysMax) break;
     tasks.push(next);
     queue.shift();

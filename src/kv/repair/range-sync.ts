@@ -26,7 +26,7 @@ import {
   type Ballot,
 } from '../../common/domain/registers/ballot.ts';
 import { getShardSize } from '../../common/domain/bodies/erasure-code.ts';
-import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { DhtError, ignoreDhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { isCorruptCopy } from '../../common/domain/registers/lost-record.ts';
 import { compareNames } from '../../common/domain/registers/name-order.ts';
@@ -156,9 +156,9 @@ export class RangeSync {
       if (!this.#isEpochCurrent()) return 'superseded';
       if (pages === null) return 'failed';
       await this.#deps.throttle(pages.reduce((sum, { page }) => sum + page.entries.length * PAGE_ENTRY_BYTES, 0));
+      const merged = isOldReplica ? [...pages, await this.#readLocalPage(after)] : pages;
       if (!this.#isEpochCurrent()) return 'superseded';
       for (const { page } of pages) this.#watermark = maxBallot(this.#watermark, page.watermark);
-      const merged = isOldReplica ? [...pages, this.#readLocalPage(after)] : pages;
       const end = onlyKey ?? findLastCoveredKey(merged.map(({ page }) => page));
       const entries = this.#mergePages(merged, end);
       const outcome = await this.#copyAll(entries);
@@ -218,8 +218,8 @@ export class RangeSync {
   }
 
   /** Reads the local page. This node counts toward the majority if it is in the old replica set. */
-  #readLocalPage(after: ObjectKey | null): SourcePage {
-    const page = this.#deps.store.scan(this.#task.range, after, this.#pageSize);
+  async #readLocalPage(after: ObjectKey | null): Promise<SourcePage> {
+    const page = await this.#deps.store.scan(this.#task.range, after, this.#pageSize);
     return { source: null, page: { ...page, watermark: ZERO_BALLOT } };
   }
 
@@ -284,34 +284,44 @@ export class RangeSync {
     return decideCatchUp(local, { accepted, promised }, this.#task.epoch, rules);
   }
 
+  /** Starts `run` in the step that checks the epoch. A key that the store cannot read or write is skipped. */
+  async #holdInEpoch<T>(key: ObjectKey, run: () => Promise<T>): Promise<T | SyncOutcome> {
+    const result = this.#deps.store.hold<T | SyncOutcome>(key, () => (this.#isEpochCurrent() ? run() : 'superseded'));
+    return (await result.catch(ignoreDhtError)) ?? 'partial';
+  }
+
+  /** Finishes a key that is up to date, does not fit, or has only a promise. */
+  async #compareKey(entry: MergedEntry): Promise<SyncOutcome | 'needs-record'> {
+    // The record kind is unknown until the record is fetched, so assume an object.
+    const decision = this.#decideAction(entry, entry.accepted, 'object');
+    if (decision.kind === 'already-higher' || decision.kind === 'skip') return 'done';
+    const shortage = this.#deps.store.checkCapacity(entry.key, 'replica')?.code;
+    const isDiskFull = shortage === 'DHT_ERR_DISK_FULL';
+    if (isDiskFull && !this.#deps.rules.repairWhenFull) return 'failed';
+    const needsSpace = isDiskFull && decision.kind !== 'promise' && this.#isUnstoredObject(entry);
+    if (shortage === 'DHT_ERR_INDEX_FULL' || needsSpace) return 'partial';
+    if (decision.kind !== 'promise') return 'needs-record';
+    await this.#deps.store.promise(entry.key, '', decision.ballot, null);
+    return 'done';
+  }
+
   async #copyAll(merged: readonly MergedEntry[]): Promise<SyncOutcome> {
     const bySource = new Map<PeerTarget, MergedEntry[]>();
     const local: MergedEntry[] = [];
-    const promiseWrites: Promise<void>[] = [];
-    for (const entry of merged) {
-      // The record kind is unknown until the record is fetched, so assume an object.
-      const decision = this.#decideAction(entry, entry.accepted, 'object');
-      if (decision.kind === 'already-higher' || decision.kind === 'skip') continue;
-      const shortage = this.#deps.store.checkCapacity(entry.key, 'replica')?.code;
-      const isDiskFull = shortage === 'DHT_ERR_DISK_FULL';
-      if (isDiskFull && !this.#deps.rules.repairWhenFull) return 'failed';
-      const needsSpace = isDiskFull && decision.kind !== 'promise' && this.#isUnstoredObject(entry);
-      if (shortage === 'DHT_ERR_INDEX_FULL' || needsSpace) {
-        this.#isPartial = true;
-        continue;
-      }
-      if (decision.kind === 'promise') {
-        promiseWrites.push(this.#deps.store.promise(entry.key, '', decision.ballot, null));
-        continue;
-      }
+    const steps = await Promise.all(merged.map((entry) => this.#holdInEpoch(entry.key, () => this.#compareKey(entry))));
+    if (steps.includes('superseded')) return 'superseded';
+    if (steps.includes('failed')) return 'failed';
+    if (steps.includes('partial')) this.#isPartial = true;
+    for (const entry of merged.filter((_, i) => steps[i] === 'needs-record')) {
       const entries = entry.source === null ? local : bySource.get(entry.source);
       if (entries !== undefined) entries.push(entry);
       else if (entry.source !== null) bySource.set(entry.source, [entry]);
     }
-    await Promise.all(promiseWrites);
     while (local.length > 0) {
       const results = await Promise.all(
-        local.splice(0, this.#options.recordKeysMax).map((entry) => this.#writeBackLocal(entry)),
+        local
+          .splice(0, this.#options.recordKeysMax)
+          .map((entry) => this.#holdInEpoch(entry.key, () => this.#writeBackLocal(entry))),
       );
       if (!this.#isEpochCurrent()) return 'superseded';
       if (results.includes('partial')) this.#isPartial = true;
@@ -358,7 +368,9 @@ export class RangeSync {
     const results = await Promise.all(
       sortByShardFile(records).flatMap((record) => {
         const entry = merged.get(record.key);
-        return entry === undefined ? [] : [this.#copyRecord(record, entry, body, source)];
+        return entry === undefined
+          ? []
+          : [this.#holdInEpoch(entry.key, () => this.#copyRecord(record, entry, body, source))];
       }),
     );
     this.#deps.onRecordsStreamed(results.filter((result) => result === 'done').length);

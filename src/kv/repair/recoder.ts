@@ -127,11 +127,13 @@ export class Recoder {
     if (pendingCount === 0 || (last !== null && elapsedMs(last.endedAt, sleeper.clock.monotonicNow()) < delayMs))
       return;
     this.#isRunning = true;
-    void this.#runPass(view, dataShards).then(() => {
-      const endedAt = sleeper.clock.monotonicNow();
-      this.#lastPass = { view, pendingCount, endedAt, delayMs: Math.min(2 * delayMs, intervalMaxMs) };
-      this.#isRunning = false;
-    });
+    void this.#runPass(view, dataShards)
+      .catch(ignoreDhtError)
+      .then(() => {
+        const endedAt = sleeper.clock.monotonicNow();
+        this.#lastPass = { view, pendingCount, endedAt, delayMs: Math.min(2 * delayMs, intervalMaxMs) };
+        this.#isRunning = false;
+      });
   }
 
   async #runPass(view: ClusterView, dataShards: number): Promise<void> {
@@ -160,7 +162,7 @@ export class Recoder {
   async *#scan(range: TokenRange): AsyncGenerator<readonly ScanEntry[], void> {
     const { store, sleeper } = this.#deps;
     for (let after: ScanEntry | undefined; !sleeper.isStopped; await sleeper.wait(PAGE_DELAY_MS)) {
-      const { entries, isLast } = store.scan(range, after?.key ?? null, PAGE_ENTRIES);
+      const { entries, isLast } = await store.scan(range, after?.key ?? null, PAGE_ENTRIES);
       yield entries;
       if (isLast) return;
       after = entries.at(-1);

@@ -5,7 +5,7 @@
  * its cleanup (R15) or its rejoin (L10) would delete. Source: protocol#lost-records.
  */
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { ignoreDhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/cluster/layout.ts';
 import type { ObjectKey } from '../../common/domain/cluster/ring-position.ts';
@@ -71,24 +71,32 @@ export class RecordHandover {
   /** @throws DhtError if the disk fails or is full. */
   async handle({ key, name, record }: RequestOf<'record-handover'>): Promise<ReplyOf<'record-handover'>> {
     const { store, corruptions } = this.#deps;
-    const isIntact = (await this.#loadIntact(key)) !== null;
-    const summary = store.getSummary(key);
-    if (!isIntact && summary !== null && isCopyOf(record, summary)) {
-      await rewriteRecord(store, { key, name, record }, summary);
-      corruptions.onAccepted(key);
-    }
+    await store.hold(key, async () => {
+      const isIntact = (await this.#loadIntact(key)) !== null;
+      const summary = store.getSummary(key);
+      if (!isIntact && summary !== null && isCopyOf(record, summary)) {
+        await rewriteRecord(store, { key, name, record }, summary);
+        corruptions.onAccepted(key);
+      }
+    });
     return { kind: 'record-handover-reply' };
   }
 
-  /** Returns false if the peer does not reply. */
+  /** Returns false if the peer does not reply, or an index entry is unreadable. */
   async #offerTo(peer: PeerTarget): Promise<boolean> {
-    const { caller } = this.#deps;
+    const { caller, store } = this.#deps;
+    let isComplete = true;
     for (let after: string | undefined = ''; after !== undefined;) {
       const request: RequestOf<'corrupt-keys'> = { kind: 'corrupt-keys', after };
       const outcome = await caller.call<'corrupt-keys'>(peer, request, CALL_TIMEOUT_MS);
       if (outcome.kind !== 'reply' || outcome.reply.kind !== 'corrupt-keys-reply') return false;
       for (const key of outcome.reply.keys) {
-        const copy = await this.#loadIntact(key);
+        const copy = await store
+          .hold(key, () => this.#loadIntact(key))
+          .catch((error: unknown) => {
+            isComplete = false;
+            return ignoreDhtError(error);
+          });
         if (copy === null) continue;
         const sent = await caller.call<'record-handover'>(
           peer,
@@ -99,17 +107,14 @@ export class RecordHandover {
       }
       after = outcome.reply.keys[MAX_CORRUPT_KEYS - 1];
     }
-    return true;
+    return isComplete;
   }
 
   async #loadIntact(key: ObjectKey): Promise<{ readonly name: string; readonly record: LiveRecord } | null> {
     const { store } = this.#deps;
     const summary = store.getSummary(key);
     if (summary === null) return null;
-    const loaded = await store.load(key, summary).catch((error: unknown) => {
-      if (error instanceof DhtError) return null;
-      throw error;
-    });
+    const loaded = await store.load(key, summary).catch(ignoreDhtError);
     return loaded !== null && isCopyOf(loaded.record, summary) ? { name: loaded.name, record: loaded.record } : null;
   }
 }

@@ -182,7 +182,8 @@ export class ReplicaCleanup {
     let after: ObjectKey | null = null;
     for (;;) {
       if (passId !== this.#passId) return null;
-      const { entries, isLast } = store.scan(subrange, after, this.#options.pageEntriesMax);
+      const { entries, isLast } = await store.scan(subrange, after, this.#options.pageEntriesMax);
+      if (passId !== this.#passId) return null;
       if (entries.length > 0) {
         await this.#deps.offerLostRecords(range.new);
         const acks = await this.#collectAcks(layout, range, entries);
@@ -194,10 +195,8 @@ export class ReplicaCleanup {
           if (isDeletable[i] === true && !(await store.setAsideIfCorrupt(key))) isDeletable[i] = false;
         };
         await pMap(entries, setAside, { concurrency: READ_CONCURRENCY });
-        // A newer layout may have made this node a replica of these keys again.
-        if (passId !== this.#passId) return null;
         const deletable = entries.filter((_, i) => isDeletable[i] === true);
-        if (deletable.length > 0) await store.dropRegisters(deletable.map(({ key, accepted }) => ({ key, accepted })));
+        await this.#drop(passId, deletable);
         counts.released += deletable.length;
         for (const [i, { size, dataShards }] of entries.entries()) {
           if (isDeletable[i] === true || isKept[i] === true) continue;
@@ -208,6 +207,16 @@ export class ReplicaCleanup {
       if (isLast) return counts;
       after = entries.at(-1)?.key ?? null;
     }
+  }
+
+  #drop(passId: number, entries: readonly ScanEntry[]): Promise<void> {
+    const { store } = this.#deps;
+    const keys = entries.map(({ key }) => key);
+    return store.hold(keys, async () => {
+      // A newer layout may have made this node a replica of these keys again.
+      if (passId !== this.#passId || entries.length === 0) return;
+      await store.dropRegisters(entries.map(({ key, accepted }) => ({ key, accepted })));
+    });
   }
 
   /** A replica that has a damaged version withholds its acknowledgment, so the other records need no check. */

@@ -29,7 +29,7 @@ export function isCopyOf(record: ObjectRecord, summary: RegisterSummary): record
 /**
  * Stores a record for which `isCopyOf` holds, and keeps the key's ballots.
  *
- * @param summary - Must have been read since the last await.
+ * @param summary - Must have been read since the last await, within a hold.
  * @throws DhtError if the disk fails or is full.
  */
 export async function rewriteRecord(
@@ -63,10 +63,14 @@ export async function restoreFromPreviousReplica(
     const request = { kind: 'records', epoch, keys: [key] } as const;
     const outcome = await caller.call<'records'>({ nodeId, advertise }, request, CALL_TIMEOUT_MS);
     const copy = getReply(outcome, 'records-reply')?.records[0] ?? null;
-    const summary = store.getSummary(key);
-    if (copy?.key !== key || summary === null || !isCopyOf(copy.record, summary)) continue;
-    await rewriteRecord(store, { key, name: copy.name, record: copy.record }, summary);
-    return true;
+    if (copy?.key !== key) continue;
+    const isRestored = await store.hold(key, async () => {
+      const summary = store.getSummary(key);
+      if (summary === null || !isCopyOf(copy.record, summary)) return false;
+      await rewriteRecord(store, { key, name: copy.name, record: copy.record }, summary);
+      return true;
+    });
+    if (isRestored) return true;
   }
   return false;
 }

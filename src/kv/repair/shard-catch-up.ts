@@ -67,7 +67,8 @@ export class ShardCatchUp {
     if (chosen?.ballot.epoch !== epoch) return false;
     const body = chosen.record.kind === 'object' ? chosen.record.body : null;
     const needsShard = body?.dataShards !== undefined && this.#deps.rules.newcomerChosen;
-    if (needsShard && !(await this.#secureShard(key, name, chosen.ballot, body))) return false;
+    if (needsShard && !(await this.#deps.store.hold(key, () => this.#secureShard(key, name, chosen.ballot, body))))
+      return false;
     this.#settledKeys.add(key);
     return true;
   };
@@ -77,7 +78,12 @@ export class ShardCatchUp {
    *
    * @param sources - The other replicas whose entries were merged.
    */
-  async confirm(entries: readonly MergedEntry[], sources: readonly PeerTarget[]): Promise<boolean> {
+  confirm(entries: readonly MergedEntry[], sources: readonly PeerTarget[]): Promise<boolean> {
+    const keys = entries.map(({ key }) => key);
+    return this.#deps.store.hold(keys, () => this.#confirmHeld(entries, sources));
+  }
+
+  async #confirmHeld(entries: readonly MergedEntry[], sources: readonly PeerTarget[]): Promise<boolean> {
     await confirmAcceptedBodies(this.#deps.store, entries);
     const unsettled: MergedEntry[] = [];
     for (const entry of entries) {

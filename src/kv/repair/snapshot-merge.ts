@@ -129,12 +129,14 @@ export class SnapshotMerge {
     for (const [i, { from, end, old }] of ranges.entries()) {
       onProgress(i, ranges.length);
       for (const range of splitWrappingRange({ from, to: end }, layout.keyBits))
-        if (old.includes(self) || store.scan(range, null, 1).entries.length > 0) await this.#mergeRange(range, old);
+        if (old.includes(self) || (await store.scan(range, null, 1)).entries.length > 0)
+          await this.#mergeRange(range, old);
     }
     await store.waitForFlush();
   }
 
   async #mergeRange(range: TokenRange, replicas: readonly NodeId[]): Promise<void> {
+    const { store } = this.#deps;
     // A register that only this node has may still have to be rolled back, or have pinned records.
     const sources = this.#deps.layout.members;
     let after: ObjectKey | null = null;
@@ -146,7 +148,8 @@ export class SnapshotMerge {
       // A retry must not overlap with copies that are still in flight.
       const errors = await pMap(
         covered,
-        (newest) => this.#mergeRegister(newest, range, replicas).catch((e: unknown) => e as Error),
+        (newest) =>
+          store.hold(newest.key, () => this.#mergeRegister(newest, range, replicas)).catch((e: unknown) => e as Error),
         { concurrency: KEY_CONCURRENCY },
       );
       for (const error of errors) if (error !== undefined) throw error;
@@ -363,7 +366,7 @@ export class SnapshotMerge {
       pinned = await store.loadPinnedRecord(key, pinned.ballot)
     ) {
       const { name, record } = pinned;
-      const row = store.getSummary(objectKey(formatSalvageRowName(name, record.version), layout.keyBits));
+      const row = await store.readSummary(objectKey(formatSalvageRowName(name, record.version), layout.keyBits));
       if (!equalBallots(record.version, merged.version) && !this.#isFromMerge(row?.accepted ?? ZERO_BALLOT))
         await this.#salvageRecord(key, name, record);
     }
@@ -430,8 +433,10 @@ export class SnapshotMerge {
     const { store, layout, self } = this.#deps;
     const key = objectKey(name, layout.keyBits);
     const ballot = { epoch: this.#mergeEpoch, hlc: record.version.hlc, nodeId: self };
-    const existing = store.getSummary(key)?.accepted ?? ZERO_BALLOT;
-    await (existing.epoch < ballot.epoch ? store.accept(key, name, ballot, record) : store.whenDurable(key));
+    await store.hold(key, async () => {
+      const existing = store.getSummary(key)?.accepted ?? ZERO_BALLOT;
+      await (existing.epoch < ballot.epoch ? store.accept(key, name, ballot, record) : store.whenDurable(key));
+    });
   }
 
   async #fetchPage(source: LayoutMember, { from, to }: TokenRange, after: ObjectKey | null): Promise<PageReply> {

@@ -112,7 +112,11 @@ export class SnapshotSource {
   }
 
   /** @throws DhtError if a read fails but the record may be intact. */
-  async serveRecord({ epoch, key, below }: RequestOf<'restore-record'>): Promise<ReplyOf<'restore-record'>> {
+  serveRecord(request: RequestOf<'restore-record'>): Promise<ReplyOf<'restore-record'>> {
+    return this.#deps.store.hold(request.key, () => this.#readRecord(request));
+  }
+
+  async #readRecord({ epoch, key, below }: RequestOf<'restore-record'>): Promise<ReplyOf<'restore-record'>> {
     const { store, source } = this.#deps;
     const accepted = store.getSummary(key)?.accepted ?? ZERO_BALLOT;
     if (compareBallots(accepted, below) < 0 || accepted.epoch === getMergeEpoch({ epoch }))
@@ -134,7 +138,11 @@ export class SnapshotSource {
    *
    * @throws DhtError if the shard may exist, but the volume is full or a read fails.
    */
-  async serveShard({
+  serveShard(request: RequestOf<'restore-shard'>): Promise<ReplyOf<'restore-shard'>> {
+    return this.#deps.store.hold(request.key, () => this.#findShard(request));
+  }
+
+  async #findShard({
     key,
     bodyId,
     size,

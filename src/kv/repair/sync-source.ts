@@ -70,11 +70,14 @@ export class SyncSource {
     const staleEpochReply = checkEpochMismatch(views, request.epoch, rules);
     if (staleEpochReply !== null) return staleEpochReply;
     const range = { from: request.from, to: request.to };
-    const { entries, isLast } = store.scan(
+    const { entries, isLast } = await store.scan(
       range,
       request.after,
       Math.min(Math.max(request.limit, 1), this.#options.pageEntriesMax),
     );
+    const staleAfterScan = checkEpochMismatch(views, request.epoch, rules);
+    if (staleAfterScan !== null) return staleAfterScan;
+    // The watermark is read after the scan, so that it covers every key that was purged meanwhile (R13).
     const isRebalancing = views.current()?.layout.phase === 'moving';
     const reply: PageReply = {
       kind: 'page-reply',
@@ -103,7 +106,7 @@ export class SyncSource {
     let isFull = false;
     while (!isFull && processedCount < request.keys.length) {
       const batch = request.keys.slice(processedCount, processedCount + READ_CONCURRENCY);
-      for (const stored of await Promise.all(batch.map((key) => this.#read(key)))) {
+      for (const stored of await Promise.all(batch.map((key) => store.hold(key, () => this.#read(key))))) {
         if (stored !== null) {
           const { bytes, ...record } = stored;
           const item: TransferredRecord = { ...record, bodyOffset: bodyBytes, bodyLength: bytes.length };
@@ -147,28 +150,36 @@ export class SyncSource {
    * The body of a replaced record may complete a damaged version, so that record is `missing` too. The sender then
    * asks for claims before it deletes the body.
    */
-  async serveAcknowledgments(request: AcknowledgmentsRequest): Promise<AcknowledgmentsReply | StaleEpochReply> {
+  serveAcknowledgments(request: AcknowledgmentsRequest): Promise<AcknowledgmentsReply | StaleEpochReply> {
+    const keys = request.entries.map(({ key }) => key);
+    return this.#deps.store.hold(keys, () => this.#acknowledge(request));
+  }
+
+  async #acknowledge(request: AcknowledgmentsRequest): Promise<AcknowledgmentsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     await confirmAcceptedBodies(store, request.entries);
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const staleEpochReply = checkEpochMismatch(views, request.epoch, rules);
     if (staleEpochReply !== null) return staleEpochReply;
-    const isDamagedAt = new Map<number, boolean>();
-    const hasDamagedVersion = (key: ObjectKey): boolean => {
-      const position = getKeyPosition(key, MAX_KEY_BITS);
-      if (!isDamagedAt.has(position)) isDamagedAt.set(position, store.hasDamagedVersion(key));
-      return isDamagedAt.get(position) === true;
-    };
-    const states = request.entries.map(({ key, accepted }): AcknowledgmentsReply['states'][number] => {
+    const replaced = new Map<number, ObjectKey>();
+    const states = request.entries.map(({ key, accepted }, i): AcknowledgmentsReply['states'][number] => {
       const indexEntry = store.getSummary(key);
-      if (compareBallots(indexEntry?.accepted ?? ZERO_BALLOT, accepted) !== 0 && hasDamagedVersion(key))
-        return 'missing';
+      if (compareBallots(indexEntry?.accepted ?? ZERO_BALLOT, accepted) !== 0) replaced.set(i, key);
       if (indexEntry !== null && indexEntry.kind !== 'none') {
         const hasBody = indexEntry.bodyId === null || store.hasBody(key, indexEntry.bodyId);
         return hasBody && compareBallots(indexEntry.accepted, accepted) >= 0 ? 'stored' : 'missing';
       }
       return compareBallots(store.watermark(key), accepted) >= 0 ? 'purged' : 'missing';
     });
+    // The versions are scanned last, or a record could be replaced after the scan has missed its new version.
+    const isDamagedAt = new Map<number, boolean>();
+    for (const [i, key] of replaced) {
+      const position = getKeyPosition(key, MAX_KEY_BITS);
+      if (!isDamagedAt.has(position)) isDamagedAt.set(position, await store.hasDamagedVersion(key));
+      if (isDamagedAt.get(position) === true) states[i] = 'missing';
+    }
+    const staleAfterScan = checkEpochMismatch(views, request.epoch, rules);
+    if (staleAfterScan !== null) return staleAfterScan;
     await store.waitForFlush();
     return { kind: 'receipts-reply', epoch: request.epoch, states };
   }

@@ -19,7 +19,7 @@
  * Source: protocol R13, protocol#time.
  */
 import { getBallotWallMs, isFarAhead, ZERO_BALLOT, type Ballot } from '../../common/domain/registers/ballot.ts';
-import { DhtError } from '../../common/domain/errors/error-catalog.ts';
+import { DhtError, ignoreDhtError } from '../../common/domain/errors/error-catalog.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/cluster/layout.ts';
 import type { TokenRange } from '../../common/domain/cluster/ring-position.ts';
@@ -111,7 +111,8 @@ export class TombstoneGc {
       // A purge requires every replica to be reachable. In a stable layout, `sets.old` is the current replica set.
       if (replicaIndex < 0 || this.#hasUnreachableReplica(sets)) continue;
       for (const range of splitWrappingRange({ from: sets.from, to: sets.end }, layout.keyBits)) {
-        if (!(await this.#scanRange(layout, sets, range, replicaIndex))) return;
+        // An unreadable range is left to the next pass.
+        if ((await this.#scanRange(layout, sets, range, replicaIndex).catch(ignoreDhtError)) === false) return;
       }
     }
   }
@@ -124,8 +125,9 @@ export class TombstoneGc {
   /** Resolves to false if the layout changed or the node is shutting down. */
   async #scanRange(layout: Layout, sets: ReplicaSets, range: TokenRange, replicaIndex: number): Promise<boolean> {
     const { store, sleeper } = this.#deps;
-    let page = store.scanTombstones(range, null, this.#options.scanBatchSize);
+    let page = await store.scanTombstones(range, null, this.#options.scanBatchSize);
     for (;;) {
+      if (!this.#isLayoutCurrent(layout)) return false;
       const dueEntries = page.entries.filter((entry) => this.#isDue(entry, replicaIndex));
       if (dueEntries.length > 0) await this.#purgeBatch(layout, sets, dueEntries);
       await this.#purgePromises(layout, sets, page.promises);
@@ -134,7 +136,7 @@ export class TombstoneGc {
       if (page.next === null) return true;
       await sleeper.wait(this.#options.stepMs);
       if (sleeper.isStopped || !this.#isLayoutCurrent(layout)) return false;
-      page = store.scanTombstones(range, page.next, this.#options.scanBatchSize);
+      page = await store.scanTombstones(range, page.next, this.#options.scanBatchSize);
     }
   }
 
@@ -199,9 +201,12 @@ export class TombstoneGc {
     const queries = due.map(({ key }) => ({ key, ballot: ZERO_BALLOT }));
     const tallies = await this.#compare(layout, sets, queries);
     const emptyEverywhere = due.filter((_, i) => tallies[i]?.decision === 'purge');
-    if (!this.#isLayoutCurrent(layout) || this.#deps.sleeper.isStopped) return;
-    // The store reports a disk failure itself, and the next pass repeats anything else that failed.
-    await store.purgeTombstones(emptyEverywhere).catch(() => undefined);
+    const keys = emptyEverywhere.map(({ key }) => key);
+    await store.hold(keys, async () => {
+      if (!this.#isLayoutCurrent(layout) || this.#deps.sleeper.isStopped) return;
+      // The store reports a disk failure itself, and the next pass repeats anything else that failed.
+      await store.purgeTombstones(emptyEverywhere).catch(() => undefined);
+    });
   }
 
   /** Asks every replica about the entries, and returns one tally for each. */
@@ -231,7 +236,7 @@ export class TombstoneGc {
 
   async #reconcile({ key, accepted }: Pick<TombstoneEntry, 'key' | 'accepted'>): Promise<void> {
     const { store, writeBack } = this.#deps;
-    const summary = store.getSummary(key);
+    const summary = await store.readSummary(key);
     // Leave an unreadable record to corruption repair.
     const loaded = summary === null ? null : await store.load(key, summary).catch(() => null);
     if (loaded !== null) await writeBack(loaded.name, accepted);

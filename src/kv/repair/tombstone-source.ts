@@ -53,7 +53,17 @@ export class TombstoneSource {
     this.#minAges = minAges;
   }
 
-  async compare({ epoch, entries }: TombstonesRequest): Promise<TombstonesReply | StaleEpochReply> {
+  compare(request: TombstonesRequest): Promise<TombstonesReply | StaleEpochReply> {
+    const keys = request.entries.map(({ key }) => key);
+    return this.#deps.store.hold(keys, () => this.#compareHeld(request));
+  }
+
+  purge(request: PurgeRequest): Promise<PurgeReply | StaleEpochReply> {
+    const keys = request.entries.map(({ key }) => key);
+    return this.#deps.store.hold(keys, () => this.#purgeHeld(request));
+  }
+
+  async #compareHeld({ epoch, entries }: TombstonesRequest): Promise<TombstonesReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const staleEpochReply = checkEpochMismatch(views, epoch, rules);
@@ -69,7 +79,7 @@ export class TombstoneSource {
     return { kind: 'tombstones-reply', epoch, isEqual };
   }
 
-  async purge({ epoch, entries }: PurgeRequest): Promise<PurgeReply | StaleEpochReply> {
+  async #purgeHeld({ epoch, entries }: PurgeRequest): Promise<PurgeReply | StaleEpochReply> {
     const { store, views, rules, onPurged } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const staleEpochReply = checkEpochMismatch(views, epoch, rules);

@@ -227,7 +227,9 @@ async function findDifference(store: LocalStore, model: Model): Promise<string |
   // do not clear its watermark. A ballot's `hlc` (hybrid logical clock) field holds the step number.
   if (store.watermark(buildKeyAt(5)).hlc !== model.watermark)
     return `watermark ${store.watermark(buildKeyAt(5)).hlc}, expected ${model.watermark}`;
-  const actual = store.scan(FULL_RING, null, 1000).entries.map(({ key }) => key);
+  const actual = peek(store)
+    .listRegisters()
+    .map(({ key }) => key);
   const expected = [...model.registers.keys()].map(makeKey).sort();
   if (actual.toSorted().join() !== expected.join()) return `registers ${actual.join()}, expected ${expected.join()}`;
   for (const [keyNumber, register] of model.registers) {

@@ -11,6 +11,7 @@ import type { ObjectKey, Position } from '../../../src/common/domain/cluster/rin
 import { objectKey } from '../../../src/common/domain/cluster/hasher.ts';
 import { checkAcknowledged } from '../harness/checkers/acknowledged.ts';
 import { checkOrphanedFiles } from '../harness/checkers/orphaned-files.ts';
+import type { StoreView } from '../../support/peek.ts';
 import { RegisterChecker, type CheckedStore } from '../harness/checkers/registers.ts';
 import { checkReplicaSets } from '../harness/checkers/replica-sets.ts';
 import { LayoutChecker } from '../harness/checkers/layouts.ts';
@@ -46,9 +47,14 @@ const createSummary = (promised: Ballot, accepted: Ballot, bodyId: BodyId | null
   isHidden: false,
 });
 
-function createStore(summary: RegisterSummary | null, watermark = ZERO_BALLOT): CheckedStore {
+function createStore(
+  summary: RegisterSummary | null,
+  watermark = ZERO_BALLOT,
+): CheckedStore & Pick<StoreView, 'listRegisters'> {
   return {
-    scan: () => ({ entries: summary === null ? [] : [{ key: KEY, ...summary }], isLast: true }),
+    listRegisters: () => (summary === null ? [] : [{ key: KEY, ...summary }]),
+    hasBody: () => true,
+    hasPartialBody: () => false,
     getSummary: () => summary,
     watermark: () => watermark,
     waitForFlush: () => Promise.resolve(),

@@ -121,7 +121,7 @@ export class FakeCluster {
     const watermark = { epoch: 2 ** 30, hlc: 0, nodeId: deriveId('watermark') };
     const store = {
       listPins: () => [],
-      scan: () => ({ entries: [], isLast: true }),
+      listRegisters: () => [],
       getSummary: () => null,
       watermark: () => watermark,
       waitForFlush: () => Promise.resolve(),

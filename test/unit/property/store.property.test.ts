@@ -225,9 +225,9 @@ async function assertMatchesModel(model: Model, { store }: SystemUnderTest): Pro
       expect(read?.bytes.equals(bytes)).toBe(true);
     }
   }
-  const scanned = store
-    .scan(tokenRange(0, 0), null, 100)
-    .entries.filter(({ kind }) => kind !== 'none')
+  const scanned = peek(store)
+    .listRegisters()
+    .filter(({ kind }) => kind !== 'none')
     .map(({ key }) => key);
   expect(scanned).toEqual(accepted.map(([keyIndex]) => toKey(keyIndex)).sort());
   const names = store.scanNames('', null, 100).entries.map(({ name, kind }) => `${name} ${kind}`);

@@ -261,13 +261,13 @@ describe('registers', () => {
       if (i % 3 === 1) await store.accept(buildKeyAt(i), `n${i}`, ballot(i), tombstone(ballot(i)));
       else await put(store, buildKeyAt(i), i + 1);
     }
-    const first = store.scanTombstones(tokenRange(0xffffffffffff, 0xffffffffffff), null, 4);
+    const first = await store.scanTombstones(tokenRange(0xffffffffffff, 0xffffffffffff), null, 4);
     expect(first).toEqual({
       entries: [{ key: buildKeyAt(1), accepted: ballot(1), version: ballot(1) }],
       promises: [],
       next: buildKeyAt(3),
     });
-    const second = store.scanTombstones(tokenRange(0xffffffffffff, 0xffffffffffff), first.next, 4);
+    const second = await store.scanTombstones(tokenRange(0xffffffffffff, 0xffffffffffff), first.next, 4);
     expect(second).toEqual({
       entries: [{ key: buildKeyAt(4), accepted: ballot(4), version: ballot(4) }],
       promises: [],
@@ -295,10 +295,10 @@ describe('token ranges', () => {
   test('scans clockwise in pages and wraps around 0', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot());
     for (const position of positions) await store.promise(buildKeyAt(position), 'n', ballot(1), null);
-    const scanPositions = (from: number, to: number, limit: number): number[] => {
+    const scanPositions = async (from: number, to: number, limit: number): Promise<number[]> => {
       const result: number[] = [];
       for (let after = null as ReturnType<typeof buildKeyAt> | null, isLast = false; !isLast;) {
-        const page = store.scan(tokenRange(from, to), after, limit);
+        const page = await store.scan(tokenRange(from, to), after, limit);
         result.push(...page.entries.map((entry) => parseInt(entry.key.slice(0, 12), 16)));
         after = page.entries.at(-1)?.key ?? after;
         isLast = page.isLast;
@@ -306,13 +306,13 @@ describe('token ranges', () => {
       return result;
     };
     for (const limit of [1, 2, 100]) {
-      expect(scanPositions(0, 0x000100000000, limit)).toEqual([1, 0x0000ffffffff, 0x000100000000]);
-      expect(scanPositions(0x000100000000, 1, limit)).toEqual([0x800000000000, 0xffffffffffff, 0, 1]);
-      expect(scanPositions(1, 1, limit)).toEqual([
+      expect(await scanPositions(0, 0x000100000000, limit)).toEqual([1, 0x0000ffffffff, 0x000100000000]);
+      expect(await scanPositions(0x000100000000, 1, limit)).toEqual([0x800000000000, 0xffffffffffff, 0, 1]);
+      expect(await scanPositions(1, 1, limit)).toEqual([
         0x0000ffffffff, 0x000100000000, 0x800000000000, 0xffffffffffff, 0, 1,
       ]);
-      expect(scanPositions(0xffffffffffff, 0xffffffffffff, limit)).toEqual(positions);
-      expect(scanPositions(2, 3, limit)).toEqual([]);
+      expect(await scanPositions(0xffffffffffff, 0xffffffffffff, limit)).toEqual(positions);
+      expect(await scanPositions(2, 3, limit)).toEqual([]);
     }
   });
 
@@ -320,8 +320,10 @@ describe('token ranges', () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot(), { keyBits: 8 });
     const keys = Array.from({ length: 50 }, (_, i) => buildKeyAt(200, (i * 7919) % 1000, 8));
     for (const scannedKey of keys) await store.promise(scannedKey, 'n', ballot(1), null);
-    expect(store.scan(tokenRange(199, 200), null, 100).entries.map((entry) => entry.key)).toEqual(keys.toSorted());
-    expect(store.scan(tokenRange(200, 199), null, 100).entries).toEqual([]);
+    expect((await store.scan(tokenRange(199, 200), null, 100)).entries.map((entry) => entry.key)).toEqual(
+      keys.toSorted(),
+    );
+    expect((await store.scan(tokenRange(200, 199), null, 100)).entries).toEqual([]);
   });
 
   test('raising the watermark of a token range affects every hash bucket that the range overlaps', async () => {

@@ -3,7 +3,7 @@ import type { BodyId } from '../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../src/common/domain/cluster/ring-position.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import type { NamedEntry } from '../../../src/storage/register-store.ts';
-import { tokenRange, buildKeyAt, node } from './store-fixture.ts';
+import { buildKeyAt, node } from './store-fixture.ts';
 import { peek } from '../../support/peek.ts';
 
 export interface StagedBody {
@@ -17,7 +17,7 @@ export interface StagedBody {
  */
 export async function dumpStore(store: LocalStore, staged: readonly StagedBody[] = []): Promise<unknown> {
   const registers: unknown[] = [];
-  for (const { recordLocation: _recordAt, ...entry } of store.scan(tokenRange(0, 0), null, 1e6).entries) {
+  for (const { recordLocation: _recordAt, ...entry } of peek(store).listRegisters()) {
     const summary = peek(store).getSummary(entry.key);
     const loaded = summary === null ? null : await store.load(entry.key, summary);
     const body = entry.bodyId === null ? null : await store.readBody(entry.key, entry.bodyId, 0, 1e9);

@@ -21,15 +21,17 @@ export async function repairFromCopy(
   key: ObjectKey,
 ): Promise<string | null> {
   const copy = (await file.readSlice(clusterId, getSlice(key))).records.find((candidate) => candidate.key === key);
-  const summary = store.getSummary(key);
-  if (copy === undefined || summary === null) return null;
-  const { name, record, body } = copy;
-  if (!isCopyOf(record, summary)) return null;
-  const writes: Promise<void>[] = [];
-  if (!isBodyStored(store, key, record.body))
-    writes.push(store.stage(key, record.body.bodyId, Buffer.from(body), 'frees-space'));
-  // `stage` takes effect synchronously. If it was rejected, the record must not be stored without its body (R6).
-  if (isBodyStored(store, key, record.body)) writes.push(rewriteRecord(store, { key, name, record }, summary));
-  await Promise.all(writes);
-  return name;
+  return await store.hold(key, async () => {
+    const summary = store.getSummary(key);
+    if (copy === undefined || summary === null) return null;
+    const { name, record, body } = copy;
+    if (!isCopyOf(record, summary)) return null;
+    const writes: Promise<void>[] = [];
+    if (!isBodyStored(store, key, record.body))
+      writes.push(store.stage(key, record.body.bodyId, Buffer.from(body), 'frees-space'));
+    // `stage` takes effect synchronously. If it was rejected, the record must not be stored without its body (R6).
+    if (isBodyStored(store, key, record.body)) writes.push(rewriteRecord(store, { key, name, record }, summary));
+    await Promise.all(writes);
+    return name;
+  });
 }

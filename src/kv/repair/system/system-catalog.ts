@@ -17,7 +17,7 @@ import type { RegisterStore } from '../../../storage/register-store.ts';
 const SCAN_BATCH_SIZE = 2_048;
 
 export class SystemCatalog {
-  readonly #store: Pick<RegisterStore, 'getSummary' | 'scanNames'>;
+  readonly #store: Pick<RegisterStore, 'hold' | 'getSummary' | 'scanNames'>;
   readonly #sleeper: Sleeper;
   readonly #inlineBytesMax: number;
   /** May include removed keys. They are dropped when their slice is next listed. */
@@ -25,7 +25,11 @@ export class SystemCatalog {
   readonly #digests = new Map<number, string>();
   #initialScan: Promise<void> | null = null;
 
-  constructor(store: Pick<RegisterStore, 'getSummary' | 'scanNames'>, sleeper: Sleeper, inlineBytesMax: number) {
+  constructor(
+    store: Pick<RegisterStore, 'hold' | 'getSummary' | 'scanNames'>,
+    sleeper: Sleeper,
+    inlineBytesMax: number,
+  ) {
     this.#store = store;
     this.#sleeper = sleeper;
     this.#inlineBytesMax = inlineBytesMax;
@@ -55,8 +59,8 @@ export class SystemCatalog {
     let scannedCount = 0;
     const digests: SliceDigest[] = [];
     for (const [slice, keys] of this.#keysBySlice) {
-      if (!this.#digests.has(slice)) scannedCount += this.listSlice(slice).length;
-      const digest = this.#digests.get(slice);
+      if (!this.#digests.has(slice)) scannedCount += keys.size;
+      const digest = this.#digests.get(slice) ?? (await this.readSlice(slice, () => this.#digests.get(slice)));
       if (digest !== undefined && keys.size > 0) digests.push({ slice, digest });
       if (scannedCount < SCAN_BATCH_SIZE) continue;
       scannedCount = 0;
@@ -73,7 +77,16 @@ export class SystemCatalog {
     return [...this.#keysBySlice.values()].flatMap((keys) => [...keys]);
   }
 
-  listSlice(slice: number): SystemEntry[] {
+  /** Calls `use` in the step that lists the slice. @throws DhtError if the index cannot be read. */
+  readSlice<T>(slice: number, use: (entries: SystemEntry[]) => T): Promise<T> {
+    const held = new Set(this.#keysBySlice.get(slice));
+    return this.#store.hold([...held], () => {
+      const hasGrown = this.#keysBySlice.get(slice)?.isSubsetOf(held) === false;
+      return hasGrown ? this.readSlice(slice, use) : use(this.#listSlice(slice));
+    });
+  }
+
+  #listSlice(slice: number): SystemEntry[] {
     const keys = this.#keysBySlice.get(slice) ?? new Set();
     const entries: SystemEntry[] = [];
     for (const key of keys) {

@@ -61,15 +61,18 @@ async function restoreSlice(context: RestoreContext, listings: readonly SliceLis
   assertReadable(copies);
   const isDeleted = createDeletionTest(copies);
   const newest = findNewestEntries(listings);
-  const records = await fetchNewestRecords(newest.filter(({ key }) => needsRestore(context, key)));
-  if (context.views.layoutBarrier() !== null || context.views.current()?.layout.epoch !== epoch)
-    throw new DhtError('DHT_ERR_CONFLICT', 'the layout has changed');
-  await Promise.all(
-    records
-      // A write in this epoch proves that a quorum is restored. This replica then catches up like any that lags.
-      .filter(({ key, accepted }) => accepted.epoch < epoch && needsRestore(context, key))
-      .map((record) => storeRecord(context.store, toRestoredRecord(record, epoch, isDeleted(record)))),
-  );
+  const keys = newest.map(({ key }) => key);
+  await context.store.hold(keys, async () => {
+    const records = await fetchNewestRecords(newest.filter(({ key }) => needsRestore(context, key)));
+    if (context.views.layoutBarrier() !== null || context.views.current()?.layout.epoch !== epoch)
+      throw new DhtError('DHT_ERR_CONFLICT', 'the layout has changed');
+    await Promise.all(
+      records
+        // A write in this epoch proves that a quorum is restored. This replica then catches up like any that lags.
+        .filter(({ key, accepted }) => accepted.epoch < epoch && needsRestore(context, key))
+        .map((record) => storeRecord(context.store, toRestoredRecord(record, epoch, isDeleted(record)))),
+    );
+  });
   return newest.length;
 }
 

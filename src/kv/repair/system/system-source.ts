@@ -94,9 +94,10 @@ export class SystemSource {
       const entries = records.map(({ key, accepted }) => ({ key, accepted }));
       return { kind: 'system-slice-reply', state, watermark, entries };
     }
-    const entries = catalog.listSlice(slice);
-    if (entries.length > MAX_SLICE_RECORDS) throw new DhtError('DHT_ERR_TOO_LARGE', 'too many system records');
-    return { kind: 'system-slice-reply', state: 'intact', watermark: this.#getWatermark(layout), entries };
+    return await catalog.readSlice(slice, (entries): PeerReply => {
+      if (entries.length > MAX_SLICE_RECORDS) throw new DhtError('DHT_ERR_TOO_LARGE', 'too many system records');
+      return { kind: 'system-slice-reply', state: 'intact', watermark: this.#getWatermark(layout), entries };
+    });
   }
 
   async #serveRecords({ origin, keys }: RequestOf<'system-records'>, layout: Layout): Promise<PeerReply> {
@@ -109,7 +110,8 @@ export class SystemSource {
     const records: SystemRecord[] = [];
     let byteCount = COUNT_BYTES;
     for (const key of keys) {
-      const record = copy === null ? await this.#readRegister(key) : (copied.get(key) ?? null);
+      const record =
+        copy === null ? await this.#deps.store.hold(key, () => this.#readRegister(key)) : (copied.get(key) ?? null);
       if (record === null) throw new DhtError('DHT_ERR_CONFLICT', 'a system record is gone or unreadable');
       byteCount += measure(systemRecord, record);
       if (byteCount > MAX_FRAME_BODY_BYTES) break;

@@ -337,7 +337,7 @@ async function findLastWriteMs({ store, deps }: SnapshotRestoreContext): Promise
   const wholeRing = { from: 0 as Position, to: 0 as Position };
   let lastWriteMs = 0;
   for (let after: ObjectKey | null = null; ; await sleeper.wait(0)) {
-    const { entries, isLast } = store.scan(wholeRing, after, SCAN_BATCH_SIZE);
+    const { entries, isLast } = await store.scan(wholeRing, after, SCAN_BATCH_SIZE);
     for (const { accepted } of entries) lastWriteMs = Math.max(lastWriteMs, getBallotWallMs(accepted));
     if (isLast) return Math.min(lastWriteMs, store.recoveredBatchMs);
     after = entries.at(-1)?.key ?? null;

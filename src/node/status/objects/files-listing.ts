@@ -32,7 +32,7 @@ export async function listFilesPage(
     if (i < resumePoint.rangeIndex) continue;
     let after = i === resumePoint.rangeIndex ? resumePoint.after : null;
     for (;;) {
-      const page = store.scan(range, after, limit - entries.length);
+      const page = await store.scan(range, after, limit - entries.length);
       entries.push(...page.entries);
       after = page.entries.at(-1)?.key ?? after;
       if (page.isLast) break;

@@ -1,19 +1,20 @@
 /** Hinted handoff and anti-entropy repair the writes that a replica missed while it was unavailable. */
 import { describe, expect, test } from '@jest/globals';
 import { equalBallots, ZERO_BALLOT } from '../../../../src/common/domain/registers/ballot.ts';
-import type { Position, TokenRange } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import type { Scenario } from '../../../support/scenario.ts';
 import { runOnThreeNodes } from '../run-scenario.ts';
 import { peek } from '../../../support/peek.ts';
 
-const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
-
 /** Counts the keys whose accepted ballots differ between two nodes. */
 function countDivergentKeys(scenario: Scenario, a: SimNode, b: SimNode): number {
   const [storeA, storeB] = [scenario.getInstance(a).store, scenario.getInstance(b).store];
   const keys = new Set(
-    [storeA, storeB].flatMap((store) => store.scan(FULL_RING, null, 10_000).entries.map(({ key }) => key)),
+    [storeA, storeB].flatMap((store) =>
+      peek(store)
+        .listRegisters()
+        .map(({ key }) => key),
+    ),
   );
   return [...keys].filter(
     (key) =>
@@ -24,16 +25,13 @@ function countDivergentKeys(scenario: Scenario, a: SimNode, b: SimNode): number 
   ).length;
 }
 
-function haveSameDigests(scenario: Scenario, ...nodes: readonly SimNode[]): boolean {
-  const [first, ...others] = nodes.map((node) =>
-    Buffer.from(scenario.getInstance(node).store.digests([FULL_RING], null)),
-  );
-  return others.every((other) => first?.equals(other) === true);
+function haveSameRecords(scenario: Scenario, ...nodes: readonly SimNode[]): boolean {
+  return new Set(nodes.map((node) => peek(scenario.getInstance(node).store).describeAccepted())).size === 1;
 }
 
 async function waitForConvergence(scenario: Scenario, a: SimNode, b: SimNode, c: SimNode): Promise<void> {
   await scenario.waitUntil(
-    () => haveSameDigests(scenario, a, b, c),
+    () => haveSameRecords(scenario, a, b, c),
     () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
   );
 }

@@ -1,14 +1,13 @@
 /** Under each fault, all running nodes give the same truthful verdict, and it returns to healthy by itself. */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/errors/assert.ts';
-import type { Position, TokenRange } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { Scenario } from '../../../support/scenario.ts';
 import type { SimNode } from '../../harness/sim-node.ts';
 import { runOnNodes, runOnThreeNodes } from '../run-scenario.ts';
+import { peek } from '../../../support/peek.ts';
 
-const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
 /** Covers failure detection, the disk usage sample and the grace period of repairs. */
 const SETTLE_MS = 8_000;
 
@@ -23,8 +22,8 @@ async function getVerdict(scenario: Scenario, nodes: readonly SimNode[]): Promis
 /** Asserts that, as soon as the first of three nodes reports health, all three hold the same records with bodies. */
 async function expectRecovery(scenario: Scenario, nodes: readonly SimNode[]): Promise<void> {
   await scenario.waitUntilHealthy(assertDefined(nodes[0], 'a node'));
-  const digests = nodes.map((node) => scenario.getInstance(node).store.digests([FULL_RING], null).join());
-  expect(new Set(digests).size).toBe(1);
+  const records = nodes.map((node) => peek(scenario.getInstance(node).store).describeAccepted());
+  expect(new Set(records).size).toBe(1);
   for (const node of nodes) await scenario.checkBodies(node);
   await scenario.sleep(1_000);
   expect(await getVerdict(scenario, nodes)).toEqual(['healthy']);

@@ -9,13 +9,9 @@ import { UNKNOWN_DIGEST } from '../../../../src/common/domain/registers/stored-o
 import { getShardSize } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import { DhtError } from '../../../../src/common/domain/errors/error-catalog.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { matchesDigest } from '../../../../src/common/encoding/body-digest.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
 import { peek } from '../../../support/peek.ts';
-
-const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
-const PAGE_SIZE = 1000;
 
 /** Maps disk I/O errors to null and rethrows all others. */
 const ignoreDiskError = (error: unknown): null => {
@@ -33,51 +29,47 @@ export async function checkBodies(
   isMissing: (bodyId: BodyId) => boolean = () => false,
 ): Promise<readonly string[]> {
   const violations: string[] = [];
-  let after: ObjectKey | null = null;
-  for (;;) {
-    const page = store.scan(FULL_RING, after, PAGE_SIZE);
-    for (const { key, ...summary } of page.entries) {
-      after = key;
-      if (summary.kind !== 'object' || summary.bodyId === null) continue;
-      const isExcused = mayBeLost(summary.bodyId);
-      const stored = await store
-        .load(key, summary)
-        .catch((error: unknown) => (isExcused && isCorruptRecord(error) ? null : ignoreDiskError(error)));
-      if (stored === null) continue;
-      if (stored.record.kind !== 'object') {
-        violations.push(`${nodeName} can't read the record of ${key}`);
-        continue;
-      }
-      const { body } = stored.record;
-      // A read would tell the node what it must find out by itself (R17).
-      if (body.where === 'file' && mayBeLost(body.bodyId) && isMissing(body.bodyId)) continue;
-      const storedBytes = getShardSize(body.size, body.dataShards);
-      let hasFailed = false;
-      const read = (): ReturnType<typeof store.readBody> =>
-        store.readBody(key, body.bodyId, 0, Math.max(1, storedBytes)).catch((error: unknown) => {
-          hasFailed = true;
-          return ignoreDiskError(error);
-        });
-      const wasStored = peek(store).hasBody(key, body.bodyId);
-      let storedBody = await read();
-      // A damaged body may have been repaired during the read.
-      if (storedBody === null && !wasStored && peek(store).hasBody(key, body.bodyId)) storedBody = await read();
-      if (hasFailed) continue;
-      if (mayBeLost(body.bodyId) && !peek(store).hasBody(key, body.bodyId)) continue;
-      const isIntact =
-        storedBody !== null &&
-        storedBody.size === storedBytes &&
-        // shards.ts checks the bytes of a shard.
-        (body.dataShards === undefined
-          ? body.digest === UNKNOWN_DIGEST || matchesDigest(storedBody.bytes, body.digest)
-          : peek(store).hasBody(key, body.bodyId));
-      // A concurrently replaced record no longer needs its body.
-      if (!isIntact && peek(store).getSummary(key)?.bodyId === body.bodyId)
-        violations.push(
-          `${nodeName} accepted "${stored.name}" without holding its body ${body.bodyId.slice(-8)} ` +
-            `(${body.size} bytes)`,
-        );
+  for (const { key } of peek(store).listRegisters()) {
+    const summary = peek(store).getSummary(key);
+    if (summary?.kind !== 'object' || summary.bodyId === null) continue;
+    const isExcused = mayBeLost(summary.bodyId);
+    const stored = await store
+      .load(key, summary)
+      .catch((error: unknown) => (isExcused && isCorruptRecord(error) ? null : ignoreDiskError(error)));
+    if (stored === null) continue;
+    if (stored.record.kind !== 'object') {
+      violations.push(`${nodeName} can't read the record of ${key}`);
+      continue;
     }
-    if (page.isLast || page.entries.length === 0) return violations;
+    const { body } = stored.record;
+    // A read would tell the node what it must find out by itself (R17).
+    if (body.where === 'file' && mayBeLost(body.bodyId) && isMissing(body.bodyId)) continue;
+    const storedBytes = getShardSize(body.size, body.dataShards);
+    let hasFailed = false;
+    const read = (): ReturnType<typeof store.readBody> =>
+      store.readBody(key, body.bodyId, 0, Math.max(1, storedBytes)).catch((error: unknown) => {
+        hasFailed = true;
+        return ignoreDiskError(error);
+      });
+    const wasStored = peek(store).hasBody(key, body.bodyId);
+    let storedBody = await read();
+    // A damaged body may have been repaired during the read.
+    if (storedBody === null && !wasStored && peek(store).hasBody(key, body.bodyId)) storedBody = await read();
+    if (hasFailed) continue;
+    if (mayBeLost(body.bodyId) && !peek(store).hasBody(key, body.bodyId)) continue;
+    const isIntact =
+      storedBody !== null &&
+      storedBody.size === storedBytes &&
+      // shards.ts checks the bytes of a shard.
+      (body.dataShards === undefined
+        ? body.digest === UNKNOWN_DIGEST || matchesDigest(storedBody.bytes, body.digest)
+        : peek(store).hasBody(key, body.bodyId));
+    // A concurrently replaced record no longer needs its body.
+    if (!isIntact && peek(store).getSummary(key)?.bodyId === body.bodyId)
+      violations.push(
+        `${nodeName} accepted "${stored.name}" without holding its body ${body.bodyId.slice(-8)} ` +
+          `(${body.size} bytes)`,
+      );
   }
+  return violations;
 }

@@ -3,13 +3,10 @@
  * empty, and every file in `bodies/` and every body in the log must be referenced by an object record.
  */
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import type { Position, TokenRange } from '../../../../src/common/domain/cluster/ring-position.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
 import type { LocalStore } from '../../../../src/storage/local-store.ts';
 import type { SimNode } from '../sim-node.ts';
-
-const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
-const MAX_KEYS = 1_000_000;
+import { peek } from '../../../support/peek.ts';
 
 /** Returns one violation per unreferenced file, pin and unreferenced body in the log, on the running nodes. */
 export function findGarbage(nodes: readonly SimNode[]): readonly string[] {
@@ -34,9 +31,13 @@ export function findGarbage(nodes: readonly SimNode[]): readonly string[] {
 export function checkOrphanedFiles(
   nodeName: string,
   paths: readonly string[],
-  store: Pick<RegisterStore, 'scan'>,
+  store: Pick<RegisterStore, 'getSummary' | 'hasBody' | 'hasPartialBody'>,
 ): readonly string[] {
-  const referenced = new Set(store.scan(FULL_RING, null, MAX_KEYS).entries.flatMap(({ bodyId }) => bodyId ?? []));
+  const referenced = new Set(
+    peek(store)
+      .listRegisters()
+      .flatMap(({ bodyId }) => bodyId ?? []),
+  );
   return paths.flatMap((path) => {
     if (path.includes('/salvaged/')) return [];
     if (path.includes('/staging/')) return [`${nodeName} still has staged file ${path}`];

@@ -20,18 +20,10 @@ import {
 } from '../../../../src/common/domain/registers/ballot.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
-import {
-  getKeyPosition,
-  type ObjectKey,
-  type Position,
-  type TokenRange,
-} from '../../../../src/common/domain/cluster/ring-position.ts';
+import { getKeyPosition, type ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
-
-const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
-/** Exceeds the number of keys in any run. */
-const MAX_KEYS = 1000;
+import { peek } from '../../../support/peek.ts';
 
 interface Sample {
   readonly promised: Ballot;
@@ -39,7 +31,10 @@ interface Sample {
   readonly epoch: Epoch;
 }
 
-export type CheckedStore = Pick<RegisterStore, 'scan' | 'watermark' | 'waitForFlush' | 'getSummary'>;
+export type CheckedStore = Pick<
+  RegisterStore,
+  'watermark' | 'waitForFlush' | 'getSummary' | 'hasBody' | 'hasPartialBody'
+>;
 
 export class RegisterChecker {
   readonly #baselines = new Map<NodeId, Map<ObjectKey, Sample>>();
@@ -52,7 +47,7 @@ export class RegisterChecker {
 
   observe(nodeName: string, nodeId: NodeId, layout: Layout, store: CheckedStore): void {
     const { epoch } = layout;
-    const { entries } = store.scan(FULL_RING, null, MAX_KEYS);
+    const entries = peek(store).listRegisters();
     const samples = new Map<ObjectKey, Sample>();
     for (const { key, promised, accepted, kind, bodyId } of entries) {
       samples.set(key, { promised, accepted, epoch });

@@ -13,12 +13,7 @@ import { compareBallots, formatBallot, ZERO_BALLOT } from '../../../../src/commo
 import { formatCode, getCodeWidth } from '../../../../src/common/domain/bodies/erasure-code.ts';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/cluster/layout.ts';
-import {
-  getKeyPosition,
-  type ObjectKey,
-  type Position,
-  type TokenRange,
-} from '../../../../src/common/domain/cluster/ring-position.ts';
+import { getKeyPosition, type ObjectKey } from '../../../../src/common/domain/cluster/ring-position.ts';
 import { UNKNOWN_DIGEST } from '../../../../src/common/domain/registers/stored-object.ts';
 import { computeBodyDigest, getDigestAlgorithm } from '../../../../src/common/encoding/body-digest.ts';
 import type { RegisterStore, ScanEntry } from '../../../../src/storage/register-store.ts';
@@ -27,9 +22,6 @@ import { CodingCoverage } from '../coding-coverage.ts';
 import type { ShardFile } from '../shard-files.ts';
 import type { SimFile } from '../sim-file.ts';
 import { peek } from '../../../support/peek.ts';
-
-const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
-const MAX_KEYS = 1_000_000;
 
 export type StoredShard = Omit<ShardFile, 'path' | 'file'> & { readonly file: Pick<SimFile, 'read'> };
 
@@ -131,7 +123,7 @@ export class ShardChecker {
     const previous = this.#scans.get(store);
     if (previous?.changeCount === changeCount) return previous;
     const entries = new Map<string, ScanEntry>();
-    for (const entry of store.scan(FULL_RING, null, MAX_KEYS).entries) {
+    for (const entry of peek(store).listRegisters()) {
       if (entry.bodyId === null || entry.dataShards < 2) continue;
       entries.set(`${entry.bodyId} ${formatBallot(entry.accepted)}`, entry);
       if (this.#bodies.has(entry.bodyId)) continue;
@@ -237,12 +229,14 @@ export function findMissingShards(nodes: readonly ShardNode[]): readonly string[
     const [nodeId, instance] = [node.currentId(), node.instance()];
     const layout = instance?.layout() ?? null;
     if (nodeId === null || instance === null || layout?.code === undefined) return [];
-    return instance.store.scan(FULL_RING, null, MAX_KEYS).entries.flatMap(({ key, bodyId, dataShards }) => {
-      const slot = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).slots?.get(nodeId);
-      if (bodyId === null || dataShards < 2 || slot === undefined) return [];
-      const shard = node.findShard(bodyId, key);
-      return shard?.index === slot ? [] : [`${node.name} lacks shard ${slot} of body ${bodyId}`];
-    });
+    return peek(instance.store)
+      .listRegisters()
+      .flatMap(({ key, bodyId, dataShards }) => {
+        const slot = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).slots?.get(nodeId);
+        if (bodyId === null || dataShards < 2 || slot === undefined) return [];
+        const shard = node.findShard(bodyId, key);
+        return shard?.index === slot ? [] : [`${node.name} lacks shard ${slot} of body ${bodyId}`];
+      });
   });
 }
 

@@ -417,7 +417,7 @@ export class MemoryStore implements RepairStore {
   }
 
   scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
-    return this.#state.scan(range, after, limit);
+    return Promise.resolve(this.#state.scan(range, after, limit));
   }
 
   walkNames(...args: Parameters<RegisterStore['walkNames']>): ReturnType<RegisterStore['walkNames']> {
@@ -441,7 +441,7 @@ export class MemoryStore implements RepairStore {
     after: ObjectKey | null,
     scanLimit: number,
   ): ReturnType<RegisterStore['scanTombstones']> {
-    return this.#state.scanTombstones(range, after, scanLimit);
+    return Promise.resolve(this.#state.scanTombstones(range, after, scanLimit));
   }
 
   raiseWatermark(range: TokenRange, watermark: Ballot): Promise<void> {
@@ -463,8 +463,8 @@ export class MemoryStore implements RepairStore {
     });
   }
 
-  digests(ranges: readonly TokenRange[], page: number | null): Uint32Array {
-    return this.#state.digests(ranges, page);
+  digests(ranges: readonly TokenRange[], page: number | null): Promise<Uint32Array> {
+    return Promise.resolve(this.#state.digests(ranges, page));
   }
 
   countObjects(ranges: readonly TokenRange[]): number {

@@ -106,7 +106,9 @@ describe('anti-entropy after an outage', () => {
     await runToCompletion(fixture);
     expect(fixture.requestKinds.slice(0, 4)).toEqual(['digests', 'digests', 'page', 'records']);
     expect(fixture.requestKinds.slice(4)).toEqual(['digests']);
-    expect(fixture.cluster.node(2).store.digests([], null)).toEqual(fixture.cluster.node(0).store.digests([], null));
+    expect(await fixture.cluster.node(2).store.digests([], null)).toEqual(
+      await fixture.cluster.node(0).store.digests([], null),
+    );
     fixture.antiEntropy.stop();
   });
 
@@ -121,12 +123,12 @@ describe('anti-entropy after an outage', () => {
     fixture.antiEntropy.startAfterOutage();
     await flushMicrotasks();
     expect(stageSpy).toHaveBeenCalled();
-    const { entries } = store.scan({ from: 0 as Position, to: 0 as Position }, null, 10);
+    const { entries } = await store.scan({ from: 0 as Position, to: 0 as Position }, null, 10);
     expect(entries.filter(({ kind }) => kind === 'object')).toEqual([]);
     stageSpy.mockRestore();
     await runToCompletion(fixture);
-    expect(store.digests([], null)).toEqual(fixture.cluster.node(0).store.digests([], null));
-    const repairedEntries = store.scan({ from: 0 as Position, to: 0 as Position }, null, 10).entries;
+    expect(await store.digests([], null)).toEqual(await fixture.cluster.node(0).store.digests([], null));
+    const repairedEntries = (await store.scan({ from: 0 as Position, to: 0 as Position }, null, 10)).entries;
     expect(repairedEntries.map(({ key, bodyId }) => bodyId !== null && peek(store).hasBody(key, bodyId))).toEqual([
       true,
     ]);
@@ -144,13 +146,13 @@ describe('anti-entropy after an outage', () => {
     fixture.antiEntropy.startAfterOutage();
     await flushMicrotasks();
     const fullRing = { from: 0 as Position, to: 0 as Position };
-    const [localEntry] = laggingNode.store.scan(fullRing, null, 100).entries;
-    expect(laggingNode.store.scan(fullRing, null, 100).entries).toHaveLength(1);
+    const [localEntry] = (await laggingNode.store.scan(fullRing, null, 100)).entries;
+    expect((await laggingNode.store.scan(fullRing, null, 100)).entries).toHaveLength(1);
     expect(localEntry?.accepted).toEqual(peek(sourceStore).getSummary(localEntry?.key ?? ('' as never))?.accepted);
     expect([fixture.antiEntropy.progress(), fixture.passes]).toEqual([{ peersLeft: 2 }, 0]);
     laggingNode.store.isIndexFull = false;
     await runToCompletion(fixture);
-    expect(laggingNode.store.digests([], null)).toEqual(sourceStore.digests([], null));
+    expect(await laggingNode.store.digests([], null)).toEqual(await sourceStore.digests([], null));
     fixture.antiEntropy.stop();
   });
 

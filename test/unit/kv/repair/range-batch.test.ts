@@ -21,7 +21,10 @@ function buildTask(index: number, old = listNodes(1, 12), flags: Partial<RangeTa
 }
 
 /** Each range has two local keys. */
-function take(queue: RangeTask[], { rangesMax = 100, keysMax = 100, unreachable = [] as number[] } = {}): RangeBatch {
+function take(
+  queue: RangeTask[],
+  { rangesMax = 100, keysMax = 100, unreachable = [] as number[] } = {},
+): Promise<RangeBatch> {
   const layout = buildLayout([buildMember(node(SELF), 'node:9', [9])], [], []);
   const view: ClusterView = {
     self: node(SELF),
@@ -29,32 +32,32 @@ function take(queue: RangeTask[], { rangesMax = 100, keysMax = 100, unreachable 
     unreachable: new Set(unreachable.map(node)),
     overload: NO_OVERLOAD,
   };
-  const store = { scan: () => ({ entries: [{}, {}] as ScanEntry[], isLast: true }) };
+  const store = { scan: () => Promise.resolve({ entries: [{}, {}] as ScanEntry[], isLast: true }) };
   return takeBatch(queue, view, store, { rangesMax, keysMax });
 }
 
 /** Each range has one replica that the previous one lacks. */
 const buildSlidingTasks = (): RangeTask[] => [1, 2, 3, 4, 5, 6].map((i) => buildTask(i, listNodes(i, 12)));
 
-test('adjacent ranges with the same replicas form one batch', () => {
+test('adjacent ranges with the same replicas form one batch', async () => {
   const queue = [1, 2, 3].map((i) => buildTask(i));
-  expect(take(queue).range).toEqual({ from: 10, to: 40 });
+  expect((await take(queue)).range).toEqual({ from: 10, to: 40 });
   expect(queue).toEqual([]);
 });
 
-test('a batch reads only the replicas that all its ranges share, and keeps a spare one beyond a majority', () => {
-  expect(take(buildSlidingTasks())).toMatchObject({ range: { from: 10, to: 50 }, replicas: listNodes(4, 9) });
+test('a batch reads only the replicas that all its ranges share, and keeps a spare one beyond a majority', async () => {
+  expect(await take(buildSlidingTasks())).toMatchObject({ range: { from: 10, to: 50 }, replicas: listNodes(4, 9) });
 });
 
-test('an unreachable replica is not a spare one', () => {
-  expect(take(buildSlidingTasks(), { unreachable: [7, 8] }).tasks).toHaveLength(2);
+test('an unreachable replica is not a spare one', async () => {
+  expect((await take(buildSlidingTasks(), { unreachable: [7, 8] })).tasks).toHaveLength(2);
 });
 
 test.each([
   ['ranges', { rangesMax: 2 }],
   ['keys', { keysMax: 5 }],
-])('a batch has a limit on its %s', (_, limits) => {
-  expect(take(buildSlidingTasks(), limits).tasks).toHaveLength(2);
+])('a batch has a limit on its %s', async (_, limits) => {
+  expect((await take(buildSlidingTasks(), limits)).tasks).toHaveLength(2);
 });
 
 const SYSTEM_TASK = { ...buildTask(2), sets: { ...buildTask(2).sets, end: 0 as Position } };
@@ -66,6 +69,6 @@ test.each([
   ['is not moving', buildTask(2, undefined, { isRangeMoving: false })],
   ['differs in its need for shards', buildTask(2, undefined, { needsShards: false })],
   ['holds the system records', SYSTEM_TASK],
-])('a range that %s does not join a batch', (_, next) => {
-  expect(take([buildTask(1), next]).tasks).toHaveLength(1);
+])('a range that %s does not join a batch', async (_, next) => {
+  expect((await take([buildTask(1), next])).tasks).toHaveLength(1);
 });

@@ -4,6 +4,7 @@ import { isZeroBallot } from '../../../../src/common/domain/registers/ballot.ts'
 import type { PeerRequest } from '../../../../src/rpc/protocol/message.ts';
 import { flushMicrotasks, createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { buildPut } from '../../../support/builders.ts';
+import { peek } from '../../../support/peek.ts';
 
 const NAME = 'n';
 
@@ -27,7 +28,7 @@ describe('hinted handoff', () => {
     const cluster = createCluster();
     dropRequests(cluster, ['prepare', 'accept']);
     expect(await put(cluster, 'x')).toBe('stored');
-    const accepted = [...cluster.node(0).store.scan({ from: 0, to: 0 } as never, null, 10).entries][0]?.accepted;
+    const accepted = [...peek(cluster.node(0).store).listRegisters()][0]?.accepted;
     expect(cluster.missed).toEqual([
       { seenBy: cluster.node(0).id, missedBy: cluster.node(2).id, name: NAME, accepted, cause: 'write' },
     ]);
@@ -56,10 +57,9 @@ describe('hinted handoff', () => {
       };
       cluster.replyDelayTicks = delayTicks;
       expect(await put(cluster, 'x')).toBe('stored');
-      const hasAccepted = cluster
-        .node(2)
-        .store.scan({ from: 0, to: 0 } as never, null, 10)
-        .entries.some(({ accepted }) => !isZeroBallot(accepted));
+      const hasAccepted = peek(cluster.node(2).store)
+        .listRegisters()
+        .some(({ accepted }) => !isZeroBallot(accepted));
       expect({
         replyDelayTicks: delayTicks,
         hasAccepted,

@@ -93,9 +93,9 @@ test('a checkpoint restores a bucket that it had to split into several items', a
       : store.promise(makeKey(n), `row ${n}`, ballot(1), null),
   );
   await Promise.all(writes);
-  const before = JSON.stringify(store.scan(tokenRange(0, 0), null, Infinity));
+  const before = JSON.stringify(await store.scan(tokenRange(0, 0), null, Infinity));
   await store.close();
   const reopened = await openStoreOrThrow(disk.boot(), options);
   expect(reopened.maintenanceStats().sinceCheckpointBytes).toBe(0);
-  expect(JSON.stringify(reopened.scan(tokenRange(0, 0), null, Infinity))).toBe(before);
+  expect(JSON.stringify(await reopened.scan(tokenRange(0, 0), null, Infinity))).toBe(before);
 });
